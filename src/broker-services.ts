@@ -18,6 +18,7 @@ import type { PastBans } from './access/bans/past-bans.ts'
 import type { ClientAudit } from './access/authorization/audit.ts'
 import type { SessionPermissions } from './access/authorization/authorization.ts'
 import type { Peer } from './connections/peer.ts'
+import type { PublisherOrigins } from './connections/publisher-origins.ts'
 import type { Cluster } from './cluster-port/cluster-port.ts'
 import type { Collections } from './collections/collections.ts'
 import type { DurabilityPolicy } from './sessions/durability.ts'
@@ -58,6 +59,7 @@ export interface BrokerServices {
   readonly tenants: Tenants
   readonly collections: Collections
   readonly replicatedTables: ReplicatedTables
+  readonly publisherOrigins: PublisherOrigins
   readonly ledger: Ledger
   readonly events: EventLog
   readonly refusals: Refusals

@@ -1,6 +1,11 @@
 /** Leading zeros are refused: "010" means 8 to some programs and 10 to others. */
 const v4Pattern = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/
 
+/** The address in `ADDRESS:PORT`. */
+export function hostOf(remote: string): string {
+  return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
+}
+
 /**
  * The key under which an address counts for rate limits: an IPv4 address, or the /64 network of an IPv6 address, as one
  * client can use all addresses of its network. An IPv4-mapped address counts as the IPv4 address. All invalid addresses
@@ -66,7 +71,42 @@ function groupsOf(half: string, last: boolean): number[] | undefined {
 
 /** The IPv4 address in `::ffff:1.2.3.4` (RFC 4291, 2.5.5.2). */
 function mappedV4(groups: readonly number[]): string | undefined {
-  if (groups[5] !== 0xffff || groups.slice(0, 5).some((group) => group !== 0)) return undefined
+  if (!isMappedV4(groups)) return undefined
   const [high, low] = [groups[6]!, groups[7]!]
   return [high >> 8, high & 255, low >> 8, low & 255].join('.')
+}
+
+/** The one spelling of an address or range: `10.1.2.3/8` is `10.0.0.0/8`, `::FFFF:1.2.3.4` is `1.2.3.4`. Undefined: it is invalid. */
+export function networkOf(text: string): string | undefined {
+  const network = parseNetwork(text)
+  return network && networkText(network)
+}
+
+/** IPv4 addresses are mapped to `::ffff:0:0/96` (RFC 4291, 2.5.5.2). */
+export interface Network {
+  readonly groups: readonly number[]
+  readonly bits: number
+}
+
+const mappedGroups = [0, 0, 0, 0, 0, 0xffff]
+
+export function isMappedV4(groups: readonly number[]): boolean {
+  return mappedGroups.every((group, at) => groups[at] === group)
+}
+
+export function parseNetwork(text: string): Network | undefined {
+  const [address = '', length, ...more] = text.split('/')
+  const v4 = parseV4(address)
+  const groups = v4 ? [...mappedGroups, v4[0]! * 256 + v4[1]!, v4[2]! * 256 + v4[3]!] : parseV6(address)
+  const bits = length === undefined ? 128 : /^[0-9]{1,3}$/.test(length) ? Number(length) + (v4 ? 96 : 0) : Infinity
+  return groups && more.length === 0 && bits <= 128 ? { groups, bits } : undefined
+}
+
+export function networkText({ groups, bits }: Network): string {
+  const kept = groups.map((group, at) => group & ~(0xffff >> Math.max(0, Math.min(16, bits - 16 * at))))
+  const isV4 = isMappedV4(kept)
+  const length = bits === 128 ? '' : `/${isV4 ? bits - 96 : bits}`
+  if (isV4) return `${kept[6]! >> 8}.${kept[6]! & 255}.${kept[7]! >> 8}.${kept[7]! & 255}${length}`
+  const whole = kept.map((group) => group.toString(16)).join(':')
+  return whole.replace(/(^|:)0(:0)+(:|$)/, '::') + length
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod'
-import { fieldWithStar, maxBannedName, networkOf } from '../access/bans/bans.ts'
+import { networkOf } from '../access/address.ts'
+import { fieldWithStar, maxBannedName } from '../access/bans/bans.ts'
 import { isTenantName, tenantNameRule } from '../message/tenant-name.ts'
 import { int, parsedText, requestedTime, wholeNumber } from './fields.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'

@@ -8,7 +8,7 @@ import { bodyBytes, messageContent, messageFields, tenantName } from './messages
 import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
-import { birthNote, firstArrival } from './stored-messages.ts'
+import { birthNote, firstArrival, publisherFields } from './stored-messages.ts'
 import { kindsText, outputKindNames } from './output-kinds.ts'
 
 // Outputs and bridges as the admin API shows them. No request names a destination: only the configuration does.
@@ -80,17 +80,16 @@ export const sampleFields = {
   properties: messageFields.properties,
   qos: z.literal([0, 1, 2]).default(1),
   retain: z.boolean().default(false),
-  client: z.string().default('').describe('Client id of the publisher.'),
+  client: publisherFields.client,
   birthNote: birthNote.describe('As in a value of a topic.'),
-  user: z.string().default('').describe('User name of the publisher.'),
+  user: publisherFields.user,
 }
 const sample = z.strictObject(sampleFields)
 export type OutputSample = z.output<typeof sample>
 
 const added = messageContent.extend({
   topic: z.string(),
-  client: sampleFields.client,
-  user: sampleFields.user,
+  ...publisherFields,
   arrival: firstArrival.optional(),
 })
 export type OutputMessage = z.output<typeof added>

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import type { PublisherFacts } from '../message/origin.ts'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import { isInYearRange, parseTime } from '../platform/text/parse-time.ts'
 import { int, plainFilter } from './fields.ts'
@@ -88,6 +89,15 @@ export const firstArrival = z
   })
   .describe('How a message that an output has rejected had reached it. A replay keeps these values.')
 
+/**
+ * A replay passes these fields from the dead letter to `outputs.add`. A node refuses a field that it does not know, so during a
+ * rolling upgrade a replay with a new field fails until the node of the output is upgraded.
+ */
+export const publisherFields = {
+  client: z.string().default('').describe('Client id of the publisher.'),
+  user: z.string().default('').describe('User name of the publisher.'),
+} satisfies { [Name in keyof PublisherFacts]: z.ZodType<PublisherFacts[Name]> }
+
 const deadLetterItem = z.object({
   id: int.describe('Number of the letter on its node.'),
   node: z.string(),
@@ -106,10 +116,7 @@ const deadLetterItem = z.object({
     .describe(
       'Why the destination of an output has rejected it. It may quote the payload, so it needs the scope `operate`.',
     ),
-  publisher: z
-    .object({ client: z.string(), user: z.string() })
-    .optional()
-    .describe('Who has published a message that an output has rejected.'),
+  publisher: z.object(publisherFields).optional().describe('Who has published a message that an output has rejected.'),
   arrival: firstArrival.optional(),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>

@@ -8,7 +8,7 @@ import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { PartitionRoutes } from '../destinations/partitions/routes.ts'
 import { FullQueues } from '../destinations/full-queues.ts'
 import { BridgeMesh } from '../publish/deduplication/bridge-mesh.ts'
-import { Senders } from '../destinations/output/senders.ts'
+import { PublisherOrigins } from '../connections/publisher-origins.ts'
 import { StoredSessions } from '../sessions/stored/stored-sessions.ts'
 import { ReplicatedTables } from '../replicated-tables/tables.ts'
 import { RetainedStore } from '../retain/retained.ts'
@@ -161,7 +161,7 @@ export function createParts(
   const permissions = new SessionPermissions(options.policySet ?? openToAll, identities)
   const collections = options.collections ?? new Collections(store, clock)
   const formats = new Formats(options.formats)
-  const senders = new Senders()
+  const publisherOrigins = new PublisherOrigins()
   const births = new SparkplugBirths({
     store,
     sessions,
@@ -171,7 +171,7 @@ export function createParts(
     retained,
     topics,
     hooks,
-    senders,
+    publisherOrigins,
     clock,
     gate,
     publish: (message) => later.publishing.submit('certificate', message),
@@ -195,7 +195,7 @@ export function createParts(
     deadLetters,
     fullQueues,
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
-    senders,
+    publisherOrigins,
     births,
     mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
     absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log, topics }, later),

@@ -1,4 +1,4 @@
-import { addressKey } from '../access/address.ts'
+import { addressKey, hostOf } from '../access/address.ts'
 import type { ClientInfo } from '../access/hooks.ts'
 import type { CredentialSource } from '../access/identity.ts'
 import type { ByteStream } from '../host.ts'
@@ -130,7 +130,7 @@ export function checkClient(client: Peer, check: () => void): void {
 
 /** The address by which failed log-ins are counted. */
 export function addressOf({ remote }: Peer): string {
-  return addressKey(remote.slice(0, Math.max(0, remote.lastIndexOf(':'))))
+  return addressKey(hostOf(remote))
 }
 
 /**

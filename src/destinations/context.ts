@@ -3,7 +3,6 @@ import { GroupStarts } from './stream/group-starts.ts'
 import { AddedProperties } from '../message/added-properties.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Slots } from './log/slots.ts'
-import type { Senders } from './output/senders.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { Quota } from '../store/quotas.ts'
@@ -19,11 +18,18 @@ export interface DestinationParts
     HostedDestinationParts,
     Pick<
       BrokerServices,
-      'clock' | 'stored' | 'topics' | 'limits' | 'events' | 'tenants' | 'memory' | 'replicatedTables'
+      | 'clock'
+      | 'stored'
+      | 'topics'
+      | 'limits'
+      | 'events'
+      | 'tenants'
+      | 'memory'
+      | 'replicatedTables'
+      | 'publisherOrigins'
     > {
   readonly formats: Formats
   readonly deadLetters: DeadLetters
-  readonly senders: Senders
   readonly absentDestinations: { has(address: string): boolean } & DeletionParts['absentDestinations']
 }
 

@@ -6,7 +6,15 @@ import { asPropertyText } from '../message/text.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import { timeText } from '../platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../message/topic.ts'
-import { type FirstArrival, noOrigin, type Origin, originAbout, shareUserOf } from '../message/origin.ts'
+import {
+  type FirstArrival,
+  noOrigin,
+  type Origin,
+  originAbout,
+  type PublisherFacts,
+  publisherFactsIn,
+  shareUserOf,
+} from '../message/origin.ts'
 import { parseLetterNote } from '../older-formats/dead-letters.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
@@ -44,7 +52,7 @@ export interface DeadLetter {
   /** Why the destination of an output has rejected it. */
   readonly detail?: string | undefined
   /** Who has published a message that an output has rejected. */
-  readonly publisher?: { readonly client: string; readonly user: string } | undefined
+  readonly publisher?: PublisherFacts | undefined
   /** What a replay restores of such a message. Letters of earlier releases do not have it. */
   readonly birthNote?: string | undefined
   readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
@@ -243,7 +251,7 @@ export class DeadLetters extends StoredMessages {
     if (copy === undefined) return undefined
     const stored = copy.message
     const { origin } = letterDetailsOf(copy)
-    const { client, user, birth, firstArrival, wasRetained } = origin
+    const { birth, firstArrival, wasRetained } = origin
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
     // A client that gets the message again learns how often it has failed.
@@ -263,7 +271,7 @@ export class DeadLetters extends StoredMessages {
       topic,
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
-      ...(origin !== noOrigin && { publisher: { client, user }, birthNote: birth }),
+      ...(origin !== noOrigin && { publisher: publisherFactsIn(origin), birthNote: birth }),
       ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }

@@ -152,7 +152,10 @@ export class Destinations {
     }
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
-    const outputNodes = (this.outputNodes = new OutputNodes(cluster.channel, (any) => (parts.senders.areNeeded = any)))
+    const outputNodes = (this.outputNodes = new OutputNodes(
+      cluster.channel,
+      (any) => (parts.publisherOrigins.areNeeded = any),
+    ))
     const moveContext = { ...this.#context, outputNodes, hosted: this.hosted, newId: () => this.#newId() }
     this.moves = new Moves(moveContext, (address) => this.configured.get(address))
     // Before the first client connects.

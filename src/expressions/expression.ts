@@ -5,6 +5,7 @@ import { CostBudget } from './cel/cost.ts'
 import { checkTypes, ExpressionError, parse } from './cel/library.ts'
 import { keysOf } from './cel/operators.ts'
 import { CelDuration, isMap, Uint } from './cel/types.ts'
+import { publisherVariables } from './cel/variables.ts'
 import { contentBytesOf } from './decoded-payload.ts'
 import { isSmallPart, memberOf } from './large-object.ts'
 import { atOnce, canPause } from './pausable.ts'
@@ -14,12 +15,12 @@ import { type OutputRecord, RecordError } from './record.ts'
 export type Value =
   null | boolean | number | bigint | string | Uint8Array | Date | readonly Value[] | { readonly [key: string]: Value }
 
-/** A checked CEL expression over `topic`, `levels`, `payload`, `properties`, `client`, `user` and `time`. */
+/** A checked CEL expression over the `variables` of a message. */
 export interface Expression {
   readonly source: string
   /** The CEL type of the result; `dyn` if it depends on the message. */
   readonly type: string
-  /** It reads `client` or `user`. */
+  /** It reads one of the `publisherVariables`. */
   readonly usesPublisher: boolean
   readonly usesText: boolean
   /** It reads `item` or `key`. */
@@ -51,7 +52,7 @@ function compile(source: string, timezone: TimeZone | undefined): Expression {
     source,
     timezone,
     type: checkTypes(source),
-    usesPublisher: compiler.used.has('client') || compiler.used.has('user'),
+    usesPublisher: publisherVariables.some((name) => compiler.used.has(name)),
     usesText: compiler.used.has('text'),
     usesElement: compiler.used.has('item') || compiler.used.has('key'),
     evaluate(record) {

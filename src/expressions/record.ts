@@ -5,16 +5,13 @@ import type { FieldObserver } from './fields.ts'
 
 /** A stored message. It and its payload are valid during the call that gets it. */
 export interface OutputRecord {
-  /** `retain` is as it was published. */
+  /** `retain` is as it was published, and `origin` says who has published it. */
   readonly message: Message
   readonly offset: number
   /** Each has its own offsets. Default: 0. */
   readonly partition?: number
   /** Arrival time, in Unix milliseconds. */
   readonly atMs: number
-  /** Client id and user name of the publisher; empty if there is none. */
-  readonly client: string
-  readonly user: string
   /** For a replayed dead letter: the offset that its message had first. */
   readonly firstOffset?: number | undefined
   /** When it has entered the buffer. For a replayed dead letter, that is later than `atMs`. */

@@ -1,14 +1,15 @@
 /**
- * Who has published a message. These facts stay with it when an output publishes it again, and in its dead letter.
- * `Senders.setOrigin` sets them for the messages of clients.
+ * Who has published a message. These facts stay with it when an output publishes it again, in its dead letter, and in a replay.
+ *
+ * Add a new fact here, and the type checker shows each place that needs it: its default below, its tag in the store, its value
+ * in `PublisherOrigins`, its field in the admin API, and its values in `test/outputs/publisher-facts.test.ts`. That test also
+ * asks for its variable in expressions.
  */
 export interface PublisherFacts {
   /** The client id. Empty: no client has published the message. */
   readonly client: string
   /** Empty: the client has no user name. */
   readonly user: string
-  /** The user that an event or a dead letter is about. See `shareUserOf`. */
-  readonly aboutUser: string | undefined
 }
 
 /** What has happened to a message since it was published. */
@@ -48,14 +49,17 @@ export interface FirstArrival {
  * What the broker knows about a message besides its packet. It goes with the message to the disk and to other nodes, and
  * clients can neither set nor read it. Many messages share one origin, so a change makes a new one: `{ ...origin, birth }`.
  *
- * A new fact needs a field and its default here, and a row in `src/store/records/origin.ts`.
+ * A new routing fact needs a field and its default here, and a row in `src/store/records/origin.ts`. For a fact about the
+ * publisher, see `PublisherFacts`.
  */
-export interface Origin extends PublisherFacts, RoutingFacts {}
+export interface Origin extends PublisherFacts, RoutingFacts {
+  /** The user that an event or a dead letter is about. See `shareUserOf`. */
+  readonly aboutUser: string | undefined
+}
 
 const noPublisher: PublisherFacts = {
   client: '',
   user: '',
-  aboutUser: undefined,
 }
 
 const notRouted: RoutingFacts = {
@@ -73,9 +77,15 @@ const notRouted: RoutingFacts = {
 }
 
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */
-export const noOrigin: Origin = { ...noPublisher, ...notRouted }
+export const noOrigin: Origin = { ...noPublisher, aboutUser: undefined, ...notRouted }
 
-/** For a new message that is made from an earlier one: only the `PublisherFacts` stay. */
+/** A copy of the facts about the publisher, without the other fields of `source`. */
+export function publisherFactsIn(source: PublisherFacts): PublisherFacts {
+  const names = Object.keys(noPublisher) as (keyof PublisherFacts)[]
+  return { ...noPublisher, ...Object.fromEntries(names.map((name) => [name, source[name]])) }
+}
+
+/** For a new message that is made from an earlier one: only the `PublisherFacts` and `aboutUser` stay. */
 export function samePublisher(origin: Origin): Origin {
   return { ...origin, ...notRouted }
 }

@@ -10,7 +10,8 @@ let lastTime = { ms: NaN, text: '' }
 
 /** The whole message as a JSON object, for outputs that send it without an expression. It has the line breaks of a JSON payload. */
 export function messageJson(record: OutputRecord): string {
-  const { message, client, user, element } = record
+  const { message, element } = record
+  const { client, user } = message.origin
   const { encoding, json, error } = element ? { encoding: 'json', json: toJson(element.item) } : encodedPayload(record)
   const { topic, qos, retain } = message
   if (record.atMs !== lastTime.ms) lastTime = { ms: record.atMs, text: new Date(record.atMs).toISOString() }

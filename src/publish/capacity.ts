@@ -2,7 +2,6 @@ import type { BrokerServices } from '../broker-services.ts'
 import type { PeerSession } from '../connections/peer.ts'
 import type { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import type { FullQueues } from '../destinations/full-queues.ts'
-import type { Senders } from '../destinations/output/senders.ts'
 import { wrap } from '../destinations/partitions/envelope.ts'
 import type { PartitionRoutes } from '../destinations/partitions/routes.ts'
 import type { Message } from '../message/message.ts'
@@ -15,10 +14,9 @@ import { type Durability, fullStore, takesDeletions } from '../store/port.ts'
 
 export interface CapacityParts extends Pick<
   BrokerServices,
-  'store' | 'cluster' | 'limits' | 'tree' | 'retained' | 'warnings'
+  'store' | 'cluster' | 'limits' | 'tree' | 'retained' | 'warnings' | 'publisherOrigins'
 > {
   readonly fullQueues: FullQueues
-  readonly senders: Senders
   readonly partitionRoutes: PartitionRoutes
   readonly absentDestinations: AbsentDestinations
 }
@@ -63,14 +61,14 @@ export class Capacity {
     ignoresShares: boolean,
   ): Refusal | undefined {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
-    if (fullQueues.any) this.#parts.senders.setOrigin(message, publisher)
+    if (fullQueues.any) this.#parts.publisherOrigins.setOrigin(message, publisher)
     const queue =
       fullQueues.any && message.qos > 0
         ? fullQueues.matching(message.topic.name, message.origin, ignoresShares)
         : undefined
     if (queue !== undefined) return noCapacity(`${queue} is full`, remedies.destinationFull)
     if (message.bytes > fullQueues.smallBytes && message.qos > 0 && !ignoresShares) {
-      this.#parts.senders.setOrigin(message, publisher)
+      this.#parts.publisherOrigins.setOrigin(message, publisher)
       const lack = fullQueues.shareRefusal(message, publisher === undefined, fullQueues.reservations.ahead)
       if (lack !== undefined) return noCapacity(lack, remedies.destinationFull)
     }

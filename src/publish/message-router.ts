@@ -137,12 +137,12 @@ export class MessageRouter {
     outcome: Outcome,
   ): AwaitedStorage {
     const parts = this.#parts
-    const { tree, ledger, senders, deadLetters } = parts
+    const { tree, ledger, publisherOrigins, deadLetters } = parts
     const delivery = this.#delivery
     const clustered = this.#clustered
 
     // Identify.
-    if (senders.isActive) senders.setOriginAndBirth(message)
+    if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.
@@ -280,9 +280,9 @@ export class MessageRouter {
 
   /** Tells outputs that a newer retained message exists, which a bridge may have sent. A newer one of the same node would follow. */
   #checkOutdated(message: Message): void {
-    const { retained, senders } = this.#parts
+    const { retained, publisherOrigins } = this.#parts
     const { topic, stamp } = message
-    const current = senders.areNeeded ? retained.stampOf(topic.name) : undefined
+    const current = publisherOrigins.areNeeded ? retained.stampOf(topic.name) : undefined
     if (stamp && current && current.node !== stamp.node && !retained.admits(topic.name, stamp))
       message.origin = { ...message.origin, isOutdated: true }
   }
@@ -307,7 +307,7 @@ export class MessageRouter {
     if (retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
     message.stamp = undefined
-    if (this.#parts.senders.areNeeded) message.origin = { ...message.origin, isUnretained: true }
+    if (this.#parts.publisherOrigins.areNeeded) message.origin = { ...message.origin, isUnretained: true }
     ledger.notRetained++
     ledger.listener?.('retained-full', publisher?.clientId ?? '', message)
     return false

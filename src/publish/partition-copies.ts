@@ -22,8 +22,8 @@ export class PartitionCopies {
 
   /** Call it before the message goes to its other recipients. */
   addToOrigin(message: Message, targets: readonly PartitionTarget[]): void {
-    const { cluster, senders } = this.#parts
-    senders.setOrigin(message)
+    const { cluster, publisherOrigins } = this.#parts
+    publisherOrigins.setOrigin(message)
     // Partition 0 may still get the message itself, by the filters that it had without partitions.
     if (!cluster.alone) message.origin = { ...message.origin, partitioned: targets.map(({ base }) => base) }
   }

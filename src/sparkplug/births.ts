@@ -12,13 +12,21 @@ import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '..
 import { defaultOwner, publishingOwner, relayedOwner } from '../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
 import { BridgedBirths, certifiedBirth, type LeftBirths } from './bridged-births.ts'
-import type { Senders } from '../destinations/output/senders.ts'
 
 interface BirthParts extends Pick<
   BrokerServices,
-  'store' | 'sessions' | 'memory' | 'formats' | 'cluster' | 'retained' | 'topics' | 'hooks' | 'clock' | 'gate'
+  | 'store'
+  | 'sessions'
+  | 'memory'
+  | 'formats'
+  | 'cluster'
+  | 'retained'
+  | 'topics'
+  | 'hooks'
+  | 'clock'
+  | 'gate'
+  | 'publisherOrigins'
 > {
-  readonly senders: Senders
   readonly publish: (certificate: Message) => void
 }
 
@@ -66,7 +74,7 @@ export class SparkplugBirths {
   configure(): void {
     const { formats } = this.#parts
     this.isOn = formats.rules.some(({ format }) => format === sparkplugFormat)
-    this.#parts.senders.births = this.isOn ? this : undefined
+    this.#parts.publisherOrigins.births = this.isOn ? this : undefined
     const { edges } = this.#store
     for (const edge of edges.all.values()) if (!formats.coversEdge(edge.name)) edges.remove(edge)
     this.#bridged.keepOnly((edge) => formats.coversEdge(edge))

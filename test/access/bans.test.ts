@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { expect, test } from 'vitest'
 import { AddressRange } from '../../src/access/address-range.ts'
-import { type Ban, BanIndex, banKey, networkOf } from '../../src/access/bans/bans.ts'
+import { networkOf } from '../../src/access/address.ts'
+import { type Ban, BanIndex, banKey } from '../../src/access/bans/bans.ts'
 import { ReconnectLoops } from '../../src/access/bans/reconnect-loops.ts'
 import { SeededRandom } from '../support/random.ts'
 

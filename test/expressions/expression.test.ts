@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { condition, expression } from '../../src/config/expression.ts'
 import { Message } from '../../src/message/message.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 import { encodeMessageProperties, noPropertyLimits } from '../../src/message/message-properties.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
@@ -18,7 +19,8 @@ const properties = encodeMessageProperties({ contentType: 'text/plain', userProp
 function record(payload: string | Uint8Array): OutputRecord {
   const bytes = Buffer.from(payload)
   const message = new Message(topic, 1, false, bytes, 0, bytes.length, properties)
-  return { message, offset: 0, atMs: 1_700_000_000_123, client: 'c1', user: 'ann', id: () => 'id' }
+  message.origin = { ...noOrigin, client: 'c1', user: 'ann' }
+  return { message, offset: 0, atMs: 1_700_000_000_123, id: () => 'id' }
 }
 
 function json(source: string, payload: string | Uint8Array): string | undefined {

@@ -56,7 +56,7 @@ test.for([
   cause(cluster, node, 'ann')
   cluster.run(2000)
   expect(output.stats().lagMessages).toBeGreaterThan(before)
-  const { client, user } = output.source.read(0, true)!
+  const { client, user } = output.source.read(0, true)!.message.origin
   expect([client, user]).toEqual(['', ''])
 })
 

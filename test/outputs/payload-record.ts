@@ -1,4 +1,5 @@
 import { Message } from '../../src/message/message.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import type { OutputRecord } from '../../src/expressions/record.ts'
 
@@ -7,5 +8,6 @@ const topic = new TopicTable().named('plant/p7')
 export function recordOf(payload: string | Uint8Array, atMs = 1_700_000_000_123): OutputRecord {
   const bytes = Buffer.from(payload)
   const message = new Message(topic, 1, false, bytes, 0, bytes.length, undefined)
-  return { message, offset: 0, atMs, client: 'c1', user: 'ann', id: () => 'id' }
+  message.origin = { ...noOrigin, client: 'c1', user: 'ann' }
+  return { message, offset: 0, atMs, id: () => 'id' }
 }

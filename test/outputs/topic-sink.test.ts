@@ -5,6 +5,7 @@ import { topicKind } from '../../src/config/outputs/topic.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'
 import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/message/message.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import type { CreateSink, SinkContext } from '../../src/outputs/definition.ts'
 import { elementsOf } from '../../src/expressions/each.ts'
@@ -18,7 +19,8 @@ const topics = new TopicTable()
 
 function record(topic: string, payload: string, offset = 0, retain = false): OutputRecord {
   const message = new Message(topics.named(topic), 2, retain, Buffer.from(payload))
-  return { message, offset, atMs: 1000 + offset, client: 'c', user: '', id: () => 'id' }
+  message.origin = { ...noOrigin, client: 'c' }
+  return { message, offset, atMs: 1000 + offset, id: () => 'id' }
 }
 
 function load(values: object, list?: string): Promise<CreateSink> {

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import type { Clock } from '../../src/host.ts'
 import { Message } from '../../src/message/message.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 import { Topic } from '../../src/message/topic.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
 import { PostgresSink, type PostgresSinkSettings } from '../../src/outputs/postgres/sink.ts'
@@ -26,7 +27,8 @@ const position = (offset: number, stream = 'one'): Position => ({ stream, genera
 
 function recordOf(payload: Payload, offset: number): OutputRecord {
   const message = new Message(new Topic('plant/7', Buffer.from('plant/7')), 1, false, Buffer.from(payload))
-  return { message, offset, atMs, client: 'sensor', user: '', id: () => String(offset) }
+  message.origin = { ...noOrigin, client: 'sensor' }
+  return { message, offset, atMs, id: () => String(offset) }
 }
 
 /** Uses a sink as an output does. */

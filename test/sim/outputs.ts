@@ -5,6 +5,7 @@ import type { BufferDefinition } from '../../src/outputs/definition.ts'
 import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
 import { OutputReader } from '../../src/outputs/reader/reader.ts'
 import { type OutputRecord, RecordError } from '../../src/expressions/record.ts'
+import type { Origin } from '../../src/message/origin.ts'
 import type { Position, Sink } from '../../src/outputs/sink.ts'
 import type { Machine } from '../cluster/support/machine.ts'
 
@@ -13,7 +14,7 @@ export function bufferDefinition(name: string, changes: Partial<BufferDefinition
   return { name, tenant: undefined, filters: ['t/#'], stream: undefined, node: undefined, ...limits, ...changes }
 }
 
-export interface Row extends Pick<OutputRecord, 'client' | 'user' | 'offset' | 'atMs'> {
+export interface Row extends Pick<OutputRecord, 'offset' | 'atMs'>, Pick<Origin, 'client' | 'user'> {
   readonly id: string
   readonly topic: string
   readonly text: string
@@ -74,7 +75,8 @@ export class SimulatedTable {
 }
 
 function rowOf(record: OutputRecord, node: string): Row {
-  const { message, client, user, offset, atMs } = record
+  const { message, offset, atMs } = record
+  const { client, user } = message.origin
   const text = Buffer.from(message.payload()).toString().trim()
   if (text.startsWith('bad')) throw new RecordError('a bad\0text')
   return { id: record.id(), topic: message.topic.name, text, retain: message.retain, client, user, offset, atMs, node }

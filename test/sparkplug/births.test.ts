@@ -154,7 +154,7 @@ test('births outlast a reload, but not a time without the format', async () => {
   await broker.reload()
   expect(await broker.run(first)).toContain(named('a'))
   await broker.reload(undefined, { formats: undefined })
-  expect(broker.node.broker.parts.senders.isActive).toBe(false)
+  expect(broker.node.broker.parts.publisherOrigins.isActive).toBe(false)
   expect(await broker.run(born)).toBeUndefined()
   await broker.reload()
   expect(await broker.run(['NDATA', data(2)])).toContain('has no name')

@@ -3,6 +3,7 @@ import type { AddressInfo } from 'node:net'
 import { onTestFinished } from 'vitest'
 import type { Host } from '../../src/host.ts'
 import { Message } from '../../src/message/message.ts'
+import { noOrigin, type PublisherFacts } from '../../src/message/origin.ts'
 import { Topic } from '../../src/message/topic.ts'
 import type { SinkContext } from '../../src/outputs/definition.ts'
 import type { OutputRecord } from '../../src/expressions/record.ts'
@@ -11,16 +12,17 @@ import { load } from '../config/given.ts'
 
 export const arrivalMs = 1_700_000_000_123
 
-interface RecordOptions extends Partial<Omit<OutputRecord, 'message'>> {
+interface RecordOptions extends Partial<Omit<OutputRecord, 'message'>>, Partial<PublisherFacts> {
   readonly topic?: string
   readonly properties?: Uint8Array | undefined
 }
 
 export function recordOf(payload: string | Buffer, options: RecordOptions = {}): OutputRecord {
-  const { topic = 'plant/7', properties, offset = 1, ...rest } = options
+  const { topic = 'plant/7', properties, offset = 1, client = 'c7', user = 'ann', ...rest } = options
   const bytes = Buffer.from(payload)
   const message = new Message(new Topic(topic, Buffer.from(topic)), 1, false, bytes, 0, bytes.length, properties)
-  return { message, offset, atMs: arrivalMs, client: 'c7', user: 'ann', id: () => `m_${offset}`, ...rest }
+  message.origin = { ...noOrigin, client, user }
+  return { message, offset, atMs: arrivalMs, id: () => `m_${offset}`, ...rest }
 }
 
 /** The arguments of `load` for one output `out`. */

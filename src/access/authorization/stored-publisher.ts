@@ -1,4 +1,5 @@
-import { type BanTarget, hostOf } from '../bans/bans.ts'
+import { hostOf } from '../address.ts'
+import type { BanTarget } from '../bans/bans.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { anonymous, ownerOf } from '../../store/quotas.ts'

@@ -1,4 +1,4 @@
-import { parseV4, parseV6 } from '../address.ts'
+import { isMappedV4, type Network, networkText, parseNetwork } from '../address.ts'
 
 /** Whom a ban is for: clients that match all its fields. An empty `user` or `tenant` stands for clients that have none. */
 export interface BanTarget {
@@ -38,11 +38,6 @@ export function banTargetText({ client, user, address, tenant }: BanTarget): str
   return Object.entries({ client, user, address, tenant })
     .flatMap(([field, value]) => (value === undefined ? [] : value === '' ? `no ${field}` : `${field} ${value}`))
     .join(', ')
-}
-
-/** The address in `ADDRESS:PORT`. */
-export function hostOf(remote: string): string {
-  return remote.slice(0, Math.max(0, remote.lastIndexOf(':')))
 }
 
 export function isActiveBan({ expiresMs = Infinity }: Ban, wallMs: number): boolean {
@@ -85,7 +80,7 @@ export class BanIndex {
       const own = (field: keyof BanTarget) => (example[field] === undefined ? undefined : facts[field])
       if (example.address !== undefined && !(network ??= parseNetwork(facts.address!))) continue
       // An IPv6 range such as `::/0` includes the mapped addresses, but is not meant for IPv4 clients.
-      if (example.address && bits < 96 && mappedGroups.every((group, at) => network!.groups[at] === group)) continue
+      if (example.address && bits < 96 && isMappedV4(network!.groups)) continue
       const address = example.address && networkText({ groups: network!.groups, bits })
       const ban = this.byKey.get(banKey({ client: own('client'), user: own('user'), address, tenant: own('tenant') }))
       if (ban && isActiveBan(ban, wallMs) && counts?.(ban) !== false) return ban
@@ -102,35 +97,4 @@ export class BanIndex {
     if (shape.count === 0) this.#shapes.delete(name)
     else this.#shapes.set(name, shape)
   }
-}
-
-/** The one spelling of an address or range: `10.1.2.3/8` is `10.0.0.0/8`, `::FFFF:1.2.3.4` is `1.2.3.4`. Undefined: it is invalid. */
-export function networkOf(text: string): string | undefined {
-  const network = parseNetwork(text)
-  return network && networkText(network)
-}
-
-/** IPv4 addresses are mapped to `::ffff:0:0/96` (RFC 4291, 2.5.5.2). */
-interface Network {
-  readonly groups: readonly number[]
-  readonly bits: number
-}
-
-const mappedGroups = [0, 0, 0, 0, 0, 0xffff]
-
-function parseNetwork(text: string): Network | undefined {
-  const [address = '', length, ...more] = text.split('/')
-  const v4 = parseV4(address)
-  const groups = v4 ? [...mappedGroups, v4[0]! * 256 + v4[1]!, v4[2]! * 256 + v4[3]!] : parseV6(address)
-  const bits = length === undefined ? 128 : /^[0-9]{1,3}$/.test(length) ? Number(length) + (v4 ? 96 : 0) : Infinity
-  return groups && more.length === 0 && bits <= 128 ? { groups, bits } : undefined
-}
-
-function networkText({ groups, bits }: Network): string {
-  const kept = groups.map((group, at) => group & ~(0xffff >> Math.max(0, Math.min(16, bits - 16 * at))))
-  const isV4 = mappedGroups.every((group, at) => kept[at] === group)
-  const length = bits === 128 ? '' : `/${isV4 ? bits - 96 : bits}`
-  if (isV4) return `${kept[6]! >> 8}.${kept[6]! & 255}.${kept[7]! >> 8}.${kept[7]! & 255}${length}`
-  const whole = kept.map((group) => group.toString(16)).join(':')
-  return whole.replace(/(^|:)0(:0)+(:|$)/, '::') + length
 }

@@ -1,14 +1,5 @@
-import {
-  type Ban,
-  BanIndex,
-  banKey,
-  type BanTarget,
-  banTargetText,
-  hostOf,
-  isActiveBan,
-  maxBannedName,
-  networkOf,
-} from './bans.ts'
+import { hostOf, networkOf } from '../address.ts'
+import { type Ban, BanIndex, banKey, type BanTarget, banTargetText, isActiveBan, maxBannedName } from './bans.ts'
 import { ReconnectLoops } from './reconnect-loops.ts'
 import { inSlices, type Steps } from '../../util/steps.ts'
 import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'

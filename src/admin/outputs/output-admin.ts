@@ -17,7 +17,7 @@ import { untilDurable } from '../messages/publishing.ts'
 import { Preview, sampleRecord, streamFilters } from './preview.ts'
 import { explainOutput, refusingOutput } from './why.ts'
 import { MqttError } from '../../message/reason.ts'
-import { noOrigin } from '../../message/origin.ts'
+import { noOrigin, publisherFactsIn } from '../../message/origin.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 
 /** A preview ends when messages of this size were read. */
@@ -95,7 +95,8 @@ export class OutputAdmin {
   }
 
   /** Adds a message for this output alone. For a tenant, the topic is as its clients see it. */
-  async add(name: string, { topic, client, user, arrival, ...content }: OutputMessage): Promise<void> {
+  async add(name: string, added: OutputMessage): Promise<void> {
+    const { topic, client, arrival } = added
     const output = this.#hosted(name)
     const { tenant, stream } = this.#configured(name)
     if (stream !== undefined) {
@@ -103,12 +104,11 @@ export class OutputAdmin {
       throw new AdminProblem(409, 'no-buffer', `the output ${name} reads the stream ${stream}: ${advice}`)
     }
     if (client.includes('\0')) throw malformed('client: it must not contain U+0000')
-    const message = addedMessage(this.#broker.parts, topic, tenant, content)
+    const message = addedMessage(this.#broker.parts, topic, tenant, added)
     if (arrival === undefined && client === bridgeClientId(name)) return this.#publishIncoming(name, message)
     message.origin = {
       ...noOrigin,
-      client,
-      user,
+      ...publisherFactsIn(added),
       birth: arrival?.birthNote,
       firstArrival: arrival && { atMs: arrival.atMs, offset: arrival.offset },
       wasRetained: arrival?.retain === true,

@@ -37,7 +37,7 @@ export function sampleRecord(
   const payload = payloadOf(sample)
   const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
   message.origin = { ...noOrigin, client, user, birth: sample.birthNote }
-  return { message, offset: 0, atMs, client, user, decoded: decodedPayload(formats, message), id: () => 'sample' }
+  return { message, offset: 0, atMs, decoded: decodedPayload(formats, message), id: () => 'sample' }
 }
 
 /** What a named stream stores. Undefined: its definition is not known. */

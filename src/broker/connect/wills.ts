@@ -29,6 +29,7 @@ type WillParts = Pick<
   | 'collections'
   | 'pastBans'
   | 'clock'
+  | 'publisherOrigins'
 >
 
 /** A will that is no longer in its session. */
@@ -170,6 +171,7 @@ export class Wills {
     if (withdrawal) return withdrawal
     if (checked instanceof MqttError) return checked
     this.#parts.observer.willPublished?.(message, clientIdOf(by.client))
+    this.#parts.publisherOrigins.setStoredOrigin(message, by)
     const publisher = checked.kind === 'delayed' ? remember(checked.topic) : undefined
     return this.#steps.submit('will', message, { publisher })
   }

@@ -7,6 +7,7 @@ import { isTenantName, isTenantTopic, tenantNameRule } from '../../message/tenan
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { BufferDefinition, OutputDefinition } from '../../outputs/definition.ts'
 import { elementsOf, type Splitter } from '../../expressions/each.ts'
+import { publisherVariables } from '../../expressions/cel/variables.ts'
 import { compileExpression } from '../../expressions/expression.ts'
 import { findTimeZone } from '../../platform/text/time-zone.ts'
 import type { ParsedFile } from '../file.ts'
@@ -113,7 +114,7 @@ export class Entry implements EntryContext {
     const { timezone } = this.#values
     const expression = compileExpression(source, timezone === undefined ? undefined : findTimeZone(timezone))
     if (expression.usesPublisher && this.#values.stream !== undefined)
-      this.wrong(key, 'a stream does not store client and user: use filter in place of stream')
+      this.wrong(key, `a stream does not store ${publisherVariables.join(' and ')}: use filter in place of stream`)
     if (expression.usesElement && (key === 'when' || key === 'each'))
       this.wrong(
         key,

@@ -8,6 +8,8 @@ import type { OutputRecord } from '../record.ts'
 interface CelVariable {
   readonly type: string
   readonly read: (record: OutputRecord) => Value | undefined
+  /** It is one of the `PublisherFacts`, which a named stream does not store. */
+  readonly isOfPublisher?: true
 }
 
 /** Computes a value once for all expressions that read the same message. */
@@ -53,9 +55,13 @@ export const variables: ReadonlyMap<string, CelVariable> = new Map<string, CelVa
   ['properties', { type: 'map<string, dyn>', read: properties }],
   ['qos', { type: 'int', read: ({ message }) => BigInt(message.qos) }],
   ['retain', { type: 'bool', read: ({ message }) => message.retain }],
-  ['client', { type: 'string', read: ({ client }) => client }],
-  ['user', { type: 'string', read: ({ user }) => user }],
+  ['client', { type: 'string', read: ({ message }) => message.origin.client, isOfPublisher: true }],
+  ['user', { type: 'string', read: ({ message }) => message.origin.user, isOfPublisher: true }],
   ['time', { type: 'google.protobuf.Timestamp', read: ({ atMs }) => new Date(atMs) }],
   ['item', { type: 'dyn', read: ({ element }) => element?.item }],
   ['key', { type: 'dyn', read: ({ element }) => element?.key }],
 ])
+
+export const publisherVariables: readonly string[] = [...variables.keys()].filter(
+  (name) => variables.get(name)?.isOfPublisher,
+)

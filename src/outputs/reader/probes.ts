@@ -30,8 +30,8 @@ const recentRequests = 200
 /** A long run of bad messages mostly has one of these in common, so a good message is searched among the others. */
 const traits: readonly ((record: OutputRecord) => string)[] = [
   ({ message }) => message.topic.shown,
-  ({ client }) => client,
-  ({ user }) => user,
+  ({ message }) => message.origin.client,
+  ({ message }) => message.origin.user,
 ]
 
 /** One request: the first messages in the offsets [from, to) that are to be sent. */

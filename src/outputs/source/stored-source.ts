@@ -309,14 +309,6 @@ class StoredRecord implements OutputRecord {
     this.#idPrefix = idPrefix
   }
 
-  get client(): string {
-    return this.message.origin.client
-  }
-
-  get user(): string {
-    return this.message.origin.user
-  }
-
   /** With the time, because a store that was restored from a backup uses offsets again. */
   id(): string {
     return `${this.#idPrefix}-${this.atMs.toString(36)}-${this.firstOffset ?? this.offset}`

@@ -13,7 +13,7 @@ import type { BrokerServices } from '../../broker-services.ts'
 import type { Steps } from '../../util/steps.ts'
 import { noCapacity } from '../../message/remedies.ts'
 
-export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections'> {
+export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections' | 'publisherOrigins'> {
   readonly delayed: DelayedMessages
 }
 
@@ -90,11 +90,12 @@ export class PublishDelayed implements DueTarget {
   }
 
   /** False: it was acknowledged, so it waits until its recipients can take it. */
-  publish({ message, publisher = { client: '', username: undefined, remote: '', version: 5 } }: DueMessage): boolean {
+  publish({ message, publisher }: DueMessage): boolean {
+    if (publisher) this.#parts.publisherOrigins.setStoredOrigin(message, publisher)
     const result = this.#steps.submit('delayed', message)
     if (!(result instanceof MqttError)) return true
     if (result.reason === Reason.quotaExceeded) return false
-    this.#steps.receipts.refuseLater('delayed', publisher, message, result)
+    this.#steps.receipts.refuseLater('delayed', publisher ?? { client: '', username: undefined }, message, result)
     return true
   }
 }

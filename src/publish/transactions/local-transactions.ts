@@ -2,7 +2,6 @@ import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import type { StateTransfer } from '../../cluster-port/transfer/state-transfer.ts'
 import type { PublishSteps } from '../publish-port.ts'
-import type { Senders } from '../../destinations/output/senders.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Steps } from '../../util/steps.ts'
 import { Message } from '../../message/message.ts'
@@ -41,9 +40,9 @@ import { datedText } from '../../older-formats/stored-messages.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
-  'clock' | 'observer' | 'limits' | 'sessions' | 'stored' | 'topics' | 'tenants' | 'wheel' | 'gate'
+  'clock' | 'observer' | 'limits' | 'sessions' | 'stored' | 'topics' | 'tenants' | 'wheel' | 'gate' | 'publisherOrigins'
 > &
-  CommitCapacityParts & { readonly senders: Senders; readonly births: SparkplugBirths }
+  CommitCapacityParts & { readonly births: SparkplugBirths }
 
 interface TransactionContext extends TransactionalParts, StoredContext {
   readonly deduplication: Deduplication
@@ -374,7 +373,7 @@ export class LocalTransactions {
 
   /** The shares of the producer and the limits of its tenant hold also when its session has ended or is on another node. */
   #sentBy(half: Message, { client, scope }: TransactionState, annotation: string | undefined): Message {
-    const { sessions, tenants, senders } = this.#context
+    const { sessions, tenants, publisherOrigins } = this.#context
     const tenant = tenantOf(client)
     const publisher = sessions.get(client) ?? {
       clientId: client,
@@ -382,8 +381,8 @@ export class LocalTransactions {
       owner: ownerOfScope(scope),
     }
     const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
-    const stored = senders.areNeeded ? parsePublisher(annotation) : undefined
-    if (stored) senders.setOrigin(message, { clientId: stored.client, username: stored.username })
+    const stored = publisherOrigins.areNeeded ? parsePublisher(annotation) : undefined
+    if (stored) publisherOrigins.setStoredOrigin(message, stored)
     return message
   }
 

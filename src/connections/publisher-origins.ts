@@ -1,0 +1,71 @@
+import type { LeftBy } from '../access/authorization/stored-publisher.ts'
+import type { Message } from '../message/message.ts'
+import { noOrigin, type Origin, type PublisherFacts } from '../message/origin.ts'
+import { clientIdOf } from '../sessions/client-key.ts'
+import type { PeerSession } from './peer.ts'
+
+interface Births {
+  addBirth(message: Message): void
+}
+
+/** Its type has no `PublisherFacts`, so an origin that is made from it must name each of them. */
+const withoutPublisher: Omit<Origin, keyof PublisherFacts> = noOrigin
+
+/** Gives each message of a client the facts about its publisher, while the cluster has an output. */
+export class PublisherOrigins {
+  /** `setOriginAndBirth` has work. A field, because each PUBLISH reads it. */
+  isActive = false
+  #areNeeded = false
+  #births: Births | undefined = undefined
+  // Messages come in runs from one client, and share its origin.
+  #key = ''
+  #origin = noOrigin
+
+  get areNeeded(): boolean {
+    return this.#areNeeded
+  }
+
+  set areNeeded(areNeeded: boolean) {
+    this.#areNeeded = areNeeded
+    this.isActive = areNeeded || this.#births !== undefined
+  }
+
+  set births(births: Births | undefined) {
+    this.#births = births
+    this.isActive = this.#areNeeded || births !== undefined
+  }
+
+  /** As `setOrigin`, and with what a Sparkplug birth says. Call it once for a message. */
+  setOriginAndBirth(message: Message): void {
+    this.setOrigin(message)
+    this.#births?.addBirth(message)
+  }
+
+  /**
+   * For a message that a client publishes now. Call it before the record of the message begins. An origin that the message has
+   * already stays.
+   */
+  setOrigin(message: Message, session = message.publisher as Partial<PeerSession> | undefined): void {
+    if (!this.#areNeeded || session?.clientId === undefined || message.origin !== noOrigin) return
+    message.origin = this.#originOf(session.clientId, session.username)
+  }
+
+  /**
+   * For a will, a delayed message or a message of a transaction. The facts come from what was stored with the message, because
+   * its session may have another connection by now, or none.
+   */
+  setStoredOrigin(message: Message, by: LeftBy): void {
+    if (this.#areNeeded) message.origin = this.#originOf(by.client, by.username)
+  }
+
+  /** The only place that builds the facts about a client. Its parameters have no defaults, so both callers must give each one. */
+  #originOf(key: string, username: string | undefined): Origin {
+    const user = username ?? ''
+    // Each parameter must be compared, because a client can connect again with other values.
+    if (key !== this.#key || user !== this.#origin.user) {
+      this.#key = key
+      this.#origin = { ...withoutPublisher, client: clientIdOf(key), user }
+    }
+    return this.#origin
+  }
+}
