@@ -102,19 +102,20 @@ export class LocalDelivery {
 
   /** Appends and counts messages that were published to this stream alone. They get consecutive offsets. */
   toStream(messages: readonly Message[], stream: MessageStream): void {
-    const { ledger } = this.#parts
+    const { ledger, activity } = this.#parts
     stream.log.appendBatch(messages, stream.arrivals.next())
     for (const message of messages) {
       const copiesBefore = ledger.copies
       ledger.copies++
       ledger.delivered++
+      if (activity.active) activity.record(message)
       this.countPublished(message, matched, copiesBefore)
     }
   }
 
   /** Counts a message that was published on this node, and its copies as `countCopies` does. */
   countPublished(message: Message, outcome: Outcome, copiesBefore: number): void {
-    const { ledger, activity } = this.#parts
+    const { ledger } = this.#parts
     const account = ledger.topics.of(message.topic)
     account.published++
     account.copies += ledger.copies - copiesBefore
@@ -123,7 +124,6 @@ export class LocalDelivery {
       ledger.unmatched++
       account.unmatched++
     }
-    if (activity.active) activity.record(message)
   }
 
   /** Adds the copies since `Ledger.copies` was `copiesBefore` to the account of the message's topic. */

@@ -39,7 +39,7 @@ const { matched, recorded, entered, unserved } = Outcome
  *   stage          what it does                                                   local   forwarded
  *   deduplicate    drops what another bridge has brought before                   yes
  *   partition      selects one partition of each partitioned queue or stream      yes
- *   identify       sets the origin and the serial number                          yes
+ *   identify       sets the origin and the serial number, and lists the topic     yes
  *   retain         replaces the retained message of the topic                     yes     yes
  *   deliver        gives copies to the recipients on this node                    yes     yes
  *   forward        gives copies to other nodes                                    yes
@@ -137,12 +137,14 @@ export class MessageRouter {
     outcome: Outcome,
   ): AwaitedStorage {
     const parts = this.#parts
-    const { tree, ledger, publisherOrigins, deadLetters } = parts
+    const { tree, ledger, publisherOrigins, deadLetters, activity } = parts
     const delivery = this.#delivery
     const clustered = this.#clustered
 
     // Identify.
     if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
+    // Before the next stage, in which a deletion removes the topic from this list again.
+    if (activity.active) activity.record(message)
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.

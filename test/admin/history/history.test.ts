@@ -5,7 +5,7 @@ import { localCalls } from '../../../src/admin/http/requests.ts'
 import type { HistoryRange } from '../../../src/api/history.ts'
 import { api } from '../../../src/api/index.ts'
 
-/** Node a is asked. Node b has the series below, and node old has a release without the route. */
+/** Node a is asked. Node b has the series below, and node old does not have the route. */
 function cluster() {
   const wall = { ms: 1_800_000_000_250 }
   const asked: HistoryRange[] = []
@@ -26,13 +26,13 @@ function cluster() {
       self: 'a',
       names: () => Object.keys(answers),
       serve: ignore,
-      ask: (node) => Promise.resolve(Buffer.from(JSON.stringify(answers[node]))),
+      ask: (node) => Promise.resolve(answers[node]),
     },
   })
   return { wall, asked, call: localCalls(() => server) }
 }
 
-test('levels are summed and peaks compared, a gap of all nodes stays one, and an earlier release is named', async () => {
+test('levels are summed and peaks compared, a gap of all nodes stays one, and a node without an answer is named', async () => {
   expect(await cluster().call(api.history.read, { seconds: 3 })).toMatchObject({
     series: { clients: [null, 1, 7], delayMaxMs: [null, 9, 4], dropped: [null, null, null] },
     unreachable: ['old'],

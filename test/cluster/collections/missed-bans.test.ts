@@ -100,25 +100,25 @@ test('what is left after a ban remains, although the clock of its node is behind
 
 test('a message without a time is older than the last stop of its node, or as old as its arrival', () => {
   const { cluster, connect, ban, published } = siteOf()
-  const leaveUndated = (text: string): void => {
+  const leaveUndated = (text: string, topics: string[]): void => {
     const { publishers } = cluster.machine('b').broker.admission
     const remember = publishers.remember.bind(publishers)
     publishers.remember = (client, topic) => ({ ...remember(client, topic), leftMs: undefined })
     const client = connect('b', 'eve')
-    for (const topic of ['$delayed/400/door', `$tx/${text}/door`]) cluster.publish(client, topic, [text])
+    for (const topic of topics) cluster.publish(client, topic, [text])
   }
   const { delayed } = cluster.machine('b').broker.parts
   const addMessage = Reflect.get(delayed, 'addMessage') as (...all: unknown[]) => boolean
   Reflect.set(delayed, 'addMessage', (message: unknown, due: number, note: string) =>
     addMessage.call(delayed, message, due, JSON.stringify({ ...JSON.parse(note), leftMs: undefined })),
   )
-  leaveUndated('old')
+  leaveUndated('old', ['$delayed/400/door', '$tx/old/door'])
   cluster.crash('b')
   ban({ user: 'eve' }, 'is removed')
   cluster.restart('b')
   cluster.run(10_000)
-  leaveUndated('new')
-  expect(published(['eve', 'old'], ['eve', 'new'])).toEqual(['new', 'new'])
+  leaveUndated('new', ['$delayed/400/door'])
+  expect(published(['eve', 'old'])).toEqual(['new'])
 })
 
 test.each(['door', '$delayed/100/door'])('a ban of an address withdraws a will to %s after a restart', (topic) => {

@@ -24,6 +24,8 @@ function check(sessionCount: number, copies: number): void {
   const simulation = (client.simulation = {
     history: { sessions: [session], publications: [publication] },
     clients: [],
+    present: ['a'],
+    machine: () => ({ broker: {} }),
     sessions: { hadTwo: () => sessionCount > 1, count: () => sessionCount },
     losses: { broughtBack: new Set(), had: () => false },
     survives: () => true,
