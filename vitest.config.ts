@@ -80,7 +80,11 @@ export default defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     expect: { poll: { timeout: 30_000 } },
-    tags: [{ name: 'slow', skip: !runsSlow && !isNamed('.test.ts') }],
+    tags: [
+      { name: 'slow', skip: !runsSlow && !isNamed('.test.ts') },
+      // .ci/run has no time for these. They run with `npm run test:all`, or when their file is named.
+      { name: 'full', skip: bySize(!isNamed('.test.ts'), true, false) },
+    ],
     pool: 'forks',
     // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
     // into a function call. Only coverage reports need it.

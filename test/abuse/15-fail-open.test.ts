@@ -71,46 +71,50 @@ describe('abuse 15: an empty or invalid access configuration grants nothing', ()
       expect(() => files.config(text), text).toThrow(/:\d+:\d+: /)
   })
 
-  test('when a reload finds an invalid or missing file, the previous permissions remain in use', async () => {
-    const files = new AuthFiles()
-    files.write('acl', 'topic read open\n')
-    await files.users({ ann: { password: 'right' } })
-    const config = files.write(
-      'godwit.yaml',
-      'listeners: [{ url: tcp://127.0.0.1:0 }]\nauth: { users: users.yaml, mosquitto: { acl_file: acl } }\n',
-    )
-    const { program, port } = await startGodwit(['--config', config])
-    const broker = { port } as TestBroker
-    const ann = { username: 'ann', password: Buffer.from('right') }
-    const client = await RawClient.connect(broker, 5, { clientId: 'a', ...ann })
-    const [users, acl] = [join(files.folder, 'users.yaml'), join(files.folder, 'acl')]
-    const faults: readonly (() => void)[] = [
-      () => writeFileSync(acl, 'topic readwirte #\n'),
-      () => rmSync(acl),
-      () => writeFileSync(users, 'users: ['),
-      () => chmodSync(users, 0o644),
-      () => rmSync(users),
-      () => writeFileSync(config, ''.padEnd(10, '{')),
-    ]
-    let refusals = 0
-    for (const causeFault of faults) {
-      causeFault()
-      program.signal('SIGHUP')
-      refusals++
-      while (program.err.text.split('the previous one remains in use').length - 1 < refusals)
-        await new Promise((resolve) => setImmediate(resolve))
-      for (const topic of ['open', 'closed']) {
-        client.publish(topic, 'x', { qos: 1, messageId: 1 })
-        expect((await client.expect('puback')).reasonCode).toBe(0x87)
+  test(
+    'when a reload finds an invalid or missing file, the previous permissions remain in use',
+    { tags: ['full'] },
+    async () => {
+      const files = new AuthFiles()
+      files.write('acl', 'topic read open\n')
+      await files.users({ ann: { password: 'right' } })
+      const config = files.write(
+        'godwit.yaml',
+        'listeners: [{ url: tcp://127.0.0.1:0 }]\nauth: { users: users.yaml, mosquitto: { acl_file: acl } }\n',
+      )
+      const { program, port } = await startGodwit(['--config', config])
+      const broker = { port } as TestBroker
+      const ann = { username: 'ann', password: Buffer.from('right') }
+      const client = await RawClient.connect(broker, 5, { clientId: 'a', ...ann })
+      const [users, acl] = [join(files.folder, 'users.yaml'), join(files.folder, 'acl')]
+      const faults: readonly (() => void)[] = [
+        () => writeFileSync(acl, 'topic readwirte #\n'),
+        () => rmSync(acl),
+        () => writeFileSync(users, 'users: ['),
+        () => chmodSync(users, 0o644),
+        () => rmSync(users),
+        () => writeFileSync(config, ''.padEnd(10, '{')),
+      ]
+      let refusals = 0
+      for (const causeFault of faults) {
+        causeFault()
+        program.signal('SIGHUP')
+        refusals++
+        while (program.err.text.split('the previous one remains in use').length - 1 < refusals)
+          await new Promise((resolve) => setImmediate(resolve))
+        for (const topic of ['open', 'closed']) {
+          client.publish(topic, 'x', { qos: 1, messageId: 1 })
+          expect((await client.expect('puback')).reasonCode).toBe(0x87)
+        }
+        const unknownClient = await RawClient.open(broker)
+        unknownClient.send(connectPacket(5, { clientId: 'b' }))
+        expect((await unknownClient.expect('connack')).reasonCode).toBeGreaterThanOrEqual(0x80)
+        await (await RawClient.connect(broker, 5, { clientId: `again-${refusals}`, ...ann })).disconnect()
       }
-      const unknownClient = await RawClient.open(broker)
-      unknownClient.send(connectPacket(5, { clientId: 'b' }))
-      expect((await unknownClient.expect('connack')).reasonCode).toBeGreaterThanOrEqual(0x80)
-      await (await RawClient.connect(broker, 5, { clientId: `again-${refusals}`, ...ann })).disconnect()
-    }
-    program.signal('SIGTERM')
-    expect(await program.code).toBe(0)
-  })
+      program.signal('SIGTERM')
+      expect(await program.code).toBe(0)
+    },
+  )
 
   test('when a reload finds an empty configuration, clients without a password are still refused', async () => {
     const files = new AuthFiles()

@@ -47,25 +47,29 @@ describe('abuse 20: QoS 2 state', () => {
     })
 
   for (const qos of [1, 2] as const)
-    test(`never reuses the packet id of an unacknowledged message, and respects the limits, QoS ${qos}`, () => {
-      const server = new InProcessBroker()
-      const to = server.client('to').subscribe('a', qos)
-      const from = server.client('from')
-      const sent: number[] = []
-      to.discardPackets()
-      for (let i = 0; i < many; i += 100) {
-        for (let at = 0; at < 100; at++) from.publish('a', 'x', { qos: 1, messageId: 1 })
-        from.discardPackets()
-        sent.push(...to.takePackets().map((packet) => (packet as { messageId: number }).messageId))
-        // Publishers are delayed once, for a second.
-        if (server.nowMs < 2000) server.advance(1000)
-      }
-      server.advance(2000)
-      const { inflightMessages, queueMessages } = defaultLimits
-      expect(sent).toHaveLength(inflightMessages)
-      expect(new Set(sent).size).toBe(sent.length)
-      const { ledger, pending } = server.broker
-      expect(pending).toBeLessThanOrEqual(inflightMessages + queueMessages + 10)
-      expect(ledger.lost['queue-full']).toBe(many - pending)
-    })
+    test(
+      `never reuses the packet id of an unacknowledged message, and respects the limits, QoS ${qos}`,
+      { tags: ['full'] },
+      () => {
+        const server = new InProcessBroker()
+        const to = server.client('to').subscribe('a', qos)
+        const from = server.client('from')
+        const sent: number[] = []
+        to.discardPackets()
+        for (let i = 0; i < many; i += 100) {
+          for (let at = 0; at < 100; at++) from.publish('a', 'x', { qos: 1, messageId: 1 })
+          from.discardPackets()
+          sent.push(...to.takePackets().map((packet) => (packet as { messageId: number }).messageId))
+          // Publishers are delayed once, for a second.
+          if (server.nowMs < 2000) server.advance(1000)
+        }
+        server.advance(2000)
+        const { inflightMessages, queueMessages } = defaultLimits
+        expect(sent).toHaveLength(inflightMessages)
+        expect(new Set(sent).size).toBe(sent.length)
+        const { ledger, pending } = server.broker
+        expect(pending).toBeLessThanOrEqual(inflightMessages + queueMessages + 10)
+        expect(ledger.lost['queue-full']).toBe(many - pending)
+      },
+    )
 })

@@ -20,60 +20,64 @@ describe('abuse 21: concurrent takeovers', () => {
     ['let in at once', false],
     ['let in by a hook that answers in any order', true],
   ] as const)
-    test(`10,000 clients with one client id subscribe, publish and disconnect, ${name}: one owner, no leak`, async () => {
-      const random = new SeededRandom(21)
-      const unanswered: (() => void)[] = []
-      const answer = () => unanswered.splice(random.below(unanswered.length), 1)[0]?.()
-      let holdsLogIns = true
-      const authenticate = () =>
-        holdsLogIns ? new Promise<void>((resolve) => void unanswered.push(resolve)) : undefined
-      const hooks: Hooks = later ? { authenticate } : {}
-      const broker = await startBroker({ hooks })
-      const { broker: core } = broker.node
-      const peers: Peer[] = []
-      let connection = core.accept(new Peer())
-      connection.closed()
-      for (let count = 0; count < 10_000; count++) {
-        const peer = new Peer()
-        peers.push(peer)
-        const before = connection
-        connection = core.accept(peer)
-        const version = random.pick(versions)
-        connection.data(bytes(randomConnect(version, random), ...packetsAfterConnect(version, random)))
-        // The previous client does not know yet that its connection is closed.
-        if (before.state !== 'closed' && random.once(2))
-          before.data(bytes(...packetsAfterConnect(before.version, random)))
-        if (random.once(10)) {
-          connection.closed()
-          peer.ended = true
+    test(
+      `10,000 clients with one client id subscribe, publish and disconnect, ${name}: one owner, no leak`,
+      { tags: ['full'] },
+      async () => {
+        const random = new SeededRandom(21)
+        const unanswered: (() => void)[] = []
+        const answer = () => unanswered.splice(random.below(unanswered.length), 1)[0]?.()
+        let holdsLogIns = true
+        const authenticate = () =>
+          holdsLogIns ? new Promise<void>((resolve) => void unanswered.push(resolve)) : undefined
+        const hooks: Hooks = later ? { authenticate } : {}
+        const broker = await startBroker({ hooks })
+        const { broker: core } = broker.node
+        const peers: Peer[] = []
+        let connection = core.accept(new Peer())
+        connection.closed()
+        for (let count = 0; count < 10_000; count++) {
+          const peer = new Peer()
+          peers.push(peer)
+          const before = connection
+          connection = core.accept(peer)
+          const version = random.pick(versions)
+          connection.data(bytes(randomConnect(version, random), ...packetsAfterConnect(version, random)))
+          // The previous client does not know yet that its connection is closed.
+          if (before.state !== 'closed' && random.once(2))
+            before.data(bytes(...packetsAfterConnect(before.version, random)))
+          if (random.once(10)) {
+            connection.closed()
+            peer.ended = true
+          }
+          while (unanswered.length > random.below(8)) answer()
+          if (random.once(50)) await turn()
+          expect(core.sessions.online).toBeLessThanOrEqual(1)
+          expect(core.sessions.size).toBeLessThanOrEqual(1)
         }
-        while (unanswered.length > random.below(8)) answer()
-        if (random.once(50)) await turn()
-        expect(core.sessions.online).toBeLessThanOrEqual(1)
-        expect(core.sessions.size).toBeLessThanOrEqual(1)
-      }
-      while (unanswered.length > 0) {
-        answer()
+        while (unanswered.length > 0) {
+          answer()
+          await turn()
+        }
         await turn()
-      }
-      await turn()
-      // The remaining client is the last one that was accepted. All others were disconnected.
-      const there = core.sessions.get('one')?.connection
-      const alive = there === undefined ? 0 : 1
-      expect([core.connections, core.sessions.online]).toEqual([alive, alive])
-      expect(peers.filter(({ ended }) => !ended)).toHaveLength(alive)
-      expectWhole(broker)
-      holdsLogIns = false
-      // A further connection works normally.
-      const last = await join(broker, 'one', 5, { clean: true })
-      expect([core.connections, core.sessions.online, core.sessions.size, core.tree.size]).toEqual([1, 1, 1, 0])
-      if (there) expect(there.state).toBe('closed')
-      await last.subscribe('t', 0)
-      last.publish('t', 'x')
-      expect(await last.expect('publish')).toMatchObject({ topic: 't' })
-      await last.expectQuiet()
-      expect(broker.log.filter(({ level }) => level === 'error')).toEqual([])
-    })
+        // The remaining client is the last one that was accepted. All others were disconnected.
+        const there = core.sessions.get('one')?.connection
+        const alive = there === undefined ? 0 : 1
+        expect([core.connections, core.sessions.online]).toEqual([alive, alive])
+        expect(peers.filter(({ ended }) => !ended)).toHaveLength(alive)
+        expectWhole(broker)
+        holdsLogIns = false
+        // A further connection works normally.
+        const last = await join(broker, 'one', 5, { clean: true })
+        expect([core.connections, core.sessions.online, core.sessions.size, core.tree.size]).toEqual([1, 1, 1, 0])
+        if (there) expect(there.state).toBe('closed')
+        await last.subscribe('t', 0)
+        last.publish('t', 'x')
+        expect(await last.expect('publish')).toMatchObject({ topic: 't' })
+        await last.expectQuiet()
+        expect(broker.log.filter(({ level }) => level === 'error')).toEqual([])
+      },
+    )
 
   test('keeps no reference to a closed connection', async () => {
     const server = new InProcessBroker()

@@ -296,7 +296,7 @@ describe.each([
 ])('%s: one takes all it can, and the other notices nothing', (_, first, second) => {
   const cases = Object.entries(rows).filter(([, row]) => !(row.noTenants && first.includes('@')))
   for (const restarts of [false, true])
-    test.each(cases)(`%s${restarts ? ', with a restart' : ''}`, (_name, row) => {
+    test.each(cases)(`%s${restarts ? ', with a restart' : ''}`, { tags: ['full'] }, (_name, row) => {
       const keeps = { segmentBytes: mebibyte, reserveBytes: mebibyte }
       const node = new DestinationCluster('a', { logIns: true, limits: row.limits, keeps })
       const [ann, bob] = [new User(node, first), new User(node, second)]
@@ -369,7 +369,7 @@ test('queues, streams and groups that clients have created end when nobody reads
   expect(ann.parts.ledger.lost.expired).toBe(1)
 })
 
-test('each of very many queues gets its turn in the ticks', () => {
+test('each of very many queues gets its turn in the ticks', { tags: ['full'] }, () => {
   const server = new InProcessBroker({
     limits: { clientQueues: 2500, subscriptionsPerSession: 2500, unusedSeconds: 1 },
   })

@@ -63,7 +63,7 @@ test('a change keeps all other users', () => {
 })
 
 // If the time per user grew with the number of users, this would take minutes.
-test('reads 100,000 users', { tags: 'slow', timeout: 600_000 }, () => {
+test('reads 100,000 users', { tags: ['full'], timeout: 600_000 }, () => {
   const names = Array.from({ length: 100_000 }, (_, at) => `device-${at}`)
   const file = opened(`users:\n${names.map((name) => `  ${name}:\n    password: "${one}"\n`).join('')}`)
   for (const name of names) file.set(name, { password: other })

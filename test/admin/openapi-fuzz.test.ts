@@ -90,7 +90,7 @@ const rounds = 40
 describe('each operation of the OpenAPI document', () => {
   test.each(bySize([1], [1], [1, 2]))(
     'answers random requests as the document says, and the broker keeps working (seed %i)',
-    { timeout: 120_000 },
+    { tags: ['full'], timeout: 120_000 },
     async (seed) => {
       const data = temporaryFolder()
       const admin = { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined }

@@ -13,23 +13,27 @@ describe.each(Object.entries(variants))('`in` with %s', (_, variant) => {
     return pair
   }
 
-  test.for([1, 7])('a broker that drops all but %i retained messages at a time causes no deletion', (limit) => {
-    const pair = withRetained(20)
-    const got = pair.watch('here')
-    let room = 0
-    pair.upstream = (packet) => {
-      if (packet.cmd === 'pingreq') room = limit
-      if (packet.cmd !== 'subscribe') return packet
-      const { topic } = packet.subscriptions[0]!
-      const isServed = topic === 't/5' || (topic !== 't/#' && room-- > 0)
-      return isServed ? packet : { ...packet, subscriptions: [{ topic: 'nothing', qos: 1 }] }
-    }
-    pair.cut()
-    pair.world.run(20)
-    pair.publish('there', 't/5', '', 0)
-    pair.reconnect(20_000)
-    expect(got()).toEqual(['t/5 '])
-  })
+  test.for([1, 7])(
+    'a broker that drops all but %i retained messages at a time causes no deletion',
+    { tags: ['full'] },
+    (limit) => {
+      const pair = withRetained(20)
+      const got = pair.watch('here')
+      let room = 0
+      pair.upstream = (packet) => {
+        if (packet.cmd === 'pingreq') room = limit
+        if (packet.cmd !== 'subscribe') return packet
+        const { topic } = packet.subscriptions[0]!
+        const isServed = topic === 't/5' || (topic !== 't/#' && room-- > 0)
+        return isServed ? packet : { ...packet, subscriptions: [{ topic: 'nothing', qos: 1 }] }
+      }
+      pair.cut()
+      pair.world.run(20)
+      pair.publish('there', 't/5', '', 0)
+      pair.reconnect(20_000)
+      expect(got()).toEqual(['t/5 '])
+    },
+  )
 
   test('a deletion is found while messages arrive in each round trip', () => {
     const pair = withRetained(1)

@@ -196,27 +196,31 @@ test.for([false, true])('a broker without QoS 2 gets each message once; it has a
   expect(remote.accepted).toEqual(numbers(2))
 })
 
-test.for([0, 1] as const)('while QoS %i fills the remote queue, a missing retained message stays', (qos) => {
-  const pair = new SimulatedPair({ ...both(), out: [] }, 1, { filters: [] })
-  for (const topic of ['t/kept', 't/deleted', 't/seen']) pair.publish('there', topic, 'x')
-  pair.world.run(3000)
-  pair.cut()
-  pair.world.run(20)
-  pair.publish('there', 't/deleted', '', 0)
-  let inFlight = qos === 0 ? 100 : 20
-  const other = { cmd: 'publish', topic: 't/other', payload: 'x', qos, retain: false, dup: false } as const
-  pair.upstream = (packet) => (packet.cmd === 'puback' && packet.messageId! >= 1000 ? undefined : packet)
-  pair.answers = (packet) => {
-    if (packet.cmd === 'publish' && packet.topic === 't/kept' && inFlight >= 20) return []
-    if (packet.cmd !== 'pingresp') return [packet]
-    return [...numbers(inFlight).map((n) => ({ ...other, messageId: 1000 + Number(n) })), packet]
-  }
-  pair.reconnect(qos === 0 ? 6000 : 130_000)
-  expect(pair.retained('here')).toContain('t/kept x')
-  inFlight = 2
-  pair.world.run(8000)
-  expect(pair.retained('here').sort()).toEqual(['t/kept x', 't/seen x'])
-})
+test.for([0, 1] as const)(
+  'while QoS %i fills the remote queue, a missing retained message stays',
+  { tags: ['full'] },
+  (qos) => {
+    const pair = new SimulatedPair({ ...both(), out: [] }, 1, { filters: [] })
+    for (const topic of ['t/kept', 't/deleted', 't/seen']) pair.publish('there', topic, 'x')
+    pair.world.run(3000)
+    pair.cut()
+    pair.world.run(20)
+    pair.publish('there', 't/deleted', '', 0)
+    let inFlight = qos === 0 ? 100 : 20
+    const other = { cmd: 'publish', topic: 't/other', payload: 'x', qos, retain: false, dup: false } as const
+    pair.upstream = (packet) => (packet.cmd === 'puback' && packet.messageId! >= 1000 ? undefined : packet)
+    pair.answers = (packet) => {
+      if (packet.cmd === 'publish' && packet.topic === 't/kept' && inFlight >= 20) return []
+      if (packet.cmd !== 'pingresp') return [packet]
+      return [...numbers(inFlight).map((n) => ({ ...other, messageId: 1000 + Number(n) })), packet]
+    }
+    pair.reconnect(qos === 0 ? 6000 : 130_000)
+    expect(pair.retained('here')).toContain('t/kept x')
+    inFlight = 2
+    pair.world.run(8000)
+    expect(pair.retained('here').sort()).toEqual(['t/kept x', 't/seen x'])
+  },
+)
 
 test('a QoS 2 message that is repeated without DUP is delivered once', () => {
   const pair = new SimulatedPair({ ...plain, ...both(2) })

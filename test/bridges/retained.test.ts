@@ -5,6 +5,7 @@ import { bridgedTo, expectEqualAfterReconnect, variants } from './reconnects.ts'
 
 test.each(Object.entries(variants))(
   '%s: a reconnect makes retained messages equal, and repeats none',
+  { tags: ['full'] },
   async (_, settings) => expectEqualAfterReconnect((await startSite()).port, settings),
 )
 

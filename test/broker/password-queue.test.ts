@@ -83,7 +83,7 @@ function answerTo(client: InProcessClient): number | undefined {
 
 test(
   '15,000 users get in at their first attempt, however long the hashes take, and need no hash the next time',
-  { tags: 'slow' },
+  { tags: ['full'] },
   async () => {
     const users = 15_000
     const fleet = new Fleet(users)

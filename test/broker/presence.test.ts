@@ -141,7 +141,7 @@ test('after a crash, a stored subscription and a stream get `disconnected` for e
 })
 
 describe('in a cluster', () => {
-  test.each(seeds)('the events of a client that moves are in order, seed %i', (seed) => {
+  test.each(seeds)('the events of a client that moves are in order, seed %i', { tags: ['full'] }, (seed) => {
     const networkConditions = { latencyMs: [1, 8], syncMs: [1, 5], spikeProbability: 0.1 } as const
     const { cluster, watcher } = watched({ networkConditions }, seed)
     const second = cluster.persistentSubscriber('a', 'second', '$events/#')

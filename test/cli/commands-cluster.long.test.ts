@@ -111,8 +111,12 @@ async function inspect({ run, config, a, b }: Nodes): Promise<void> {
   expect(await run('cluster status --context second')).toContain('b\tself')
 }
 
-test('commands work at one node with the clients and messages of others', { timeout: 600_000 }, async () => {
-  const nodes = await setUp()
-  for (const step of [simulateAndCheckConformance, useClients, moveMessages, changeDestinations, inspect])
-    await step(nodes)
-})
+test(
+  'commands work at one node with the clients and messages of others',
+  { tags: ['full'], timeout: 600_000 },
+  async () => {
+    const nodes = await setUp()
+    for (const step of [simulateAndCheckConformance, useClients, moveMessages, changeDestinations, inspect])
+      await step(nodes)
+  },
+)

@@ -9,19 +9,23 @@ function conformance(port: number, ...flags: string[]): ReturnType<typeof godwit
   return godwit(['conformance', `mqtt://127.0.0.1:${port}`, ...flags])
 }
 
-test('godwit passes all checks, their clauses exist, and nothing remains', { timeout: 600_000 }, async () => {
-  const { port, node } = await startBroker()
-  const runs = await Promise.all(['311', '5'].map((version) => conformance(port, '-V', version, '--timeout', '60')))
-  expect(runs).toMatchObject(
-    [25, 33].map((count) => ({
-      code: 0,
-      err: expect.stringContaining(`${count} passed, 0 failed, 0 skipped`) as string,
-    })),
-  )
-  for (const [, version, clause] of runs.flatMap(({ out }) => [...out.matchAll(/\t(\S+)\t(MQTT-\S+\t)/g)]))
-    expect(readFileSync(`test/standard/mqtt-${version}.tsv`, 'utf8')).toContain(clause)
-  await expect.poll(() => [node.broker.sessions.size, node.broker.retained.size]).toEqual([0, 0])
-})
+test(
+  'godwit passes all checks, their clauses exist, and nothing remains',
+  { tags: ['full'], timeout: 600_000 },
+  async () => {
+    const { port, node } = await startBroker()
+    const runs = await Promise.all(['311', '5'].map((version) => conformance(port, '-V', version, '--timeout', '60')))
+    expect(runs).toMatchObject(
+      [25, 33].map((count) => ({
+        code: 0,
+        err: expect.stringContaining(`${count} passed, 0 failed, 0 skipped`) as string,
+      })),
+    )
+    for (const [, version, clause] of runs.flatMap(({ out }) => [...out.matchAll(/\t(\S+)\t(MQTT-\S+\t)/g)]))
+      expect(readFileSync(`test/standard/mqtt-${version}.tsv`, 'utf8')).toContain(clause)
+    await expect.poll(() => [node.broker.sessions.size, node.broker.retained.size]).toEqual([0, 0])
+  },
+)
 
 test('a broker that sends wrong messages fails, and its retained messages are still removed', async () => {
   const retained = new Map<string, string>()

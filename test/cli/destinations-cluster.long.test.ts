@@ -4,7 +4,7 @@ import { Cluster } from '../support/cluster.ts'
 import { godwit } from './godwit.ts'
 import { lastColumn, patient, publish, received, shell, subscriber } from './destinations.ts'
 
-test('each node of a cluster answers for all queues and streams', { timeout: 600_000 }, async () => {
+test('each node of a cluster answers for all queues and streams', { tags: ['full'], timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b', 'c'])
   const on = (node: string) => shell((args) => godwit([...args, '--data', cluster.node(node).data]))
   const at = (node: string) => ({ port: cluster.node(node).ports.client }) as TestBroker

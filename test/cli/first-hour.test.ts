@@ -46,31 +46,35 @@ async function start() {
   return { broker, port, as, pub }
 }
 
-test('a plain start uses the files of init, and its admin can use queues, streams and dead letters', async () => {
-  const folder = await initialized()
-  const { broker, port, as, pub } = await start()
-  expect(broker.err.text).toContain(using)
-  expect((await run(`pub -p ${port} -t a -m x`)).code).toBe(5)
-  expect(await run('queues add jobs')).toMatchObject({ code: 0, err: expect.stringContaining(using) as string })
-  expect((await run('streams add log')).code).toBe(0)
-  for (const topic of ['$queue/jobs', '$stream/log', '$delayed/1/a', 'nobody/listens'])
-    expect((await pub('ann', topic)).code, topic).toBe(0)
-  expect((await as('ann', 'sub -t $queue/jobs -C 1')).out).toBe('x\n')
-  for (const filter of ['$stream/log', '$share/g/$stream/log', '$share/$queue:jobs/+/#', '$queue/new/a/#', '$dlq/#'])
-    expect(await as('ann', `sub -E -t ${filter}`), filter).toMatchObject({ code: 0, err: '' })
-  expect(await pub('ann', '$queue/jbos')).toMatchObject({ code: 5, err: expect.stringContaining('0x90') as string })
-  const ws = /ws:\S+/.exec(broker.out.text)![0]
-  expect((await run(`pub -L ${ws} -u ann -P secret -q 1 -t a -m x`)).code).toBe(0)
+test(
+  'a plain start uses the files of init, and its admin can use queues, streams and dead letters',
+  { tags: ['full'] },
+  async () => {
+    const folder = await initialized()
+    const { broker, port, as, pub } = await start()
+    expect(broker.err.text).toContain(using)
+    expect((await run(`pub -p ${port} -t a -m x`)).code).toBe(5)
+    expect(await run('queues add jobs')).toMatchObject({ code: 0, err: expect.stringContaining(using) as string })
+    expect((await run('streams add log')).code).toBe(0)
+    for (const topic of ['$queue/jobs', '$stream/log', '$delayed/1/a', 'nobody/listens'])
+      expect((await pub('ann', topic)).code, topic).toBe(0)
+    expect((await as('ann', 'sub -t $queue/jobs -C 1')).out).toBe('x\n')
+    for (const filter of ['$stream/log', '$share/g/$stream/log', '$share/$queue:jobs/+/#', '$queue/new/a/#', '$dlq/#'])
+      expect(await as('ann', `sub -E -t ${filter}`), filter).toMatchObject({ code: 0, err: '' })
+    expect(await pub('ann', '$queue/jbos')).toMatchObject({ code: 5, err: expect.stringContaining('0x90') as string })
+    const ws = /ws:\S+/.exec(broker.out.text)![0]
+    expect((await run(`pub -L ${ws} -u ann -P secret -q 1 -t a -m x`)).code).toBe(0)
 
-  // A mistake in another section does not hide the node.
-  appendFileSync('godwit.yaml', 'limits: [\n')
-  expect((await run('status')).code).toBe(0)
-  process.chdir(temporaryFolder())
-  const config = join(folder, 'godwit.yaml')
-  for (const line of ['status', 'sessions ls', 'backup create backups'])
-    expect((await run(`${line} -c ${config}`)).code, line).toBe(0)
-  expect((await run('status', { GODWIT_CONFIG: config })).code).toBe(0)
-})
+    // A mistake in another section does not hide the node.
+    appendFileSync('godwit.yaml', 'limits: [\n')
+    expect((await run('status')).code).toBe(0)
+    process.chdir(temporaryFolder())
+    const config = join(folder, 'godwit.yaml')
+    for (const line of ['status', 'sessions ls', 'backup create backups'])
+      expect((await run(`${line} -c ${config}`)).code, line).toBe(0)
+    expect((await run('status', { GODWIT_CONFIG: config })).code).toBe(0)
+  },
+)
 
 test('commands find the mistakes of ./godwit.yaml, or warn that it is not used', async () => {
   await initialized()
@@ -189,7 +193,7 @@ test('each command that names a node or a configuration accepts -c', async () =>
   expect(lacking).toEqual(['context add'])
 })
 
-test('changes of users and rules take effect at once, and other edits do not', async () => {
+test('changes of users and rules take effect at once, and other edits do not', { tags: ['full'] }, async () => {
   await initialized()
   expect((await run('users add early')).err).toContain('not applied yet: no broker')
   const { pub } = await start()
@@ -216,7 +220,7 @@ test('changes of users and rules take effect at once, and other edits do not', a
   expect((await pub('early', 'door')).code).toBe(5)
 })
 
-test('a broker that uses other files is not changed', async () => {
+test('a broker that uses other files is not changed', { tags: ['full'] }, async () => {
   await initialized()
   const { broker } = await start()
   copyFileSync('godwit.yaml', 'copy.yaml')

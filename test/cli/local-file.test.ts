@@ -24,16 +24,20 @@ beforeEach(() => {
   return () => process.chdir(before)
 })
 
-test.for(['', 'data: state\n'])('no flag or variable but the data directory leaves out the file %j', async (data) => {
-  writeFileSync('godwit.yaml', data + rules)
-  for (const { long, required } of configFlags(new Command()).options)
-    expect(await isUsed(required ? `${long} 1` : `${long}`), long).toBe(long !== '--data' && long !== '--config')
-  for (const name of variables)
-    expect(await isUsed('', { [name]: '1' }), name).toBe(name !== 'GODWIT_DATA' && name !== 'GODWIT_CONFIG')
-  const { out } = await run('config show --log-level debug --listen tcp://127.0.0.1:0')
-  for (const setting of [/^logLevel\tdebug/m, /^permissions/m, data ? /^data\t.*state/m : /^data\t.*godwit-data/m])
-    expect(out).toMatch(setting)
-})
+test.for(['', 'data: state\n'])(
+  'no flag or variable but the data directory leaves out the file %j',
+  { tags: ['full'] },
+  async (data) => {
+    writeFileSync('godwit.yaml', data + rules)
+    for (const { long, required } of configFlags(new Command()).options)
+      expect(await isUsed(required ? `${long} 1` : `${long}`), long).toBe(long !== '--data' && long !== '--config')
+    for (const name of variables)
+      expect(await isUsed('', { [name]: '1' }), name).toBe(name !== 'GODWIT_DATA' && name !== 'GODWIT_CONFIG')
+    const { out } = await run('config show --log-level debug --listen tcp://127.0.0.1:0')
+    for (const setting of [/^logLevel\tdebug/m, /^permissions/m, data ? /^data\t.*state/m : /^data\t.*godwit-data/m])
+      expect(out).toMatch(setting)
+  },
+)
 
 test.for([
   ['', 'godwit-data', true],
@@ -42,19 +46,23 @@ test.for([
   ['data: var/state\n', 'var/state', false],
   ['data: link\n', 'var/state', true],
   ['data: link\n', 'var/state', false],
-] as const)('with %j, each spelling of %s uses the file (it exists: %s)', async ([data, own, exists]) => {
-  writeFileSync('godwit.yaml', data + rules)
-  if (exists) mkdirSync(own, { recursive: true })
-  symlinkSync(own, 'link')
-  symlinkSync('.', 'here')
-  symlinkSync('loop', 'loop')
-  for (const path of [own, `./${own}/`, resolve(own), `../${basename(resolve())}/${own}`, 'link', `here/${own}`]) {
-    expect(await isUsed(`--data ${path}`, { GODWIT_DATA: 'other' }), path).toBe(true)
-    expect(await isUsed('', { GODWIT_DATA: path }), path).toBe(true)
-  }
-  for (const path of ['other', `${own}2`, `${own}/inner`, '.', 'loop'])
-    expect(await isUsed(`--data ${path}`, { GODWIT_DATA: own }), path).toBe(false)
-})
+] as const)(
+  'with %j, each spelling of %s uses the file (it exists: %s)',
+  { tags: ['full'] },
+  async ([data, own, exists]) => {
+    writeFileSync('godwit.yaml', data + rules)
+    if (exists) mkdirSync(own, { recursive: true })
+    symlinkSync(own, 'link')
+    symlinkSync('.', 'here')
+    symlinkSync('loop', 'loop')
+    for (const path of [own, `./${own}/`, resolve(own), `../${basename(resolve())}/${own}`, 'link', `here/${own}`]) {
+      expect(await isUsed(`--data ${path}`, { GODWIT_DATA: 'other' }), path).toBe(true)
+      expect(await isUsed('', { GODWIT_DATA: path }), path).toBe(true)
+    }
+    for (const path of ['other', `${own}2`, `${own}/inner`, '.', 'loop'])
+      expect(await isUsed(`--data ${path}`, { GODWIT_DATA: own }), path).toBe(false)
+  },
+)
 
 test.for([
   ['limts: {}\n', 'godwit-data'],

@@ -21,14 +21,14 @@ test('the log goes to each destination, and SIGHUP opens its file again', async 
   expect(command.err.text).toBe('')
 })
 
-test('an empty list logs nothing', async () => {
+test('an empty list logs nothing', { tags: ['full'] }, async () => {
   const { command } = await started('logTo: []')
   command.signal('SIGTERM')
   await command.code
   expect(command.err.text + command.out.text).not.toContain('stopped')
 })
 
-test('syslog gets each line with its priority', async () => {
+test('syslog gets each line with its priority', { tags: ['full'] }, async () => {
   const folder = temporaryFolder()
   writeFileSync(join(folder, 'logger'), '#!/bin/sh\nexec grep -m 1 reloaded > "$0.out"\n')
   chmodSync(join(folder, 'logger'), 0o755)

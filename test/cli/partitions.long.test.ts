@@ -4,7 +4,7 @@ import { Cluster } from '../support/cluster.ts'
 import { lastColumn, publish, shell } from './destinations.ts'
 import { godwit } from './godwit.ts'
 
-test('commands cover the partitions on all nodes', { timeout: 120_000 }, async () => {
+test('commands cover the partitions on all nodes', { tags: ['full'], timeout: 120_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b'])
   const run = shell((args) => godwit([...args, '--data', cluster.node('a').data]))
   const broker = { port: cluster.node('b').ports.client } as TestBroker

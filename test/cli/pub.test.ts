@@ -53,7 +53,7 @@ describe('messages', () => {
     expect(published[0]).toMatchObject({ topic: 'a b/c' })
   })
 
-  test('100,000 lines arrive in order', { tags: 'slow' }, async () => {
+  test('100,000 lines arrive in order', { tags: ['full'] }, async () => {
     const { port, published } = await startAedes()
     const lines = Array.from({ length: 100_000 }, (_, at) => `line ${at}`)
     expect(await godwit(['pub', '-p', String(port), '-t', 'a', '-l', '-q', '1'], { input: lines.join('\n') })).toEqual(

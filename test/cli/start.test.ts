@@ -107,7 +107,7 @@ Only this machine can connect. To accept clients of other machines without a log
     ['tls', () => ['--config', secure('tls://127.0.0.1:0')]],
     ['wss', () => ['--config', secure('wss://127.0.0.1:0')]],
   ] as const)
-    test(`has an example that works in a shell: ${name}`, async () => {
+    test(`has an example that works in a shell: ${name}`, { tags: ['full'] }, async () => {
       const { sub, pub } = pair(await started(args()))
       const subscriber = new Godwit([...sub, '-C', '1', '-d'])
       await subscriber.err.until('received SUBACK')

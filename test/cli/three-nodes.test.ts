@@ -257,7 +257,7 @@ async function drain([a, , c]: readonly Node[]): Promise<void> {
   expect((await run(a!, 'cluster status')).out).toContain('c\tleft')
 }
 
-test('an operator of three nodes uses the commands at any of them', { timeout: 600_000 }, async () => {
+test('an operator of three nodes uses the commands at any of them', { tags: ['full'], timeout: 600_000 }, async () => {
   const cluster = await Cluster.start(names)
   const [a, b] = cluster.nodes
   const lamps = await Promise.all(cluster.nodes.map((node) => connect(node, `lamp-${node.name}`)))

@@ -46,36 +46,40 @@ for (const version of versions)
       })
 
       for (const qos of [1, 2] as const)
-        test(`QoS ${qos}: no message is lost${qos === 2 ? ' or duplicated' : ''} when publisher and subscriber reconnect`, async () => {
-          const broker = await startBroker()
-          const subscriber = await Client.join(broker, version, kept('subscriber'))
-          await subscriber.mqtt.subscribeAsync('a', { qos })
-          const publisher = await Client.join(broker, version, kept('publisher'))
-          const count = 500
-          const sent: Promise<unknown>[] = []
-          for (let at = 0; at < count; at++) {
-            sent.push(publisher.mqtt.publishAsync('a', String(at), { qos }))
-            if (at % 50 !== 49) continue
-            // Close a connection while messages are in flight.
-            await Promise.race(sent.slice(-25))
-            const name = at % 100 === 99 ? 'publisher' : 'subscriber'
-            broker.node.broker.sessions.get(name)?.connection?.close(Reason.administrativeAction)
-          }
-          await Promise.all(sent)
-          const received = new Set<string>()
-          const collect = (payload: string | Buffer): unknown => received.add(payload.toString())
-          let messages = 0
-          while (received.size < count) {
-            collect((await subscriber.next()).payload)
-            messages++
-          }
-          expect([...received].map(Number).toSorted((a, b) => a - b)).toEqual(
-            Array.from({ length: count }, (_, at) => at),
-          )
-          await connected(subscriber, 1)
-          const more = await subscriber.settled()
-          if (qos === 2) expect([messages, more]).toEqual([count, []])
-        })
+        test(
+          `QoS ${qos}: no message is lost${qos === 2 ? ' or duplicated' : ''} when publisher and subscriber reconnect`,
+          { tags: ['full'] },
+          async () => {
+            const broker = await startBroker()
+            const subscriber = await Client.join(broker, version, kept('subscriber'))
+            await subscriber.mqtt.subscribeAsync('a', { qos })
+            const publisher = await Client.join(broker, version, kept('publisher'))
+            const count = 500
+            const sent: Promise<unknown>[] = []
+            for (let at = 0; at < count; at++) {
+              sent.push(publisher.mqtt.publishAsync('a', String(at), { qos }))
+              if (at % 50 !== 49) continue
+              // Close a connection while messages are in flight.
+              await Promise.race(sent.slice(-25))
+              const name = at % 100 === 99 ? 'publisher' : 'subscriber'
+              broker.node.broker.sessions.get(name)?.connection?.close(Reason.administrativeAction)
+            }
+            await Promise.all(sent)
+            const received = new Set<string>()
+            const collect = (payload: string | Buffer): unknown => received.add(payload.toString())
+            let messages = 0
+            while (received.size < count) {
+              collect((await subscriber.next()).payload)
+              messages++
+            }
+            expect([...received].map(Number).toSorted((a, b) => a - b)).toEqual(
+              Array.from({ length: count }, (_, at) => at),
+            )
+            await connected(subscriber, 1)
+            const more = await subscriber.settled()
+            if (qos === 2) expect([messages, more]).toEqual([count, []])
+          },
+        )
     })
 
 test('a draining broker disconnects all clients, MQTT 5 clients with a reason, and refuses new ones', async () => {

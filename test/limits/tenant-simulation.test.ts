@@ -8,7 +8,7 @@ const simulations = caseCount(8, 8, 30)
 
 test(
   `a tenant's client gets the same packets as on a broker of its own: ${simulations} simulations`,
-  { timeout: 300_000 },
+  { tags: ['full'], timeout: 300_000 },
   async () => {
     expect(await simulateTenants(givenSeed ?? 1, simulations)).toBeGreaterThan(simulations * 100)
   },

@@ -159,7 +159,7 @@ describe('the topic table', () => {
     expect(['frequent/0', 'frequent/1'].map(isKept)).toEqual([true, true])
   })
 
-  test('grows, and distinguishes names with equal hashes', { tags: 'slow' }, () => {
+  test('grows, and distinguishes names with equal hashes', { tags: ['full'] }, () => {
     // Enough names that about ten pairs have the same 32-bit hash.
     const table = new TopicTable(7, 1_000_000)
     const random = new SeededRandom(1)

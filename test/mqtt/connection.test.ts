@@ -152,7 +152,7 @@ describe('after CONNECT', () => {
     }
   })
 
-  test('random bytes only close the connection', { tags: 'slow' }, () => {
+  test('random bytes only close the connection', { tags: ['full'] }, () => {
     const setup = new TestContext()
     for (let seed = 0; seed < 20_000; seed++) {
       const random = new SeededRandom(seed)

@@ -20,7 +20,7 @@ function received(line: TestConnection): { packet: Packet; bytes: Uint8Array }[]
   }))
 }
 
-test('a forwarded message is equal to the received one, for all versions and encodings', { tags: 'slow' }, () => {
+test('a forwarded message is equal to the received one, for all versions and encodings', { tags: ['full'] }, () => {
   for (let seed = 0; seed < caseCount(500, 500, 1500); seed++) {
     try {
       deliver(new SeededRandom(seed))

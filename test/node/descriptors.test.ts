@@ -32,47 +32,55 @@ function welcomed(socket: Socket): Promise<boolean> {
 }
 
 describe('abuse 15: no free file descriptors', () => {
-  test('clients cannot use the last descriptors: the broker refuses further ones, logs this once, and accepts again later', async () => {
-    const { program, configured, dial } = await start(256)
-    const sockets: Socket[] = []
-    const open = async (): Promise<boolean> => {
-      const socket = dial()
-      sockets.push(socket)
-      return welcomed(socket)
-    }
-    let count = 0
-    while (await open()) count++
-    expect(count).toBe(128)
-    for (let i = 0; i < 20; i++) expect(await open()).toBe(false)
-    expect((await program.err.until('a connection was refused')).match(/a connection was refused/g)).toHaveLength(1)
-    // File descriptors remain for a reload and for the store.
-    configured('limits: { queueMessages: 7 }\n')
-    program.signal('SIGHUP')
-    await program.err.until('was reloaded')
-    sockets[0]!.destroy()
-    while (!(await open()));
-    for (const socket of sockets) socket.destroy()
-  })
+  test(
+    'clients cannot use the last descriptors: the broker refuses further ones, logs this once, and accepts again later',
+    { tags: ['full'] },
+    async () => {
+      const { program, configured, dial } = await start(256)
+      const sockets: Socket[] = []
+      const open = async (): Promise<boolean> => {
+        const socket = dial()
+        sockets.push(socket)
+        return welcomed(socket)
+      }
+      let count = 0
+      while (await open()) count++
+      expect(count).toBe(128)
+      for (let i = 0; i < 20; i++) expect(await open()).toBe(false)
+      expect((await program.err.until('a connection was refused')).match(/a connection was refused/g)).toHaveLength(1)
+      // File descriptors remain for a reload and for the store.
+      configured('limits: { queueMessages: 7 }\n')
+      program.signal('SIGHUP')
+      await program.err.until('was reloaded')
+      sockets[0]!.destroy()
+      while (!(await open()));
+      for (const socket of sockets) socket.destroy()
+    },
+  )
 
-  test('when another part of the process uses the last one: refuses clients, keeps the configuration at a reload, and recovers', async () => {
-    const { program, configured, dial } = await start(256)
-    const here = dial()
-    expect(await welcomed(here)).toBe(true)
-    program.signal('SIGUSR2')
-    await program.err.until('descriptors: EMFILE')
-    for (let i = 0; i < 10; i++) await gone(dial())
-    configured('limits: { queueMessages: 7 }\n')
-    program.signal('SIGHUP')
-    expect(await program.err.until('the previous one remains in use')).toMatch(/cannot read .*godwit.yaml/)
-    // Connected clients are still served.
-    here.write(Buffer.from('c000', 'hex'))
-    expect((await once(here, 'data'))[0]).toEqual(Buffer.from('d000', 'hex'))
-    program.signal('SIGUSR2')
-    await program.err.until('descriptors: released')
-    expect(await welcomed(dial())).toBe(true)
-    program.signal('SIGHUP')
-    await program.err.until('was reloaded')
-    program.signal('SIGTERM')
-    expect(await program.code).toBe(0)
-  })
+  test(
+    'when another part of the process uses the last one: refuses clients, keeps the configuration at a reload, and recovers',
+    { tags: ['full'] },
+    async () => {
+      const { program, configured, dial } = await start(256)
+      const here = dial()
+      expect(await welcomed(here)).toBe(true)
+      program.signal('SIGUSR2')
+      await program.err.until('descriptors: EMFILE')
+      for (let i = 0; i < 10; i++) await gone(dial())
+      configured('limits: { queueMessages: 7 }\n')
+      program.signal('SIGHUP')
+      expect(await program.err.until('the previous one remains in use')).toMatch(/cannot read .*godwit.yaml/)
+      // Connected clients are still served.
+      here.write(Buffer.from('c000', 'hex'))
+      expect((await once(here, 'data'))[0]).toEqual(Buffer.from('d000', 'hex'))
+      program.signal('SIGUSR2')
+      await program.err.until('descriptors: released')
+      expect(await welcomed(dial())).toBe(true)
+      program.signal('SIGHUP')
+      await program.err.until('was reloaded')
+      program.signal('SIGTERM')
+      expect(await program.code).toBe(0)
+    },
+  )
 })

@@ -31,6 +31,7 @@ async function pair() {
 
 test.each(['store', 'certificate'])(
   'a member without its cluster options keeps messages for the others: name in the %s',
+  { tags: ['full'], timeout: 60_000 },
   async (source) => {
     const { a, b, joined, unjoined } = await pair()
     const rows = clusterTables(b.node.broker.parts.store).node
@@ -49,7 +50,6 @@ test.each(['store', 'certificate'])(
     await expect.poll(() => a.node.broker.sessions.get('reader')?.pending, patience).toBe(4)
     await expect.poll(() => [...a.node.broker.retained.persistentTopics()], patience).toContain('state')
   },
-  60_000,
 )
 
 test('it is standalone after it has evicted the others', async () => {

@@ -89,14 +89,18 @@ describe.each(Object.keys(setUps))('%s, in a container of 128 MiB', (setUp) => {
     for (let at = 0; at < 3000; at++) await controller.expect('publish')
   })
 
-  test.each(['tcp', 'ws'] as const)('a device list of 6 MB is retained over %s', async (transport) => {
-    const connect = await connectorOf(setUp)
-    const client = await connect('gateway', {}, transport)
-    const list = Buffer.alloc(6_000_000, 'list')
-    await client.publish('devices', list, { qos: 1, messageId: 1, retain: true }).expect('puback')
-    await client.subscribe('devices')
-    expect(list.equals((await client.expect('publish')).payload as Buffer)).toBe(true)
-  })
+  test.each(['tcp', 'ws'] as const)(
+    'a device list of 6 MB is retained over %s',
+    { tags: ['full'] },
+    async (transport) => {
+      const connect = await connectorOf(setUp)
+      const client = await connect('gateway', {}, transport)
+      const list = Buffer.alloc(6_000_000, 'list')
+      await client.publish('devices', list, { qos: 1, messageId: 1, retain: true }).expect('puback')
+      await client.subscribe('devices')
+      expect(list.equals((await client.expect('publish')).payload as Buffer)).toBe(true)
+    },
+  )
 
   test('a long client id, the largest will, and a stack trace among many properties are accepted', async () => {
     const connect = await connectorOf(setUp)

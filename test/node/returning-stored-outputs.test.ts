@@ -54,45 +54,53 @@ async function twoNodes() {
 test.each([
   ['changed', ['old', 'kept', 'after']],
   ['replaced', ['kept', 'after']],
-])('a node from a backup gets what waits for an output that was %s later', long, async (change, expected) => {
-  const { other, startHost, restore, bodies } = await twoNodes()
-  const host = await startHost()
-  if (change === 'replaced') {
-    await host.stored.remove('out')
-    await host.outputs.delete('out')
-  }
-  await host.stored[change === 'changed' ? 'update' : 'create']('out', second)
-  await eventually(() => host.outputs.get('out')).toMatchObject({ lagMessages: 0 })
-  await host.node.close()
-  const before = bodies().length
-  other.publish('u/a', 'kept')
-  restore()
-  await startHost()
-  await eventually(() => other.node.broker.parts.cluster.missedBy(hostName, ['u/#'])).toBeUndefined()
-  await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', filters: ['u/#'] })
-  other.publish('u/a', 'after')
-  await eventually(() => bodies().at(-1)).toBe('after')
-  expect(bodies().slice(before)).toEqual(expected)
-})
+])(
+  'a node from a backup gets what waits for an output that was %s later',
+  { ...long, tags: ['full'] },
+  async (change, expected) => {
+    const { other, startHost, restore, bodies } = await twoNodes()
+    const host = await startHost()
+    if (change === 'replaced') {
+      await host.stored.remove('out')
+      await host.outputs.delete('out')
+    }
+    await host.stored[change === 'changed' ? 'update' : 'create']('out', second)
+    await eventually(() => host.outputs.get('out')).toMatchObject({ lagMessages: 0 })
+    await host.node.close()
+    const before = bodies().length
+    other.publish('u/a', 'kept')
+    restore()
+    await startHost()
+    await eventually(() => other.node.broker.parts.cluster.missedBy(hostName, ['u/#'])).toBeUndefined()
+    await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', filters: ['u/#'] })
+    other.publish('u/a', 'after')
+    await eventually(() => bodies().at(-1)).toBe('after')
+    expect(bodies().slice(before)).toEqual(expected)
+  },
+)
 
 test.each([
   ['changed', ['new', 'old']],
   ['replaced', ['new']],
-])('an evicted node returns with the buffer of an output that was %s', long, async (change, expected) => {
-  const { other, startHost, bodies } = await twoNodes()
-  const { directory } = other.node.broker.destinations
-  await eventually(() => other.node.broker.destinations.outputNodes.reachable([hostName])).toEqual([])
-  ;(other.node.broker.parts.cluster as ClusterNode).evict(hostName)
-  await eventually(() => directory.nodesOf(bufferAddress('out'))).toEqual([otherName])
-  if (change === 'replaced') await other.stored.remove('out')
-  await other.stored[change === 'changed' ? 'update' : 'create']('out', second)
-  await startHost()
-  other.publish('u/a', 'new')
-  await eventually(() => directory.nodesOf(bufferAddress('out'))).toHaveLength(1)
-  await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', lagMessages: 0 })
-  await eventually(bodies).toContain('new')
-  expect([...new Set(bodies())].sort()).toEqual(expected)
-})
+])(
+  'an evicted node returns with the buffer of an output that was %s',
+  { ...long, tags: ['full'] },
+  async (change, expected) => {
+    const { other, startHost, bodies } = await twoNodes()
+    const { directory } = other.node.broker.destinations
+    await eventually(() => other.node.broker.destinations.outputNodes.reachable([hostName])).toEqual([])
+    ;(other.node.broker.parts.cluster as ClusterNode).evict(hostName)
+    await eventually(() => directory.nodesOf(bufferAddress('out'))).toEqual([otherName])
+    if (change === 'replaced') await other.stored.remove('out')
+    await other.stored[change === 'changed' ? 'update' : 'create']('out', second)
+    await startHost()
+    other.publish('u/a', 'new')
+    await eventually(() => directory.nodesOf(bufferAddress('out'))).toHaveLength(1)
+    await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', lagMessages: 0 })
+    await eventually(bodies).toContain('new')
+    expect([...new Set(bodies())].sort()).toEqual(expected)
+  },
+)
 
 test('a buffer gives way to that of another node only when both apply the same outputs', () => {
   const directory = new Directory(noChannel, () => noChannel, {} as FullQueues)

@@ -129,7 +129,7 @@ test('a preview decodes a payload by its format', async () => {
   expect(broken.messages).toMatchObject([{ result: 'dead-letter' }])
 })
 
-test('a loop of outputs ends, and their number is limited', async () => {
+test('a loop of outputs ends, and their number is limited', { tags: ['full'] }, async () => {
   const { stored, outputs, publish } = await outputNode({ durability: 'memory' })
   const create = (at: number) => stored.create(`o${at}`, { to: 'topic', filter: `t${at}`, topic: `'t${at ^ 1}'` })
   for (let at = 0; at < 64; at++) await create(at)
@@ -252,7 +252,7 @@ test('configured outputs with one series start, and raise an alarm until one has
   await eventually(alarms).not.toContain('it has the measurement and tags of a')
 })
 
-test('the commands and defs create, change and remove outputs', async () => {
+test('the commands and defs create, change and remove outputs', { tags: ['full'] }, async () => {
   const { run } = await startAdministered()
   const files = new AuthFiles()
   const ok = async (...args: string[]): Promise<string> => {
@@ -277,37 +277,41 @@ test('the commands and defs create, change and remove outputs', async () => {
   expect(await ok('defs', 'export')).not.toContain('storedOutputs')
 })
 
-test('in a cluster, one creation wins, misses no message, and needs all nodes', { timeout: 120_000 }, async () => {
-  const { url, connectors, bodies } = await webhook()
-  const directory = join(temporaryFolder(), 'identity')
-  await initCluster(directory)
-  const start = (node: string, seed?: string) =>
-    outputNode({ connectors, cluster: { directory, node, listen: '127.0.0.1:0', ...(seed && { join: [seed] }) } })
-  const a = await start('a')
-  const [b, c] = [await start('b', a.node.cluster!.address), await start('c', a.node.cluster!.address)]
-  const nodes = [a, b, c]
-  for (const { node } of nodes)
-    await eventually(() => node.broker.destinations.outputNodes.reachable(['a', 'b', 'c'])).toHaveLength(3)
-  await c.reload({ connectors: {} })
-  await expect(a.stored.create('out', definition)).rejects.toThrow('is missing on node c')
-  await c.reload({ connectors: { hook: { to: `${url}/other` } } })
-  await expect(a.stored.create('out', definition)).rejects.toThrow('differs')
-  await c.reload()
-  const sent: string[] = []
-  const expectDelivery = async (topic: string): Promise<void> => {
-    for (const { publish } of nodes) publish(topic, sent[sent.push(`m${sent.length}`) - 1]!)
-    await eventually(() => bodies().sort()).toEqual(sent)
-    await eventually(() => a.outputs.get('out')).toMatchObject({ lagMessages: 0, dropped: 0 })
-  }
-  const attempts = nodes.map(({ stored }) => stored.create('out', definition))
-  await Promise.any(attempts)
-  await expectDelivery('t/a')
-  expect((await Promise.allSettled(attempts)).filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
-  await b.stored.update('out', { ...definition, filter: 'u/#' })
-  await expectDelivery('u/a')
-  expect(await c.stored.remove('out')).toEqual({ unsent: 0 })
-  await a.stored.create('out', definition)
-  await expectDelivery('t/a')
-  await c.node.close()
-  await expect(a.stored.update('out', definition)).rejects.toThrow('node c')
-})
+test(
+  'in a cluster, one creation wins, misses no message, and needs all nodes',
+  { tags: ['full'], timeout: 120_000 },
+  async () => {
+    const { url, connectors, bodies } = await webhook()
+    const directory = join(temporaryFolder(), 'identity')
+    await initCluster(directory)
+    const start = (node: string, seed?: string) =>
+      outputNode({ connectors, cluster: { directory, node, listen: '127.0.0.1:0', ...(seed && { join: [seed] }) } })
+    const a = await start('a')
+    const [b, c] = [await start('b', a.node.cluster!.address), await start('c', a.node.cluster!.address)]
+    const nodes = [a, b, c]
+    for (const { node } of nodes)
+      await eventually(() => node.broker.destinations.outputNodes.reachable(['a', 'b', 'c'])).toHaveLength(3)
+    await c.reload({ connectors: {} })
+    await expect(a.stored.create('out', definition)).rejects.toThrow('is missing on node c')
+    await c.reload({ connectors: { hook: { to: `${url}/other` } } })
+    await expect(a.stored.create('out', definition)).rejects.toThrow('differs')
+    await c.reload()
+    const sent: string[] = []
+    const expectDelivery = async (topic: string): Promise<void> => {
+      for (const { publish } of nodes) publish(topic, sent[sent.push(`m${sent.length}`) - 1]!)
+      await eventually(() => bodies().sort()).toEqual(sent)
+      await eventually(() => a.outputs.get('out')).toMatchObject({ lagMessages: 0, dropped: 0 })
+    }
+    const attempts = nodes.map(({ stored }) => stored.create('out', definition))
+    await Promise.any(attempts)
+    await expectDelivery('t/a')
+    expect((await Promise.allSettled(attempts)).filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
+    await b.stored.update('out', { ...definition, filter: 'u/#' })
+    await expectDelivery('u/a')
+    expect(await c.stored.remove('out')).toEqual({ unsent: 0 })
+    await a.stored.create('out', definition)
+    await expectDelivery('t/a')
+    await c.node.close()
+    await expect(a.stored.update('out', definition)).rejects.toThrow('node c')
+  },
+)

@@ -47,18 +47,22 @@ test.for([
   { name: 'presence events of another node', filter: '$events/#', cause: visit, node: 'b', others: {} },
   { name: 'republished events', filter: 'd/#', cause: visit, node: 'a', others: relay('$events/#', "'d/a'") },
   { name: 'dead letters', filter: '$dlq/#', cause: junk, node: 'a', others: relay('in/#', 'payload.a', 'b') },
-])('$name use the share of the user that they are about', async ({ filter, cause, node, others }) => {
-  const { cluster, output } = await start(filter, others)
-  for (let n = 0; n < 45; n++) cause(cluster, node, 'eve')
-  cluster.run(2000)
-  expect(output.source.fullOwners).toEqual(['[null,"eve"]'])
-  const before = output.stats().lagMessages
-  cause(cluster, node, 'ann')
-  cluster.run(2000)
-  expect(output.stats().lagMessages).toBeGreaterThan(before)
-  const { client, user } = output.source.read(0, true)!.message.origin
-  expect([client, user]).toEqual(['', ''])
-})
+])(
+  '$name use the share of the user that they are about',
+  { tags: ['full'] },
+  async ({ filter, cause, node, others }) => {
+    const { cluster, output } = await start(filter, others)
+    for (let n = 0; n < 45; n++) cause(cluster, node, 'eve')
+    cluster.run(2000)
+    expect(output.source.fullOwners).toEqual(['[null,"eve"]'])
+    const before = output.stats().lagMessages
+    cause(cluster, node, 'ann')
+    cluster.run(2000)
+    expect(output.stats().lagMessages).toBeGreaterThan(before)
+    const { client, user } = output.source.read(0, true)!.message.origin
+    expect([client, user]).toEqual(['', ''])
+  },
+)
 
 test('messages that a full buffer does not take count as dropped', async () => {
   const { cluster, output } = await start('d/#')

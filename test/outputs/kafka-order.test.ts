@@ -43,7 +43,7 @@ test.each([
   ['writes that would be stored', 120_000],
   ['large writes that would be stored', 120_000],
   ['large writes', 9000],
-])('if %s close the connection for %i ms, all records arrive in order', async (outage, ms) => {
+])('if %s close the connection for %i ms, all records arrive in order', { tags: ['full'] }, async (outage, ms) => {
   const { kafka, elapsedMs, run } = await sending(large, 1, 1)
   kafka.judge = ({ length }, partition) => (elapsedMs() < ms && outages[outage]!(length, partition) ? 'close' : 0)
   expect(await run()).toEqual({ stored: [0, 1, 2], letters: [] })
@@ -59,11 +59,15 @@ test.each([
   [[1, large, 1], [0, 2], [1]],
   [[large], [], [0]],
   [[large, large, 2 * large, 1_060_000, large], [3], [0, 1, 2, 4]],
-])('of the sizes %j, only those above the limit of a request become dead letters', async (sizes, stored, letters) => {
-  const { kafka, run } = await sending(...sizes)
-  kafka.maxRequestBytes = 1_080_000
-  expect(await run(30_000)).toEqual({ stored, letters })
-})
+])(
+  'of the sizes %j, only those above the limit of a request become dead letters',
+  { tags: ['full'] },
+  async (sizes, stored, letters) => {
+    const { kafka, run } = await sending(...sizes)
+    kafka.maxRequestBytes = 1_080_000
+    expect(await run(30_000)).toEqual({ stored, letters })
+  },
+)
 
 test('no record passes a refused one that waits for room among the dead letters', async () => {
   const { kafka, source, elapsedMs, run } = await sending(6000, 1, 1)

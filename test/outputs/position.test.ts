@@ -398,12 +398,16 @@ describe('the position in a database', () => {
     ['a', '1 dump 2 stream:s expire 2 restore', 'A 0 3-4'],
     ['a', '1 dump 2 stream:s expire filter:t 2 restore', 'A 0 3-4'],
     ['ab', '1 dump 2 stream:s expire 2 restore wait', 'A 0 3-4'],
-  ])('lost messages that are no longer stored are counted once, on %s: %s', (nodes, steps, result) => {
-    const story = new Story(nodes)
-    expect([story.tell(steps), story.stats.dropped]).toEqual([result, 2])
-    expect(story.warnings[0]).toContain('has lost data')
-    expect([story.tell('pause resume crash wait'), story.stats.dropped]).toEqual([result, 2])
-  })
+  ])(
+    'lost messages that are no longer stored are counted once, on %s: %s',
+    { tags: ['full'] },
+    (nodes, steps, result) => {
+      const story = new Story(nodes)
+      expect([story.tell(steps), story.stats.dropped]).toEqual([result, 2])
+      expect(story.warnings[0]).toContain('has lost data')
+      expect([story.tell('pause resume crash wait'), story.stats.dropped]).toEqual([result, 2])
+    },
+  )
 
   test('a database that refuses a refill for long does not displace what is known of it', () => {
     const story = new Story('a')

@@ -14,37 +14,41 @@ const seed = givenSeed ?? 0
 const rounds = caseCount(5, 5, 100)
 const timeout = 300_000 + rounds * 20_000
 
-test.runIf(canMount)('InfluxDB and godwit fail: no message is lost, doubled or out of order', { timeout }, async () => {
-  const disk = temporary()
-  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32m', 'tmpfs', disk])
-  onTestFinished(() => void execFileSync('umount', [disk]))
-  const server = await Influxd.create('', disk)
-  const filler = join(disk, 'filler')
-  await outputRounds({
-    config: `outputs: { points: { filter: 'rounds/#', to: '${server.to}' } }`,
-    rounds,
-    seed,
-    isExactlyOnce: true,
-    destination: {
-      kill: () => server.end('SIGKILL'),
-      stop: () => server.end('SIGTERM'),
-      start: () => server.start(),
-      pause: () => server.signal('SIGSTOP'),
-      resume: () => server.signal('SIGCONT'),
-      fill: () => expect(() => writeFileSync(filler, Buffer.alloc(33 * 2 ** 20))).toThrow('ENOSPC'),
-      // After a failed write of its log, InfluxDB refuses points until it is restarted. That start cuts off the incomplete
-      // entry, and InfluxDB 1.6 loses the points that it confirms from then until the next start. So godwit cannot reach it then.
-      async free() {
-        await server.end('SIGKILL')
-        rmSync(filler)
-        await server.start(await freePort())
-        await server.end('SIGKILL')
-        await server.start()
+test.runIf(canMount)(
+  'InfluxDB and godwit fail: no message is lost, doubled or out of order',
+  { tags: ['full'], timeout },
+  async () => {
+    const disk = temporary()
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32m', 'tmpfs', disk])
+    onTestFinished(() => void execFileSync('umount', [disk]))
+    const server = await Influxd.create('', disk)
+    const filler = join(disk, 'filler')
+    await outputRounds({
+      config: `outputs: { points: { filter: 'rounds/#', to: '${server.to}' } }`,
+      rounds,
+      seed,
+      isExactlyOnce: true,
+      destination: {
+        kill: () => server.end('SIGKILL'),
+        stop: () => server.end('SIGTERM'),
+        start: () => server.start(),
+        pause: () => server.signal('SIGSTOP'),
+        resume: () => server.signal('SIGCONT'),
+        fill: () => expect(() => writeFileSync(filler, Buffer.alloc(33 * 2 ** 20))).toThrow('ENOSPC'),
+        // After a failed write of its log, InfluxDB refuses points until it is restarted. That start cuts off the incomplete
+        // entry, and InfluxDB 1.6 loses the points that it confirms from then until the next start. So godwit cannot reach it then.
+        async free() {
+          await server.end('SIGKILL')
+          rmSync(filler)
+          await server.start(await freePort())
+          await server.end('SIGKILL')
+          await server.start()
+        },
+        received: async () => (await server.query('select n from points')).map(({ n }) => Number(n)),
       },
-      received: async () => (await server.query('select n from points')).map(({ n }) => Number(n)),
-    },
-  })
-})
+    })
+  },
+)
 
 test('a webhook and godwit fail: a receiver that drops known ids has each message once', { timeout }, async () => {
   let state: 'up' | 'down' | 'paused' | 'full' = 'up'
@@ -81,7 +85,7 @@ test('a webhook and godwit fail: a receiver that drops known ids has each messag
 
 test(
   'with bad messages, outages and reloads, good ones arrive, bad ones are letters, and the state is true',
-  { timeout },
+  { tags: ['full'], timeout },
   async () => {
     // Most of the time is waiting. Each must end before the servers do.
     const results = await Promise.allSettled([mixedPostgres(), mixedInfluxdb(), mixedWebhook()])

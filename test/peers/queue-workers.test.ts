@@ -75,6 +75,10 @@ async function workOff(version: 4 | 5, crashing: Library, slow: Library): Promis
 }
 
 // Both run at once, because each waits 30 s for the jobs of the hanging worker.
-test('a crashing, a hanging, a slow and a healthy worker do 300 jobs, and only the bad job is a dead letter', async () => {
-  await Promise.all([workOff(4, 'paho', 'mqttJs'), workOff(5, 'mqttJs', 'paho')])
-})
+test(
+  'a crashing, a hanging, a slow and a healthy worker do 300 jobs, and only the bad job is a dead letter',
+  { tags: ['full'] },
+  async () => {
+    await Promise.all([workOff(4, 'paho', 'mqttJs'), workOff(5, 'mqttJs', 'paho')])
+  },
+)

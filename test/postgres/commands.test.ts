@@ -140,7 +140,7 @@ test('a broker starts from a backup after its copy is deleted', slow, async () =
   expect(JSON.parse(await run('replica verify --json'))).toMatchObject({ retained: 1 })
 })
 
-test('a stand-in is listed, and ends when it leaves the cluster', slow, async () => {
+test('a stand-in is listed, and ends when it leaves the cluster', { ...slow, tags: ['full'] }, async () => {
   const env = { GODWIT_REPLICA: (await startPostgres()).url }
   const cluster = await Cluster.start(['a', 'b', 'c'], undefined, [], env)
   const on = (node: string) => shell((args) => godwit(args, { env: { ...env, GODWIT_DATA: cluster.node(node).data } }))

@@ -243,7 +243,7 @@ test('a server that restarts behind a pooler is no second primary', async () => 
   expect(await remove()).toBe(true)
 })
 
-test('a commit reads no more pages after thousands of commits under an open snapshot', async () => {
+test('a commit reads no more pages after thousands of commits under an open snapshot', { tags: ['full'] }, async () => {
   const { url, port, query } = await startPostgres()
   await query('alter system set fsync = off')
   await query('select pg_reload_conf()')

@@ -8,28 +8,32 @@ import { Link } from './link.ts'
 import { Load } from './load.ts'
 import { binaries, startPostgres, unprivileged } from './server.ts'
 
-test('a single broker loses nothing when it is restarted, loses its disk, or is replaced while it runs', async () => {
-  const { url } = await startPostgres()
-  const [old, next] = [new Broker('old', { url }), new Broker('next', { url })]
-  await old.startFirst()
-  const load = new Load([old], 1)
-  await load.start()
-  for (const losesDisk of [false, true]) {
-    await old.kill(losesDisk)
-    await old.start()
+test(
+  'a single broker loses nothing when it is restarted, loses its disk, or is replaced while it runs',
+  { tags: ['full'] },
+  async () => {
+    const { url } = await startPostgres()
+    const [old, next] = [new Broker('old', { url }), new Broker('next', { url })]
+    await old.startFirst()
+    const load = new Load([old], 1)
+    await load.start()
+    for (const losesDisk of [false, true]) {
+      await old.kill(losesDisk)
+      await old.start()
+      await load.progress()
+    }
+    await next.start()
+    const { code, err } = await old.program.ended()
+    expect(code).not.toBe(0)
+    expect(err).toContain('this node was replaced')
+    // As when the host name of the broker gets the new address.
+    old.port = next.port
     await load.progress()
-  }
-  await next.start()
-  const { code, err } = await old.program.ended()
-  expect(code).not.toBe(0)
-  expect(err).toContain('this node was replaced')
-  // As when the host name of the broker gets the new address.
-  old.port = next.port
-  await load.progress()
-  await load.verify()
-  next.program.signal('SIGTERM')
-  expect(await next.program.code).toBe(0)
-})
+    await load.verify()
+    next.program.signal('SIGTERM')
+    expect(await next.program.code).toBe(0)
+  },
+)
 
 test('a broker in a program emits `failed` when another one takes over its replica', async () => {
   const { url } = await startPostgres()
@@ -64,6 +68,7 @@ test('the file `restored` in an empty data directory sets the gap of the streams
 
 test.each(['reject', 'continue'])(
   'the copy is complete after an outage with whenUnreachable: %s',
+  { tags: ['full'] },
   async (whenUnreachable) => {
     const link = await Link.to((await startPostgres()).port)
     const broker = new Broker('broker', {

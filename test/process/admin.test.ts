@@ -11,7 +11,7 @@ const anyPort = ['--listen', 'tcp://127.0.0.1:0']
 const adminOf = (text: string): string | undefined => /^ {2}admin: (http:\/\/\S+)$/m.exec(text)?.[1]
 
 describe('admin listener of godwit start', () => {
-  test('prints its URL and writes it to the data directory until the broker stops', async () => {
+  test('prints its URL and writes it to the data directory until the broker stops', { tags: ['full'] }, async () => {
     const data = join(temporary(), 'data')
     const { program } = await startGodwit([...anyPort, '--data', data, '--admin', '127.0.0.1:0'])
     const url = adminOf(program.out.text)
@@ -54,7 +54,7 @@ describe('admin listener of godwit start', () => {
     )
   })
 
-  test('exits with 3 when other users can read the token file', async () => {
+  test('exits with 3 when other users can read the token file', { tags: ['full'] }, async () => {
     const data = join(temporary(), 'data')
     const first = await startGodwit([...anyPort, '--data', data])
     first.program.signal('SIGTERM')
@@ -70,12 +70,12 @@ describe('admin listener of godwit start', () => {
     ['--admin off', ['--admin', 'off']],
     ['--durability memory', ['--durability', 'memory']],
   ] as const)
-    test(`is not started with ${name}`, async () => {
+    test(`is not started with ${name}`, { tags: ['full'] }, async () => {
       const { program } = await startGodwit([...anyPort, ...args])
       expect(adminOf(program.out.text)).toBeUndefined()
     })
 
-  test('a restart after kill -9 replaces the old URL in the data directory', async () => {
+  test('a restart after kill -9 replaces the old URL in the data directory', { tags: ['full'] }, async () => {
     const data = join(temporary(), 'data')
     const first = await startGodwit([...anyPort, '--data', data])
     await first.program.kill()

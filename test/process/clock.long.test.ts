@@ -222,14 +222,18 @@ describe('a restart after a clock change keeps sessions and messages', () => {
     ['forward by a day', [day]],
     ['forward by 50 years, then back by one', [50 * 365 * day, 49 * 365 * day]],
   ] as const
-  test.each(whole === undefined ? jumps.slice(0, 1) : jumps)('%s', { timeout: 30_000 }, async (_, shifts) => {
-    const scenario = await Scenario.begin(shifts)
-    await scenario.cause({ name: '', shifts })
-    await scenario.flush()
-    const next = await scenario.restart(shifts.at(-1)!)
-    await next.checkStored()
-    // The certificate of the test expires within 50 years.
-    const lines = next.program.err.text.split('\n').filter((line) => !line.includes('cert.pem has expired'))
-    expect(lines.join('\n')).not.toMatch(/error|warn/i)
-  })
+  test.each(whole === undefined ? jumps.slice(0, 1) : jumps)(
+    '%s',
+    { tags: ['full'], timeout: 30_000 },
+    async (_, shifts) => {
+      const scenario = await Scenario.begin(shifts)
+      await scenario.cause({ name: '', shifts })
+      await scenario.flush()
+      const next = await scenario.restart(shifts.at(-1)!)
+      await next.checkStored()
+      // The certificate of the test expires within 50 years.
+      const lines = next.program.err.text.split('\n').filter((line) => !line.includes('cert.pem has expired'))
+      expect(lines.join('\n')).not.toMatch(/error|warn/i)
+    },
+  )
 })

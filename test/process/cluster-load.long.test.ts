@@ -29,7 +29,7 @@ test('kill -9 of each node in turn', { timeout: 600_000 }, () =>
   }),
 )
 
-test('kill -9 of two nodes at once, then of all three', { timeout: 600_000 }, () =>
+test('kill -9 of two nodes at once, then of all three', { tags: ['full'], timeout: 600_000 }, () =>
   underLoad(async (cluster, load) => {
     const [a, b, c] = cluster.nodes
     await Promise.all([a!.kill(), b!.kill()])
@@ -41,7 +41,7 @@ test('kill -9 of two nodes at once, then of all three', { timeout: 600_000 }, ()
   }),
 )
 
-test('SIGSTOP of a node until the others consider it dead, then SIGCONT', { timeout: 600_000 }, () =>
+test('SIGSTOP of a node until the others consider it dead, then SIGCONT', { tags: ['full'], timeout: 600_000 }, () =>
   underLoad(async (cluster, load) => {
     const stopped = cluster.node('b')
     stopped.freeze()
@@ -53,7 +53,7 @@ test('SIGSTOP of a node until the others consider it dead, then SIGCONT', { time
   }),
 )
 
-test('rolling restart', { timeout: 600_000 }, () =>
+test('rolling restart', { tags: ['full'], timeout: 600_000 }, () =>
   underLoad(async (cluster, load) => {
     for (const node of cluster.nodes) {
       await node.stop()

@@ -153,7 +153,7 @@ describe('three nodes', () => {
     await sees(b, 'c', undefined)
   })
 
-  test('drain moves the sessions to other nodes and stops the node', async () => {
+  test('drain moves the sessions to other nodes and stops the node', { tags: ['full'] }, async () => {
     const { a, c } = await startThree()
     await createSession(c)
     const publisher = await client(a)
@@ -164,7 +164,7 @@ describe('three nodes', () => {
     expect(await after.received(1)).toEqual(['kept'])
   })
 
-  test('leave requires --yes when sessions would be lost', async () => {
+  test('leave requires --yes when sessions would be lost', { tags: ['full'] }, async () => {
     const { a, c } = await startThree()
     await createSession(c)
     expect(await command(['leave'], c)).toMatchObject({ code: 2 })
@@ -184,35 +184,39 @@ describe('cluster identity', () => {
     expect((await godwit(['cluster', 'init', identity]).ended()).code).not.toBe(0)
   })
 
-  test('a node without the identity folder joins with a one-time token, which it does not need to restart', async () => {
-    const cluster = await Cluster.start(['a'])
-    const a = cluster.node('a')
-    const token = await godwit(['cluster', 'token', '--cluster', a.identity!]).ended()
-    expect(token).toMatchObject({ code: 0 })
-    const args = (name: string, data: string, links: number): string[] => [
-      '--node',
-      name,
-      '--cluster-listen',
-      `127.0.0.1:${links}`,
-      '--join',
-      a.linkAddress,
-      '--listen',
-      'tcp://127.0.0.1:0',
-      '--data',
-      data,
-    ]
-    const [folder, links] = [temporary(), await freePort()]
-    const withToken = ['--join-token', token.out.trim()]
-    const first = await startGodwit([...withToken, ...args('d', join(folder, 'd'), links)])
-    await sees(a, 'd', 'alive')
-    first.program.signal('SIGTERM')
-    expect(await first.program.code).toBe(0)
-    await startGodwit(args('d', join(folder, 'd'), links))
-    await sees(a, 'd', 'alive')
-    const again = await godwit(['start', ...withToken, ...args('e', join(folder, 'e'), await freePort())]).ended()
-    expect(again.code).not.toBe(0)
-    expect(again.err).toContain('the token has already been used')
-  })
+  test(
+    'a node without the identity folder joins with a one-time token, which it does not need to restart',
+    { tags: ['full'] },
+    async () => {
+      const cluster = await Cluster.start(['a'])
+      const a = cluster.node('a')
+      const token = await godwit(['cluster', 'token', '--cluster', a.identity!]).ended()
+      expect(token).toMatchObject({ code: 0 })
+      const args = (name: string, data: string, links: number): string[] => [
+        '--node',
+        name,
+        '--cluster-listen',
+        `127.0.0.1:${links}`,
+        '--join',
+        a.linkAddress,
+        '--listen',
+        'tcp://127.0.0.1:0',
+        '--data',
+        data,
+      ]
+      const [folder, links] = [temporary(), await freePort()]
+      const withToken = ['--join-token', token.out.trim()]
+      const first = await startGodwit([...withToken, ...args('d', join(folder, 'd'), links)])
+      await sees(a, 'd', 'alive')
+      first.program.signal('SIGTERM')
+      expect(await first.program.code).toBe(0)
+      await startGodwit(args('d', join(folder, 'd'), links))
+      await sees(a, 'd', 'alive')
+      const again = await godwit(['start', ...withToken, ...args('e', join(folder, 'e'), await freePort())]).ended()
+      expect(again.code).not.toBe(0)
+      expect(again.err).toContain('the token has already been used')
+    },
+  )
 
   test('start exits with 3 when the identity folder is empty', async () => {
     const args = ['--node', 'a', '--cluster-listen', '127.0.0.1:0', '--listen', 'tcp://127.0.0.1:0']

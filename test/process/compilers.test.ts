@@ -22,6 +22,7 @@ test.each([
   { options: ['--no-opt'], isOptimized: false },
 ])(
   'with the options $options, hot code is optimized after the start: $isOptimized',
+  { tags: ['full'] },
   async ({ options, isOptimized }) => {
     const script = join(temporary(), 'hot.cjs')
     writeFileSync(script, hotLoop)

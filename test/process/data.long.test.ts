@@ -102,30 +102,34 @@ describe('start refuses a data directory', () => {
   })
 })
 
-test('store.segmentBytes can be increased and decreased without loss of messages', { timeout: 600_000 }, async () => {
-  const data = join(temporary(), 'data')
-  const file = join(temporary(), 'payload')
-  writeFileSync(file, Buffer.alloc(700_000, 'x'))
-  const topics: string[] = []
-  const files: number[] = []
-  for (const segmentBytes of ['1048576', '67108864', '2097152']) {
-    const env = { GODWIT_LIMITS_SYS_SECONDS: '0', GODWIT_STORE_SEGMENT_BYTES: segmentBytes }
-    const { program, port } = await startGodwit([...listen, '--data', data], { env })
-    for (let count = 0; count < 3; count++) {
-      const topic = `a/${segmentBytes}/${count}`
-      const published = await godwit(['pub', '-p', String(port), '-t', topic, '-f', file, '-q', '1', '-r']).ended()
-      expect(published.code).toBe(0)
-      topics.push(topic)
+test(
+  'store.segmentBytes can be increased and decreased without loss of messages',
+  { tags: ['full'], timeout: 600_000 },
+  async () => {
+    const data = join(temporary(), 'data')
+    const file = join(temporary(), 'payload')
+    writeFileSync(file, Buffer.alloc(700_000, 'x'))
+    const topics: string[] = []
+    const files: number[] = []
+    for (const segmentBytes of ['1048576', '67108864', '2097152']) {
+      const env = { GODWIT_LIMITS_SYS_SECONDS: '0', GODWIT_STORE_SEGMENT_BYTES: segmentBytes }
+      const { program, port } = await startGodwit([...listen, '--data', data], { env })
+      for (let count = 0; count < 3; count++) {
+        const topic = `a/${segmentBytes}/${count}`
+        const published = await godwit(['pub', '-p', String(port), '-t', topic, '-f', file, '-q', '1', '-r']).ended()
+        expect(published.code).toBe(0)
+        topics.push(topic)
+      }
+      const seen = ['sub', '-p', String(port), '-t', 'a/#', '-F', '%t %l', '-C', String(topics.length)]
+      const { out } = await godwit(seen).ended()
+      expect(out.trim().split('\n').sort()).toEqual(topics.map((topic) => `${topic} 700000`).sort())
+      files.push(readdirSync(join(data, 'log')).length)
+      program.signal('SIGKILL')
+      await program.code
     }
-    const seen = ['sub', '-p', String(port), '-t', 'a/#', '-F', '%t %l', '-C', String(topics.length)]
-    const { out } = await godwit(seen).ended()
-    expect(out.trim().split('\n').sort()).toEqual(topics.map((topic) => `${topic} 700000`).sort())
-    files.push(readdirSync(join(data, 'log')).length)
-    program.signal('SIGKILL')
-    await program.code
-  }
-  expect(files).toEqual([2, 2, 4])
-})
+    expect(files).toEqual([2, 2, 4])
+  },
+)
 
 test('a second broker and `godwit store` refuse a data directory in use, and name the process', async () => {
   const data = join(temporary(), 'data')

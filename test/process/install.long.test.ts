@@ -58,21 +58,25 @@ test('the package works when installed from a tarball', async () => {
   await expectWorks(await projectWith(join(folder, filename)), 'typescript')
 }, 300_000)
 
-test('the package works when installed from a git URL, where npm builds it', async () => {
-  const repository = temporary()
-  for (const name of ['src', 'scripts', 'tsconfig.json', 'tsconfig.build.json', 'package-lock.json'])
-    cpSync(join(root, name), join(repository, name), { recursive: true })
-  const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest
-  // Only the devDependencies that the build needs, because installing all of them is slow.
-  const needed = Object.entries(manifest.devDependencies).filter(([name]) =>
-    /^(typescript-native|rolldown|vite|preact|uplot|@types\/.*)$/.test(name),
-  )
-  const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
-  writeFileSync(join(repository, 'package.json'), text)
-  await succeeds(repository, 'git', 'init', '-q')
-  await succeeds(repository, 'git', 'add', '.')
-  const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
-  await succeeds(repository, 'git', ...author, 'commit', '-q', '-m', 'Add the sources')
+test(
+  'the package works when installed from a git URL, where npm builds it',
+  { tags: ['full'], timeout: 300_000 },
+  async () => {
+    const repository = temporary()
+    for (const name of ['src', 'scripts', 'tsconfig.json', 'tsconfig.build.json', 'package-lock.json'])
+      cpSync(join(root, name), join(repository, name), { recursive: true })
+    const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest
+    // Only the devDependencies that the build needs, because installing all of them is slow.
+    const needed = Object.entries(manifest.devDependencies).filter(([name]) =>
+      /^(typescript-native|rolldown|vite|preact|uplot|@types\/.*)$/.test(name),
+    )
+    const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
+    writeFileSync(join(repository, 'package.json'), text)
+    await succeeds(repository, 'git', 'init', '-q')
+    await succeeds(repository, 'git', 'add', '.')
+    const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
+    await succeeds(repository, 'git', ...author, 'commit', '-q', '-m', 'Add the sources')
 
-  await expectWorks(await projectWith(`git+${pathToFileURL(repository).href}`), 'typescript-native')
-}, 300_000)
+    await expectWorks(await projectWith(`git+${pathToFileURL(repository).href}`), 'typescript-native')
+  },
+)

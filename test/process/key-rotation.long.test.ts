@@ -11,7 +11,7 @@ async function succeeds(...words: string[]): Promise<string> {
   return out.trim()
 }
 
-test('a key rotation of three nodes under load loses no message', { timeout: 300_000 }, async () => {
+test('a key rotation of three nodes under load loses no message', { tags: ['full'], timeout: 300_000 }, async () => {
   const cluster = await Cluster.start(['a', 'b'])
   const a = cluster.node('a')
   const directory = ['--cluster', a.identity!]

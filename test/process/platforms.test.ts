@@ -15,27 +15,31 @@ function on(platform: string): ProgramOptions {
 test.each([
   ['win32', 'SIGHUP'],
   ['darwin', 'SIGTERM'],
-] as const)('as on %s, a long data path is locked, and survives a crash and a backup', async (platform, stop) => {
-  const folder = temporary()
-  const data = join(folder, 'd'.repeat(120))
-  const args = ['--listen', 'tcp://127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', data]
-  const command = (...words: string[]) => godwit(words, on(platform)).ended()
-  const first = await startGodwit(args, on(platform))
-  const client = await connectAsync(`mqtt://127.0.0.1:${first.port}`)
-  await client.publishAsync('kept', 'value', { qos: 1, retain: true })
-  await client.endAsync()
-  expect((await command('start', ...args)).err).toContain(`in use by another broker (process ${first.program.pid})`)
-  await first.program.kill()
+] as const)(
+  'as on %s, a long data path is locked, and survives a crash and a backup',
+  { tags: ['full'] },
+  async (platform, stop) => {
+    const folder = temporary()
+    const data = join(folder, 'd'.repeat(120))
+    const args = ['--listen', 'tcp://127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', data]
+    const command = (...words: string[]) => godwit(words, on(platform)).ended()
+    const first = await startGodwit(args, on(platform))
+    const client = await connectAsync(`mqtt://127.0.0.1:${first.port}`)
+    await client.publishAsync('kept', 'value', { qos: 1, retain: true })
+    await client.endAsync()
+    expect((await command('start', ...args)).err).toContain(`in use by another broker (process ${first.program.pid})`)
+    await first.program.kill()
 
-  expect(await command('backup', 'create', join(folder, 'backups'), '--data', data)).toMatchObject({ code: 0 })
-  const backup = join(folder, 'backups', readdirSync(join(folder, 'backups'))[0]!)
-  expect(await command('restore', backup, '--data', data, '--replace', '--yes')).toMatchObject({ code: 0 })
-  const { program } = await startGodwit(args, on(platform))
-  expect((await command('retained', 'get', 'kept', '--data', data)).out).toContain('value')
-  program.signal(stop)
-  expect(await program.code).toBe(0)
-  expect(readdirSync(join(data, 'lock')).filter((name) => name.endsWith('.lock'))).toEqual([])
-})
+    expect(await command('backup', 'create', join(folder, 'backups'), '--data', data)).toMatchObject({ code: 0 })
+    const backup = join(folder, 'backups', readdirSync(join(folder, 'backups'))[0]!)
+    expect(await command('restore', backup, '--data', data, '--replace', '--yes')).toMatchObject({ code: 0 })
+    const { program } = await startGodwit(args, on(platform))
+    expect((await command('retained', 'get', 'kept', '--data', data)).out).toContain('value')
+    program.signal(stop)
+    expect(await program.code).toBe(0)
+    expect(readdirSync(join(data, 'lock')).filter((name) => name.endsWith('.lock'))).toEqual([])
+  },
+)
 
 test('as on Windows, the name of an open file is free after its removal, and secrets have any mode', async () => {
   const folder = temporary()

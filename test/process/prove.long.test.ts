@@ -16,7 +16,7 @@ test('finds no lost message after kill -9', async () => {
   expect(Math.min(...Object.values(outcome.acknowledged), ...Object.values(outcome.delivered))).toBeGreaterThan(0)
 }, 600_000)
 
-test('reports lost data for a broker that deletes its data at each start', async () => {
+test('reports lost data for a broker that deletes its data at each start', { tags: ['full'] }, async () => {
   const folder = temporary()
   const forgetful = join(folder, 'forgetful.mjs')
   writeFileSync(

@@ -31,7 +31,7 @@ describe.skipIf(!canMount)('on a read-only file system', () => {
       'token',
     ],
   ] as const)
-    test(`${what}: the error names the path and the cause`, async () => {
+    test(`${what}: the error names the path and the cause`, { tags: ['full'] }, async () => {
       const folder = folderWith(files)
       readOnly(folder)
       // Absolute paths, because a process with the mount as its working directory would prevent unmounting.
@@ -41,32 +41,40 @@ describe.skipIf(!canMount)('on a read-only file system', () => {
       expect(err).toContain(path)
     })
 
-  test('the log folder in a data directory: the error names the data directory and the cause', async () => {
-    const data = join(temporary(), 'data')
-    const { program } = await startGodwit([...listen, '--data', data])
-    program.signal('SIGTERM')
-    await program.ended()
-    readOnly(join(data, 'log'))
-    const { code, err } = await godwit(['start', ...listen, '--data', data]).ended()
-    expect([code, err]).toEqual([3, expect.stringContaining(`error: ${data} cannot be used: EROFS: read-only`)])
-  })
+  test(
+    'the log folder in a data directory: the error names the data directory and the cause',
+    { tags: ['full'] },
+    async () => {
+      const data = join(temporary(), 'data')
+      const { program } = await startGodwit([...listen, '--data', data])
+      program.signal('SIGTERM')
+      await program.ended()
+      readOnly(join(data, 'log'))
+      const { code, err } = await godwit(['start', ...listen, '--data', data]).ended()
+      expect([code, err]).toEqual([3, expect.stringContaining(`error: ${data} cannot be used: EROFS: read-only`)])
+    },
+  )
 
-  test('the broker starts with secrets as Kubernetes mounts them, and writes the audit log to the data directory', async () => {
-    const folder = folderWith({
-      'godwit.yaml':
-        'audit: { file: audit.log }\nauth: { users: users.yaml, jwt: { issuer: a, audience: b, secretFile: jwt }, ' +
-        "http: { url: 'http://127.0.0.1:9/', tokenFile: http } }",
-    })
-    mkdirSync(join(folder, '..1'))
-    symlinkSync('..1', join(folder, '..data'))
-    for (const [name, text] of Object.entries({ 'users.yaml': '', jwt: 's'.repeat(32), http: 'token' })) {
-      writeFileSync(join(folder, '..1', name), text)
-      chmodSync(join(folder, '..1', name), 0o440)
-      symlinkSync(join('..data', name), join(folder, name))
-    }
-    readOnly(folder)
-    const data = join(temporary(), 'data')
-    await startGodwit([...listen, '--data', data, '--config', join(folder, 'godwit.yaml')])
-    expect(existsSync(join(data, 'audit.log'))).toBe(true)
-  })
+  test(
+    'the broker starts with secrets as Kubernetes mounts them, and writes the audit log to the data directory',
+    { tags: ['full'] },
+    async () => {
+      const folder = folderWith({
+        'godwit.yaml':
+          'audit: { file: audit.log }\nauth: { users: users.yaml, jwt: { issuer: a, audience: b, secretFile: jwt }, ' +
+          "http: { url: 'http://127.0.0.1:9/', tokenFile: http } }",
+      })
+      mkdirSync(join(folder, '..1'))
+      symlinkSync('..1', join(folder, '..data'))
+      for (const [name, text] of Object.entries({ 'users.yaml': '', jwt: 's'.repeat(32), http: 'token' })) {
+        writeFileSync(join(folder, '..1', name), text)
+        chmodSync(join(folder, '..1', name), 0o440)
+        symlinkSync(join('..data', name), join(folder, name))
+      }
+      readOnly(folder)
+      const data = join(temporary(), 'data')
+      await startGodwit([...listen, '--data', data, '--config', join(folder, 'godwit.yaml')])
+      expect(existsSync(join(data, 'audit.log'))).toBe(true)
+    },
+  )
 })

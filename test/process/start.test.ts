@@ -56,13 +56,13 @@ describe('the printed example commands work in a shell', () => {
     return shown
   }
 
-  test('in the repository', async () => {
+  test('in the repository', { tags: ['full'] }, async () => {
     const { program, port } = await startGodwit()
     expect(program.out.text).toContain(`  node dist/main.js sub -p ${port} -t 'demo/#' -v\n`)
     expect(await pasted(program, root)).toMatch(/^demo\/hello hi\n/)
   })
 
-  test('from another folder, with a space and a quote in the path', async () => {
+  test('from another folder, with a space and a quote in the path', { tags: ['full'] }, async () => {
     const folder = temporary()
     const home = join(folder, `it's here`)
     cpSync(join(root, 'dist'), join(home, 'dist'), { recursive: true })
@@ -77,7 +77,7 @@ describe('the printed example commands work in a shell', () => {
     expect(await pasted(program, folder)).toMatch(/^demo\/hello hi\n/)
   })
 
-  test('over TLS', async () => {
+  test('over TLS', { tags: ['full'] }, async () => {
     const folder = temporary()
     const { cert, key } = await makeCertificates()
     writeFileSync(join(folder, 'cert.pem'), cert)
@@ -130,28 +130,32 @@ describe('termination signals', () => {
     expect(await program.code).toBe(0)
   })
 
-  test.skipIf(!canMakeNamespaces)('SIGTERM ends a starting broker that is process 1 of a container', async () => {
-    const silent = createServer().listen(0, '127.0.0.1')
-    await once(silent, 'listening')
-    const { port } = silent.address() as AddressInfo
-    const join = [
-      '--join',
-      `127.0.0.1:${port}`,
-      '--join-token',
-      makeToken('', Buffer.alloc(32), Date.now() + 3_600_000),
-    ]
-    const args = ['--node', 'a', '--cluster-listen', '127.0.0.1:0', ...join]
-    const program = new Program('unshare', [...namespace, process.execPath, main, 'start', ...args])
-    // The broker now waits for an answer to its join request.
-    const [socket] = (await once(silent, 'connection')) as [Socket]
-    const children = readFileSync(`/proc/${program.pid}/task/${program.pid}/children`, 'utf8')
-    process.kill(Number(children), 'SIGTERM')
-    expect(await program.ended()).toEqual({ code: 143, out: '', err: '' })
-    socket.destroy()
-    silent.close()
-  })
+  test.skipIf(!canMakeNamespaces)(
+    'SIGTERM ends a starting broker that is process 1 of a container',
+    { tags: ['full'] },
+    async () => {
+      const silent = createServer().listen(0, '127.0.0.1')
+      await once(silent, 'listening')
+      const { port } = silent.address() as AddressInfo
+      const join = [
+        '--join',
+        `127.0.0.1:${port}`,
+        '--join-token',
+        makeToken('', Buffer.alloc(32), Date.now() + 3_600_000),
+      ]
+      const args = ['--node', 'a', '--cluster-listen', '127.0.0.1:0', ...join]
+      const program = new Program('unshare', [...namespace, process.execPath, main, 'start', ...args])
+      // The broker now waits for an answer to its join request.
+      const [socket] = (await once(silent, 'connection')) as [Socket]
+      const children = readFileSync(`/proc/${program.pid}/task/${program.pid}/children`, 'utf8')
+      process.kill(Number(children), 'SIGTERM')
+      expect(await program.ended()).toEqual({ code: 143, out: '', err: '' })
+      socket.destroy()
+      silent.close()
+    },
+  )
 
-  test('SIGTERM works when the pipe of the log is full', async () => {
+  test('SIGTERM works when the pipe of the log is full', { tags: ['full'] }, async () => {
     const pipe = join(temporary(), 'log')
     execFileSync('mkfifo', [pipe])
     const reader = openSync(pipe, constants.O_RDWR | constants.O_NONBLOCK)
@@ -169,7 +173,7 @@ describe('termination signals', () => {
     }
   })
 
-  test('a second signal ends the broker immediately, with an exit code other than 0', async () => {
+  test('a second signal ends the broker immediately, with an exit code other than 0', { tags: ['full'] }, async () => {
     const { program, port } = await startGodwit()
     await connectHalfOpen(port)
     program.signal('SIGTERM')
@@ -182,33 +186,37 @@ describe('termination signals', () => {
 })
 
 describe('SIGHUP', () => {
-  test('with an invalid configuration, the log names the position and the previous one remains in use', async () => {
-    const file = join(temporary(), 'godwit.yaml')
-    const listeners = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\n`
-    writeFileSync(file, `${listeners}logLevel: info\n`)
-    const { program, port } = await startGodwit(['--config', file])
-    const before = client(port)
-    await eventOf(before, 'connect')
-    for (const [text, where] of [
-      ['limits: { packetBites: 1 }\n', `godwit.yaml:2:11: limits.packetBites: unknown key`],
-      ['logLevel: [\n', 'godwit.yaml:3:1: '],
-    ] as const) {
-      writeFileSync(file, listeners + text)
+  test(
+    'with an invalid configuration, the log names the position and the previous one remains in use',
+    { tags: ['full'] },
+    async () => {
+      const file = join(temporary(), 'godwit.yaml')
+      const listeners = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\n`
+      writeFileSync(file, `${listeners}logLevel: info\n`)
+      const { program, port } = await startGodwit(['--config', file])
+      const before = client(port)
+      await eventOf(before, 'connect')
+      for (const [text, where] of [
+        ['limits: { packetBites: 1 }\n', `godwit.yaml:2:11: limits.packetBites: unknown key`],
+        ['logLevel: [\n', 'godwit.yaml:3:1: '],
+      ] as const) {
+        writeFileSync(file, listeners + text)
+        program.signal('SIGHUP')
+        expect(await program.err.until(where)).toContain('the previous one remains in use')
+      }
+      writeFileSync(file, `${listeners}logLevel: warn\n`)
+      // The new log level hides the message about the reload, so wait for a later warning.
       program.signal('SIGHUP')
-      expect(await program.err.until(where)).toContain('the previous one remains in use')
-    }
-    writeFileSync(file, `${listeners}logLevel: warn\n`)
-    // The new log level hides the message about the reload, so wait for a later warning.
-    program.signal('SIGHUP')
-    const faulty = createConnection({ port, host: '127.0.0.1' })
-    faulty.end('GET / HTTP/1.1\r\n\r\n')
-    await program.err.until('HTTP came to a tcp:// listener')
-    const after = client(port)
-    await eventOf(after, 'connect')
-    expect(before.connected).toBe(true)
-  })
+      const faulty = createConnection({ port, host: '127.0.0.1' })
+      faulty.end('GET / HTTP/1.1\r\n\r\n')
+      await program.err.until('HTTP came to a tcp:// listener')
+      const after = client(port)
+      await eventOf(after, 'connect')
+      expect(before.connected).toBe(true)
+    },
+  )
 
-  test('reloads certificates that have changed on disk', async () => {
+  test('reloads certificates that have changed on disk', { tags: ['full'] }, async () => {
     const folder = temporary()
     const write = async (name: string): Promise<string> => {
       const { cert, key } = await makeCertificates(name)
@@ -266,7 +274,7 @@ describe('start fails', () => {
     ['a public address without authentication', ['--listen', 'tcp://0.0.0.0:0'], {}, 'is open to other machines'],
     ['a missing configuration file', ['--config', '/nowhere/godwit.yaml'], {}, 'cannot read /nowhere/godwit.yaml'],
   ] as const)
-    test(`with 3 for ${name}`, async () => {
+    test(`with 3 for ${name}`, { tags: ['full'] }, async () => {
       const { code, out, err } = await godwit(['start', '--listen', 'tcp://127.0.0.1:0', ...args], { env }).ended()
       expect([code, out]).toEqual([3, ''])
       expect(err).toContain(message)
@@ -309,7 +317,7 @@ test('npm start passes its arguments to the broker, and Ctrl-C stops both', asyn
   expect(program.err.text).toContain('"stopped"')
 })
 
-test('sub exits when the reader of its output closes the pipe', async () => {
+test('sub exits when the reader of its output closes the pipe', { tags: ['full'] }, async () => {
   const { port } = await startGodwit()
   for (const topic of ['a', 'b', 'c'])
     expect((await godwit(['pub', '-p', String(port), '-t', topic, '-m', 'x', '-r']).ended()).code).toBe(0)

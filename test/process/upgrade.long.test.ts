@@ -51,7 +51,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.4.0 under load loses nothing
 
 test.skipIf(!hasReleases)(
   'outputs and dead letters know the publisher across 0.4.0 and this release',
-  { timeout: 300_000 },
+  { tags: ['full'], timeout: 300_000 },
   async () => {
     const old = await buildRelease(previousRelease)
     await expectPublishers(old, 'new', 'old')

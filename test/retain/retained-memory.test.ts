@@ -24,19 +24,23 @@ test.each([
   { what: 'with letters beyond Latin', site: 'участок', payloadBytes: 15, expires: false },
   { what: 'of 500 bytes', site: 'site', payloadBytes: 500, expires: false },
   { what: 'of 600 bytes', site: 'site', payloadBytes: 600, expires: false },
-])('messages $what count towards `retainedBytes` with the memory that they use', ({ site, payloadBytes, expires }) => {
-  const store = new RetainedStore({ messages: Infinity, bytes: Infinity })
-  // A small table of topics, because their memory would count here.
-  const topics = new TopicTable(1, 16)
-  const source = Buffer.alloc(payloadBytes, 'x')
-  const before = heldBytes()
-  for (let at = 0; at < messages; at++) {
-    const topic = topics.named(`${site}/${at % 100}/sensor/${at}/state`)
-    const expiresAtMs = expires ? 1e9 + at / 3 : Infinity
-    store.set(new Message(topic, 0, true, source, 0, payloadBytes, undefined, expiresAtMs))
-  }
-  const share = store.bytes / (heldBytes() - before)
-  expect(store.size).toBe(messages)
-  expect(share).toBeGreaterThan(0.8)
-  expect(share).toBeLessThan(1.2)
-})
+])(
+  'messages $what count towards `retainedBytes` with the memory that they use',
+  { tags: ['full'] },
+  ({ site, payloadBytes, expires }) => {
+    const store = new RetainedStore({ messages: Infinity, bytes: Infinity })
+    // A small table of topics, because their memory would count here.
+    const topics = new TopicTable(1, 16)
+    const source = Buffer.alloc(payloadBytes, 'x')
+    const before = heldBytes()
+    for (let at = 0; at < messages; at++) {
+      const topic = topics.named(`${site}/${at % 100}/sensor/${at}/state`)
+      const expiresAtMs = expires ? 1e9 + at / 3 : Infinity
+      store.set(new Message(topic, 0, true, source, 0, payloadBytes, undefined, expiresAtMs))
+    }
+    const share = store.bytes / (heldBytes() - before)
+    expect(store.size).toBe(messages)
+    expect(share).toBeGreaterThan(0.8)
+    expect(share).toBeLessThan(1.2)
+  },
+)

@@ -177,7 +177,7 @@ test('a search in many topics starts immediately, and continues despite changes'
   expect([...seen].some((name) => name.endsWith('new'))).toBe(false)
 })
 
-test('nodes of the tree split and merge during searches', { tags: 'slow' }, () => {
+test('nodes of the tree split and merge during searches', { tags: ['full'] }, () => {
   const change = fc.tuple(fc.boolean(), fc.nat(2999), fc.nat(20))
   fc.assert(
     fc.property(
@@ -252,7 +252,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('wait' as const), ms: fc.nat(6) }) },
 )
 
-test('any sequence of set, clear, expire and searches gives the same result as a Map', { tags: 'slow' }, () => {
+test('any sequence of set, clear, expire and searches gives the same result as a Map', { tags: ['full'] }, () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: 'max' }), fc.constantFrom(20, 60, Infinity), (steps, limit) => {
       const limits = { messages: limit / 5, bytes: limit * 60 }

@@ -210,7 +210,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 describe('an outbox', () => {
-  test('behaves like a list', { tags: 'slow' }, () => {
+  test('behaves like a list', { tags: ['full'] }, () => {
     fc.assert(
       fc.property(
         fc.record({

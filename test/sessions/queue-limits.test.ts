@@ -109,7 +109,7 @@ test('a message on disk counts with its entry in the memory total, and one queue
 })
 
 for (const overflow of ['drop-newest', 'drop-oldest', 'reject'] as const)
-  test(`an offline user leaves disk space for others: ${overflow}`, { tags: ['slow'] }, () => {
+  test(`an offline user leaves disk space for others: ${overflow}`, { tags: ['full'] }, () => {
     const { cluster, offline, send, receive, parts } = setUp({ logIns: true, keeping: keeping(overflow) })
     cluster.machine('a').disk.capacity = 40 * mebibyte
     offline('forgotten', 'x', 'eve')

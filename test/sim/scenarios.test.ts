@@ -136,7 +136,7 @@ describe('wills', () => {
 })
 
 describe('sessions', () => {
-  test('ends a session of MQTT 3.1.1 after 7 days, with its queue', { tags: 'slow' }, () => {
+  test('ends a session of MQTT 3.1.1 after 7 days, with its queue', { tags: ['full'] }, () => {
     const simulation = faultFreeSimulation()
     const client = connectClient(simulation, simulation.client({ id: 'a', version: 4, expirySeconds: 7 * 24 * 3600 }))
     subscribe(simulation, client, subscribeOptions('t'))

@@ -225,7 +225,7 @@ test.each([
   ['N0=az n1z n2 kill n3z', 'aaa'],
 ])('%s', (steps, names) => expect(namesOf(steps)).toBe(names))
 
-test.each([256, 300])('a birth outlasts the repetition of %i messages', (count) => {
+test.each([256, 300])('a birth outlasts the repetition of %i messages', { tags: ['full'] }, (count) => {
   expect(namesOf(`N0=a ${range(1, 300)} ${range(301 - count, 300, '!')} n301`)).toBe('a'.repeat(301 + count))
 })
 
@@ -316,7 +316,7 @@ test.each([
   ['abc', 'N0=a forget n1', '?'],
   ['abc', 'N0=a D1=x elsewhere d2', '?'],
   ['abc', 'N0=a restart n1', '?'],
-])('behind a bridge of the nodes %s: %s', (nodes, steps, names) => {
+])('behind a bridge of the nodes %s: %s', { tags: ['full'] }, (nodes, steps, names) => {
   expect(withBridge(nodes.split(''))(steps)).toBe(names)
 })
 

@@ -128,7 +128,7 @@ test('names outlast rebirths on two nodes, a backlog, a kill, a replay, a move a
   await gets()
 })
 
-test('a partitioned stream keeps the names, also in its segments', slow, async () => {
+test('a partitioned stream keeps the names, also in its segments', { ...slow, tags: ['full'] }, async () => {
   const { a, b, gets, restart, control } = await plant({ stream: 's' }, { s: { filter, partitions: 2 } })
   await control('pause')
   const expected: string[] = []

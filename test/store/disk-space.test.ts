@@ -28,22 +28,26 @@ for (const [left, kept] of [
   ['a message for somebody else', 1],
 ] as const)
   for (const restarts of [false, true])
-    test(`a disk that was full of one segment has room when ${left} is left${restarts ? ', after a restart' : ''}`, async () => {
-      const simulation = full()
-      const [reader, away] = simulation.state.sessions.values()
-      while (reader!.queue.entries.size > 0) simulation.settleLast(reader!)
-      if (kept === 0) simulation.settleLast(away!)
-      if (restarts) {
-        await simulation.close()
-        simulation.disk.capacity = capacity
-        simulation.open()
-      }
-      simulation.run(10_000)
-      expect(simulation.store.full).toBe(false)
-      expect(simulation.disk.freeBytes()).toBeGreaterThan(capacity - 10_000)
-      simulation.crash('crash')
-      expect(simulation.recovered.sessions.map(({ queue }) => queue.next - queue.head)).toEqual([0, kept])
-    })
+    test(
+      `a disk that was full of one segment has room when ${left} is left${restarts ? ', after a restart' : ''}`,
+      { tags: ['full'] },
+      async () => {
+        const simulation = full()
+        const [reader, away] = simulation.state.sessions.values()
+        while (reader!.queue.entries.size > 0) simulation.settleLast(reader!)
+        if (kept === 0) simulation.settleLast(away!)
+        if (restarts) {
+          await simulation.close()
+          simulation.disk.capacity = capacity
+          simulation.open()
+        }
+        simulation.run(10_000)
+        expect(simulation.store.full).toBe(false)
+        expect(simulation.disk.freeBytes()).toBeGreaterThan(capacity - 10_000)
+        simulation.crash('crash')
+        expect(simulation.recovered.sessions.map(({ queue }) => queue.next - queue.head)).toEqual([0, kept])
+      },
+    )
 
 test('waiting records count as used space, so a burst does not use up the reserve', () => {
   const simulation = new StoreSimulation(3, sizes)
@@ -75,7 +79,7 @@ test.each([
   expect(sizesOf({ disk, segmentBytes: 5, reserveBytes: 7 })).toMatchObject({ segmentBytes: 5, reserveBytes: 7 })
 })
 
-test('checkpoints and rewrites of the index that find no room lose nothing', () => {
+test('checkpoints and rewrites of the index that find no room lose nothing', { tags: ['full'] }, () => {
   for (let seed = 0; seed < 15; seed++) {
     const simulation = new StoreSimulation(seed, {
       segmentBytes: 4096,

@@ -64,18 +64,22 @@ test('the pages of a single node are accessible, and fit narrow screens', async 
   await ui.inspect('login', 'Log in')
 })
 
-test('the cluster page is accessible, shows the traffic of links, and drains another node', async () => {
-  const cluster = await Cluster.start(['a', 'b'])
-  const [a, b] = [cluster.node('a'), cluster.node('b')]
-  const ui = await Dashboard.open(a.data)
-  await device(b.url, 'control-room', 'plant/#')
-  keepPublishing(await device(a.url, 'gateway'))
-  await ui.follow('Cluster')
-  await ui.inspect('cluster', /a → b alive yes [1-9]/)
-  await press(rows(ui.card('Nodes')).last(), 'Drain')
-  await ui.inspect('dialog', 'sessions of node b')
-  await press(ui.page.getByRole('dialog'), 'Drain')
-  await shows(ui.page.getByRole('status'), 'Node b was drained: 1 session moved.')
-  await ui.follow('Clients')
-  await shows(rows(ui.main, 'control-room'), /offline .* a 1 /)
-})
+test(
+  'the cluster page is accessible, shows the traffic of links, and drains another node',
+  { tags: ['full'] },
+  async () => {
+    const cluster = await Cluster.start(['a', 'b'])
+    const [a, b] = [cluster.node('a'), cluster.node('b')]
+    const ui = await Dashboard.open(a.data)
+    await device(b.url, 'control-room', 'plant/#')
+    keepPublishing(await device(a.url, 'gateway'))
+    await ui.follow('Cluster')
+    await ui.inspect('cluster', /a → b alive yes [1-9]/)
+    await press(rows(ui.card('Nodes')).last(), 'Drain')
+    await ui.inspect('dialog', 'sessions of node b')
+    await press(ui.page.getByRole('dialog'), 'Drain')
+    await shows(ui.page.getByRole('status'), 'Node b was drained: 1 session moved.')
+    await ui.follow('Clients')
+    await shows(rows(ui.main, 'control-room'), /offline .* a 1 /)
+  },
+)

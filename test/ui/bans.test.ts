@@ -6,7 +6,7 @@ import { startFleet } from './fleet.ts'
 
 useBrowser()
 
-test('bans a device that is connected to another node, and lists a reconnect loop', async () => {
+test('bans a device that is connected to another node, and lists a reconnect loop', { tags: ['full'] }, async () => {
   const { ui, urls, login } = await startFleet('reconnectLoops: { connections: 3 }\n')
   const visit = async (url: string, clientId: string): Promise<void> =>
     (await connectAsync(url, { ...login, clientId, protocolVersion: 5, reconnectPeriod: 0 })).endAsync()

@@ -78,7 +78,7 @@ test('topics and diagnostics: tree, subscribers, trace, slow subscribers and eve
   await shows(rows(ui.card('Events')).last(), 'dead letter billing')
 })
 
-test('queues, streams and dead letters: contents, replay and offsets', async () => {
+test('queues, streams and dead letters: contents, replay and offsets', { tags: ['full'] }, async () => {
   const { ui, url } = await start()
   await ui.follow('Queues and streams')
   const letters = ui.card('Dead letters')
@@ -111,28 +111,32 @@ test('queues, streams and dead letters: contents, replay and offsets', async () 
   await expect.poll(() => late.payloads).toEqual(['open', 'closed', 'locked'])
 })
 
-test('a degraded output shows its reason and a missing field, and links to a search of its dead letters', async () => {
-  const { ui, gateway, folder } = await start()
-  writeFileSync(join(folder, 'godwit.yaml'), configuration.replace('levels[1]', 'payload.nmae'))
-  await ui.follow('Configuration')
-  await ui.act(ui.main, 'Reload', 'Reloaded')
-  for (let count = 0; count < 12; count++)
-    await gateway.publishAsync(`doors/${count < 2 ? 'south' : 'north'}`, '{"name":"<b>"}', { qos: 1 })
-  await ui.follow('Outputs')
-  await shows(rows(ui.main), /^archive degraded most messages cannot be converted.* 12 letters$/)
-  await ui.follow('archive')
-  await ui.inspect('output-degraded', /Missing fields .* payload.nmae no message 12/)
-  await ui.follow('12 letters')
-  await expect.poll(() => rows(ui.main).count()).toBe(12)
-  await submit(ui.main, 'Search', { 'Topic filter': 'doors/south', Since: '2020-01-31T14:00' })
-  await expect.poll(() => rows(ui.main).count()).toBe(2)
-  await ui.inspect('dead-letters', 'a field is missing')
-  // The dialog begins with the filters of the search.
-  await ui.act(ui.main, 'Remove in bulk', '2 dead letters removed.')
-  await shows(ui.main, 'No dead letter matches.')
-})
+test(
+  'a degraded output shows its reason and a missing field, and links to a search of its dead letters',
+  { tags: ['full'] },
+  async () => {
+    const { ui, gateway, folder } = await start()
+    writeFileSync(join(folder, 'godwit.yaml'), configuration.replace('levels[1]', 'payload.nmae'))
+    await ui.follow('Configuration')
+    await ui.act(ui.main, 'Reload', 'Reloaded')
+    for (let count = 0; count < 12; count++)
+      await gateway.publishAsync(`doors/${count < 2 ? 'south' : 'north'}`, '{"name":"<b>"}', { qos: 1 })
+    await ui.follow('Outputs')
+    await shows(rows(ui.main), /^archive degraded most messages cannot be converted.* 12 letters$/)
+    await ui.follow('archive')
+    await ui.inspect('output-degraded', /Missing fields .* payload.nmae no message 12/)
+    await ui.follow('12 letters')
+    await expect.poll(() => rows(ui.main).count()).toBe(12)
+    await submit(ui.main, 'Search', { 'Topic filter': 'doors/south', Since: '2020-01-31T14:00' })
+    await expect.poll(() => rows(ui.main).count()).toBe(2)
+    await ui.inspect('dead-letters', 'a field is missing')
+    // The dialog begins with the filters of the search.
+    await ui.act(ui.main, 'Remove in bulk', '2 dead letters removed.')
+    await shows(ui.main, 'No dead letter matches.')
+  },
+)
 
-test('outputs: lag, pause, resume, rewind, and deleting a removed one', async () => {
+test('outputs: lag, pause, resume, rewind, and deleting a removed one', { tags: ['full'] }, async () => {
   const { ui, url, gateway, folder } = await start()
   await ui.follow('Outputs')
   await shows(rows(ui.main), /^archive running – topic .* 0 – 3 0 letters$/)
@@ -157,7 +161,7 @@ test('outputs: lag, pause, resume, rewind, and deleting a removed one', async ()
   await shows(ui.main, 'Add one to outputs or bridges')
 })
 
-test('users, rule test, configuration and reload', async () => {
+test('users, rule test, configuration and reload', { tags: ['full'] }, async () => {
   const { ui, folder } = await start()
   await ui.follow('Users and permissions')
   await shows(ui.card('Users'), 'ann guests')
@@ -183,89 +187,97 @@ test('users, rule test, configuration and reload', async () => {
   await shows(ui.card('Rules'), 'plant/+/pump')
 })
 
-test('test client: log in, publish and receive; markup and terminal codes stay text on all pages', async () => {
-  const { ui, url } = await start()
-  const name = '<img src=x onerror=alert(1)>&?%"\u202e'
-  const text = '<img src=x onerror=alert(1)>&?%"\\u202e'
-  const isHarmless = async (card: string, expected = text): Promise<void> => {
-    await shows(ui.card(card), expected)
-    expect(await ui.page.locator('img').count()).toBe(0)
-    for (const code of '\u001b\u202e') expect(await ui.main.textContent()).not.toContain(code)
-  }
-  // The broker refuses terminal codes in names, so only payloads can have them.
-  await expect(device(url, '\u001b[31m')).rejects.toThrow('refused')
-  const other = await device(url, name, `${name}/#`)
-  await other.subscribeAsync('from/browser')
-  const loaded = () =>
-    ui.page.evaluate(() =>
-      performance
-        .getEntriesByType('resource')
-        .map(({ name }) => name)
-        .join(),
-    )
-  expect(await loaded()).not.toContain('assets/mqtt')
-  await ui.follow('Test client')
-  await submit(ui.main, 'Connect', { User: 'ann', Password: 'wrong' })
-  await shows(ui.page.getByRole('alert'), /refused/)
-  await submit(ui.main, 'Connect', { Password: 'correct horse' })
-  await submit(ui.main, 'Subscribe', { 'Topic filter': '+' })
-  await shows(ui.card('Subscribe'), 'Unsubscribe')
-  expect(await loaded()).toContain('assets/mqtt')
-  await submit(ui.main, 'Publish', { Topic: 'from/browser', Payload: 'héllo' })
-  await expect.poll(() => other.payloads).toEqual(['héllo'])
-  await shows(ui.card('Publish'), 'Published to from/browser')
-  await submit(ui.main, 'Publish', { Topic: 'plant/1/valve' })
-  await shows(ui.page.getByRole('alert'), /not authorized/i)
-  await other.publishAsync('binary', Buffer.from([255, 0]))
-  await other.publishAsync(name, `${name}\u001b[31m`, { qos: 1, retain: true })
-  await isHarmless('Received messages', `${text} ${text}\\u001b[31m`)
-  await shows(ui.main, 'binary base64: /wA=')
+test(
+  'test client: log in, publish and receive; markup and terminal codes stay text on all pages',
+  { tags: ['full'] },
+  async () => {
+    const { ui, url } = await start()
+    const name = '<img src=x onerror=alert(1)>&?%"\u202e'
+    const text = '<img src=x onerror=alert(1)>&?%"\\u202e'
+    const isHarmless = async (card: string, expected = text): Promise<void> => {
+      await shows(ui.card(card), expected)
+      expect(await ui.page.locator('img').count()).toBe(0)
+      for (const code of '\u001b\u202e') expect(await ui.main.textContent()).not.toContain(code)
+    }
+    // The broker refuses terminal codes in names, so only payloads can have them.
+    await expect(device(url, '\u001b[31m')).rejects.toThrow('refused')
+    const other = await device(url, name, `${name}/#`)
+    await other.subscribeAsync('from/browser')
+    const loaded = () =>
+      ui.page.evaluate(() =>
+        performance
+          .getEntriesByType('resource')
+          .map(({ name }) => name)
+          .join(),
+      )
+    expect(await loaded()).not.toContain('assets/mqtt')
+    await ui.follow('Test client')
+    await submit(ui.main, 'Connect', { User: 'ann', Password: 'wrong' })
+    await shows(ui.page.getByRole('alert'), /refused/)
+    await submit(ui.main, 'Connect', { Password: 'correct horse' })
+    await submit(ui.main, 'Subscribe', { 'Topic filter': '+' })
+    await shows(ui.card('Subscribe'), 'Unsubscribe')
+    expect(await loaded()).toContain('assets/mqtt')
+    await submit(ui.main, 'Publish', { Topic: 'from/browser', Payload: 'héllo' })
+    await expect.poll(() => other.payloads).toEqual(['héllo'])
+    await shows(ui.card('Publish'), 'Published to from/browser')
+    await submit(ui.main, 'Publish', { Topic: 'plant/1/valve' })
+    await shows(ui.page.getByRole('alert'), /not authorized/i)
+    await other.publishAsync('binary', Buffer.from([255, 0]))
+    await other.publishAsync(name, `${name}\u001b[31m`, { qos: 1, retain: true })
+    await isHarmless('Received messages', `${text} ${text}\\u001b[31m`)
+    await shows(ui.main, 'binary base64: /wA=')
 
-  await ui.follow('Topics')
-  await isHarmless('Topic tree', `${text} ${text}\\u001b[31m`)
-  await ui.follow(text)
-  await isHarmless('Subscribers')
-  await ui.follow(text)
-  await isHarmless('Subscriptions')
-  await ui.act(ui.main, 'Disconnect', `${text} was disconnected.`)
-  await ui.follow('Clients')
-  await isHarmless('Sessions')
-  await ui.follow('Diagnostics')
-  await isHarmless('Events')
-  await shows(ui.card('Events'), 'disconnected dashboard-')
-})
+    await ui.follow('Topics')
+    await isHarmless('Topic tree', `${text} ${text}\\u001b[31m`)
+    await ui.follow(text)
+    await isHarmless('Subscribers')
+    await ui.follow(text)
+    await isHarmless('Subscriptions')
+    await ui.act(ui.main, 'Disconnect', `${text} was disconnected.`)
+    await ui.follow('Clients')
+    await isHarmless('Sessions')
+    await ui.follow('Diagnostics')
+    await isHarmless('Events')
+    await shows(ui.card('Events'), 'disconnected dashboard-')
+  },
+)
 
-test('keyboard, theme, log-out, a used link, a token with the scope read, and a stopped broker', async () => {
-  const { ui, folder, program } = await start()
-  const { page } = ui
-  expect(page.url()).not.toContain('login=')
-  expect(await page.context().cookies()).toMatchObject([{ httpOnly: true, sameSite: 'Strict' }])
-  await page.getByRole('link', { name: 'Clients' }).press('Enter')
-  await shows(page.locator('h1:focus'), 'Clients')
-  for (const key of ['Tab', 'Tab', 'Tab', ...'gate', 'Enter']) await page.keyboard.press(key)
-  await shows(rows(ui.main), /^gateway/)
-  await page.getByRole('button', { name: 'Disconnect', exact: true }).press('Enter')
-  await shows(page.locator(':focus'), 'Cancel')
-  await page.keyboard.press('Escape')
-  await shows(page.locator('td :focus'), 'Disconnect')
-  await press(page.getByRole('banner'), 'Theme: auto')
-  await page.reload()
-  await shows(ui.main, 'gateway online')
-  expect(await page.evaluate('getComputedStyle(document.body).colorScheme')).toBe('dark')
+test(
+  'keyboard, theme, log-out, a used link, a token with the scope read, and a stopped broker',
+  { tags: ['full'] },
+  async () => {
+    const { ui, folder, program } = await start()
+    const { page } = ui
+    expect(page.url()).not.toContain('login=')
+    expect(await page.context().cookies()).toMatchObject([{ httpOnly: true, sameSite: 'Strict' }])
+    await page.getByRole('link', { name: 'Clients' }).press('Enter')
+    await shows(page.locator('h1:focus'), 'Clients')
+    for (const key of ['Tab', 'Tab', 'Tab', ...'gate', 'Enter']) await page.keyboard.press(key)
+    await shows(rows(ui.main), /^gateway/)
+    await page.getByRole('button', { name: 'Disconnect', exact: true }).press('Enter')
+    await shows(page.locator(':focus'), 'Cancel')
+    await page.keyboard.press('Escape')
+    await shows(page.locator('td :focus'), 'Disconnect')
+    await press(page.getByRole('banner'), 'Theme: auto')
+    await page.reload()
+    await shows(ui.main, 'gateway online')
+    expect(await page.evaluate('getComputedStyle(document.body).colorScheme')).toBe('dark')
 
-  ui.expectedErrors = /status of 401|net::ERR_/
-  await press(page.getByRole('banner'), 'Log out')
-  await shows(ui.main, 'Log in')
-  await page.goto(ui.link)
-  await shows(page.getByRole('alert'), /code|link/)
-  await submit(ui.main, 'Log in', { Token: readFileSync(join(folder, 'read-token'), 'utf8').trim() })
-  await ui.follow('Clients', 'archiver')
-  await shows(ui.card('In-flight and queued messages'), 'doors/north – 1')
-  expect(await page.getByRole('button', { name: 'Disconnect', exact: true }).isDisabled()).toBe(true)
-  await ui.follow('Configuration')
-  await shows(ui.main, 'needs a token with the scope admin')
-  await ui.follow('Topics')
-  await shows(ui.main, 'plant')
-  await program.kill()
-  await shows(ui.main, /Not live.*The broker does not answer/)
-})
+    ui.expectedErrors = /status of 401|net::ERR_/
+    await press(page.getByRole('banner'), 'Log out')
+    await shows(ui.main, 'Log in')
+    await page.goto(ui.link)
+    await shows(page.getByRole('alert'), /code|link/)
+    await submit(ui.main, 'Log in', { Token: readFileSync(join(folder, 'read-token'), 'utf8').trim() })
+    await ui.follow('Clients', 'archiver')
+    await shows(ui.card('In-flight and queued messages'), 'doors/north – 1')
+    expect(await page.getByRole('button', { name: 'Disconnect', exact: true }).isDisabled()).toBe(true)
+    await ui.follow('Configuration')
+    await shows(ui.main, 'needs a token with the scope admin')
+    await ui.follow('Topics')
+    await shows(ui.main, 'plant')
+    await program.kill()
+    await shows(ui.main, /Not live.*The broker does not answer/)
+  },
+)

@@ -10,7 +10,7 @@ const cases = caseCount(20_000, 20_000, 200_000)
 
 test(
   `${cases} permission decisions of a broker agree with the reference implementation`,
-  { timeout: 1_800_000 },
+  { tags: ['full'], timeout: 1_800_000 },
   async () => {
     const counts = await simulatePermissions(givenSeed ?? 1, cases)
     expect(total(counts)).toBeGreaterThanOrEqual(cases)

@@ -194,7 +194,7 @@ test('in a cluster each node shows the alarms of all, and the losses for a node 
   expect(await check()).toContain('dropped on a: 1 acknowledged message dropped for node b (session-ended)')
 })
 
-test('a new node that reaches no address of join has an alarm', async () => {
+test('a new node that reaches no address of join has an alarm', { tags: ['full'] }, async () => {
   const pass = useClock()
   const start = await useCluster()
   await (await start('a')).broker.node.close()

@@ -124,17 +124,21 @@ function replace({ at, write }: Broker, pair: typeof current): void {
   }
 }
 
-test.for(Object.entries(faults))('%s raises an alarm until the files are restored or renewed', async ([, damage]) => {
-  const broker = await startTls()
-  for (const pair of [current, renewed]) {
-    damage(broker)
-    await expect.poll(broker.check, patient).toContain(broker.at('cert'))
-    replace(broker, pair)
-    await expect.poll(broker.check, patient).toBe('')
-  }
-})
+test.for(Object.entries(faults))(
+  '%s raises an alarm until the files are restored or renewed',
+  { tags: ['full'] },
+  async ([, damage]) => {
+    const broker = await startTls()
+    for (const pair of [current, renewed]) {
+      damage(broker)
+      await expect.poll(broker.check, patient).toContain(broker.at('cert'))
+      replace(broker, pair)
+      await expect.poll(broker.check, patient).toBe('')
+    }
+  },
+)
 
-test.for(['wss', 'kafkas'])('a renewal of %s in two steps raises no alarm', async (scheme) => {
+test.for(['wss', 'kafkas'])('a renewal of %s in two steps raises no alarm', { tags: ['full'] }, async (scheme) => {
   const { write, check, alarms, command } = await startTls(scheme)
   const logged = async (): Promise<string> => (await check(), command.err.text)
   write('cert', renewed.cert)

@@ -201,57 +201,61 @@ const { groups } = parse(readFileSync(join(root, 'deploy/prometheus/alerts.yaml'
 }
 const rules = groups.flatMap((group) => group.rules)
 
-test.each(kindNames)('%s: all tools show the alarm, the log has its begin and its end', async (kind) => {
-  const { node, names, end, isOnBothNodes } = await causes[kind](useClock())
-  const { broker, data } = node
-  const run = (...args: string[]) => godwit([...args, '--data', data], { terminal: args.length === 1 })
-  const kinds = async () => (await alarmsAt(broker)).map(({ alarm }) => alarm)
-  await expect.poll(kinds, patient).toEqual([kind])
-  const [alarm] = (JSON.parse((await run('status', '--json')).out) as BrokerStatus).nodes[0]!.alarms
-  const { text, remedy = '' } = alarm!
-  const { severity } = alarmKinds[kind]
-  expect([alarm!.names, alarm!.severity, remedy === '']).toEqual([names, severity, false])
-  const isCritical = severity === 'critical'
+test.each(kindNames)(
+  '%s: all tools show the alarm, the log has its begin and its end',
+  { tags: ['full'] },
+  async (kind) => {
+    const { node, names, end, isOnBothNodes } = await causes[kind](useClock())
+    const { broker, data } = node
+    const run = (...args: string[]) => godwit([...args, '--data', data], { terminal: args.length === 1 })
+    const kinds = async () => (await alarmsAt(broker)).map(({ alarm }) => alarm)
+    await expect.poll(kinds, patient).toEqual([kind])
+    const [alarm] = (JSON.parse((await run('status', '--json')).out) as BrokerStatus).nodes[0]!.alarms
+    const { text, remedy = '' } = alarm!
+    const { severity } = alarmKinds[kind]
+    expect([alarm!.names, alarm!.severity, remedy === '']).toEqual([names, severity, false])
+    const isCritical = severity === 'critical'
 
-  expect((await run('status')).out).toContain(`: ${text}\n  what to do: ${remedy}\n`)
+    expect((await run('status')).out).toContain(`: ${text}\n  what to do: ${remedy}\n`)
 
-  const check = await run('check', 'alarms')
-  expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${remedy}\n`)])
-  expect((await run('check', 'alarms', '--ignore', kind)).code).toBe(0)
+    const check = await run('check', 'alarms')
+    expect([check.code, check.out]).toEqual([isCritical ? 2 : 1, expect.stringContaining(`: ${text}; ${remedy}\n`)])
+    expect((await run('check', 'alarms', '--ignore', kind)).code).toBe(0)
 
-  // The whole command takes a second, as it measures the disk.
-  const findings = await nodeFindings(await AdminClient.of({ data }, {}))
-  const ofAlarms = findings.filter(({ subject }) => subject.startsWith('alarm'))
-  const finding = { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, advice: remedy }
-  const ofBothNodes = [{ ...finding, message: `on node node-a: ${text}` }, finding]
-  expect(ofAlarms).toMatchObject(isOnBothNodes ? ofBothNodes : [{ ...finding, message: text }])
-  const inBundle = ofAlarms[0]!.redacted!
-  for (const name of Object.values(names ?? {}))
-    expect([text, inBundle, remedy].map((one) => one.includes(name!))).toEqual([true, false, false])
+    // The whole command takes a second, as it measures the disk.
+    const findings = await nodeFindings(await AdminClient.of({ data }, {}))
+    const ofAlarms = findings.filter(({ subject }) => subject.startsWith('alarm'))
+    const finding = { level: isCritical ? 'error' : 'warning', subject: `alarm ${kind}`, advice: remedy }
+    const ofBothNodes = [{ ...finding, message: `on node node-a: ${text}` }, finding]
+    expect(ofAlarms).toMatchObject(isOnBothNodes ? ofBothNodes : [{ ...finding, message: text }])
+    const inBundle = ofAlarms[0]!.redacted!
+    for (const name of Object.values(names ?? {}))
+      expect([text, inBundle, remedy].map((one) => one.includes(name!))).toEqual([true, false, false])
 
-  const { url, cookie } = await openLink(broker.node.dashboardLink()!)
-  for await (const nodes of liveEvents(url, cookie)) {
-    expect(alarmsOf({ nodes: nodes.map((one) => ({ ...one, node: '' })) })).toMatchObject(
-      isOnBothNodes ? [alarm, { alarm: kind }] : [alarm],
+    const { url, cookie } = await openLink(broker.node.dashboardLink()!)
+    for await (const nodes of liveEvents(url, cookie)) {
+      expect(alarmsOf({ nodes: nodes.map((one) => ({ ...one, node: '' })) })).toMatchObject(
+        isOnBothNodes ? [alarm, { alarm: kind }] : [alarm],
+      )
+      break
+    }
+
+    const series = `godwit_alarms{kind="${kind}"}`
+    const samples = [...samplesOf(await scrape(broker, data))]
+    expect(samples.filter(([name, value]) => name.startsWith('godwit_alarms') && value > 0)).toEqual([[series, 1]])
+    expect(rules.filter(({ expr }) => expr === `${series} > 0`)).toMatchObject([{ labels: { severity } }])
+    expect(readFileSync(join(root, 'docs/reference/alarms.md'), 'utf8')).toMatch(
+      new RegExp(`\\| \`${kind}\` +\\| ${severity} `),
     )
-    break
-  }
 
-  const series = `godwit_alarms{kind="${kind}"}`
-  const samples = [...samplesOf(await scrape(broker, data))]
-  expect(samples.filter(([name, value]) => name.startsWith('godwit_alarms') && value > 0)).toEqual([[series, 1]])
-  expect(rules.filter(({ expr }) => expr === `${series} > 0`)).toMatchObject([{ labels: { severity } }])
-  expect(readFileSync(join(root, 'docs/reference/alarms.md'), 'utf8')).toMatch(
-    new RegExp(`\\| \`${kind}\` +\\| ${severity} `),
-  )
-
-  await end()
-  await expect.poll(kinds, patient).toEqual([])
-  expect(broker.alarmLog.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
-    { level: 'warn', message: 'an alarm has begun', fields: { ...names, remedy } },
-    { level: 'info', message: 'an alarm has ended', fields: { ...names } },
-  ])
-})
+    await end()
+    await expect.poll(kinds, patient).toEqual([])
+    expect(broker.alarmLog.filter(({ fields }) => fields['alarm'] === kind)).toMatchObject([
+      { level: 'warn', message: 'an alarm has begun', fields: { ...names, remedy } },
+      { level: 'info', message: 'an alarm has ended', fields: { ...names } },
+    ])
+  },
+)
 
 test('doctor fails for a critical alarm, and its bundle has the alarm without the name', async () => {
   const { data } = (await causes.dropped(useClock())).node

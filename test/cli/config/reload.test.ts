@@ -37,7 +37,7 @@ describe('config reload', () => {
     ['store: { cacheBytes: 2097152 }', 'store.cacheBytes'],
     ['audit: { file: audit.log }', 'audit.file'],
     ['tracing: { endpoint: "http://127.0.0.1:1" }', 'tracing.endpoint'],
-  ])('after "%s", the log and config diff show that %s needs a restart', async (line, key) => {
+  ])('after "%s", the log and config diff show that %s needs a restart', { tags: ['full'] }, async (line, key) => {
     const { write, run, command, file } = await started('logLevel: info', { GODWIT_DURABILITY: '' })
     write(`logLevel: info\n${line}`)
     await run('config', 'reload')
@@ -87,7 +87,7 @@ test.for([
     ['users.yaml'],
   ],
   ['mosquitto.conf', 'user root\ninclude_dir DIR/more\npassword_file DIR/passwd\nacl_file DIR/acl', ['more/tls.conf']],
-] as const)('config reload names all files of %s', async ([name, text, more]) => {
+] as const)('config reload names all files of %s', { tags: ['full'] }, async ([name, text, more]) => {
   const folder = temporaryFolder()
   const { cert, key } = await makeCertificates()
   const common = { [name]: text, cert, key, passwd: passwordLine('dev', 'x'), acl: 'topic a\n' }

@@ -94,7 +94,7 @@ async function publishes(broker: Godwit, ...flags: string[]): Promise<boolean> {
 
 const asUser = (name: string): string[] => ['-u', name, '-P', 'pw']
 
-test.each(Object.entries(examples))('%s', async (_, example) => {
+test.each(Object.entries(examples))('%s', { tags: ['full'] }, async (_, example) => {
   const { access, says = [] } = example
   const broker = await start(example)
   const output = broker.out.text + broker.err.text

@@ -84,27 +84,31 @@ test.each([0, yearMs, -yearMs])('a deletion wins over a node that returns, with 
   expect(site.users('a').get('ann')).toEqual({ tenant: 2 })
 })
 
-test('a new node gets all rows once before it accepts clients, and a returning node only what it has missed', () => {
-  const site = new CollectionCluster(['a', 'b'])
-  const [count, rowBytes] = [3000, 1000]
-  const large = { tenant: 0, filler: 'x'.repeat(rowBytes) }
-  for (let at = 0; at < count; at++) site.users('a').set(`device-${at}`, large)
-  site.cluster.until(() => site.users('b').size === count)
-  site.bytes = 0
-  site.cluster.add('c')
-  site.catchUp('c')
-  expect(site.users('c').size).toBe(count)
-  expect(site.bytes).toBeLessThan(1.2 * count * rowBytes)
-  site.confirm('c')
-  site.cluster.crash('c')
-  for (let at = 0; at < 10; at++) site.users('a').delete(`device-${at}`)
-  site.confirm('a')
-  site.bytes = 0
-  site.cluster.restart('c')
-  site.catchUp('c')
-  expect(site.users('c').size).toBe(count - 10)
-  expect(site.bytes).toBeLessThan(0.1 * count * rowBytes)
-})
+test(
+  'a new node gets all rows once before it accepts clients, and a returning node only what it has missed',
+  { tags: ['full'] },
+  () => {
+    const site = new CollectionCluster(['a', 'b'])
+    const [count, rowBytes] = [3000, 1000]
+    const large = { tenant: 0, filler: 'x'.repeat(rowBytes) }
+    for (let at = 0; at < count; at++) site.users('a').set(`device-${at}`, large)
+    site.cluster.until(() => site.users('b').size === count)
+    site.bytes = 0
+    site.cluster.add('c')
+    site.catchUp('c')
+    expect(site.users('c').size).toBe(count)
+    expect(site.bytes).toBeLessThan(1.2 * count * rowBytes)
+    site.confirm('c')
+    site.cluster.crash('c')
+    for (let at = 0; at < 10; at++) site.users('a').delete(`device-${at}`)
+    site.confirm('a')
+    site.bytes = 0
+    site.cluster.restart('c')
+    site.catchUp('c')
+    expect(site.users('c').size).toBe(count - 10)
+    expect(site.bytes).toBeLessThan(0.1 * count * rowBytes)
+  },
+)
 
 searchSeeds(
   'after crashes, partitions and clock steps all nodes agree, with each confirmed change',

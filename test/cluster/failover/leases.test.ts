@@ -142,16 +142,20 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
     expect([senders.slice(sent).includes('a'), turns().length, runs('a')]).toEqual([false, 2, false])
   })
 
-  test.each([true, false])('sends nothing when its node wakes up after a failover, timers first: %s', (timersFirst) => {
-    const { cluster, turns, runs } = replicated(nodes)
-    cluster.machine('a').process.stop()
-    cluster.until(() => others.some(runs))
-    cluster.run(1000)
-    cluster.database.cut.add('a')
-    cluster.machine('a').process.resume(timersFirst)
-    cluster.run(10_000)
-    expect(turns()).toHaveLength(2)
-  })
+  test.each([true, false])(
+    'sends nothing when its node wakes up after a failover, timers first: %s',
+    { tags: ['full'] },
+    (timersFirst) => {
+      const { cluster, turns, runs } = replicated(nodes)
+      cluster.machine('a').process.stop()
+      cluster.until(() => others.some(runs))
+      cluster.run(1000)
+      cluster.database.cut.add('a')
+      cluster.machine('a').process.resume(timersFirst)
+      cluster.run(10_000)
+      expect(turns()).toHaveLength(2)
+    },
+  )
 })
 
 test.each(['a', 'ab', 'abc'])('an outage of the database alone does not stop an output of %s', (nodes) => {

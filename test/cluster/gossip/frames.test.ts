@@ -209,7 +209,7 @@ function behind(): SingleGossipNode {
   return single
 }
 
-test('refuses truncated and changed frames, or reads other valid content', { tags: 'slow' }, () => {
+test('refuses truncated and changed frames, or reads other valid content', { tags: ['full'] }, () => {
   const frames = corpus()
   expect(new Set(frames.map(([type]) => type))).toEqual(
     new Set([tableChanges, tableDigest, tableRequest, tableSnapshot, tableConfirmation]),
@@ -324,7 +324,7 @@ for (const [what, filter] of [
   ['devices', (n: number) => `fsite/${n % 100}/device/${n}/+`],
   ['long ones that differ in the middle', (n: number) => `f${'a/'.repeat(40)}${n}${'/b'.repeat(40)}`],
 ] as const)
-  test(`hashes of 300,000 filters, ${what}: are unique, and evenly distributed`, { tags: 'slow' }, () => {
+  test(`hashes of 300,000 filters, ${what}: are unique, and evenly distributed`, { tags: ['full'] }, () => {
     const count = 300_000
     const hash = new KeyedHash('a cluster')
     const [low, high, both] = [new Set<number>(), new Set<number>(), new Set<number>()]

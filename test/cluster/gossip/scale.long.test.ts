@@ -42,7 +42,7 @@ for (const [what, loss, mostMs] of [
 ] as const)
   test(
     `a new filter reaches 100 nodes, links of 1 to 5 ms, ${what}: p99 under ${mostMs} ms`,
-    { timeout: 120_000 },
+    { tags: ['full'], timeout: 120_000 },
     () => {
       const tookMs = visible(loss)
       const at = (share: number) => tookMs[Math.ceil(tookMs.length * share) - 1]!

@@ -51,35 +51,39 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     cluster.audit()
   })
 
-  test('a queue of 10,000 messages stays in order while all nodes publish', () => {
-    const cluster = new TestCluster(['a', 'b', 'c'], { ...options, limits: { queueMessages: 50_000 } })
-    cluster.persistentSubscriber('a', 's', 't').disconnect()
-    const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p${node}`))
-    for (const text of numbers(10_000)) {
-      publishers[0]!.publish('t', text, 1)
-      if (Number(text) % 500 === 0) cluster.run(20)
-    }
-    cluster.until(() => publishers[0]!.acked.length === 10_000)
-    const startMs = cluster.time.now()
-    const second = cluster.dial('b', 's', persistent)
-    for (let i = 0; i < 30; i++) {
-      for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
-      cluster.run(1)
-    }
-    cluster.until(() => second.state === 'connected')
-    expect(cluster.time.now() - startMs).toBeLessThan(1000)
-    for (let i = 30; i < 60; i++) {
-      for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
-      cluster.run(1)
-    }
-    cluster.until(() => second.received.length >= 10_180)
-    cluster.run(500)
-    expect(second.received.length).toBe(10_180)
-    expect(second.texts.filter((text) => !text.startsWith('p'))).toEqual(numbers(10_000))
-    for (const { id } of publishers)
-      expect(second.texts.filter((text) => text.startsWith(id))).toEqual(numbers(60).map((text) => id + text))
-    cluster.audit()
-  }, 600_000)
+  test(
+    'a queue of 10,000 messages stays in order while all nodes publish',
+    { tags: ['full'], timeout: 600_000 },
+    () => {
+      const cluster = new TestCluster(['a', 'b', 'c'], { ...options, limits: { queueMessages: 50_000 } })
+      cluster.persistentSubscriber('a', 's', 't').disconnect()
+      const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p${node}`))
+      for (const text of numbers(10_000)) {
+        publishers[0]!.publish('t', text, 1)
+        if (Number(text) % 500 === 0) cluster.run(20)
+      }
+      cluster.until(() => publishers[0]!.acked.length === 10_000)
+      const startMs = cluster.time.now()
+      const second = cluster.dial('b', 's', persistent)
+      for (let i = 0; i < 30; i++) {
+        for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
+        cluster.run(1)
+      }
+      cluster.until(() => second.state === 'connected')
+      expect(cluster.time.now() - startMs).toBeLessThan(1000)
+      for (let i = 30; i < 60; i++) {
+        for (const publisher of publishers) publisher.publish('t', `${publisher.id}${i}`, 2)
+        cluster.run(1)
+      }
+      cluster.until(() => second.received.length >= 10_180)
+      cluster.run(500)
+      expect(second.received.length).toBe(10_180)
+      expect(second.texts.filter((text) => !text.startsWith('p'))).toEqual(numbers(10_000))
+      for (const { id } of publishers)
+        expect(second.texts.filter((text) => text.startsWith(id))).toEqual(numbers(60).map((text) => id + text))
+      cluster.audit()
+    },
+  )
 
   test('a clean start ends the session on another node', () => {
     const cluster = new TestCluster(['a', 'b'], options)
@@ -125,26 +129,30 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
     cluster.audit()
   })
 
-  test('a delayed will is not published if the client connects elsewhere in time, otherwise once', () => {
-    const cluster = new TestCluster(['a', 'b', 'c'], options)
-    const watcher = cluster.client('c', 'watcher')
-    cluster.subscribe(watcher, 'will')
-    const wanted = { ...persistent, will: { topic: 'will', payload: 'gone', delaySeconds: 30 } }
-    cluster.client('a', 's', wanted).drop()
-    cluster.run(5000)
-    const back = cluster.client('b', 's', wanted)
-    cluster.run(100_000)
-    expect([back.present, watcher.texts]).toEqual([true, []])
-    back.drop()
-    cluster.run(100_000)
-    expect(watcher.texts).toEqual(['gone'])
-    // A will without a delay is published at the takeover.
-    const third = cluster.client('a', 's', { ...persistent, will: { topic: 'will', payload: 'taken over' } })
-    cluster.client('b', 's', persistent)
-    cluster.run(1000)
-    expect([third.reason, watcher.texts]).toEqual([0x8e, ['gone', 'taken over']])
-    cluster.audit()
-  })
+  test(
+    'a delayed will is not published if the client connects elsewhere in time, otherwise once',
+    { tags: ['full'] },
+    () => {
+      const cluster = new TestCluster(['a', 'b', 'c'], options)
+      const watcher = cluster.client('c', 'watcher')
+      cluster.subscribe(watcher, 'will')
+      const wanted = { ...persistent, will: { topic: 'will', payload: 'gone', delaySeconds: 30 } }
+      cluster.client('a', 's', wanted).drop()
+      cluster.run(5000)
+      const back = cluster.client('b', 's', wanted)
+      cluster.run(100_000)
+      expect([back.present, watcher.texts]).toEqual([true, []])
+      back.drop()
+      cluster.run(100_000)
+      expect(watcher.texts).toEqual(['gone'])
+      // A will without a delay is published at the takeover.
+      const third = cluster.client('a', 's', { ...persistent, will: { topic: 'will', payload: 'taken over' } })
+      cluster.client('b', 's', persistent)
+      cluster.run(1000)
+      expect([third.reason, watcher.texts]).toEqual([0x8e, ['gone', 'taken over']])
+      cluster.audit()
+    },
+  )
 
   test('shared subscriptions move, too', () => {
     const cluster = new TestCluster(['a', 'b', 'c'], options)
@@ -163,25 +171,29 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
   })
 })
 
-test('when all clients of a restarting node connect to another one, none waits long for its session', () => {
-  const cluster = new TestCluster(['a', 'b', 'c'])
-  const ids = numbers(200)
-  for (const id of ids) cluster.persistentSubscriber('a', id, `t/${id}`).disconnect()
-  const publisher = cluster.client('b', 'p')
-  for (const id of ids) cluster.publish(publisher, `t/${id}`, [id], 2)
-  cluster.crash('a')
-  cluster.run(1000)
-  cluster.restart('a')
-  cluster.until(() => cluster.machine('a').ready && [...cluster.node('b').reachable()].includes('a'))
-  const startMs = cluster.time.now()
-  const clients = ids.map((id) => cluster.dial('b', id, persistent))
-  cluster.until(() => clients.every(({ state }) => state === 'connected'))
-  // The number of simultaneous handovers is limited, and none of them waits for a timer.
-  expect(cluster.time.now() - startMs).toBeLessThan(150)
-  cluster.run(1000)
-  expect(clients.flatMap(({ texts }) => texts)).toEqual(ids)
-  cluster.audit()
-})
+test(
+  'when all clients of a restarting node connect to another one, none waits long for its session',
+  { tags: ['full'] },
+  () => {
+    const cluster = new TestCluster(['a', 'b', 'c'])
+    const ids = numbers(200)
+    for (const id of ids) cluster.persistentSubscriber('a', id, `t/${id}`).disconnect()
+    const publisher = cluster.client('b', 'p')
+    for (const id of ids) cluster.publish(publisher, `t/${id}`, [id], 2)
+    cluster.crash('a')
+    cluster.run(1000)
+    cluster.restart('a')
+    cluster.until(() => cluster.machine('a').ready && [...cluster.node('b').reachable()].includes('a'))
+    const startMs = cluster.time.now()
+    const clients = ids.map((id) => cluster.dial('b', id, persistent))
+    cluster.until(() => clients.every(({ state }) => state === 'connected'))
+    // The number of simultaneous handovers is limited, and none of them waits for a timer.
+    expect(cluster.time.now() - startMs).toBeLessThan(150)
+    cluster.run(1000)
+    expect(clients.flatMap(({ texts }) => texts)).toEqual(ids)
+    cluster.audit()
+  },
+)
 
 describe('the owner is down', () => {
   test('wait: refuses the client until the owner returns', () => {

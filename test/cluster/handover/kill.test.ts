@@ -44,29 +44,33 @@ describe('the new node of a session is killed as soon as its client has acknowle
   })
 })
 
-test('when the new node is killed before the old one has released the session, the client continues at the old one', () => {
-  for (let atMs = 0; atMs < 700; atMs += bySize(30, 30, 10)) {
-    const cluster = new TestCluster(['a', 'b', 'c'], slowLinks)
-    cluster.persistentSubscriber('a', 's', 't').disconnect()
-    const publisher = cluster.client('a', 'p')
-    cluster.publish(publisher, 't', numbers(20), 2)
-    const first = cluster.dial('b', 's', persistent)
-    cluster.run(atMs)
-    if (first.state === 'connected') break
-    loses(cluster, 'b')
-    const second = cluster.dial('a', 's', persistent)
-    cluster.until(() => second.state !== 'new')
-    cluster.publish(publisher, 't', ['while b is away'], 2)
-    cluster.run(1000)
-    cluster.restart('b')
-    cluster.run(10_000)
-    const third = cluster.client('c', 's', persistent)
-    cluster.run(1000)
-    const texts = [...first.texts, ...second.texts, ...third.texts]
-    expect({ atMs, texts }).toEqual({ atMs, texts: [...numbers(20), 'while b is away'] })
-    cluster.audit()
-  }
-}, 600_000)
+test(
+  'when the new node is killed before the old one has released the session, the client continues at the old one',
+  { tags: ['full'], timeout: 600_000 },
+  () => {
+    for (let atMs = 0; atMs < 700; atMs += bySize(30, 30, 10)) {
+      const cluster = new TestCluster(['a', 'b', 'c'], slowLinks)
+      cluster.persistentSubscriber('a', 's', 't').disconnect()
+      const publisher = cluster.client('a', 'p')
+      cluster.publish(publisher, 't', numbers(20), 2)
+      const first = cluster.dial('b', 's', persistent)
+      cluster.run(atMs)
+      if (first.state === 'connected') break
+      loses(cluster, 'b')
+      const second = cluster.dial('a', 's', persistent)
+      cluster.until(() => second.state !== 'new')
+      cluster.publish(publisher, 't', ['while b is away'], 2)
+      cluster.run(1000)
+      cluster.restart('b')
+      cluster.run(10_000)
+      const third = cluster.client('c', 's', persistent)
+      cluster.run(1000)
+      const texts = [...first.texts, ...second.texts, ...third.texts]
+      expect({ atMs, texts }).toEqual({ atMs, texts: [...numbers(20), 'while b is away'] })
+      cluster.audit()
+    }
+  },
+)
 
 test('when the old node is killed during the handover, late messages are not lost', () => {
   let late = 0

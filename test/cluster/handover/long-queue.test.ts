@@ -46,35 +46,43 @@ function parted() {
   return { cluster, store, clock, session, reads }
 }
 
-test.each([false, true])('a merge reads a long queue in several turns, and doubles nothing; crash: %s', (crashes) => {
-  const { cluster, reads } = parted()
-  cluster.heal()
-  cluster.until(() => reads.all > 0)
-  // These can reach both sessions.
-  const late = numbered('late', 5)
-  publish(cluster, 'b', late)
-  if (crashes) {
-    cluster.crash('a', 'power')
-    cluster.restart('a')
-  }
-  cluster.run(15_000)
-  expect(reads.most).toBeLessThan(500)
-  expect(cluster.machine('b').broker.sessions.get('s')).toBeUndefined()
-  const client = cluster.client('a', 's', { clean: false, expirySeconds: 10_000 })
-  cluster.run(10_000)
-  expect(client.texts.sort()).toEqual([...long, ...short, ...late].sort())
-})
+test.each([false, true])(
+  'a merge reads a long queue in several turns, and doubles nothing; crash: %s',
+  { tags: ['full'] },
+  (crashes) => {
+    const { cluster, reads } = parted()
+    cluster.heal()
+    cluster.until(() => reads.all > 0)
+    // These can reach both sessions.
+    const late = numbered('late', 5)
+    publish(cluster, 'b', late)
+    if (crashes) {
+      cluster.crash('a', 'power')
+      cluster.restart('a')
+    }
+    cluster.run(15_000)
+    expect(reads.most).toBeLessThan(500)
+    expect(cluster.machine('b').broker.sessions.get('s')).toBeUndefined()
+    const client = cluster.client('a', 's', { clean: false, expirySeconds: 10_000 })
+    cluster.run(10_000)
+    expect(client.texts.sort()).toEqual([...long, ...short, ...late].sort())
+  },
+)
 
-test.each(['at once', 'later'])('the last message of a long queue is a duplicate if it is merged %s', (when) => {
-  const { cluster, store, clock, session } = parted()
-  const parts = { self: 'a', store, clock, members: () => [], directSince: new Map() }
-  const filter = new DuplicateFilter({ ...parts, rows: undefined as never })
-  // Its notes are not needed.
-  vi.spyOn(session, 'persistent', 'get').mockReturnValue(false)
-  cluster.machine('a').process.enter(() => filter.beginForMerge(session))
-  expect(filter.isReading(session)).toBe(true)
-  if (when === 'later') cluster.until(() => !filter.isReading(session))
-  const seq = session.outbox!.next - 1
-  const message = store.readNow(session.outbox!.lsnOf(seq), session.number, seq)!.message.keep()
-  expect(filter.accept(session, message)).toBe(false)
-})
+test.each(['at once', 'later'])(
+  'the last message of a long queue is a duplicate if it is merged %s',
+  { tags: ['full'] },
+  (when) => {
+    const { cluster, store, clock, session } = parted()
+    const parts = { self: 'a', store, clock, members: () => [], directSince: new Map() }
+    const filter = new DuplicateFilter({ ...parts, rows: undefined as never })
+    // Its notes are not needed.
+    vi.spyOn(session, 'persistent', 'get').mockReturnValue(false)
+    cluster.machine('a').process.enter(() => filter.beginForMerge(session))
+    expect(filter.isReading(session)).toBe(true)
+    if (when === 'later') cluster.until(() => !filter.isReading(session))
+    const seq = session.outbox!.next - 1
+    const message = store.readNow(session.outbox!.lsnOf(seq), session.number, seq)!.message.keep()
+    expect(filter.accept(session, message)).toBe(false)
+  },
+)

@@ -82,7 +82,7 @@ describe.each(directions)('packet ids of the client, held on %s', (one, other) =
     ['another message whose first PUBLISH was lost', 'second', true, ['first', 'second']],
     ['a new message with the same payload', 'first', false, ['first', 'first']],
     ['the repeated message', 'first', true, ['first']],
-  ])('after the merge, a restart and a move: %s', (_, text, dup, expected) => {
+  ])('after the merge, a restart and a move: %s', { tags: ['full'] }, (_, text, dup, expected) => {
     for (const [node, version] of [
       ['a', 4],
       ['b', 5],
@@ -137,18 +137,23 @@ describe.each(directions)('packet ids of the broker, in flight on %s', (one, oth
     return { cluster, receiver }
   }
 
-  test.each(['publish', 'pubrel'])('a delivery that was interrupted at %s is completed once', (dropsAt) => {
-    for (const isOnline of [false, true]) {
-      const { cluster, receiver } = inFlight(dropsAt)
-      publish(cluster, other, 'other', 'queued')
-      if (isOnline) receiver.connect(cluster, other)
-      heal(cluster)
-      if (!isOnline) for (const node of ['a', 'b']) restart(cluster, node)
-      if (receiver.held.size > 0 && cluster.machine(other).broker.sessions.online < 2) receiver.connect(cluster, other)
-      expect([receiver.texts.sort(), [...receiver.held]]).toEqual([['in flight', 'queued'], []])
-      cluster.audit()
-    }
-  })
+  test.each(['publish', 'pubrel'])(
+    'a delivery that was interrupted at %s is completed once',
+    { tags: ['full'] },
+    (dropsAt) => {
+      for (const isOnline of [false, true]) {
+        const { cluster, receiver } = inFlight(dropsAt)
+        publish(cluster, other, 'other', 'queued')
+        if (isOnline) receiver.connect(cluster, other)
+        heal(cluster)
+        if (!isOnline) for (const node of ['a', 'b']) restart(cluster, node)
+        if (receiver.held.size > 0 && cluster.machine(other).broker.sessions.online < 2)
+          receiver.connect(cluster, other)
+        expect([receiver.texts.sort(), [...receiver.held]]).toEqual([['in flight', 'queued'], []])
+        cluster.audit()
+      }
+    },
+  )
 
   test('a queued message with the same packet id is not lost', () => {
     const { cluster, receiver } = inFlight('pubrel', (cluster) => {
@@ -195,26 +200,30 @@ describe.each(directions)('a merged session, from %s and %s', (one, other) => {
     expect(collect(cluster, one)).toEqual(['a', 'b'])
   })
 
-  test('gets each message once that is published during the merge, or on a node that misses it', () => {
-    const cluster = parted({}, ['a', 'b', 'c'])
-    cluster.heal()
-    cluster.run(5000)
-    cluster.partition(['a'], ['b', 'c'])
-    cluster.run(10_000)
-    for (const node of [one, other]) cluster.persistentSubscriber(node, 's', `to/${node}`).disconnect()
-    isolate(cluster, 'c')
-    cluster.heal()
-    cluster.partition(['c'], ['a', 'b'])
-    const sent = Array.from({ length: 300 }, (_, at) => String(1000 + at))
-    const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p-${node}`))
-    for (const [at, text] of sent.entries()) {
-      publishers[at % 3]!.publish(at % 3 === 0 ? 'to/a' : 'to/b', text, 2)
-      cluster.run(25)
-    }
-    heal(cluster)
-    expect(collect(cluster, 'c')).toEqual(sent)
-    cluster.audit()
-  })
+  test(
+    'gets each message once that is published during the merge, or on a node that misses it',
+    { tags: ['full'] },
+    () => {
+      const cluster = parted({}, ['a', 'b', 'c'])
+      cluster.heal()
+      cluster.run(5000)
+      cluster.partition(['a'], ['b', 'c'])
+      cluster.run(10_000)
+      for (const node of [one, other]) cluster.persistentSubscriber(node, 's', `to/${node}`).disconnect()
+      isolate(cluster, 'c')
+      cluster.heal()
+      cluster.partition(['c'], ['a', 'b'])
+      const sent = Array.from({ length: 300 }, (_, at) => String(1000 + at))
+      const publishers = ['a', 'b', 'c'].map((node) => cluster.client(node, `p-${node}`))
+      for (const [at, text] of sent.entries()) {
+        publishers[at % 3]!.publish(at % 3 === 0 ? 'to/a' : 'to/b', text, 2)
+        cluster.run(25)
+      }
+      heal(cluster)
+      expect(collect(cluster, 'c')).toEqual(sent)
+      cluster.audit()
+    },
+  )
 
   test('lasts as long as the longer one', () => {
     const cluster = parted()
@@ -346,7 +355,7 @@ describe('a drain, while an unreachable node has messages for a session that was
     ['t', true],
     ['t', false],
     ['$share/g/t', false],
-  ])('waits for that node: %s, moved before: %s', (filter, movesBefore) => {
+  ])('waits for that node: %s, moved before: %s', { tags: ['full'] }, (filter, movesBefore) => {
     const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
     cluster.persistentSubscriber('a', 's', filter).disconnect()
     isolate(cluster, 'b')

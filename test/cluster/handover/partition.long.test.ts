@@ -216,44 +216,52 @@ describe('a session moves twice, while late messages reach its first node', () =
 
 describe("a session has moved while the publisher's node was cut off", () => {
   // The partitioned node learns from one node that the session is gone, and from another where it is, in either order.
-  test.each([1, 2, 3, 4, 5, 6, 7, 8])('it receives all messages from the return of that node on, seed %i', (seed) => {
-    const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
-    const before = cluster.persistentSubscriber('d', 's', 't')
-    const publisher = cluster.client('c', 'p')
-    cluster.partition(['c'], ['a', 'b', 'd'])
-    cluster.run(10_000)
-    before.drop()
-    const client = cluster.client('b', 's', persistent)
-    cluster.run(500)
-    cluster.heal()
-    for (const text of numbers(200)) {
-      publisher.publish('t', text, 2)
-      cluster.run(5)
-    }
-    cluster.run(10_000)
-    expect(before.texts).toEqual([])
-    expect(sorted(client.texts)).toEqual(numbers(200))
-    cluster.audit()
-  })
+  test.each([1, 2, 3, 4, 5, 6, 7, 8])(
+    'it receives all messages from the return of that node on, seed %i',
+    { tags: ['full'] },
+    (seed) => {
+      const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
+      const before = cluster.persistentSubscriber('d', 's', 't')
+      const publisher = cluster.client('c', 'p')
+      cluster.partition(['c'], ['a', 'b', 'd'])
+      cluster.run(10_000)
+      before.drop()
+      const client = cluster.client('b', 's', persistent)
+      cluster.run(500)
+      cluster.heal()
+      for (const text of numbers(200)) {
+        publisher.publish('t', text, 2)
+        cluster.run(5)
+      }
+      cluster.run(10_000)
+      expect(before.texts).toEqual([])
+      expect(sorted(client.texts)).toEqual(numbers(200))
+      cluster.audit()
+    },
+  )
 
-  test.each([1, 2, 3, 4])('also if only its new node and that one have no link, seed %i', (seed) => {
-    const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
-    const before = cluster.persistentSubscriber('d', 's', 't')
-    const publisher = cluster.client('c', 'p')
-    apart(cluster, 'b', 'c')
-    cluster.run(10_000)
-    before.drop()
-    const client = cluster.dial('b', 's', persistent)
-    for (const text of numbers(600)) {
-      publisher.publish('t', text, 2)
-      cluster.run(1)
-    }
-    cluster.heal()
-    cluster.run(10_000)
-    expect(before.texts).toEqual([])
-    expect(sorted(client.texts)).toEqual(numbers(600))
-    cluster.audit()
-  })
+  test.each([1, 2, 3, 4])(
+    'also if only its new node and that one have no link, seed %i',
+    { tags: ['full'] },
+    (seed) => {
+      const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
+      const before = cluster.persistentSubscriber('d', 's', 't')
+      const publisher = cluster.client('c', 'p')
+      apart(cluster, 'b', 'c')
+      cluster.run(10_000)
+      before.drop()
+      const client = cluster.dial('b', 's', persistent)
+      for (const text of numbers(600)) {
+        publisher.publish('t', text, 2)
+        cluster.run(1)
+      }
+      cluster.heal()
+      cluster.run(10_000)
+      expect(before.texts).toEqual([])
+      expect(sorted(client.texts)).toEqual(numbers(600))
+      cluster.audit()
+    },
+  )
 
   test.each([
     [1, 37],
@@ -334,7 +342,7 @@ test.each(bySize([2], [2], [2, 4]))(
   600_000,
 )
 
-test("the publisher's node still knows of a move after a power failure", () => {
+test("the publisher's node still knows of a move after a power failure", { tags: ['full'] }, () => {
   for (let atMs = 8; atMs < 30; atMs += 2) {
     const cluster = new TestCluster(
       ['a', 'b', 'c', 'd'],

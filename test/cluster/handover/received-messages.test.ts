@@ -32,7 +32,7 @@ function noteStore() {
   return { notes: new SessionRows(table, 1), restart, rows, tick: () => table.deleteUnused() }
 }
 
-test('the received messages are the same as in a model, after any number of crashes', { tags: 'slow' }, () => {
+test('the received messages are the same as in a model, after any number of crashes', { tags: ['full'] }, () => {
   for (let seed = 0; seed < 40; seed++) {
     const random = new SimulationRandom(seed)
     const { notes, restart, rows } = noteStore()

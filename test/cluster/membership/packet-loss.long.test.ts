@@ -8,29 +8,33 @@ const minutes = bySize(15, 15, 60)
 const many = bySize(100, 100, 300)
 
 for (let seed = 0; seed < seeds; seed++)
-  test(`seed ${seed}: ${minutes} minutes of 5% loss, with ten nodes that pause for 2 s now and then: no false detection`, () => {
-    const simulation = new MembershipSimulation(seed, { loss: 0.05 }).start(10)
-    let stalls = 0
-    for (const node of simulation.nodes) {
-      const next = () =>
-        void simulation.time.after(simulation.random.between(5000, 60_000), () => {
-          stalls++
-          node.stall(2000)
-          next()
-        })
-      next()
-    }
-    simulation.run(minutes * 60_000)
-    expect(stalls).toBeGreaterThan(minutes * 15)
-    expect(simulation.deaths()).toEqual([])
-    simulation.run(10_000)
-    // A node that crashes is still detected.
-    const silent = simulation.nodes[seed % 10]!
-    simulation.until(() => !silent.still, 2000)
-    silent.stall(1e9)
-    const others = simulation.nodes.filter((node) => node !== silent)
-    expect(simulation.until(() => simulation.agree(silent, ['dead'], others), 30_000)).toBeLessThan(12_000)
-  })
+  test(
+    `seed ${seed}: ${minutes} minutes of 5% loss, with ten nodes that pause for 2 s now and then: no false detection`,
+    { tags: ['full'] },
+    () => {
+      const simulation = new MembershipSimulation(seed, { loss: 0.05 }).start(10)
+      let stalls = 0
+      for (const node of simulation.nodes) {
+        const next = () =>
+          void simulation.time.after(simulation.random.between(5000, 60_000), () => {
+            stalls++
+            node.stall(2000)
+            next()
+          })
+        next()
+      }
+      simulation.run(minutes * 60_000)
+      expect(stalls).toBeGreaterThan(minutes * 15)
+      expect(simulation.deaths()).toEqual([])
+      simulation.run(10_000)
+      // A node that crashes is still detected.
+      const silent = simulation.nodes[seed % 10]!
+      simulation.until(() => !silent.still, 2000)
+      silent.stall(1e9)
+      const others = simulation.nodes.filter((node) => node !== silent)
+      expect(simulation.until(() => simulation.agree(silent, ['dead'], others), 30_000)).toBeLessThan(12_000)
+    },
+  )
 
 test(`${many} nodes join, and detect a killed node and a silent one`, { timeout: 600_000 }, () => {
   const simulation = new MembershipSimulation(1)

@@ -170,7 +170,7 @@ test('each node has its own limits, and does not request refused messages repeat
   expect(cluster.bytes - bytes).toBeLessThan(400_000)
 })
 
-test('a node that joins receives everything at its own speed', () => {
+test('a node that joins receives everything at its own speed', { tags: ['full'] }, () => {
   const cluster = new RetainedCluster(1, { nodes: 3, tombstoneSeconds: 60, latencyMs: 20 })
   const [a, b] = cluster.replicas
   cluster.heal()

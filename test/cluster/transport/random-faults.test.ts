@@ -66,7 +66,7 @@ describe('frames', () => {
     }
   }
 
-  test('arrive unchanged, for any size and any chunks', { tags: 'slow' }, () => {
+  test('arrive unchanged, for any size and any chunks', { tags: ['full'] }, () => {
     for (const seed of seeds(60)) {
       const random = new SimulationRandom(seed)
       const scale = random.pick([3, 300, 5000, 100_000])

@@ -57,17 +57,21 @@ test.for([
   [stream, 1],
   [queue, 0],
   [queue, 2],
-] as const)('the partitions of %s are spread evenly, and the key selects one, with QoS %i', ([address, qos]) => {
-  const cluster = new DestinationCluster('abc').configure(address, { partitions: 12, key })
-  const subscriber = cluster.consume('b', 't/#', { clean: false, expirySeconds: 100 })
-  const curious = cluster.consume('c', '$godwit-partition/#')
-  expect(sizes(cluster)).toEqual([4, 4, 4])
-  send(cluster, 'a', numbers(0, 40), qos)
-  expect([subscriber.texts, curious.texts]).toEqual([numbers(0, 40), []])
-  expect(cluster.send('a', ['forged'], undefined, partitionTopic(address))).toEqual([0x87])
-  for (const node of 'abc') cluster.powerCycle(node)
-  expect(stored(cluster)).toMatchObject(placed(numbers(0, 40), 12))
-})
+] as const)(
+  'the partitions of %s are spread evenly, and the key selects one, with QoS %i',
+  { tags: ['full'] },
+  ([address, qos]) => {
+    const cluster = new DestinationCluster('abc').configure(address, { partitions: 12, key })
+    const subscriber = cluster.consume('b', 't/#', { clean: false, expirySeconds: 100 })
+    const curious = cluster.consume('c', '$godwit-partition/#')
+    expect(sizes(cluster)).toEqual([4, 4, 4])
+    send(cluster, 'a', numbers(0, 40), qos)
+    expect([subscriber.texts, curious.texts]).toEqual([numbers(0, 40), []])
+    expect(cluster.send('a', ['forged'], undefined, partitionTopic(address))).toEqual([0x87])
+    for (const node of 'abc') cluster.powerCycle(node)
+    expect(stored(cluster)).toMatchObject(placed(numbers(0, 40), 12))
+  },
+)
 
 test.for(['returns', 'is evicted'])('only the messages of a node that is down wait, until it %s', (end) => {
   const cluster = new DestinationCluster('abc').configure(stream, { partitions: 6, key })
@@ -261,32 +265,36 @@ test.for([
   [stream, 1],
   [stream, undefined],
   [queue, 3],
-] as const)('%s, created again with %s partitions, gets what a cut-off node has accepted', ([address, partitions]) => {
-  const cluster = new DestinationCluster('abc')
-  const declare = (node: string, settings: object): void => {
-    const { process, broker } = cluster.machine(node)
-    const defaults = address === queue ? queueDefaults : streamDefaults
-    process.enter(() => broker.destinations.declare(address, { ...defaults, key, ...settings }, 'api'))
-    cluster.run(8000)
-  }
-  cluster.run(3000)
-  declare('a', { filter: '+/+', partitions: 3 })
-  const host = cluster.hostsOf(address)[0]!
-  const [away, other] = ['a', 'b', 'c'].filter((node) => node !== host) as [string, string]
-  cluster.partition([away], [host, other])
-  cluster.run(10_000)
-  send(cluster, away, numbers(0, 10))
-  cluster.machine(host).process.enter(() => cluster.machine(host).broker.destinations.partitions.delete(address))
-  cluster.run(3000)
-  declare(host, { filter: 't/#', partitions })
-  expect(new Set(send(cluster, away, numbers(10, 30), 2))).toEqual(new Set([0]))
-  for (const text of numbers(0, 10)) cluster.send(away, [text], undefined, `other/${text}`)
-  cluster.heal()
-  cluster.run(20_000)
-  cluster.powerCycle(away)
-  expect(stored(cluster)).toMatchObject(numbers(10, 30).map((text) => ({ text, topic: `t/${text}` })))
-  if (partitions === 3) expect(stored(cluster)).toMatchObject(placed(numbers(10, 30), 3))
-})
+] as const)(
+  '%s, created again with %s partitions, gets what a cut-off node has accepted',
+  { tags: ['full'] },
+  ([address, partitions]) => {
+    const cluster = new DestinationCluster('abc')
+    const declare = (node: string, settings: object): void => {
+      const { process, broker } = cluster.machine(node)
+      const defaults = address === queue ? queueDefaults : streamDefaults
+      process.enter(() => broker.destinations.declare(address, { ...defaults, key, ...settings }, 'api'))
+      cluster.run(8000)
+    }
+    cluster.run(3000)
+    declare('a', { filter: '+/+', partitions: 3 })
+    const host = cluster.hostsOf(address)[0]!
+    const [away, other] = ['a', 'b', 'c'].filter((node) => node !== host) as [string, string]
+    cluster.partition([away], [host, other])
+    cluster.run(10_000)
+    send(cluster, away, numbers(0, 10))
+    cluster.machine(host).process.enter(() => cluster.machine(host).broker.destinations.partitions.delete(address))
+    cluster.run(3000)
+    declare(host, { filter: 't/#', partitions })
+    expect(new Set(send(cluster, away, numbers(10, 30), 2))).toEqual(new Set([0]))
+    for (const text of numbers(0, 10)) cluster.send(away, [text], undefined, `other/${text}`)
+    cluster.heal()
+    cluster.run(20_000)
+    cluster.powerCycle(away)
+    expect(stored(cluster)).toMatchObject(numbers(10, 30).map((text) => ({ text, topic: `t/${text}` })))
+    if (partitions === 3) expect(stored(cluster)).toMatchObject(placed(numbers(10, 30), 3))
+  },
+)
 
 test('what a cut-off node has accepted is deleted if the stream is not created again', () => {
   const { cluster, away } = withCutOffPartition()

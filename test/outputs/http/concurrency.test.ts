@@ -93,7 +93,7 @@ const seed = givenSeed ?? 1
 
 test.for([{}, { concurrency: 4 }, { concurrency: 4, batch: 3 }])(
   `with %j, each topic arrives once and in order through failures (seed ${seed})`,
-  { tags: ['slow'] },
+  { tags: ['full'] },
   async (settings: { concurrency?: number; batch?: number }) => {
     const random = new SeededRandom(seed)
     const arrived: string[][] = Array.from({ length: 6 }, () => [])

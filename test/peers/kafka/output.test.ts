@@ -31,7 +31,7 @@ async function received(brokers: string): Promise<number[]> {
 
 // scripts/install-peers.sh needs micromamba for the library.
 describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
-  test('gets every message while both sides fail', { timeout }, async () => {
+  test('gets every message while both sides fail', { tags: ['full'], timeout }, async () => {
     const { program, brokers, to } = await mockCluster()
     await outputRounds({
       config: `outputs: { events: { filter: 'rounds/#', to: '${to}', compression: gzip } }`,
@@ -90,49 +90,53 @@ describe.runIf(existsSync(library))("librdkafka's mock cluster", () => {
   })
 })
 
-test('a second godwit gets every message through TLS and SCRAM while both sides are killed', { timeout }, async () => {
-  const folder = temporary()
-  const { cert, key } = await certificateFiles(folder)
-  const [plain, secure] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
-  const config = {
-    listeners: [
-      { url: 'tcp://127.0.0.1:0' },
-      { url: `kafka://${plain}`, allowAnonymous: true },
-      { url: `kafkas://${secure}`, tls: { cert, key } },
-    ],
-    auth: { users: await addUser(folder), scram: true },
-    streams: { events: { filter: 'events/#', partitions: 3 } },
-  }
-  writeFileSync(join(folder, 'godwit.yaml'), JSON.stringify(config))
-  const start = () => startGodwit(['--config', join(folder, 'godwit.yaml'), '--data', join(folder, 'data')])
-  let receiver = await start()
-  const passwordFile = join(folder, 'password')
-  const output = { filter: 'rounds/#', to: `kafkas://${secure}/events`, username: 'ann' }
-  await outputRounds({
-    config: `outputs: { events: ${JSON.stringify({ ...output, ca: cert, passwordFile, sasl: 'SCRAM-SHA-256' })} }`,
-    rounds,
-    seed,
-    isExactlyOnce: true,
-    destination: {
-      kill: () => receiver.program.kill(),
-      start: async () => (receiver = await start()),
-      received: () => received(plain),
-    },
-  })
+test(
+  'a second godwit gets every message through TLS and SCRAM while both sides are killed',
+  { tags: ['full'], timeout },
+  async () => {
+    const folder = temporary()
+    const { cert, key } = await certificateFiles(folder)
+    const [plain, secure] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
+    const config = {
+      listeners: [
+        { url: 'tcp://127.0.0.1:0' },
+        { url: `kafka://${plain}`, allowAnonymous: true },
+        { url: `kafkas://${secure}`, tls: { cert, key } },
+      ],
+      auth: { users: await addUser(folder), scram: true },
+      streams: { events: { filter: 'events/#', partitions: 3 } },
+    }
+    writeFileSync(join(folder, 'godwit.yaml'), JSON.stringify(config))
+    const start = () => startGodwit(['--config', join(folder, 'godwit.yaml'), '--data', join(folder, 'data')])
+    let receiver = await start()
+    const passwordFile = join(folder, 'password')
+    const output = { filter: 'rounds/#', to: `kafkas://${secure}/events`, username: 'ann' }
+    await outputRounds({
+      config: `outputs: { events: ${JSON.stringify({ ...output, ca: cert, passwordFile, sasl: 'SCRAM-SHA-256' })} }`,
+      rounds,
+      seed,
+      isExactlyOnce: true,
+      destination: {
+        kill: () => receiver.program.kill(),
+        start: async () => (receiver = await start()),
+        received: () => received(plain),
+      },
+    })
 
-  const files = { ca: readFileSync(cert, 'utf8'), password: readFileSync(passwordFile, 'utf8'), wrong: 'wrong' }
-  for (const [mistake, why] of [
-    [{ ca: undefined }, 'certificate'],
-    [{ to: `${output.to}2` }, 'UNKNOWN_TOPIC'],
-    [{ passwordFile: 'wrong' }, 'SASL_AUTHENTICATION_FAILED'],
-  ] as const) {
-    const sink = await closedSinkOf({ ...output, ca: 'ca', passwordFile: 'password', ...mistake }, files)
-    const result = await new Promise((done) => sink.open(done, () => {}, 's'))
-    expect(result).toEqual({ type: 'blocked', why: expect.stringContaining(why) as string })
-  }
+    const files = { ca: readFileSync(cert, 'utf8'), password: readFileSync(passwordFile, 'utf8'), wrong: 'wrong' }
+    for (const [mistake, why] of [
+      [{ ca: undefined }, 'certificate'],
+      [{ to: `${output.to}2` }, 'UNKNOWN_TOPIC'],
+      [{ passwordFile: 'wrong' }, 'SASL_AUTHENTICATION_FAILED'],
+    ] as const) {
+      const sink = await closedSinkOf({ ...output, ca: 'ca', passwordFile: 'password', ...mistake }, files)
+      const result = await new Promise((done) => sink.open(done, () => {}, 's'))
+      expect(result).toEqual({ type: 'blocked', why: expect.stringContaining(why) as string })
+    }
 
-  vi.stubEnv('SSL_CERT_FILE', cert)
-  onTestFinished(() => void vi.unstubAllEnvs())
-  const trusting = await sinkOf({ ...output, passwordFile: 'password' }, files)
-  expect(await send(trusting, recordOf('1'))).toMatchObject({ type: 'confirmed' })
-})
+    vi.stubEnv('SSL_CERT_FILE', cert)
+    onTestFinished(() => void vi.unstubAllEnvs())
+    const trusting = await sinkOf({ ...output, passwordFile: 'password' }, files)
+    expect(await send(trusting, recordOf('1'))).toMatchObject({ type: 'confirmed' })
+  },
+)

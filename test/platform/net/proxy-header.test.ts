@@ -154,7 +154,7 @@ test('an error is final, and no more data is requested', () => {
   expect(header.receive(Buffer.from('PROXY UNKNOWN\r\n'))).toEqual({ kind: 'fault', why: 'no PROXY header' })
 })
 
-test('a header with a changed byte gives the same result for all chunks, and no exception', { tags: 'slow' }, () => {
+test('a header with a changed byte gives the same result for all chunks, and no exception', { tags: ['full'] }, () => {
   const random = new SeededRandom(givenSeed ?? 1)
   const small = good.map(([, text]) => bytesOf(text)).filter(({ length }) => length < 300)
   for (let times = 0; times < 20_000; times++) {

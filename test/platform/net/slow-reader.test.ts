@@ -10,7 +10,7 @@ const payload = Buffer.alloc(32e6)
 
 test.each(
   (['tcp', 'tls', 'ws', 'wss'] as const).flatMap((kind) => ['node', ''].map((engine) => [kind, engine] as const)),
-)('a reader shows progress within one large message: %s %s', async (kind, engine) => {
+)('a reader shows progress within one large message: %s %s', { tags: ['full'] }, async (kind, engine) => {
   if (engine) vi.stubEnv('GODWIT_SOCKET_ENGINE', engine)
   const broker = await startBroker({ tls, limits: { packetBytes: 64e6 } }).finally(() => vi.unstubAllEnvs())
   const url = kind === 'tcp' ? `mqtt://127.0.0.1:${broker.port}` : broker[kind]

@@ -81,42 +81,46 @@ test('a commit that a power cut interrupts continues behind the last stored mess
   expect(received().map((text) => text.trim())).toEqual(sent)
 })
 
-test.each(seeds)('seed %i: over crashes and changes of the node, all messages arrive once or none', (seed) => {
-  const nodes = seed % 2 === 0 ? ['a', 'b', 'c'] : ['a']
-  const cluster = new TestCluster(
-    nodes,
-    { limits: { transactionSeconds: 600 }, keeps: smallStore, joinsAll: true },
-    seed,
-  )
-  const random = cluster.random.fork(77)
-  const subscribers = nodes.map((node) => offlineSubscriber(cluster, node))
-  const connect = () => new Producer(cluster, random.pick(nodes))
-  const crash = () => powerCut(cluster, random.pick(nodes), random.pick(['kill', 'power'] as const))
-  const expected: string[] = []
-  const outcomes: number[] = []
-  for (let id = 0; id < 8; id++) {
-    const texts = Array.from({ length: 1 + random.below(4) }, (_, at) => `${id}.${at}`.padEnd(random.below(3000)))
-    for (const text of texts) {
-      expect(connect().send(`$tx/${id}/t`, text, { qos: nodes.length === 1 ? 1 : 2 })).toBe(0)
-      if (random.chance(0.15)) crash()
+test.each(seeds)(
+  'seed %i: over crashes and changes of the node, all messages arrive once or none',
+  { tags: ['full'] },
+  (seed) => {
+    const nodes = seed % 2 === 0 ? ['a', 'b', 'c'] : ['a']
+    const cluster = new TestCluster(
+      nodes,
+      { limits: { transactionSeconds: 600 }, keeps: smallStore, joinsAll: true },
+      seed,
+    )
+    const random = cluster.random.fork(77)
+    const subscribers = nodes.map((node) => offlineSubscriber(cluster, node))
+    const connect = () => new Producer(cluster, random.pick(nodes))
+    const crash = () => powerCut(cluster, random.pick(nodes), random.pick(['kill', 'power'] as const))
+    const expected: string[] = []
+    const outcomes: number[] = []
+    for (let id = 0; id < 8; id++) {
+      const texts = Array.from({ length: 1 + random.below(4) }, (_, at) => `${id}.${at}`.padEnd(random.below(3000)))
+      for (const text of texts) {
+        expect(connect().send(`$tx/${id}/t`, text, { qos: nodes.length === 1 ? 1 : 2 })).toBe(0)
+        if (random.chance(0.15)) crash()
+      }
+      const end = random.pick(['$commit', '$commit', '$abort', '$SYS/refused'])
+      const producer = connect()
+      const packetId = producer.start(`$tx/${id}/${end}`)
+      runEvents(cluster, random.below(8 * nodes.length))
+      crash()
+      // The opposite decision may win only if the first one was not confirmed.
+      const isCommitted =
+        end === '$commit' ? connect().send(`$tx/${id}/$abort`) === 0x83 : connect().send(`$tx/${id}/$commit`) === 0
+      if ((producer.reasons.get(packetId) ?? 0x80) !== 0x80) expect(isCommitted).toBe(end === '$commit')
+      if (isCommitted) expected.push(...texts)
+      outcomes.push(isCommitted ? 0 : 0x83)
+      cluster.run(random.chance(0.2) ? 11_000 : 100)
     }
-    const end = random.pick(['$commit', '$commit', '$abort', '$SYS/refused'])
-    const producer = connect()
-    const packetId = producer.start(`$tx/${id}/${end}`)
-    runEvents(cluster, random.below(8 * nodes.length))
-    crash()
-    // The opposite decision may win only if the first one was not confirmed.
-    const isCommitted =
-      end === '$commit' ? connect().send(`$tx/${id}/$abort`) === 0x83 : connect().send(`$tx/${id}/$commit`) === 0
-    if ((producer.reasons.get(packetId) ?? 0x80) !== 0x80) expect(isCommitted).toBe(end === '$commit')
-    if (isCommitted) expected.push(...texts)
-    outcomes.push(isCommitted ? 0 : 0x83)
-    cluster.run(random.chance(0.2) ? 11_000 : 100)
-  }
-  expect(outcomes.map((_, id) => connect().send(`$tx/${id}/$commit`))).toEqual(outcomes)
-  for (const received of subscribers) expect(received()).toEqual(expected)
-  cluster.audit()
-})
+    expect(outcomes.map((_, id) => connect().send(`$tx/${id}/$commit`))).toEqual(outcomes)
+    for (const received of subscribers) expect(received()).toEqual(expected)
+    cluster.audit()
+  },
+)
 
 test('a user at its limit of open transactions does not affect others, also after a restart', () => {
   const cluster = new TestCluster(['a'], { limits: { transactions: 4, transactionsPerUser: 2 }, logIns: true })

@@ -26,7 +26,7 @@ function withSession(options: TestClusterOptions = {}, seed?: number): TestClust
   return cluster
 }
 
-test('a third node finds a session at each moment of its move, and creates no new one', () => {
+test('a third node finds a session at each moment of its move, and creates no new one', { tags: ['full'] }, () => {
   for (const ms of upTo(30)) {
     // With unequal latencies, a node can hear that the session has left before it hears where it is.
     const cluster = withSession(
@@ -242,6 +242,7 @@ test('a merged session gets no second copy after it has moved to a node that doe
 
 test.each(['a', 'd'].flatMap((node) => [false, true].map((subscribes) => ({ node, subscribes }))))(
   'a second session on the old node of a moved one does not end its relay: %o',
+  { tags: ['full'] },
   ({ node, subscribes }) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
     cluster.persistentSubscriber('a', 's', 't').disconnect()

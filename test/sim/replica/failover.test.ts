@@ -29,24 +29,28 @@ function expectService(site: Deployment): void {
   expect(site.accepted.length).toBe(before + 15)
 }
 
-test.each(['old', 'empty'])('takes over within 10 s, and the node returns with an %s disk', (disk) => {
-  const { site, home, name, others, standIn } = loaded()
-  const watcher = site.persistentSubscriber(others[0]!, 'watcher', 'will')
-  site.client(name, 'w', { will: { topic: 'will', payload: 'gone' } })
-  site.persistentSubscriber(name, 'offline', 't/#').disconnect()
-  site.load(3)
-  if (disk === 'old') site.crash(name)
-  else site.destroy(name)
-  site.deliver(10_000)
-  expectService(site)
-  site.run(2000)
-  site.boot(name)
-  expect([home.broker.sessions.size, home.folder.hasMovedAside, standIn()]).toEqual([0, disk === 'old', undefined])
-  expectService(site)
-  expect(site.client(name, 'offline', { clean: false }).present).toBe(true)
-  expect(watcher.texts).toEqual(['gone'])
-  site.audit()
-})
+test.each(['old', 'empty'])(
+  'takes over within 10 s, and the node returns with an %s disk',
+  { tags: ['full'] },
+  (disk) => {
+    const { site, home, name, others, standIn } = loaded()
+    const watcher = site.persistentSubscriber(others[0]!, 'watcher', 'will')
+    site.client(name, 'w', { will: { topic: 'will', payload: 'gone' } })
+    site.persistentSubscriber(name, 'offline', 't/#').disconnect()
+    site.load(3)
+    if (disk === 'old') site.crash(name)
+    else site.destroy(name)
+    site.deliver(10_000)
+    expectService(site)
+    site.run(2000)
+    site.boot(name)
+    expect([home.broker.sessions.size, home.folder.hasMovedAside, standIn()]).toEqual([0, disk === 'old', undefined])
+    expectService(site)
+    expect(site.client(name, 'offline', { clean: false }).present).toBe(true)
+    expect(watcher.texts).toEqual(['gone'])
+    site.audit()
+  },
+)
 
 test('an output continues on another node, and sends each message once', () => {
   const outputs = new SimulatedOutputs([bufferDefinition('out', { filters: ['out/#'] })])

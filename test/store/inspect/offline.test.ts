@@ -67,7 +67,7 @@ function options(seed: number) {
 }
 
 for (let seed = 0; seed < caseCount(5, 5, 15); seed++)
-  test(`after any crash, it returns what a start would find (seed ${seed})`, () => {
+  test(`after any crash, it returns what a start would find (seed ${seed})`, { tags: ['full'] }, () => {
     live(new OfflineReadSimulation(seed, { ...options(seed), collectBytesPerSecond: 1e6 }), 4)
   })
 
@@ -84,7 +84,7 @@ function audited(simulation: StoreSimulation): { store: OfflineStore; report: Ve
   return { store, report: verifyStore(store) }
 }
 
-test('every changed byte of the log is detected', () => {
+test('every changed byte of the log is detected', { tags: ['full'] }, () => {
   const simulation = settledSimulation(3)
   expect(audited(simulation).report.damage).toEqual([])
   for (const name of simulation.disk.list('log').map((own) => `log/${own}`)) {
@@ -112,7 +112,7 @@ test.each([0, 100])('a last file of %i bytes without an intact frame is damage, 
   expect(picture(simulation)).toEqual(before)
 })
 
-test('a missing file is reported with the affected clients', () => {
+test('a missing file is reported with the affected clients', { tags: ['full'] }, () => {
   let lost = 0
   for (let seed = 0; seed < 10; seed++) {
     const simulation = settledSimulation(seed)

@@ -59,30 +59,34 @@ function start(disk: SimDisk): Start {
   }
 }
 
-test.each([0, 1, 2, 3, 4, 5])('changed bytes are reported, and nothing is lost silently (seed %i)', async (seed) => {
-  const simulation = new StoreSimulation(seed, sizes)
-  for (let actions = 0; actions < 300; actions++) simulation.act()
-  simulation.rest()
-  await simulation.close()
-  const { disk, random } = simulation
-  const whole = start(disk)
-  expect(whole.errors).toEqual([])
-  expect(verifyStore(readStore({ disk, storeId })).damage).toEqual([])
-  const names = ['index', 'log'].flatMap((folder) => disk.list(folder).map((own) => `${folder}/${own}`))
-  let changed = 0
-  for (let round = 0; round < 60; round++) {
-    const damaged = clone(disk, random, () => {})
-    const flips = Array.from({ length: random.between(1, 4) }, () => {
-      const name = random.pick(names)
-      const at = random.below(disk.contentOf(name)!.length)
-      damaged.damage(name, at)
-      return `${name} at ${at}`
-    })
-    const { content, errors } = start(damaged)
-    if (content === whole.content) continue
-    changed++
-    expect(errors, flips.join(', ')).not.toEqual([])
-    expect(verifyStore(readStore({ disk: damaged, storeId })).damage, flips.join(', ')).not.toEqual([])
-  }
-  expect(changed).toBeGreaterThan(0)
-})
+test.each([0, 1, 2, 3, 4, 5])(
+  'changed bytes are reported, and nothing is lost silently (seed %i)',
+  { tags: ['full'] },
+  async (seed) => {
+    const simulation = new StoreSimulation(seed, sizes)
+    for (let actions = 0; actions < 300; actions++) simulation.act()
+    simulation.rest()
+    await simulation.close()
+    const { disk, random } = simulation
+    const whole = start(disk)
+    expect(whole.errors).toEqual([])
+    expect(verifyStore(readStore({ disk, storeId })).damage).toEqual([])
+    const names = ['index', 'log'].flatMap((folder) => disk.list(folder).map((own) => `${folder}/${own}`))
+    let changed = 0
+    for (let round = 0; round < 60; round++) {
+      const damaged = clone(disk, random, () => {})
+      const flips = Array.from({ length: random.between(1, 4) }, () => {
+        const name = random.pick(names)
+        const at = random.below(disk.contentOf(name)!.length)
+        damaged.damage(name, at)
+        return `${name} at ${at}`
+      })
+      const { content, errors } = start(damaged)
+      if (content === whole.content) continue
+      changed++
+      expect(errors, flips.join(', ')).not.toEqual([])
+      expect(verifyStore(readStore({ disk: damaged, storeId })).damage, flips.join(', ')).not.toEqual([])
+    }
+    expect(changed).toBeGreaterThan(0)
+  },
+)

@@ -300,7 +300,7 @@ describe('the segments of a log', () => {
 })
 
 describe('reading a log', () => {
-  test.each([0, 16, 128, 100_000])('returns the records with %i KiB of memory', (kib) => {
+  test.each([0, 16, 128, 100_000])('returns the records with %i KiB of memory', { tags: ['full'] }, (kib) => {
     for (let seed = 0; seed < 4; seed++) readAtWill(seed, kib * 1024)
   })
 
