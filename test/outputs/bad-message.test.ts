@@ -3,6 +3,7 @@ import { proofs, Suspect } from '../../src/outputs/bad-message.ts'
 import type { SendResult } from '../../src/outputs/sink.ts'
 import { searchSeeds } from '../support/search.ts'
 import { type Content, World } from './reader-kit.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 
 const many = (count: number, content: Content = 'good'): Content[] => Array.from({ length: count }, () => content)
 const sorted = (numbers: Iterable<number>): number[] => [...numbers].sort((a, b) => a - b)
@@ -165,10 +166,12 @@ test.each(['user', 'client'] as const)('another %s passes bad messages on many t
   const world = worldOf('webhook')
   for (let topic = 0; topic < 300; topic++) {
     world.topic = `bad/${topic}`
-    Object.assign(world.publish('failing').source.records.at(-1)!, { client: `c${topic}`, user: 'eve', [field]: 'eve' })
+    world.origin = { ...noOrigin, client: `c${topic}`, user: 'eve', [field]: 'eve' }
+    world.publish('failing')
     if (topic !== 250) continue
     world.topic = 'good'
-    Object.assign(world.publish('good').source.records.at(-1)!, { client: 'c0', user: 'eve', [field]: 'ann' })
+    world.origin = { ...noOrigin, client: 'c0', user: 'eve', [field]: 'ann' }
+    world.publish('good')
   }
   expect(world.start().run(30_000).sink.rows).toEqual([251])
 })
@@ -184,7 +187,8 @@ test.each([
   world.later = (then) => void world.clock.after(answerMs, then)
   const publish = (content: Content, user: string, topic: string): void => {
     world.topic = topic
-    Object.assign(world.publish(content).source.records.at(-1)!, { client: user, user })
+    world.origin = { ...noOrigin, client: user, user }
+    world.publish(content)
   }
   for (let at = 1; at <= 300; at++) {
     publish('failing', 'eve', `bad/${at}`)

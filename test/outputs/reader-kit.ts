@@ -9,6 +9,7 @@ import type { OutputSource, OutputProgress, Rejection } from '../../src/outputs/
 import { Tasks } from '../../src/util/tasks.ts'
 import { SimulatedClock } from '../sim/clock.ts'
 import { SimulationRandom } from '../sim/random.ts'
+import { noOrigin } from '../../src/message/origin.ts'
 
 // A reader between a simulated stream and a simulated destination.
 
@@ -37,8 +38,9 @@ export class World {
   /** The probability of each fault. */
   faults = 0
   batch = 100
-  /** Of the next messages. */
+  /** The topic and the origin of the next messages. */
   topic = 'a'
+  origin = noOrigin
   reader!: OutputReader
   #tasks: Tasks | undefined = undefined
 
@@ -78,7 +80,7 @@ export class World {
     for (const content of contents)
       records.push({
         content,
-        message: { expiresAtMs: Infinity, topic: { shown: this.topic } },
+        message: { expiresAtMs: Infinity, topic: { shown: this.topic }, origin: this.origin },
         offset: records.length,
         atMs: Math.floor(this.clock.wall()),
       } as ModelRecord)
