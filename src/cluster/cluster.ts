@@ -102,7 +102,7 @@ export class ClusterNode implements Cluster {
   readonly #modules: ClusterModule[] = []
   readonly #storedTables: ClusterTables
   readonly #subscriptions: LocalSubscriptions
-  readonly #corrections: RetainedCorrections
+  readonly corrections: RetainedCorrections
   readonly #tableChanges: TableChanges
   readonly #removals: NodeRemovals
   readonly #readiness: Readiness
@@ -158,7 +158,7 @@ export class ClusterNode implements Cluster {
       log,
     })
     this.#departure = new NodeDeparture(this, store, clock)
-    this.#corrections = new RetainedCorrections({
+    this.corrections = new RetainedCorrections({
       ...this.#shared,
       forwarding: this.forwarding,
       broker: () => this.broker,
@@ -274,7 +274,7 @@ export class ClusterNode implements Cluster {
       ...this.#shared,
       retained: broker.retained,
       sessions: broker.sessions,
-      corrections: this.#corrections,
+      corrections: this.corrections,
       rows: this.#storedTables.node,
       durability: (topic) => broker.publishing.router.durabilityOf(topic),
       members: () => this.nodes.all(),
@@ -395,7 +395,7 @@ export class ClusterNode implements Cluster {
       nodes,
       gossip,
       forwarding,
-      corrections: this.#corrections,
+      corrections: this.corrections,
       missedMoves: this.#tableChanges.missedMoves,
       evictedSenders,
       endedSessions: new EndedSessions(this.#storedTables.ended, gossip.own, nodes),
@@ -432,7 +432,7 @@ export class ClusterNode implements Cluster {
     this.#tableChanges.restarted.tick()
     this.lostRelays.tick()
     this.handover.tick()
-    this.#corrections.tick()
+    this.corrections.tick()
     this.#departure.tick()
     this.inventory.tick()
     this.#tableChanges.withdrawOutdated()

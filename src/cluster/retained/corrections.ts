@@ -89,6 +89,11 @@ export class RetainedCorrections {
     this.interests = new RetainedInterests(parts.clock)
   }
 
+  /** The number of topics for which a session is still owed the retained message. */
+  get pending(): number {
+    return this.#corrections.size
+  }
+
   /** All subscribers get the last change of this topic as it is published. */
   cancel(name: string): void {
     if (this.#corrections.size > 0) this.#corrections.delete(name)

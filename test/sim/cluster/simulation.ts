@@ -409,6 +409,7 @@ export class ClusterSimulation {
       const waiting = [...broker.sessions.values()].filter(({ pending }) => pending > 0)
       return `${broker.pending} copies wait for ${waiting.map(({ clientId }) => clientId).join()}`
     }
+    if (cluster.corrections.pending > 0) return `${cluster.corrections.pending} retained corrections wait`
     for (const to of cluster.forwarding.nodes()) {
       if (to.messages > 0 || to.pending > 0) return `${to.messages} messages wait for ${to.node}`
       if (to.storing && !to.isEvicted) return `writes down what is for ${to.node}`
