@@ -19,7 +19,10 @@ export interface Position {
 
 export interface FailureReason {
   readonly why: string
-  /** Required if `why` may quote a payload, as any text of the target may: the reason without that, for the scope `read`. */
+  /**
+   * The reason without any part of a payload, which tokens with the scope `read` get. A sink must set it if `why` includes a
+   * text of the target, because that text can quote a payload.
+   */
   readonly summary?: string | undefined
 }
 
