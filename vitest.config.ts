@@ -10,6 +10,7 @@ const suites: Record<string, readonly string[]> = {
   ui: ['test/ui'],
   net: ['test/net'],
   replica: ['test/postgres'],
+  platforms: ['test/platforms'],
   long: ['.long.test', 'mutants.test'],
 }
 
@@ -59,7 +60,7 @@ const longest = ['.long.test.ts', ...marked('first')]
 const alone = [
   'test/**/*.long.test.ts',
   'test/**/*mutants.test.ts',
-  'test/{faults,net,peers,postgres,process,ui}/**/*.test.ts',
+  'test/{faults,net,peers,platforms,postgres,process,ui}/**/*.test.ts',
   ...marked('alone'),
 ]
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services.
 # Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose and librdkafka. Does nothing when all of them are installed.
-# With the argument `replica`: those of test/postgres; with `ui`: those of test/ui.
+# With the argument `replica`: those of test/postgres; with `ui`: those of test/ui; with `platforms`: those of test/platforms.
 set -euo pipefail
 
 packages=(influxdb iproute2 kcat mosquitto mosquitto-clients nats-server postgresql prometheus python3-confluent-kafka python3-kafka python3-paho-mqtt strace systemd)
@@ -17,6 +17,11 @@ elif [ "${1:-}" = ui ]; then
   packages=(chromium fonts-liberation nginx postgresql)
   services=(nginx postgresql)
   programs=(chromium nginx)
+  module=
+elif [ "${1:-}" = platforms ]; then
+  packages=(buildah mmdebstrap podman qemu-user-static runc systemd-container)
+  services=()
+  programs=(buildah mmdebstrap podman qemu-aarch64-static runc systemd-nspawn)
   module=
 fi
 
