@@ -22,6 +22,7 @@ interface ContainerSpec extends Probes {
 }
 
 interface PodSpec {
+  securityContext: object
   initContainers: [ContainerSpec]
   containers: [ContainerSpec]
   volumes: { name: string; configMap?: object; secret?: { secretName: string; defaultMode: number } }[]
@@ -118,6 +119,22 @@ test('a first user replaces the users file', async (context) => {
   const { env } = StatefulSet.spec.template.spec.containers[0]
   expect(env).toContainEqual({ name: 'GODWIT_FIRST_USER', value: 'ann' })
   expect(env).toContainEqual({ name: 'GODWIT_FIRST_PASSWORD_FILE', value: '/secrets/first-password' })
+})
+
+test.for([
+  ['{}', { runAsUser: 1883, runAsGroup: 1883, fsGroup: 1883 }],
+  ['{ runAsUser: 1000680000, runAsGroup: 0 }', { runAsUser: 1_000_680_000, runAsGroup: 0, fsGroup: 1883 }],
+  ['{ runAsUser: null, runAsGroup: null, fsGroup: null }', {}],
+] as const)('the ids of a pod with the security context %s', async ([given, ids], context) => {
+  const values = join(temporary(), 'values.yaml')
+  writeFileSync(values, `podSecurityContext: ${given}`)
+  const { StatefulSet } = await render(tool('helm', context), '-f', values)
+  expect(StatefulSet.spec.template.spec.securityContext).toEqual({
+    ...ids,
+    runAsNonRoot: true,
+    fsGroupChangePolicy: 'OnRootMismatch',
+    seccompProfile: { type: 'RuntimeDefault' },
+  })
 })
 
 test('a single pod waits for no other', async (context) => {

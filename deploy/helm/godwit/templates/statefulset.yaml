@@ -36,13 +36,7 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "godwit.selector" . | nindent 20 }}
         {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1883
-        runAsGroup: 1883
-        fsGroup: 1883
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       initContainers:
         # A node writes to its cluster directory, and a Secret is read-only.
         - name: cluster-directory
