@@ -1,7 +1,7 @@
 // @run slow
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { type AdministeredBroker, startAdministered } from './administered.ts'
@@ -265,6 +265,14 @@ describe('export and import', () => {
     })
     expect(node.broker.retained.size).toBe(2)
     expect((await run(['retained', 'set', 'c', '1'])).err).toContain('limits.retainedMessages')
+  })
+
+  test('an import from stdin without a temporary directory gives the remedy', async () => {
+    const { run } = await startAdministered()
+    vi.stubEnv('TMPDIR', join(temporaryFolder(), 'none'))
+    const result = await run(['retained', 'import', '-'], { input: '' }).finally(() => vi.unstubAllEnvs())
+    expect(result.code).toBe(1)
+    expect(result.err).toMatch(/^error: cannot create a temporary directory: ENOENT.*Set TMPDIR to .*\n$/)
   })
 
   test('a file that cannot be read or written', async () => {

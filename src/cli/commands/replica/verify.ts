@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeIdentity } from '../../../platform/files/data-folder.ts'
@@ -15,6 +15,7 @@ import { inspectStore } from '../backup/verify.ts'
 import { withFileFaults } from '../../support/errors.ts'
 import { CliError, Exit, interruptible, note, type Io } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
+import { createTemporaryFolder } from '../../support/temporary-folder.ts'
 import { bytesText, plural } from '../../support/text.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { ask, type OpenCopy, withCopy } from './copy.ts'
@@ -25,7 +26,7 @@ const maxAttempts = 10
 export function verify(flags: CommonFlags, io: Io): Promise<void> {
   return withCopy(flags, io, (open) =>
     withFileFaults(`verify the copy in ${tmpdir()}`, async () => {
-      const folder = mkdtempSync(join(tmpdir(), 'godwit-replica-'))
+      const folder = createTemporaryFolder('godwit-replica-')
       await interruptible(io, verifyIn(folder, open, flags, io)).finally(() => removeFolder(folder))
     }),
   )

@@ -1,5 +1,4 @@
-import { createReadStream, createWriteStream, mkdtempSync, rmSync, statSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { createReadStream, createWriteStream, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -7,6 +6,7 @@ import { guessedText } from '../../../config/files.ts'
 import { linesOf } from '../../../util/steps.ts'
 import { interruptible, note, type Io } from '../io.ts'
 import { readError, readTextPieces, readWith } from '../read-file.ts'
+import { createTemporaryFolder } from '../temporary-folder.ts'
 import { arrayItems, isJsonArray } from './json-array.ts'
 
 export interface Line {
@@ -86,7 +86,7 @@ export async function withTemporaryFile<T>(
   io: Io,
   work: (file: LineFile, path: string) => Promise<T>,
 ): Promise<T> {
-  const folder = mkdtempSync(join(tmpdir(), 'godwit-'))
+  const folder = createTemporaryFolder('godwit-')
   const path = join(folder, 'messages')
   try {
     return await interruptible(io, work(new LineFile(name, path, io), path))
