@@ -19,8 +19,8 @@ elif [ "${1:-}" = ui ]; then
   programs=(chromium nginx)
   module=
 elif [ "${1:-}" = platforms ]; then
-  packages=(buildah mmdebstrap podman qemu-user-static runc systemd-container)
-  services=()
+  packages=(buildah mmdebstrap podman postgresql qemu-user-static runc systemd-container)
+  services=(postgresql)
   programs=(buildah mmdebstrap podman qemu-aarch64-static runc systemd-nspawn)
   module=
 fi
