@@ -1,4 +1,4 @@
-import { type ClusterSettings, defaultClusterSettings } from '../cluster/cluster.ts'
+import { type ClusterSettings, defaultClusterSettings } from '../cluster/options.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile } from './files.ts'
 import { type HostPort, hostPortText } from './host-port.ts'
