@@ -20,7 +20,7 @@ import { logInMethodsOf } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import type { DiskError, Host, Log } from './host.ts'
 import { accessInUse, type OpenHasher } from './node/access.ts'
-import { NodeAdmin } from './node/admin.ts'
+import { loadAdminRoutes, NodeAdmin } from './node/admin.ts'
 import type { StandIn } from './node/cluster.ts'
 import { FileUsers } from './node/file-users.ts'
 import { addFirstUser } from './node/first-user.ts'
@@ -41,7 +41,7 @@ import { freeAfterRestore, heapBytes, maxSockets } from './platform/process/proc
 import { version } from './version.ts'
 import type { StartStandIn } from './node/replication.ts'
 
-export { ListenError }
+export { ListenError, loadAdminRoutes }
 
 export interface NodeOptions {
   readonly hooks?: Hooks | undefined
@@ -56,6 +56,8 @@ export interface NodeOptions {
   readonly configuration?: ConfigurationSource
   /** Logs of the components. Default: all use `log`. */
   readonly logLevels?: LogLevels
+  /** Loads the admin routes at their first request, unless the node is part of a cluster. Default: at the start. */
+  readonly defersAdminRoutes?: boolean
   /** Imports what can be read from a damaged `mosquittoDb`. */
   readonly importsDamaged?: boolean | undefined
 }
@@ -68,6 +70,7 @@ export interface NodeOptions {
 export async function startNode(config: Config, log: Log, options: NodeOptions = {}): Promise<RunningNode> {
   const { hasher = passwordPoolOf(config), restored = freeAfterRestore, logLevels } = options
   const hostOf: HostOf = (component) => nodeHost(logLevels?.of(component) ?? log)
+  if (!options.defersAdminRoutes || config.cluster) await loadAdminRoutes()
   const parts = await openParts(config, hostOf, hasher, undefined, options.importsDamaged)
   // Other nodes may connect from now on, so the broker is created and restored before the next event.
   const node = new RunningNode(config, hostOf, parts, options)

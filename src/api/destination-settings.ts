@@ -19,6 +19,9 @@ import { formatDuration, plainAmounts } from './units.ts'
 
 export type DestinationKind = ClientDefinition['kind']
 
+/** Most consumers that the admin API lists for a queue or group. */
+export const maxConsumers = 1000
+
 const daySeconds = 86_400
 const flag = z.boolean('must be true or false')
 

@@ -7,11 +7,9 @@ import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 import { waitingLetterFields } from './stored-messages.ts'
-import { definitionSchemas, type DestinationKind } from './destination-settings.ts'
+import { definitionSchemas, type DestinationKind, maxConsumers } from './destination-settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.
-
-export const maxConsumers = 1000
 
 const deliveryFields = {
   consumers: int,

@@ -1,88 +1,16 @@
 import { z } from 'zod'
-import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import { columnTypes } from '../outputs/postgres/table-setup.ts'
-import { closest } from '../platform/text/spelling.ts'
 import { int } from './fields.ts'
 import { bodyBytes, tenantName } from './messages.ts'
 import { previewedMessage, sampleFields } from './outputs.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
-import { withKnownSpellings } from '../previous-release/spellings.ts'
+import { plainName, storedDefinition } from './stored-definition.ts'
 import { kindsText, outputKindNames } from './output-kinds.ts'
 
 // Outputs that are created while the broker runs. Their addresses and secrets are in the section `connectors`.
 
-const nameRule = `must be ${destinationNameRule}`
-const name = z.string(nameRule).refine((text) => isDestinationName(text) && !text.includes('@'), nameRule)
-
-/** No key here may name an address, a file, a header or an identity. The configuration's schema checks the values. */
-const storedKeys = [
-  'filter',
-  'when',
-  'each',
-  'timezone',
-  'batch',
-  'tenant',
-  'maxBytes',
-  'overflow',
-  'keep',
-  'table',
-  'columns',
-  'onConflict',
-  'body',
-  'strictOrder',
-  'key',
-  'value',
-  'compression',
-  'measurement',
-  'tags',
-  'fields',
-  'integers',
-  'lines',
-  'precision',
-  'timestamp',
-  'topic',
-  'payload',
-  'qos',
-  'retain',
-  'out',
-  'in',
-  'both',
-  'localPrefix',
-  'remotePrefix',
-  'messagesPerSecond',
-] as const
-const settings = Object.fromEntries(storedKeys.map((key) => [key, z.unknown().optional()]))
-const maxDefinitionBytes = 32 * 1024
-
-export const storedDefinition = z
-  .strictObject(
-    {
-      connector: name.optional(),
-      to: z.literal('topic', 'must be topic: only a connector has an address').optional(),
-      ...(settings as Record<(typeof storedKeys)[number], z.ZodOptional<z.ZodUnknown>>),
-    },
-    {
-      error: (issue) =>
-        issue.code === 'unrecognized_keys' ? unknownKey(issue.keys[0]!.slice(0, 40)) : 'must be a map',
-    },
-  )
-  .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'give connector, or to: topic')
-  .refine((all) => isShallow(all, 4), { error: 'is nested too deeply', abort: true })
-  .refine((all) => Buffer.byteLength(JSON.stringify(all)) <= maxDefinitionBytes, 'is larger than 32 KiB')
-  .overwrite(withKnownSpellings)
-  .describe('The keys of an entry of `outputs` or `bridges`, with `connector` in place of the address and secrets.')
-export type StoredDefinition = z.output<typeof storedDefinition>
-
-function unknownKey(key: string): string {
-  const meant = closest(key, ['connector', ...storedKeys])
-  return `a stored output cannot have the key ${JSON.stringify(key)}${meant ? `, did you mean "${meant}"?` : ''}`
-}
-
-function isShallow(value: unknown, levels: number): boolean {
-  if (typeof value !== 'object' || value === null) return true
-  return levels > 0 && Object.values(value).every((inner) => isShallow(inner, levels - 1))
-}
+export type { StoredDefinition } from './stored-definition.ts'
 
 const revision = z.string().max(100).describe('Differs after each change of the definition.')
 const stored = z.object({
@@ -112,7 +40,7 @@ const nodeState = z.object({
 })
 export type StoredOutputState = z.output<typeof nodeState>
 
-const draft = z.strictObject({ name, definition: storedDefinition })
+const draft = z.strictObject({ name: plainName, definition: storedDefinition })
 const dryRun = z.boolean().default(false).describe('Only check the request.')
 
 const tableRequest = draft.extend({
@@ -179,7 +107,7 @@ const proposal = z.object({
 })
 export type OutputProposal = z.output<typeof proposal>
 
-const parameters = z.object({ name })
+const parameters = z.object({ name: plainName })
 const change = { scope: 'admin', nodes: 'first', slow: true } as const
 const ofTable = { scope: 'admin', slow: true, body: tableRequest, answer: table } as const
 
@@ -202,7 +130,7 @@ export const storedOutputContract = contractOf(paths.storedOutputs, () => ({
     slow: true,
     parameters,
     query: z.object({
-      connector: name.optional(),
+      connector: plainName.optional(),
       after: z.literal('forwarded').optional().describe('Wait for the messages that other nodes have for its buffer.'),
     }),
     answer: nodeState,

@@ -12,7 +12,8 @@ import { LoopDelays } from '../admin/metrics/loop-delays.ts'
 import type { MetricSources } from '../admin/metrics/scrape.ts'
 import type { LogLevels } from '../admin/log-levels.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
-import { adminRoutes } from '../admin/routes/index.ts'
+import { healthRoutes } from '../admin/routes/health.ts'
+import { BusiestSampler } from '../admin/sessions/busiest.ts'
 import type { Refusals } from '../api/stats.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { AdminConfig } from '../config/admin.ts'
@@ -23,9 +24,13 @@ import type { ClientListeners } from './listeners.ts'
 import { ListenError } from './listen-error.ts'
 import type { Outputs } from '../outputs/outputs.ts'
 import type { PendingConnections } from '../platform/net/pending-connections.ts'
+import { lazyModule } from '../platform/process/descriptors.ts'
 import { processUsage } from '../platform/process/process-stats.ts'
 import { version } from '../version.ts'
 import type { NodeParts } from './parts.ts'
+
+/** The routes and their schemas take about 5 MB, which a broker does not need until it is administered. */
+export const loadAdminRoutes = lazyModule(() => import('../admin/routes/index.ts'))
 
 /** What the admin API shows and changes. */
 interface AdministeredNode {
@@ -52,6 +57,8 @@ interface AdministeredNode {
 export class NodeAdmin {
   readonly #node: AdministeredNode
   readonly #delays: LoopDelays
+  /** Its first sample covers the time since the start, so it is not created with the routes. */
+  readonly #busiest: BusiestSampler
   #listener: OpenAdmin | undefined
   #api: AdminApi | undefined
   #dashboard: Dashboard | undefined
@@ -59,6 +66,7 @@ export class NodeAdmin {
   constructor(node: AdministeredNode) {
     this.#node = node
     this.#delays = new LoopDelays(node.host.clock)
+    this.#busiest = new BusiestSampler(node.broker)
   }
 
   /** Undefined: there is no listener. */
@@ -155,17 +163,21 @@ export class NodeAdmin {
     return {
       data,
       dashboard,
-      routes: adminRoutes({
-        ...shared,
-        random: host.random,
-        storedOutputs: parts.storedOutputs,
-        configuration: this.#node.configuration,
-        logLevels: this.#node.logLevels,
-        dashboard,
-        access: this.#node.accessInUse,
-        name: nodes.self,
-        copy: config.replica?.node,
-      }),
+      // Health checks come regularly, so they must not load the other routes.
+      routes: healthRoutes(control),
+      loadRoutes: async () =>
+        (await loadAdminRoutes()).adminRoutes({
+          ...shared,
+          busiest: this.#busiest,
+          random: host.random,
+          storedOutputs: parts.storedOutputs,
+          configuration: this.#node.configuration,
+          logLevels: this.#node.logLevels,
+          dashboard,
+          access: this.#node.accessInUse,
+          name: nodes.self,
+          copy: config.replica?.node,
+        }),
       nodes,
       audited: (event) => access.access.audit?.administered(event),
       log: this.#node.log,

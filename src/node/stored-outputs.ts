@@ -1,10 +1,6 @@
 import type { OutputStore } from '../admin/outputs/store.ts'
-import {
-  type ConnectorSummary,
-  type StoredDefinition,
-  storedDefinition,
-  type StoredOutput,
-} from '../api/stored-outputs.ts'
+import { type StoredDefinition, storedDefinition } from '../api/stored-definition.ts'
+import type { ConnectorSummary, StoredOutput } from '../api/stored-outputs.ts'
 import { type ChannelMember, ChannelKind, noChannel, type OpenChannel } from '../cluster-port/channel.ts'
 import type { Collection, Collections } from '../collections/collections.ts'
 import type { Config } from '../config/config.ts'

@@ -2,8 +2,10 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { setImmediate } from 'node:timers/promises'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { openAdmin, type AdminOptions, type OpenAdmin } from '../../src/admin/http/listener.ts'
+import { healthRoutes } from '../../src/admin/routes/health.ts'
 import { FakeControl } from './fake-control.ts'
 import { controlled, exchange, recordedLog, requestHead } from './kit.ts'
 
@@ -35,6 +37,32 @@ const head = ({ url }: OpenAdmin, method: string, path: string, more?: readonly 
   requestHead(url, token(), method, path, more)
 
 const json = 'content-type: application/json'
+
+describe('routes that are loaded on demand', () => {
+  const statusOf = async (admin: OpenAdmin, request: string): Promise<string> =>
+    (await said(admin, request)).slice(9, 12)
+
+  test('are loaded once, and not for a health check', async () => {
+    const loadRoutes = vi.fn(() => setImmediate(controlled(control).routes))
+    const admin = await opened({ routes: healthRoutes(control), loadRoutes })
+    expect(await statusOf(admin, head(admin, 'GET', '/ready'))).toBe('200')
+    expect(loadRoutes).not.toHaveBeenCalled()
+
+    const evict = `${head(admin, 'POST', '/v1/cluster/evict', [json, 'content-length: 12'])}{"node":"c"}`
+    const requests = [evict, head(admin, 'GET', '/v1/cluster'), head(admin, 'GET', '/v1/nothing')]
+    expect(await Promise.all(requests.map((request) => statusOf(admin, request)))).toEqual(['200', '200', '404'])
+    expect(control.done).toEqual(['evict c'])
+    expect(loadRoutes).toHaveBeenCalledOnce()
+  })
+
+  test('are answered with 503 while they cannot be loaded, and are tried again', async () => {
+    const loadRoutes = vi.fn(() => Promise.resolve(controlled(control).routes))
+    loadRoutes.mockRejectedValueOnce(new Error('too many open files'))
+    const admin = await opened({ routes: healthRoutes(control), loadRoutes })
+    expect(await said(admin, head(admin, 'GET', '/v1/cluster'))).toMatch(/^HTTP\/1\.1 503 .*restart the broker/s)
+    expect(await statusOf(admin, head(admin, 'GET', '/v1/cluster'))).toBe('200')
+  })
+})
 
 describe('HTTP', () => {
   test('sends a response', async () => {

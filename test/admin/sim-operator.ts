@@ -4,6 +4,7 @@ import { clusterControl } from '../../src/admin/cluster/cluster-control.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { AdminApi } from '../../src/admin/http/api.ts'
 import { workQueueRoutes } from '../../src/admin/routes/destinations.ts'
+import { BusiestSampler } from '../../src/admin/sessions/busiest.ts'
 import { messageRoutes } from '../../src/admin/routes/diagnostics.ts'
 import { deadLetterRoutes, delayedRoutes } from '../../src/admin/routes/stored-messages.ts'
 import { streamRoutes } from '../../src/admin/routes/streams.ts'
@@ -63,7 +64,11 @@ export class SimOperator {
       left() {},
     })
     const routes = [
-      ...messageRoutes({ broker, control, version: 'test', outputs, alarms: { read: () => [] } }, self),
+      ...messageRoutes(
+        { broker, control, version: 'test', outputs, alarms: { read: () => [] } },
+        new BusiestSampler(broker),
+        self,
+      ),
       ...workQueueRoutes(new DestinationAdmin('queue', services, self)),
       ...streamRoutes(new DestinationAdmin('stream', services, self), new SessionAdmin(services, self)),
       ...deadLetterRoutes(services, self),

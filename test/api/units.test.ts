@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { definitionSchemas, plainSettings } from '../../src/api/destination-settings.ts'
-import { storedDefinition } from '../../src/api/stored-outputs.ts'
+import { storedDefinition } from '../../src/api/stored-definition.ts'
 import { formatAmount, parseAmount, parseDuration, type Unit, unitOfKey } from '../../src/api/units.ts'
 import { changesBetween } from '../../src/cli/commands/defs/definitions.ts'
 import { loadConfig } from '../../src/config/config.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { storedDefinition } from '../../src/api/stored-outputs.ts'
+import { storedDefinition } from '../../src/api/stored-definition.ts'
 import { connectorsSchema } from '../../src/config/connectors.ts'
 import { keysOfKinds } from '../../src/config/outputs.ts'
 

@@ -12,7 +12,8 @@ const heavy = new Map([
   ['jose', '/node_modules/jose/'],
   ['ws', '/node_modules/ws/'],
   ['x509', '/node_modules/@peculiar/x509/'],
-  ['cluster', '/dist/command/node-cluster.js'],
+  ['cluster', '/dist/command/node-cluster-'],
+  ['admin routes', '/dist/command/admin-routes-index-'],
 ])
 
 /** Starts and stops a broker. @returns which of the `heavy` modules it has loaded */
@@ -68,6 +69,6 @@ test('a cluster node loads x509 only at its first start, when it issues its cert
   const cluster = join(folder, 'cluster')
   expect((await godwit(['cluster', 'init', cluster]).ended()).code).toBe(0)
   const node = ['--cluster', cluster, '--node', 'a', '--cluster-listen', '127.0.0.1:0', '--data', join(folder, 'data')]
-  expect(await loaded([...tcp, ...node])).toEqual(['x509', 'cluster'])
-  expect(await loaded([...tcp, ...node])).toEqual(['cluster'])
+  expect(await loaded([...tcp, ...node])).toEqual(['x509', 'cluster', 'admin routes'])
+  expect(await loaded([...tcp, ...node])).toEqual(['cluster', 'admin routes'])
 })

@@ -1,4 +1,5 @@
-import { type GroupSummary, maxConsumers, type Removed, type SourceDetails } from '../../api/destinations.ts'
+import { maxConsumers } from '../../api/destination-settings.ts'
+import type { GroupSummary, Removed, SourceDetails } from '../../api/destinations.ts'
 import { api, type ApiCall, type ApiRoute } from '../../api/index.ts'
 import { cursorOf, type ListPage, type PageRequest } from '../../api/pages.ts'
 import { sum } from '../../api/units.ts'

@@ -24,6 +24,8 @@ export interface AdminToken {
 
 export interface ApiOptions {
   readonly routes: readonly Route[]
+  /** Gives all routes, in place of `routes`. It is called when a request needs one that `routes` lacks. */
+  readonly loadRoutes?: (() => Promise<readonly Route[]>) | undefined
   readonly tokens: readonly AdminToken[]
   readonly sameSecret: (a: string, b: string) => boolean
   /** The configured host. */
@@ -48,13 +50,17 @@ interface FoundRoute {
  */
 export class AdminApi {
   readonly #options: ApiOptions
-  readonly #router = findMyWay({ maxParamLength: 8192 })
   readonly #across: AcrossNodes
+  #router: Router
+  #isComplete: boolean
+  #loading: Promise<void> | undefined
+  #hasFailed = false
   #unauthorizedRequests = 0
 
   constructor(options: ApiOptions) {
     this.#options = options
-    for (const route of options.routes) this.#router.on(route.method, route.path, () => {}, route)
+    this.#router = routerOf(options.routes)
+    this.#isComplete = options.loadRoutes === undefined
     this.#across = new AcrossNodes(options.nodes, (head, body) => this.#answerPeer(head, body))
   }
 
@@ -66,6 +72,38 @@ export class AdminApi {
     } catch (err) {
       log.error({ err }, 'the files of the dashboard cannot be read')
       return errorAnswer(500, 'failed', 'the files of the dashboard cannot be read; see the log')
+    }
+  }
+
+  /** `open` for a request whose route may still have to be loaded. Never rejects. */
+  async loadAndOpen(head: HttpRequest): Promise<OpenHttpRequest<AdminResponse>> {
+    try {
+      if (!this.#isComplete && !this.#router.find(head.method as findMyWay.HTTPMethod, head.target)) await this.#load()
+    } catch (error) {
+      return { bodyBytes: defaultBodyBytes, answer: () => Promise.resolve(this.#failure(head, error)) }
+    }
+    return this.open(head)
+  }
+
+  /** Requests share one attempt. After a failure, the next request tries again. @throws AdminProblem */
+  #load(): Promise<void> {
+    return (this.#loading ??= this.#replaceRoutes().finally(() => (this.#loading = undefined)))
+  }
+
+  async #replaceRoutes(): Promise<void> {
+    const { routes, loadRoutes, log } = this.#options
+    try {
+      this.#router = routerOf((await loadRoutes?.()) ?? routes)
+      this.#isComplete = true
+    } catch (err) {
+      // Any client can cause an attempt, so only the first failure is logged.
+      if (!this.#hasFailed) log.error({ err }, 'the admin API cannot be loaded')
+      this.#hasFailed = true
+      throw new AdminProblem(
+        503,
+        'not-loaded',
+        'the broker cannot load its admin API; see its log. If godwit was updated or moved, restart the broker',
+      )
     }
   }
 
@@ -214,6 +252,7 @@ export class AdminApi {
    * @throws AdminProblem
    */
   async call(method: Route['method'], target: string, body?: object): Promise<unknown> {
+    if (!this.#isComplete) await this.#load()
     const head = { method, target, remote: 'host program' }
     const audit = new RequestAudit(this.#options.audited, head)
     return audit.run(() => this.#answer(head, this.#find(head, audit), bytesOf(body), audit))
@@ -247,6 +286,7 @@ export class AdminApi {
 
   /** Answers a request that another node has checked. */
   async #answerPeer(head: ForwardedRequest, body: Bytes): Promise<unknown> {
+    if (!this.#isComplete) await this.#load()
     const { method, target } = head
     const audit = new RequestAudit(this.#options.audited, head)
     const found = this.#find(head, audit)
@@ -259,6 +299,14 @@ export class AdminApi {
       throw error
     }
   }
+}
+
+type Router = findMyWay.Instance<findMyWay.HTTPVersion.V1>
+
+function routerOf(routes: readonly Route[]): Router {
+  const router = findMyWay({ maxParamLength: 8192 })
+  for (const route of routes) router.on(route.method, route.path, () => {}, route)
+  return router
 }
 
 const flag = z.stringbool()

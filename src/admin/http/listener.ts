@@ -29,12 +29,12 @@ export interface OpenAdmin {
  * @throws AdminTokenError, or the system's error, with `code`, when it cannot listen
  */
 export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
-  const { host, data, routes, nodes, audited, dashboard, log } = options
+  const { host, data, routes, loadRoutes, nodes, audited, dashboard, log } = options
   const tokens = [
     { secret: openToken(options.tokenFile ?? tokenFileOf(data!)), scope: 'admin' as const },
     ...(options.tokens ?? []).map(({ file, scope }) => ({ secret: openToken(file), scope })),
   ]
-  const api = new AdminApi({ routes, nodes, tokens, sameSecret, host, audited, dashboard, log })
+  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, sameSecret, host, audited, dashboard, log })
   const listen = (port: number): Promise<OpenHttp> =>
     openHttp({
       host,
@@ -42,7 +42,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       requestSeconds: 10,
       connections: 64,
       log,
-      open(given) {
+      async open(given) {
         const publicUrl = dashboard?.publicUrl
         const request = { ...given, target: localTarget(given.target, publicUrl) }
         // The addresses in the page are relative, so its own must end with a slash.
@@ -50,7 +50,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
         const file = lacksSlash
           ? { status: 307, headers: { location: publicUrl.pathname }, body: '' }
           : api.file(request)
-        return file ? { bodyBytes: 0, answer: () => Promise.resolve(file) } : api.open(request)
+        return file ? { bodyBytes: 0, answer: () => Promise.resolve(file) } : api.loadAndOpen(request)
       },
       malformed: (status, reason) => errorAnswer(status, 'malformed', reason),
     })

@@ -1,5 +1,4 @@
 import { clusterContract, type ClusterStatus, type GivenUp, type LeftBehind } from '../../api/cluster.ts'
-import { healthContract } from '../../api/health.ts'
 import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
 import type { PartitionMove } from '../../destinations/partitions/balance.ts'
 import { type ClusterControl, isUnreachable } from '../cluster/control.ts'
@@ -8,16 +7,6 @@ import { AdminProblem } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 
 type CopyOf = (node: string) => AbsentCopy | undefined
-
-/** For load balancers and orchestrators: these paths need no token. */
-export function healthRoutes(control: ClusterControl): readonly Route[] {
-  const ready = () => {
-    const { state } = control.status()
-    if (state === 'serving') return { ready: true, state }
-    throw new AdminProblem(503, 'not-ready', `the node is ${state}`, {}, { ready: false, state })
-  }
-  return bind(healthContract, { ready, readyz: ready, live: () => ({ live: true as const }) })
-}
 
 /**
  * Nodes of the cluster, and what can be done with them.

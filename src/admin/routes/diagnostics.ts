@@ -5,7 +5,7 @@ import { timeText } from '../../platform/host.ts'
 import type { EventLog } from '../../monitoring/events.ts'
 import type { TraceTarget, Tracing } from '../../monitoring/trace.ts'
 import { accountOfNode, accountsOfClients, accountsOfTopics } from '../messages/accounting.ts'
-import { BusiestSampler } from '../sessions/busiest.ts'
+import type { BusiestSampler } from '../sessions/busiest.ts'
 import { AdminProblem, parseField } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 import { slowClients } from '../sessions/slow.ts'
@@ -13,10 +13,9 @@ import { overviewOf, type OverviewParts } from '../status.ts'
 import { explainDelivery, explainPublish, type PossibleMessage } from '../messages/why.ts'
 
 /** What happens to messages: explanations, sums and slow clients. @param node the name of this one */
-export function messageRoutes(parts: OverviewParts, node: string): readonly Route[] {
+export function messageRoutes(parts: OverviewParts, sampler: BusiestSampler, node: string): readonly Route[] {
   const { broker } = parts
   const { sessions, ledger } = broker
-  const sampler = new BusiestSampler(broker)
   return bind(diagnosticsContract, {
     why: ({ query }) => ({ node, ...explainDelivery(broker, query.client, query.tenant, query as PossibleMessage) }),
     whyPublisher: ({ query }) => ({

@@ -5,13 +5,13 @@ import { subscriptionContract } from '../../api/subscriptions.ts'
 import type { Random } from '../../host.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
-import { historyRoutes } from '../history/history.ts'
 import type { LogLevels } from '../log-levels.ts'
 import { scrape, type ScrapedNode } from '../metrics/scrape.ts'
 import { openApiRoutes } from '../http/openapi.ts'
 import { OutputAdmin } from '../outputs/output-admin.ts'
 import type { OutputStore } from '../outputs/store.ts'
 import { publishAll } from '../messages/publishing.ts'
+import type { BusiestSampler } from '../sessions/busiest.ts'
 import { QueueAdmin } from '../sessions/queue.ts'
 import { RetainedAdmin } from '../messages/retained.ts'
 import { bind, type Route } from '../http/route.ts'
@@ -21,10 +21,12 @@ import { DestinationAdmin } from '../destinations/destination-admin.ts'
 import { SubscriptionAdmin } from '../sessions/subscriptions.ts'
 import { type AccessInUse, accessRoutes } from './access.ts'
 import { banRoutes } from './bans.ts'
-import { clusterRoutes, healthRoutes } from './cluster.ts'
+import { clusterRoutes } from './cluster.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
 import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
+import { healthRoutes } from './health.ts'
+import { historyRoutes } from './history.ts'
 import { liveRoutes, logInRoutes } from './dashboard.ts'
 import { outputRoutes } from './outputs.ts'
 import { queueRoutes, sessionRoutes } from './sessions.ts'
@@ -45,6 +47,7 @@ export interface AdminParts extends ScrapedNode {
   readonly dashboard: Dashboard
   readonly access: () => AccessInUse
   readonly storedOutputs: OutputStore
+  readonly busiest: BusiestSampler
   readonly random: Random
   /** The name of this node. */
   readonly name: string
@@ -67,7 +70,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ),
     ...bind(partitionContract, { rebalance: () => ({ moves: broker.destinations.partitions.rebalance() }) }),
     ...eventRoutes(events, node.name),
-    ...messageRoutes(node, node.name),
+    ...messageRoutes(node, node.busiest, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, clock),
     ...traceRoutes(packetTrace, node.name),
     ...bind(statsContract, { tenants: () => tenantStats(broker.tenants, broker.retained), refusals }),

@@ -80,14 +80,19 @@ async function openNode(
   startWith: StartWith,
 ): Promise<{ node: RunningNode; config: Config; log: Log }> {
   // The broker takes 0.1 s to load, so other commands do not load it.
-  const [{ loadConfig, readConfig }, settings, { createLog, createLogLevels }, { openLog }, { startNode }] =
-    await Promise.all([
-      import('../../config/config.ts'),
-      import('../../config/settings.ts'),
-      import('../support/logger.ts'),
-      import('./start/log-destinations.ts'),
-      import('../../node.ts'),
-    ])
+  const [
+    { loadConfig, readConfig },
+    settings,
+    { createLog, createLogLevels },
+    { openLog },
+    { loadAdminRoutes, startNode },
+  ] = await Promise.all([
+    import('../../config/config.ts'),
+    import('../../config/settings.ts'),
+    import('../support/logger.ts'),
+    import('./start/log-destinations.ts'),
+    import('../../node.ts'),
+  ])
   useCompilers(true)
   const memory = availableMemory()
   const sources = { flags, env: io.env, readFile: readTextFile, readPieces: readTextPieces, memory }
@@ -96,6 +101,8 @@ async function openNode(
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   const skipped = config.logTo && skippedImport(config)
   if (skipped) note(io, `warning: ${skipped.message}; ${escapeControls(skipped.advice)}`)
+  // The other user may not be allowed to read the program's files.
+  if (config.user !== undefined) await loadAdminRoutes()
   continueAs(config.user)
   const destinations = await openLog(config.logTo ?? ['stderr'], io)
   const log = createLog(config.logLevel, destinations)
@@ -131,6 +138,7 @@ async function openNode(
   }
   const node = await startNode(config, log, {
     importsDamaged: importDamaged,
+    defersAdminRoutes: true,
     restored,
     tuneForStandIn: allowYoungGrowth,
     configuration,

@@ -41,8 +41,8 @@ export interface HttpOptions {
   /** Most connections at the same time; further ones are closed. */
   readonly connections: number
   readonly log: Log
-  /** Called before the body is read. Never throws. */
-  readonly open: (request: HttpRequest) => OpenHttpRequest
+  /** Called before the body is read. Never throws or rejects. */
+  readonly open: (request: HttpRequest) => OpenHttpRequest | Promise<OpenHttpRequest>
   /** Creates the answer to an invalid request. */
   readonly malformed: (status: number, reason: string) => HttpAnswer & { readonly body: string }
 }
@@ -61,12 +61,15 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
   server.headersTimeout = server.requestTimeout = requestSeconds * 1000
   server.maxHeadersCount = 50
   server.maxConnections = connections
-  server.on('request', (request, response) => serve(request, response, openRequest(request, options), options))
+  server.on('request', (request, response) => {
+    void openRequest(request, options).then((open) => serve(request, response, open, options))
+  })
   server.on('checkContinue', (request: IncomingMessage, response: ServerResponse) => {
     // Expect: 100-continue. A body that is too large is refused before it is sent.
-    const open = openRequest(request, options)
-    if (declaredBytes(request) <= open.bodyBytes) response.writeContinue()
-    serve(request, response, open, options)
+    void openRequest(request, options).then((open) => {
+      if (declaredBytes(request) <= open.bodyBytes) response.writeContinue()
+      serve(request, response, open, options)
+    })
   })
   server.on('clientError', (error: Error & { code?: string }, socket) => {
     if (!socket.writable || error.code === 'ECONNRESET') return void socket.destroy()
@@ -93,7 +96,7 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
   }
 }
 
-function openRequest(request: IncomingMessage, { open }: HttpOptions): OpenHttpRequest {
+async function openRequest(request: IncomingMessage, { open }: HttpOptions): Promise<OpenHttpRequest> {
   const { method = '', url = '', headers } = request
   const { remoteAddress = 'unknown', remotePort = 0 } = request.socket
   const header = (name: string): string | undefined => {

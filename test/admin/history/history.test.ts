@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { AdminApi } from '../../../src/admin/http/api.ts'
-import { historyRoutes } from '../../../src/admin/history/history.ts'
+import { historyRoutes } from '../../../src/admin/routes/history.ts'
 import { localCalls } from '../../../src/admin/http/requests.ts'
 import type { HistoryRange } from '../../../src/api/history.ts'
 import { api } from '../../../src/api/index.ts'
