@@ -61,6 +61,17 @@ const asciiOnly = {
   },
 }
 
+/** The parser of mqtt-packet needs only the list of `bl`. Its main file would add a copy of Node's streams, with 0.2 MB of code. */
+const plainBufferList = {
+  name: 'plain-buffer-list',
+  resolveId: {
+    filter: { id: /^bl$/ },
+    handler(_, importer) {
+      return /mqtt-packet[\\/]parser\.js$/.test(importer) ? this.resolve('bl/BufferList.js', importer) : null
+    },
+  },
+}
+
 const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
 
 const licenses = {
@@ -80,9 +91,12 @@ function licenseOf(folder) {
 
 const entryFileNames = ({ facadeModuleId: id }) => compiledPath(id)
 
-/** src/node/cluster.ts becomes command/node-cluster.js. Files with shared code get the name that Rolldown chooses. */
+/**
+ * src/node/cluster.ts becomes command/node-cluster-HASH.js. Files with shared code get the name that Rolldown chooses. With the
+ * hash, a broker whose files were updated while it runs cannot load code of the other version.
+ */
 function chunkFileNames({ facadeModuleId: id }) {
-  return `command/${id?.endsWith('.ts') ? compiledPath(id).replaceAll('/', '-') : '[name].js'}`
+  return `command/${id?.endsWith('.ts') ? compiledPath(id).slice(0, -'.js'.length).replaceAll('/', '-') : '[name]'}-[hash].js`
 }
 
 /** Node opens all imports of a module at once. With a file for each small shared module, a start would need over 128 descriptors. */
@@ -104,6 +118,6 @@ export default {
   external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, mutableFields, asciiOnly, licenses],
+  plugins: [moduleUrls, mutableFields, plainBufferList, asciiOnly, licenses],
   output: { dir: 'dist', entryFileNames, chunkFileNames, comments: false, codeSplitting: { groups: [base] } },
 }
