@@ -14,7 +14,8 @@ RUN ln -s /opt/godwit/dist/main.js /usr/local/bin/godwit \
   && install -o 1883 -g 1883 -m 600 /dev/null /secrets/users.yaml
 USER 1883:1883
 ENV GODWIT_DATA=/data
-VOLUME /data /backups
+# Imports and "godwit replica verify" write to /tmp, also if the root is read-only. A tmpfs would count as memory.
+VOLUME /data /backups /tmp
 EXPOSE 1883 8883
 HEALTHCHECK --interval=10s --start-period=5m CMD ["node", "-e", "fetch('http://127.0.0.1:18083/ready').then((r) => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
 ENTRYPOINT ["godwit"]

@@ -98,8 +98,11 @@ spec:
             - { name: cluster-directory, mountPath: /cluster-directory }
             - { name: data, mountPath: /data }
             - { name: backups, mountPath: /backups }
+            - { name: tmp, mountPath: /tmp }
       volumes:
         - name: backups
+          emptyDir: {}
+        - name: tmp
           emptyDir: {}
         - name: config
           configMap: { name: {{ $name }} }
