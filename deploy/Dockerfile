@@ -1,10 +1,13 @@
 # In the root of the repository: docker build -f deploy/Dockerfile -t godwit .
-FROM node:24-slim AS build
+# BASE is an image with Node.js, npm and glibc.
+ARG BASE=node:24-slim
+
+FROM $BASE AS build
 WORKDIR /source
 COPY . .
 RUN npm ci && node deploy/stage.mjs /opt/godwit
 
-FROM node:24-slim
+FROM $BASE
 COPY --from=build /opt/godwit /opt/godwit
 # A new volume gets the owner and the files of the directory on which it is mounted.
 # A user that the image does not know, as with --user 5000, has the group 0.
