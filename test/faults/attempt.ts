@@ -151,11 +151,11 @@ interface Cached {
 
 /** Data that a broker has written but not synced, in files that the next one uses. */
 function unsyncedIn(folder: string, broker: TracedBroker): readonly Cached[] {
-  const synced = broker.synced()
+  const unsynced = broker.unsyncedFrom()
   return readdirSync(folder).flatMap((name) => {
     const path = join(folder, name)
     const { ino: inode, size: to } = statSync(path)
-    const from = synced.get(name) ?? to
+    const from = unsynced.get(name) ?? to
     return from < to ? [{ path, inode, from, to }] : []
   })
 }

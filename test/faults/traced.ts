@@ -69,24 +69,24 @@ export class TracedBroker {
     return []
   }
 
-  /** Number of synced bytes in each log file before the failed call. The initial content of a file is synced before it gets its name. */
-  synced(): Map<string, number> {
-    const synced = new Map<string, number>()
-    const written = new Map<string, number>()
+  /**
+   * The position of the first write without a later sync, for each log file that has one. The initial content of a file is synced before
+   * it gets its name.
+   */
+  unsyncedFrom(): Map<string, number> {
+    const unsynced = new Map<string, number>()
     for (const name of readdirSync(this.#traces)) {
       const lines = readFileSync(join(this.#traces, name), 'utf8').split('\n')
       for (const line of lines) {
-        const [, call, file, position, result] =
-          /^(pwrite64|fdatasync)\(\d+<(.+\.seg)>(?:, ""[.]*, \d+, (\d+))?\) = (\d+)/.exec(line) ?? []
+        const [, call, file, position] =
+          /^(pwrite64|pwritev|fdatasync)\(\d+<(.+\.seg)>(?:, .*, (\d+))?\) += \d+/.exec(line) ?? []
         if (file === undefined) continue
         const segment = basename(file)
-        if (call === 'fdatasync') synced.set(segment, written.get(segment) ?? 0)
-        else if (!synced.has(segment)) synced.set(segment, Number(position))
-        if (call !== 'fdatasync')
-          written.set(segment, Math.max(written.get(segment) ?? 0, Number(position) + Number(result)))
+        if (call === 'fdatasync') unsynced.delete(segment)
+        else if (!unsynced.has(segment)) unsynced.set(segment, Number(position))
       }
     }
-    return synced
+    return unsynced
   }
 
   /** Kills the process if necessary, and deletes the traces. */

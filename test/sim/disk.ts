@@ -133,7 +133,7 @@ type Kind = 'write' | 'sync'
  *   names ──▶ Content: durable bytes + writes since      crash ──▶ a new disk, where some of the writes have happened
  */
 export class SimDisk implements Disk {
-  /** The capacity of the disk. */
+  /** The capacity of the disk. With 0, writes within a file fail too, as on a full copy-on-write file system. */
   capacity = Infinity
   /** The number of writes and syncs (including directories) so far. */
   readonly calls = { write: 0, sync: 0 }
@@ -343,7 +343,7 @@ export class SimDisk implements Disk {
     const { now } = content
     const bytes = Buffer.concat(pieces)
     const room = now.size + Math.max(0, this.freeBytes()) - position
-    const code = this.#fault('write') ?? (bytes.length > room ? 'ENOSPC' : undefined)
+    const code = this.#fault('write') ?? (bytes.length > room || this.capacity === 0 ? 'ENOSPC' : undefined)
     // A failed write may have written a part.
     const part = code === undefined ? bytes : torn(bytes, this.#random).subarray(0, Math.max(0, room))
     const write: Write = { position, bytes: part, done: false, forgotten: false }

@@ -14,6 +14,10 @@ test('the model forgets the time of a kill when a power cut loses the connection
     while (!session.online) simulation.touch(session)
     const { store, time } = simulation
     for (const { written } = store; store.written === written;) time.step()
+    // A start that removes padding also syncs the file. With a changed byte, the zeros are an incomplete write.
+    const { disk } = simulation
+    const name = `log/${disk.list('log').at(-1)}`
+    disk.damage(name, disk.contentOf(name)!.length - 1)
     simulation.crash('kill')
     const { epoch } = simulation.recovered.sessions[0]!
     simulation.crash('crash')

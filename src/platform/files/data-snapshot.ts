@@ -21,9 +21,10 @@ const maxAttempts = 1000
  *
  *   list ─▶ open ─▶ sizes of the index ─▶ sizes of the log ─▶ list again; repeat if the names have changed
  *
- * The store only appends to valid data, so a size determines the content. It writes the log before the checkpoint that
- * refers to it, so the log is at least as new as the index. Equal lists show that no segment that this index needs was
- * deleted, and that there is no newer one.
+ * The store only appends to valid data, so a size determines the content, except that the padding of the newest segment
+ * may be replaced by later frames, or removed. The store writes the log before the checkpoint that refers to it, so the
+ * log is at least as new as the index. Equal lists show that no segment that this index needs was deleted, and that
+ * there is no newer one.
  */
 export class DataSnapshot {
   readonly #root: string

@@ -87,7 +87,9 @@ export function readStore(options: OfflineOptions): OfflineStore {
   const files = segments.all().map(({ first, end }) => ({ first, end }))
   const quarantine = new Quarantine(disk, silentLog)
   const { replayFrom, floor, losses } = replay
-  const { end } = finish(new WalReplay({ segments, key, from: replayFrom, quarantine, visitor: replay }).run(silentLog))
+  const { end, paddingBytes } = finish(
+    new WalReplay({ segments, key, from: replayFrom, quarantine, visitor: replay }).run(silentLog),
+  )
   replay.finish()
   segments.close()
   const all = new Segments(disk)
@@ -100,7 +102,7 @@ export function readStore(options: OfflineOptions): OfflineStore {
       copies: noCopies,
     })
   const tornBytes =
-    files.reduce((bytes, file) => bytes + between(file, end, Infinity), 0) +
+    files.reduce((bytes, file) => bytes + between(file, end + paddingBytes, Infinity), 0) +
     losses.allTorn.reduce((bytes, { from, to }) => bytes + to - from, 0)
   const sessions = new Map<number, OfflineSession>()
   for (const [number, restored] of replay.sessions) sessions.set(number, sessionOf(restored))

@@ -3,10 +3,11 @@ import type { Lsn } from '../port.ts'
 
 // The format of the log. Numbers are little-endian.
 //
-//   segment  = head · frame · frame · …          one file, named by the lsn of its first byte
+//   segment  = head · frame · … · padding        one file, named by the lsn of its first byte
 //   head     = magic 4 · crc 4 · version 4 · store id 4 · first f64 · end of the segment before f64 · first of that f64
 //   frame    = magic 4 · crc 4 · length 4 · count 4 · lsn f64 · ms f64 · unsynced 4 · record · record · …
 //   record   = length 4 · offset from its frame 4 · type 1 · content
+//   padding  = zeros up to a multiple of 4096 bytes, or nothing; only in the newest file, see `padding.ts`
 //
 // Lsns count the bytes of frames, not of heads: the first frame of a segment has the lsn at which the previous segment
 // ended. So the lsns of a head overlap with the last bytes of the previous segment.

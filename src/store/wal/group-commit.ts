@@ -2,6 +2,7 @@ import type { Clock, Disk, DiskError } from '../../host.ts'
 import { DurationHistogram } from '../duration-histogram.ts'
 import { isDiskFull, lacksDescriptors } from '../faults.ts'
 import type { WalBatch } from './append-buffer.ts'
+import { padded, removePadding } from './padding.ts'
 import type { Lsn } from '../port.ts'
 import { logFolder, type Segment, type Segments } from './segments.ts'
 
@@ -24,6 +25,8 @@ interface GroupCommitOptions {
   readonly source: GroupCommitSource
   /** End of the part of the log that is on disk. */
   readonly written: Lsn
+  /** Only batches that end below this position in their file may get padding. */
+  readonly padsBelow: number
 }
 
 const retryMs = 1000
@@ -38,7 +41,8 @@ const maxUnsyncedBytes = 16 * 1024 * 1024
  *             │       └─ fault: no further writes
  *             └─ disk full: repeat the write after a second
  *
- * A new segment:  sync the previous one ─▶ write the first batch to `log/new` ─▶ sync ─▶ rename ─▶ sync the folder
+ * A new segment:  sync the previous one, and remove its padding
+ *                   ─▶ write the first batch to `log/new` ─▶ sync ─▶ rename ─▶ sync the folder
  *
  * So a segment exists under its name only if its beginning and all segments before it are synced. A start relies on
  * that.
@@ -130,6 +134,7 @@ export class GroupCommit {
     const batch = this.#batch!
     const { segment } = batch
     try {
+      if (this.#tail) removePadding(this.#tail)
       this.#options.segments.create(segment)
     } catch (error) {
       return this.#onFault(error as DiskError)
@@ -140,8 +145,11 @@ export class GroupCommit {
     this.#writeTo(segment, batch)
   }
 
-  #writeTo(segment: Segment, { pieces, from }: WalBatch): void {
-    segment.file!.write(pieces, from - segment.first, this.#onWritten)
+  #writeTo(segment: Segment, { pieces, from, to }: WalBatch): void {
+    const file = segment.file!
+    const start = from - segment.first
+    const end = to - segment.first
+    file.write(end < this.#options.padsBelow ? padded(file, pieces, start, end) : pieces, start, this.#onWritten)
   }
 
   readonly #onWritten = (error: DiskError | undefined): void => {

@@ -11,6 +11,7 @@ import {
   segmentHead,
 } from './frame-format.ts'
 import { WalTail } from './tail-copy.ts'
+import { paddingBehind } from './padding.ts'
 import type { Lsn } from '../port.ts'
 import type { Quarantine } from './quarantine.ts'
 import { scanSegment, type ScanVisitor } from './scan.ts'
@@ -55,6 +56,8 @@ export interface WalReplayResult {
   readonly next: Lsn
   /** The end of the log that may not be synced, and must be written again; undefined: all is synced. */
   readonly unsynced: WalTail | undefined
+  /** Length of the padding behind `end`, if that is in the last file. */
+  readonly paddingBytes: number
 }
 
 /**
@@ -64,8 +67,9 @@ export interface WalReplayResult {
  *                     damage                  damage                  torn
  *
  * Unreadable bytes before an intact frame or segment are damage. At the end of the log they are an incomplete (torn)
- * write, and are ignored. A segment has its name only if its first frame and all segments before it are synced, and its
- * head contains the end of the previous one. So missing, short and empty files are detected.
+ * write or padding, and are ignored. A segment has its name only if its first frame and all segments before it are
+ * synced, and its head contains the end of the previous one. So missing, short and empty files are detected, and so are
+ * lost frames that look like padding.
  */
 export class WalReplay implements ScanVisitor {
   readonly #options: WalReplayOptions
@@ -81,6 +85,8 @@ export class WalReplay implements ScanVisitor {
   #lastMs = 0
   /** Unreadable bytes behind `#handledTo`: damage if an intact frame follows, otherwise torn. */
   #unclassified: Buffer[] = []
+  /** Of the segment that was read last. */
+  #paddingBytes = 0
 
   constructor(options: WalReplayOptions) {
     this.#options = options
@@ -100,7 +106,7 @@ export class WalReplay implements ScanVisitor {
       const size = segment.end - segment.first
       if (yield* this.#scan(segment)) {
         last = segment
-        torn = size - (segment.end - segment.first)
+        torn = size - (segment.end - segment.first) - this.#paddingBytes
         empty.length = 0
       } else empty.push(segment)
     }
@@ -118,7 +124,7 @@ export class WalReplay implements ScanVisitor {
     this.#options.visitor.synced(this.#synced)
     const unsynced = last && empty.length === 0 && this.#tail.bytes > 0 ? this.#tail : undefined
     unsynced?.mark(this.#synced, this.#options.key)
-    return { end, next, unsynced }
+    return { end, next, unsynced, paddingBytes: this.#paddingBytes }
   }
 
   head({ previous, before }: SegmentHead): void {
@@ -172,7 +178,8 @@ export class WalReplay implements ScanVisitor {
     const file = this.#options.segments.useNow(segment)
     try {
       const end = Math.max(begin, yield* scanSegment(file, segment, this.#options.key, this))
-      if (segment.end > end) this.#unclassified.push(this.#read(end, segment.end))
+      this.#paddingBytes = end > begin ? paddingBehind(file, segment.first, end) : 0
+      if (segment.end > end + this.#paddingBytes) this.#unclassified.push(this.#read(end, segment.end))
       this.#handledTo ??= begin
       if (end === begin) return false
       segment.end = end

@@ -155,11 +155,21 @@ export class Segments {
     const segment = this.#toTruncate
     if (segment === undefined) return
     this.#toTruncate = undefined
+    this.#truncate(segment)
+  }
+
+  /** Truncates the last file at the end of its segment. Blocks. */
+  truncateLast(): void {
+    const last = this.#all.at(-1)
+    if (last) this.#truncate(last)
+  }
+
+  #truncate(segment: Segment): void {
     try {
       this.withFile(segment, (file) => file.truncate(segment.end - segment.first))
     } catch {
-      // The rest of the file only takes space. This may also be a late error of a write before the start, whose data is
-      // in the new file.
+      // The rest of the file only takes space. This may also be a late error of a write before the start, whose data the
+      // start copies to a new file.
     }
   }
 

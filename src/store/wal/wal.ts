@@ -20,7 +20,7 @@ export type { SegmentInfo } from './segments.ts'
 
 type StoreOption = 'disk' | 'clock' | 'log' | 'storeId' | 'segmentBytes' | 'cacheBytes' | 'batchBytes' | 'checksum'
 
-export interface WalOptions extends Pick<DiskStoreOptions, StoreOption> {
+export interface WalOptions extends Pick<DiskStoreOptions, StoreOption | 'replica'> {
   /** Timestamps of frames. Not used before the end of the replay. */
   readonly time: Pick<StoreTime, 'now'>
 }
@@ -97,6 +97,7 @@ export class WriteAheadLog implements GroupCommitSource {
     this.#quarantine = quarantine
     segments.openAll()
     const { end, unsynced } = replayed
+    if (replayed.paddingBytes > 0) segments.truncateLast()
     if (end < floor) log.warn({ end, floor }, 'the log ends before what is known of it')
     const cache = (this.#cache = new WalReadCache(cacheBytes))
     this.found = cache.found
@@ -110,7 +111,9 @@ export class WriteAheadLog implements GroupCommitSource {
       replayed,
       floor,
     )
-    this.#groupCommit = new GroupCommit({ disk, clock, segments, source: this, written })
+    // A replica copies only what is appended to a file, and takes the size of the last file for the end of the log.
+    const padsBelow = options.replica ? 0 : segmentBytes
+    this.#groupCommit = new GroupCommit({ disk, clock, segments, source: this, written, padsBelow })
     this.reader = new WalReader({
       segments,
       cache,

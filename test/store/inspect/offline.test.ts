@@ -102,8 +102,8 @@ test('every changed byte of the log is detected', { tags: ['full'] }, () => {
 
 test.each([0, 100])('a last file of %i bytes without an intact frame is damage, and is not changed', (bytes) => {
   const simulation = settledSimulation(0)
-  const last = audited(simulation).report.segments.at(-1)!
-  const next = parseInt(last.name.slice(4), 16) + last.bytes - segmentHead
+  const { replayFrom, replayBytes } = audited(simulation).store
+  const next = replayFrom + replayBytes - segmentHead
   const name = `log/${next.toString(16).padStart(16, '0')}.seg`
   simulation.disk.put(name, Buffer.alloc(bytes))
   const before = picture(simulation)
