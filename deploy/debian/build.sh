@@ -56,11 +56,11 @@ cp -r docs CHANGELOG.md "$doc"
 cp LICENSE "$doc/copyright"
 cp "$license" "$doc/copyright.node"
 
-# postinst creates the users file. As a conffile, it would make upgrades ask about each added user.
-node dist/main.js init "$tree/etc/godwit" 2>/dev/null
-rm "$tree/etc/godwit/users.yaml"
-sed -i 's|^data: .*|data: /var/lib/godwit|' "$tree/etc/godwit/godwit.yaml"
-echo /etc/godwit/godwit.yaml >"$tree/DEBIAN/conffiles"
+# postinst creates the files in /etc/godwit. As conffiles, they would stop an upgrade with a question whenever both the
+# administrator and the new version have changed them.
+node dist/main.js init "$work/initial" 2>/dev/null
+install -d "$tree/etc/godwit" "$tree/usr/share/godwit"
+sed 's|^data: .*|data: /var/lib/godwit|' "$work/initial/godwit.yaml" >"$tree/usr/share/godwit/godwit.yaml"
 install deploy/debian/{postinst,prerm,postrm} "$tree/DEBIAN"
 chmod -R u=rwX,go=rX "$tree"
 
