@@ -165,7 +165,8 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
   })
   const events = new BrokerEmitter(log)
   const given = givenLimits(limits)
-  const node = await startNode({ ...config, limits: { ...config.limits, ...given } }, log, {
+  const growsWindow = config.growsWindow === true && given.inflightMessages === undefined
+  const node = await startNode({ ...config, limits: { ...config.limits, ...given }, growsWindow }, log, {
     hooks: options,
     observer: events.observer,
   })

@@ -415,6 +415,7 @@ function reloadableOf(config: Config) {
   const durabilityPolicy = { durability, rules: new DurabilityRules(config.durabilityByTopic), overflow }
   return {
     limits,
+    growsWindow: config.growsWindow,
     durabilityPolicy,
     rates,
     tenants,

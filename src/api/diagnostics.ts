@@ -14,7 +14,9 @@ const slowClient = z.object({
   remote: z.string(),
   unacknowledgedSeconds: int.describe('Since the last acknowledgement, while messages wait for one.'),
   inFlight: int.describe('Messages that were sent and not acknowledged.'),
-  window: int.describe('Most messages in flight: the smaller of its receive maximum and `limits.inflightMessages`.'),
+  window: int.describe(
+    'Most messages in flight at present. It depends on its receive maximum, its speed and `limits.inflightMessages`.',
+  ),
   queued: int.describe('Messages that wait to be sent.'),
   unsentBytes: int.describe('Data that its connection has not taken yet.'),
 })

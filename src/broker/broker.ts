@@ -274,7 +274,10 @@ export class Broker implements BrokerSide {
     const { parts } = this
     const { limits, durabilityPolicy = parts.durabilityPolicy, rates = noRates, tenants = noTenants } = settings
     Object.assign(parts.durabilityPolicy, durabilityPolicy)
-    Object.assign(parts.limits, limits, { overflow: durabilityPolicy.overflow })
+    Object.assign(parts.limits, limits, {
+      overflow: durabilityPolicy.overflow,
+      growsWindow: settings.growsWindow === true,
+    })
     this.mqtt.context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)

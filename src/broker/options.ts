@@ -21,6 +21,8 @@ import type { FormatRule } from '../formats/formats.ts'
 export interface BrokerCoreOptions {
   readonly host: Host
   readonly limits: Limits
+  /** The window of a fast client may grow beyond `limits.inflightMessages`. Default: false. */
+  readonly growsWindow?: boolean | undefined
   /** Default: fsync for all messages; a full queue drops the newest. */
   readonly durabilityPolicy?: DurabilityPolicy
   /** Default: unlimited. */
@@ -65,6 +67,7 @@ export interface BrokerCoreOptions {
 export interface BrokerSettings extends Pick<
   BrokerCoreOptions,
   | 'limits'
+  | 'growsWindow'
   | 'durabilityPolicy'
   | 'rates'
   | 'tenants'

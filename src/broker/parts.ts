@@ -79,7 +79,7 @@ export function createParts(
   const { clock, log, random } = host
   const access = options.access ?? { logIns: undefined, audit: undefined }
   const durabilityPolicy = { ...(options.durabilityPolicy ?? defaultDurabilityPolicy(store)) }
-  const limits = { ...options.limits, overflow: durabilityPolicy.overflow }
+  const limits = { ...options.limits, overflow: durabilityPolicy.overflow, growsWindow: options.growsWindow === true }
   const now = (): number => clock.now()
   const secret = (): number => random.below(0x1_0000_0000)
 

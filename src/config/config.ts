@@ -65,6 +65,8 @@ export interface Config {
   /** The limit for all listeners together; undefined: no limit. */
   readonly maxConnections?: number | undefined
   readonly limits: Limits
+  /** `limits.inflightMessages` is not set, so the window of a fast client may grow beyond it. */
+  readonly growsWindow?: boolean
   /** Listeners without log-in may accept other machines. */
   readonly allowPublic: boolean
   /** Undefined without a cluster. */
@@ -222,6 +224,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     user: values?.user,
     maxConnections: values?.maxConnections,
     limits: { ...limits, ...values?.limits, ...fromEnv.limits },
+    growsWindow: (fromEnv.limits.inflightMessages ?? values?.limits?.inflightMessages) === undefined,
     allowPublic,
     cluster,
     replica: running ? running.config.replica : replica,

@@ -65,7 +65,7 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Receive maximum that MQTT 5 clients are told. Clients that send more QoS 1 and 2 messages at once are served, too, up to the 65535 packet ids that exist; beyond that they are disconnected with reason code 0x93.',
   ),
   inflightMessages: wholeNumber(1, 65_535).describe(
-    'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer.',
+    'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer. While it is not set, a client that acknowledges quickly gets up to 8192.',
   ),
   queueMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait in the queue of one session. By default 1000 may wait in memory, and those on disk are not counted.',

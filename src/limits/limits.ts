@@ -23,7 +23,7 @@ export interface Limits {
   readonly topicAliases: number
   /** Receive maximum that is announced to v5 clients. Clients that exceed it are still served. */
   readonly receiveMaximum: number
-  /** Unacknowledged QoS 1 and 2 messages to one client, if it does not ask for fewer. */
+  /** Unacknowledged QoS 1 and 2 messages to one client, if it does not ask for fewer. Unless it is set, a fast client gets more. */
   readonly inflightMessages: number
   /** By default, this and the next two limit only the memory of queues. A value also counts the messages on disk. */
   readonly queueMessages: number

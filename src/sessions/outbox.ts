@@ -1,6 +1,7 @@
 import type { Message } from '../message/message.ts'
 import { assert } from '../message/reason.ts'
 import { Entry, type Lsn } from '../store/port.ts'
+import { MiB } from '../util/units.ts'
 import { DeliveryQueue } from './delivery-queue.ts'
 import type { DeliveryOptions, OutboxSender } from './outbox-context.ts'
 import type { QueueLimit } from './queue-limits.ts'
@@ -25,6 +26,9 @@ function flagsOf(qos: 1 | 2, retain: boolean, keep: boolean): number {
  */
 const maxSpan = packetIdCount - 1
 
+/** With so much of a queue in memory, its client gets no more than the normal window. */
+const maxGrownBytes = 4 * MiB
+
 /**
  * Sends the messages of a `DeliveryQueue` to a client or another node, and handles their acknowledgements.
  *
@@ -39,12 +43,30 @@ export class Outbox extends DeliveryQueue {
    * Keep messages until they are acknowledged, to send them again on the next connection. True for persistent sessions.
    */
   keepUntilAcked = false
-  /** The smaller of the client's receive maximum and our own limit. */
+  /** Most messages in flight at present. */
   window = 0
+  /** The part of `window` that is above the normal window. */
+  #growth = 0
   /**
    * `pump` has stopped at a message that is not durable yet. The caller resets it and calls again when more is durable.
    */
   waitsForStore = false
+
+  setWindow(normal: number, growth: number): void {
+    this.window = normal + growth
+    this.#growth = growth
+  }
+
+  /** Whether a message with QoS 1 must wait for an acknowledgement. */
+  get isWindowFull(): boolean {
+    return this.#isWindowFullFor(1)
+  }
+
+  /** `unacked`, with a grown window scaled to the normal one, so that clients can be compared. */
+  get scaledUnacked(): number {
+    const { unackedCount, window } = this
+    return this.#growth === 0 ? unackedCount : Math.ceil((unackedCount * (window - this.#growth)) / window)
+  }
 
   /** Whether the queue is too full for another waiting message, even if its durability allows to store it. */
   get full(): boolean {
@@ -93,7 +115,7 @@ export class Outbox extends DeliveryQueue {
     if (
       sender === undefined ||
       this.cursor !== this.length ||
-      this.unackedCount >= this.window ||
+      this.#isWindowFullFor(qos) ||
       !this.findPacketId() ||
       sender.congested ||
       // A QoS 2 message must be durable before it is sent, or a crash could lead to a duplicate.
@@ -196,7 +218,7 @@ export class Outbox extends DeliveryQueue {
 
   /** Starts on a new connection. All unacknowledged messages are sent again in order, before new ones [MQTT-4.4.0-1]. */
   resume(window: number, sender: OutboxSender): void {
-    this.window = window
+    this.setWindow(window, 0)
     this.maybeSentTo = this.sentTo
     this.cursor = 0
     this.unackedCount = 0
@@ -219,10 +241,12 @@ export class Outbox extends DeliveryQueue {
     const { store } = this.context
     const { rights } = this.owner
     let missing: Lsn = 0
-    while (this.cursor < this.length && this.unackedCount < this.window && this.cursor < maxSpan && !sender.congested) {
+    while (this.cursor < this.length && this.cursor < maxSpan && !sender.congested) {
       const offset = this.cursor
       const slot = this.slot(offset)
       const entry = this.entries[slot]!
+      const qos = entry & qos2 ? 2 : 1
+      if (this.#isWindowFullFor(qos)) break
       const state = entry & stateBits
       if (state === gone || state === released) {
         this.cursor++
@@ -260,7 +284,6 @@ export class Outbox extends DeliveryQueue {
       }
       const seq = this.head + offset
       const dup = state === sent || seq < this.maybeSentTo
-      const qos = entry & qos2 ? 2 : 1
       if (!sender.send(message, qos, (entry & retainBit) !== 0, dup, packetIdOf(seq), subscriptionIds, shared)) {
         this.lose('too-large', slot, offset, message)
         continue
@@ -334,6 +357,16 @@ export class Outbox extends DeliveryQueue {
       if (this.state(0) === waiting) this.waitingCount--
       this.#complete(0, 0)
     }
+  }
+
+  #isWindowFullFor(qos: number): boolean {
+    if (this.unackedCount < this.window - this.#growth) return false
+    // After a crash, only the QoS 2 messages within the normal window count as sent.
+    if (this.unackedCount >= this.window || qos === 2) return true
+    const memoryBytes = this.bytes - this.storedBytes
+    if (memoryBytes === 0) return false
+    const mostBytes = Math.min(maxGrownBytes, this.context.limits.queueBytes)
+    return memoryBytes >= mostBytes || this.shares?.exhausted(this, false) !== undefined
   }
 
   /**

@@ -21,6 +21,8 @@ import type { MessageMemory } from './message-memory.ts'
 
 export interface SessionLimits extends OutboxLimits, QueueTotals {
   readonly inflightMessages: number
+  /** The window of a fast client may grow beyond `inflightMessages`. */
+  readonly growsWindow?: boolean
   readonly unsentBytes: number
   readonly sessionBytes: number
   readonly deadLetterBytes: number

@@ -3,6 +3,7 @@ import type { Message } from '../message/message.ts'
 import { protocolError } from '../message/reader.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
+import { AdaptiveWindow, slowStartBytes } from './adaptive-window.ts'
 import type { HeldPublisher } from './backpressure.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
@@ -12,7 +13,6 @@ import { automatic, memoryLimits } from './queue-limits.ts'
 import type { RetainedFeeds } from './retained-feeds.ts'
 import { SessionRights } from './session-rights.ts'
 import type { Session } from './session.ts'
-import { SlowStart, slowStartBytes } from './slow-start.ts'
 import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 
 /** `freeSlots` of a full queue, which ranks behind all others. */
@@ -40,7 +40,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   number = 0
   #fetchingLsn: Lsn = 0
   #window = 0
-  #slowStart: SlowStart | undefined = undefined
+  #receiveMaximum = 0
+  #adaptiveWindow: AdaptiveWindow | undefined = undefined
   #memoryAccount: MemoryAccount | undefined = undefined
   abstract readonly owner: string
   abstract readonly clientId: string
@@ -52,9 +53,14 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     return this.connection !== undefined
   }
 
-  /** Most messages in flight to the client: the smaller of its receive maximum and our own limit. */
+  /** The normal number of messages in flight to the client: the smaller of its receive maximum and our own limit. */
   get window(): number {
     return this.#window
+  }
+
+  /** The window may not grow beyond this. */
+  get windowLimit(): number {
+    return this.context.limits.growsWindow === true ? this.#receiveMaximum : this.#window
   }
 
   /**
@@ -68,7 +74,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox === undefined) return base + limits.inflightMessages
     // A queue on disk that is longer than the base still takes messages, so it ranks before one that is full.
     if (outbox.waiting >= base && base !== limits.queueMessages && outbox.full) return fullRank
-    return base + (outbox.unacked < outbox.window ? limits.inflightMessages : 0) - outbox.unacked - outbox.waiting
+    return base + (outbox.isWindowFull ? 0 : limits.inflightMessages) - outbox.scaledUnacked - outbox.waiting
   }
 
   /** Drops queued messages that have expired by `nowSeconds` of the store's clock. */
@@ -199,14 +205,17 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** Continues the session on a connection: unacknowledged messages are sent again, then queued ones. */
   attach(connection: Connection<Session>, receiveMaximum: number): void {
     this.connection = connection
+    this.#receiveMaximum = receiveMaximum
     this.#window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
     // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
     if (this.retainedFeeds) this.retainedFeeds.holds = 0
-    const { outbox, context } = this
+    const { outbox } = this
     outbox?.resume(this.#window, connection.sender)
+    this.#adaptiveWindow?.discard()
+    this.#adaptiveWindow = undefined
     // A client with a receive maximum has chosen its window.
-    const startsSlowly = outbox !== undefined && outbox.bytes > slowStartBytes && receiveMaximum === 65_535
-    this.#slowStart = startsSlowly ? new SlowStart(this, outbox, context.wheel, context.now()) : undefined
+    if (outbox !== undefined && outbox.bytes > slowStartBytes && receiveMaximum === 65_535)
+      this.#adaptWindow().startSlowly(outbox)
     this.pump()
   }
 
@@ -244,9 +253,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const outbox = this.outbox
     if (outbox !== undefined) {
       if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
-      if (this.#slowStart !== undefined) this.#widen(outbox, this.#slowStart.window())
+      this.#adaptiveWindow?.apply(outbox)
       const missing = outbox.pump(connection.sender, nowMs)
       if (missing > 0) this.#fetch(missing, outbox)
+      if (this.#adaptiveWindow === undefined && this.#needsLargerWindow(outbox)) this.#adaptWindow()
       if (this.context.limits.overflow === 'reject') this.context.listeners.queueChanged(this)
       if (outbox.waitsForStore) {
         outbox.waitsForStore = false
@@ -259,11 +269,21 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
   }
 
-  #widen(outbox: Outbox, window: number): void {
-    // Messages that are held back must not take the place of new ones.
-    const isOver = window >= Math.min(this.#window, outbox.pending) || !outbox.halfEmpty
-    outbox.window = isOver ? this.#window : window
-    if (isOver) this.#slowStart = undefined
+  #needsLargerWindow({ hasUnsent, unacked }: Outbox): boolean {
+    // A client that has stopped needs no timer.
+    const isActive = this.lastAckSeconds === this.context.seconds
+    return hasUnsent && unacked >= this.#window && this.#window < this.windowLimit && isActive
+  }
+
+  #adaptWindow(): AdaptiveWindow {
+    const { context } = this
+    this.#adaptiveWindow = new AdaptiveWindow(
+      this,
+      context.wheel,
+      context.now(),
+      () => (this.#adaptiveWindow = undefined),
+    )
+    return this.#adaptiveWindow
   }
 
   /** Reads the next message of the queue from the disk, then continues. */

@@ -55,7 +55,8 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   // A client that must stay connected while time advances can have the keep alive 0.
   const limits = { ...defaultLimits, sysSeconds: 0, ...options.limits }
   const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
-  const broker = new Broker({ ...parts, createMqttHandler: (shared) => new FaultyHandler(shared, faults) })
+  const growsWindow = options.limits.inflightMessages === undefined
+  const broker = new Broker({ ...parts, growsWindow, createMqttHandler: (shared) => new FaultyHandler(shared, faults) })
   broker.restore(recovered)
   const report = (remote: string, refusal: Refusal): void => broker.parts.refusals.socket(remote, refusal)
   const pending = new PendingConnections({ clock, log, report, admission: unlimited, limits, maxSockets: Infinity })

@@ -1,5 +1,6 @@
 import mqttPacket from 'mqtt-packet'
 import { expect, test } from 'vitest'
+import type { Limits } from '../../src/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 test.each([
@@ -100,4 +101,77 @@ test.each([
 
 test('a nearly full queue gets the whole window, which makes room for new messages', () => {
   expect(resumed(1000).inFlight()).toBe(900)
+})
+
+/** Backends, each of which acknowledges only when it is told to. */
+function backends(filter: string, count: number, limits: Partial<Limits> = {}, properties = {}) {
+  const server = new InProcessBroker({ limits: { queueMessages: 100_000, ...limits } })
+  const members = Array.from({ length: count }, (_, at) => {
+    const client = server.client(`backend${at}`, { properties }).subscribe(filter, 2)
+    const ids: number[] = []
+    function inFlight(): number {
+      for (const { cmd, messageId } of client.takePackets()) if (cmd === 'publish') ids.push(messageId!)
+      return ids.length
+    }
+    function acknowledge(most = Infinity): void {
+      inFlight()
+      const packets = ids.splice(0, most).flatMap((id) => [0x40, 2, id >> 8, id & 255])
+      client.bytes(Buffer.from(packets))
+    }
+    return { inFlight, acknowledge }
+  })
+  function publish(messages: number, payload = '', qos: 1 | 2 = 1): void {
+    for (let at = 0; at < messages; at++) {
+      server.broker.inject({ topic: 'a', payload: Buffer.from(payload), qos, retain: false })
+    }
+    server.runTurns()
+  }
+  /** The first backend acknowledges 8,000 messages at once, which is enough for a window of 2,000. */
+  function warmUp(): void {
+    publish(8000)
+    while (members[0]!.inFlight() > 0) members[0]!.acknowledge()
+  }
+  return { server, members, backend: members[0]!, publish, warmUp }
+}
+
+test.each([
+  ['by default', {}, {}, 2000],
+  ['within its receive maximum', {}, { receiveMaximum: 1500 }, 1500],
+  ['within a configured limit', { inflightMessages: 1024 }, {}, 1024],
+])('the window of a fast client grows %s', (_, limits, properties, window) => {
+  const { backend, publish, warmUp } = backends('a', 1, limits, properties)
+  warmUp()
+  publish(3000)
+  expect(backend.inFlight()).toBe(window)
+})
+
+test('the window shrinks for a client that has become slow', () => {
+  const { server, backend, publish, warmUp } = backends('a', 1)
+  warmUp()
+  publish(6000)
+  for (let second = 0; second < 8; second++) {
+    server.advance(1000)
+    backend.acknowledge(400)
+  }
+  expect(backend.inFlight()).toBe(1024)
+})
+
+test.each([
+  ['with QoS 2', '', 2],
+  ['that take much memory', 'x'.repeat(4096), 1],
+] as const)('messages %s do not use a grown window', (_, payload, qos) => {
+  const { backend, publish, warmUp } = backends('$share/g/a', 1)
+  warmUp()
+  publish(1500, payload, qos)
+  expect(backend.inFlight()).toBe(1024)
+})
+
+test('a member with a grown window is preferred to one that has stopped', () => {
+  const { server, members, backend, publish, warmUp } = backends('$share/g/a', 2)
+  warmUp()
+  warmUp()
+  const waiting = (): number => server.broker.parts.sessions.get('backend1')!.outbox!.waiting
+  const before = waiting()
+  publish(1500)
+  expect([backend.inFlight(), members[1]!.inFlight(), waiting()]).toEqual([1500, 1024, before])
 })

@@ -141,6 +141,7 @@ admin: { listen: '0.0.0.0:80', tokenFile: token, tokens: [{ file: grafana, scope
     threads: 'auto',
     logLevel: 'debug',
     limits: { ...defaultLimits, packetBytes: 1000, sysSeconds: 0 },
+    growsWindow: true,
     allowPublic: true,
     cluster: {
       directory: 'etc/../cluster',
@@ -273,7 +274,7 @@ describe('every number has a variable, and a default within its limits', () => {
       expect(new Set<string>(names)).toEqual(new Set(values.map(([name]) => name)))
       const given = values.filter(([, value]) => value !== automatic)
       const env = Object.fromEntries(given.map(([name, value]) => [variableOf(map, name), String(value)]))
-      const wanted = { ...load({}), [map]: defaults }
+      const wanted = { ...load({}), [map]: defaults, growsWindow: map !== 'limits' }
       expect(load({ env })).toEqual(wanted)
       expect(load({ file: `${map}: ${JSON.stringify(Object.fromEntries(given))}` })).toEqual(wanted)
     })

@@ -115,6 +115,7 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     logLevel: 'debug',
     // $SYS messages would mix with the messages that a test expects, so they are off by default.
     limits: { ...defaultLimits, sysSeconds: 0, ...options.limits },
+    growsWindow: options.limits?.inflightMessages === undefined,
     allowPublic: false,
     cluster: undefined,
     admin: undefined,

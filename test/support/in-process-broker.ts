@@ -39,6 +39,7 @@ export class InProcessBroker {
       observer: {},
       version: 'test',
       heapBytes: () => 0,
+      growsWindow: limits?.inflightMessages === undefined,
       ...options,
       limits: { ...defaultLimits, sysSeconds: 0, ...limits },
     })

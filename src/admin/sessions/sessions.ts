@@ -114,7 +114,7 @@ export class SessionAdmin {
       limits: {
         queueMessages,
         queueBytes,
-        inflight: window || inflightMessages,
+        inflight: Math.max(window || inflightMessages, (connection && session.outbox?.window) ?? 0),
         subscriptions: subscriptionsPerSession,
         messagesPerSecond: messages?.perSecond,
         bytesPerSecond: bytes?.perSecond,
