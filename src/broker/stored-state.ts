@@ -15,7 +15,7 @@ export function stateSourceOf(parts: BrokerParts): StateSource {
     session: (number) => sessions.session(number) ?? stored.byNumber.get(number),
     retained: (topic) => {
       const tombstone = retained.tombstone(topic)
-      return tombstone ? clearingMessage(parts.topics.named(topic), tombstone.stamp) : retained.get(topic)
+      return tombstone ? clearingMessage(parts.topics.named(topic), tombstone.stamp) : retained.peek(topic)
     },
     retainedTopics: () => retained.persistentTopics(),
     moved: (number, seq, lsn) => {

@@ -252,6 +252,7 @@ export class RetainedStore {
     if (refusal === undefined) {
       if (owner !== undefined && owner !== anonymous) message.origin = { ...message.origin, retainedOwner: owner }
       packed.owner = message.origin.retainedOwner
+      if (kept !== undefined) this.#packer.recycle(kept.packed)
       this.#store(packed, kept)
     } else if (!refusal.isQuota && owner !== undefined)
       this.#quotas?.[refusal.limit === 'retainedBytes' ? 'bytes' : 'messages'].countRefusal(owner)
@@ -386,6 +387,12 @@ export class RetainedStore {
   get(topicName: string): Message | undefined {
     const kept = this.#messages.find(topicName)
     return kept && this.#packer.unpack(kept)
+  }
+
+  /** As `get`, but the message is valid only until the next change, which can then reuse its memory. */
+  peek(topicName: string): Message | undefined {
+    const kept = this.#messages.find(topicName)
+    return kept && this.#packer.peek(kept)
   }
 
   /**

@@ -150,7 +150,7 @@ export interface RestoredCopy {
 export interface StateSource {
   /** Undefined: the session has ended. */
   session(number: number): SessionState | undefined
-  /** The message is empty if the topic was cleared and has a stamp. */
+  /** The message is empty if the topic was cleared and has a stamp. It is valid only until the next change. */
   retained(topic: string): Message | undefined
   /** Every topic for which `retained` has a message. Topics that change during the iteration may be included or not. */
   retainedTopics(): Iterable<string>

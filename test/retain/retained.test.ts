@@ -418,3 +418,44 @@ describe('in a cluster', () => {
     expect(walked).toEqual(Array.from({ length: 1000 }, (_, i) => `t/${String(i).padStart(4, '0')}`))
   })
 })
+
+describe('the memory of a replaced message', () => {
+  const size = 1000
+  const replaceAll = (store: RetainedStore): void => {
+    for (const name of ['a', 'b', 'a', 'b']) store.set(messageOf(name, size))
+  }
+
+  for (const [how, read] of [
+    ['get', (store) => store.get('a')],
+    ['matching', (store) => [...store.matching(filter('a'), 0)][0]],
+    ['all', (store) => [...store.all()][0]],
+    ['entries', (store) => [...store.entries(filter('a'), '', 0, Infinity)].map((kept) => store.unpack(kept!))[0]],
+  ] satisfies [string, (store: RetainedStore) => Message | undefined][])
+    test(`is not reused after ${how}`, () => {
+      const first = messageOf('a', size)
+      const store = storeOf(first)
+      const message = read(store)
+      replaceAll(store)
+      expect(original(message)).toBe(first)
+    })
+
+  test('is reused after peek', () => {
+    const store = storeOf(messageOf('a', size))
+    const { source } = store.peek('a')!
+    const [second, other] = [messageOf('a', size), messageOf('b', size)]
+    store.set(second)
+    store.set(other)
+    expect(store.peek('b')!.source).toBe(source)
+    expect(original(store.get('a'))).toBe(second)
+    expect(original(store.get('b'))).toBe(other)
+  })
+
+  test('is not reused when its replacement is refused', () => {
+    const first = messageOf('a', size)
+    const store = new RetainedStore({ messages: 1, bytes: bytesOf(first) })
+    store.set(first)
+    expect(store.set(messageOf('a', size + 1))).toBe(false)
+    expect(store.set(messageOf('b', size))).toBe(false)
+    expect(original(store.get('a'))).toBe(first)
+  })
+})

@@ -1,3 +1,4 @@
+import { copyInto } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
 import type { Stamp } from '../../message/stamp.ts'
 import { type QoS, Topic } from '../../message/topic.ts'
@@ -5,6 +6,7 @@ import { noOrigin } from '../../message/origin.ts'
 import { anonymous } from '../quotas.ts'
 import { publisherOf } from './records.ts'
 import { RecordReader, RecordWriter } from './codec.ts'
+import { SpareArrays } from './spare-arrays.ts'
 
 /**
  * A retained message without its topic, in one string or array. A string has one byte in each character.
@@ -13,7 +15,8 @@ import { RecordReader, RecordWriter } from './codec.ts'
  */
 export type PackedMessage = string | Uint8Array
 
-const Flags = { qos: 3, properties: 4, publisher: 8, persistent: 16 } as const
+/** `shared`: an unpacked message may refer to the array, so the array is never reused. */
+const Flags = { qos: 3, properties: 4, publisher: 8, persistent: 16, shared: 32 } as const
 
 /**
  * Messages up to this size are strings, which take 16 bytes in V8's heap besides their content; an array takes 200.
@@ -78,6 +81,7 @@ export class PackedRetained {
 export class MessagePacker {
   readonly #writer = new RecordWriter()
   readonly #reader = new RecordReader()
+  readonly #spares = new SpareArrays()
   /** Unpacked messages share pages. A page is freed with its last message. */
   #page = Buffer.allocUnsafeSlow(pageBytes)
   #used = 0
@@ -117,13 +121,25 @@ export class MessagePacker {
       writer.bytes(source, start, end)
       return writer.buffer.toString('latin1', 0, length)
     }
-    const packed = Buffer.allocUnsafeSlow(length)
-    packed.set(writer.view())
-    packed.set(source.subarray(start, end), writer.at)
+    const packed = this.#spares.take(length)
+    copyInto(packed, 0, writer.buffer, 0, writer.at)
+    copyInto(packed, writer.at, source, start, end)
     return packed
   }
 
-  unpack({ name, packed, expiresAtMs, stamp, owner }: PackedRetained): Message {
+  /** Takes back the content of a message that was replaced. */
+  recycle(packed: PackedMessage): void {
+    if (typeof packed !== 'string' && (packed[0]! & Flags.shared) === 0) this.#spares.give(packed)
+  }
+
+  /** The message stays valid when `kept` is replaced. */
+  unpack(kept: PackedRetained): Message {
+    if (typeof kept.packed !== 'string') kept.packed[0]! |= Flags.shared
+    return this.peek(kept)
+  }
+
+  /** As `unpack`, but the message is valid only until `kept` is replaced. */
+  peek({ name, packed, expiresAtMs, stamp, owner }: PackedRetained): Message {
     const isString = typeof packed === 'string'
     const nameBytes = Buffer.byteLength(name)
     this.#makeSpace(nameBytes + (isString ? packed.length : 0))
