@@ -45,14 +45,22 @@ export class Topic {
   readonly hiddenBytes: number
   /** The name as clients send and receive it, without the tenant prefix. */
   readonly wire: Uint8Array
+  #name: string | undefined
 
+  /** @param name undefined: `bytes` are ASCII and have no tenant prefix */
   constructor(
-    readonly name: string,
+    name: string | undefined,
     /** The name in UTF-8. */
     readonly bytes: Uint8Array,
   ) {
-    this.hiddenBytes = hiddenPrefixLength(name)
+    this.#name = name
+    this.hiddenBytes = name === undefined ? 0 : hiddenPrefixLength(name)
     this.wire = this.hiddenBytes === 0 ? bytes : withoutPrefix(bytes, this.hiddenBytes)
+  }
+
+  /** It is decoded on first use, because routing and sending need only the bytes. */
+  get name(): string {
+    return (this.#name ??= asciiText(this.bytes, 0, this.bytes.length))
   }
 
   /** The name without the tenant prefix, for rules, hooks and messages. */
@@ -240,7 +248,7 @@ export class TopicTable {
   at(bytes: Uint8Array, start: number, end: number): Topic {
     let hash = this.#seed
     for (let i = start; i < end; i++) hash = Math.imul(hash ^ bytes[i]!, 0x01000193)
-    hash ^= hash >>> 15
+    hash = hash ^ (hash >>> 15) || 1
     return this.#young.find(hash, bytes, start, end) ?? this.#add(hash, bytes, start, end)
   }
 
@@ -248,7 +256,8 @@ export class TopicTable {
     if (end - start > maxTopicBytes) return this.at(bytes, start, topicEndWithinLimit(bytes, start, end))
     let topic = this.#old.find(hash, bytes, start, end)
     if (topic === undefined) {
-      topic = new Topic(readTopicName(bytes, start, end), copyBytes(bytes, start, end))
+      const name = isPlainName(bytes, start, end) ? undefined : parseTopicName(readText(bytes, start, end))
+      topic = new Topic(name, copyBytes(bytes, start, end))
       this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0
       if (this.#old.size > 0 && this.#random >>> 26 !== 0) return topic
     }
@@ -302,22 +311,21 @@ export function topicEndWithinLimit(bytes: Uint8Array, start: number, end: numbe
   return at
 }
 
-/** Checks the usual name, of printable ASCII characters, in one pass. */
-function readTopicName(bytes: Uint8Array, start: number, end: number): string {
+/** Whether it is a valid name of printable ASCII characters that does not begin with "$", as most are. */
+function isPlainName(bytes: Uint8Array, start: number, end: number): boolean {
   let levels = 1
-  let at = start
-  for (; at < end; at++) {
+  for (let at = start; at < end; at++) {
     const byte = bytes[at]!
     if (byte === slash) levels++
-    else if (byte < 0x20 || byte >= 0x7f || byte === plus || byte === hash) break
+    else if (byte < 0x20 || byte >= 0x7f || byte === plus || byte === hash) return false
   }
-  const isUsual = at === end && end > start && levels <= maxLevels
-  return isUsual ? asciiText(bytes, start, end) : parseTopicName(readText(bytes, start, end))
+  return end > start && levels <= maxLevels && bytes[start] !== dollar
 }
 
 /** A hash table with open addressing and linear probing. It grows when three quarters are in use. */
 class Generation {
   size = 0
+  /** 0: the slot is empty. So the search for an unknown name reads only this array. */
   #hashes: Int32Array
   #topics: (Topic | undefined)[]
 
@@ -329,9 +337,11 @@ class Generation {
   find(hash: number, bytes: Uint8Array, start: number, end: number): Topic | undefined {
     const mask = this.#topics.length - 1
     for (let slot = hash & mask; ; slot = (slot + 1) & mask) {
+      const stored = this.#hashes[slot]
+      if (stored === 0) return undefined
+      if (stored !== hash) continue
       const topic = this.#topics[slot]
-      if (topic === undefined) return undefined
-      if (this.#hashes[slot] === hash && sameBytes(topic.bytes, bytes, start, end)) return topic
+      if (topic !== undefined && sameBytes(topic.bytes, bytes, start, end)) return topic
     }
   }
 
@@ -339,7 +349,7 @@ class Generation {
     if (this.size * 4 >= this.#topics.length * 3) this.#grow()
     const mask = this.#topics.length - 1
     let slot = hash & mask
-    while (this.#topics[slot] !== undefined) slot = (slot + 1) & mask
+    while (this.#hashes[slot] !== 0) slot = (slot + 1) & mask
     this.#hashes[slot] = hash
     this.#topics[slot] = topic
     this.size++

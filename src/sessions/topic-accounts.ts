@@ -1,6 +1,6 @@
 import type { Topic, TopicAccount } from '../message/topic.ts'
 import { type LossCounts, lossCounts } from './losses.ts'
-import { ownText } from '../message/own-text.ts'
+import { asBuffer, copyBytes } from '../message/bytes.ts'
 
 /** Messages on topics that begin with the same levels. Sum: copies = delivered or queued + dead letters + Σ lost. */
 export class PrefixAccount implements TopicAccount {
@@ -23,7 +23,13 @@ export class PrefixAccount implements TopicAccount {
 /** Prefixes of two levels, and of one. */
 const maxPrefixes = 500
 /** A longer prefix counts for the next shorter one, so that the memory is bounded. */
-const maxPrefixLength = 200
+const maxPrefixBytes = 200
+const slash = 0x2f
+
+interface Prefix {
+  readonly bytes: Uint8Array
+  readonly account: PrefixAccount
+}
 
 /**
  * Counts messages by the first two levels of their topics. When there are too many of these, further ones are counted
@@ -34,7 +40,9 @@ const maxPrefixLength = 200
  * The account is cached on the topic, so a message costs some additions.
  */
 export class TopicAccounts {
-  readonly #byPrefix = new Map<string, PrefixAccount>()
+  readonly #accounts: PrefixAccount[] = []
+  /** Sorted by `compare`. A `Map` would need a string for each new topic. */
+  readonly #prefixes: Prefix[] = []
   readonly #others = new PrefixAccount('#')
   readonly #counts = [0, 0]
 
@@ -43,26 +51,50 @@ export class TopicAccounts {
   }
 
   *[Symbol.iterator](): Generator<PrefixAccount> {
-    yield* this.#byPrefix.values()
+    yield* this.#accounts
     yield this.#others
   }
 
-  #find({ name, hiddenBytes }: Topic): PrefixAccount {
-    const first = name.indexOf('/', hiddenBytes)
-    if (first < 0) return this.#open(name, 0) ?? this.#others
-    const second = name.indexOf('/', first + 1)
-    const twoLevels = second < 0 ? name : name.slice(0, second)
-    return this.#open(twoLevels, 1) ?? this.#open(name.slice(0, first), 0) ?? this.#others
+  #find({ bytes, hiddenBytes }: Topic): PrefixAccount {
+    const first = levelEnd(bytes, hiddenBytes)
+    const twoLevels = first < bytes.length ? this.#open(bytes, levelEnd(bytes, first + 1), 1) : undefined
+    return twoLevels ?? this.#open(bytes, first, 0) ?? this.#others
   }
 
-  /** Undefined: there are too many. */
-  #open(prefix: string, kind: 0 | 1): PrefixAccount | undefined {
-    if (prefix.length > maxPrefixLength) return undefined
-    const known = this.#byPrefix.get(prefix)
-    if (known !== undefined || this.#counts[kind]! >= maxPrefixes) return known
+  /** The account of the first `length` bytes of a name. Undefined: there are too many. */
+  #open(name: Uint8Array, length: number, kind: 0 | 1): PrefixAccount | undefined {
+    if (length > maxPrefixBytes) return undefined
+    let low = 0
+    for (let high = this.#prefixes.length; low < high;) {
+      const middle = (low + high) >> 1
+      const prefix = this.#prefixes[middle]!
+      const order = compare(prefix.bytes, name, length)
+      if (order === 0) return prefix.account
+      if (order < 0) low = middle + 1
+      else high = middle
+    }
+    if (this.#counts[kind]! >= maxPrefixes) return undefined
     this.#counts[kind]!++
-    const account = new PrefixAccount(ownText(`${prefix}/#`))
-    this.#byPrefix.set(ownText(prefix), account)
+    return this.#insert(low, copyBytes(name, 0, length))
+  }
+
+  #insert(index: number, bytes: Uint8Array): PrefixAccount {
+    const account = new PrefixAccount(`${asBuffer(bytes).toString()}/#`)
+    this.#prefixes.splice(index, 0, { bytes, account })
+    this.#accounts.push(account)
     return account
   }
+}
+
+function levelEnd(name: Uint8Array, start: number): number {
+  let at = start
+  while (at < name.length && name[at] !== slash) at++
+  return at
+}
+
+/** Orders by length, and then from the last byte, because prefixes often begin alike. */
+function compare(prefix: Uint8Array, name: Uint8Array, length: number): number {
+  let order = prefix.length - length
+  for (let at = length - 1; order === 0 && at >= 0; at--) order = prefix[at]! - name[at]!
+  return order
 }
