@@ -7,7 +7,7 @@ import type { SharedGroup } from './shared.ts'
 
 const noRecipients: readonly never[] = []
 /** Older than every change. */
-const outdated = -1
+export const outdated = -1
 
 /** The recipients of a topic, cached on the topic. After changes, its arrays are replaced, never modified. */
 export class CachedMatch<S extends Subscriber, D> implements Match<S, D> {
@@ -56,7 +56,7 @@ export class SubscriptionChanges {
         hasWildcard = true
         continue
       }
-      const hash = path.hashes[at]!
+      const hash = path.hashOf(at)
       whole = pairHash(whole, hash, at)
       const uses = levels.uses(path.levels[at]!)
       if (uses >= fewest) continue
@@ -71,7 +71,7 @@ export class SubscriptionChanges {
     if (this.#stamps[anyTopicBucket]! > version) return true
     let whole = 0
     for (let at = 0; at < path.length; at++) {
-      const hash = path.hashes[at]!
+      const hash = path.hashOf(at)
       if (this.#stamps[levelBucket(hash, at)]! > version) return true
       whole = pairHash(whole, hash, at)
     }

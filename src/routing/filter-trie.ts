@@ -9,6 +9,9 @@ const firstList = firstOwnField
 const exactList = 0
 const wildcardList = 1
 
+/** With `+` at so many levels, a search visits up to 8 nodes for each level, so `#matchableLevels` would save nothing. */
+const maxUncheckedPlusLevels = 3
+
 const dollar = 0x24
 const tenantBytes = Buffer.from(tenantLevel)
 
@@ -33,10 +36,12 @@ export class FilterTrie {
   /** Number of subscriptions with `+`, and with `#`, at each level. */
   readonly #plusAt: number[] = []
   readonly #hashAt: number[] = []
-  /** Level numbers of the topic in `collect`. */
+  /** Level numbers of the topic, set by `#matchableLevels`. */
   readonly #levels: number[] = []
   /** Nodes that the last `collect` has visited. */
   visited = 0
+  /** The last `collect` would find the same for all topics that begin with so many equal bytes. Undefined: not known. */
+  decidingBytes: number | undefined = undefined
   /** Number of levels at which a filter has `+`. Each can double the nodes that a search visits. */
   plusLevels = 0
 
@@ -119,15 +124,16 @@ export class FilterTrie {
 
   /** Stores the list heads of all filters that match the topic in `found`. Returns their number. */
   collect(topic: TopicPath, found: number[]): number {
-    const { nodes } = this.#trie
-    const searchedLevels = this.#matchableLevels(topic)
+    const { nodes, levels } = this.#trie
+    const searchedLevels = this.plusLevels > maxUncheckedPlusLevels ? this.#matchableLevels(topic) : topic.length
     const dollarLevel = dollarLevelOf(topic)
     let count = 0
     let width = 1
     this.visited = 0
+    this.decidingBytes = undefined
     this.#current[0] = rootNode
     for (let at = 0; at < searchedLevels && width > 0; at++) {
-      const level = this.#levels[at]!
+      let level: number | undefined
       const from = this.#current
       const to = this.#next
       let nextWidth = 0
@@ -137,6 +143,8 @@ export class FilterTrie {
         if (wildcardHead !== 0 && at > dollarLevel) found[count++] = wildcardHead
         const plus = this.#trie.plus(node)
         if (plus !== 0 && allowsPlus(at, dollarLevel)) to[nextWidth++] = plus
+        if (!this.#trie.hasLiteralChild(node)) continue
+        level ??= levels.find(topic, at)
         const child = this.#trie.find(node, level)
         if (child !== 0) to[nextWidth++] = child
       }
@@ -144,6 +152,8 @@ export class FilterTrie {
       this.#next = from
       this.visited += width
       width = nextWidth
+      // The search ends without reading this level. The first byte always counts, because it may be "$".
+      if (width === 0 && level === undefined && dollarLevel < 0) this.decidingBytes = Math.max(topic.starts[at]!, 1)
     }
     for (let i = 0; i < width; i++) {
       const node = this.#current[i]!

@@ -35,7 +35,7 @@ export class LevelTable {
 
   /** The number of level `at` of `path`; 0 when it is not stored. */
   find(path: TopicPath, at: number): number {
-    const hash = path.hashes[at]!
+    const hash = path.hashOf(at)
     for (let id = this.#index.first(hash); id !== 0; id = this.#index.next())
       if (this.#equals(id, path.bytes, path.starts[at]!, path.ends[at]!)) return id
     return 0
@@ -43,7 +43,7 @@ export class LevelTable {
 
   /** As `find`, but stores a new level. The caller must then `hold` it. */
   intern(path: TopicPath, at: number): number {
-    return this.find(path, at) || this.#store(path.hashes[at]!, path.bytes, path.starts[at]!, path.ends[at]!)
+    return this.find(path, at) || this.#store(path.hashOf(at), path.bytes, path.starts[at]!, path.ends[at]!)
   }
 
   /** Counts one use more. */

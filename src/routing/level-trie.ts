@@ -73,9 +73,14 @@ export class LevelTrie {
     return node
   }
 
+  /** Whether the node has a child other than "+". */
+  hasLiteralChild(node: number): boolean {
+    return this.nodes.get(node, childrenField) !== 0
+  }
+
   /** Whether the node has no children. */
   isLeaf(node: number): boolean {
-    return this.nodes.get(node, childrenField) === 0 && this.nodes.get(node, plusField) === 0
+    return !this.hasLiteralChild(node) && this.nodes.get(node, plusField) === 0
   }
 
   /** Removes a node without children. Returns its parent. */

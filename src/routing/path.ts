@@ -6,7 +6,7 @@ const hash = 0x23
 export type HashKey = readonly [number, number]
 
 /**
- * A topic or filter, split into levels and hashed in one pass. The arrays are reused for the next one. Levels are
+ * A topic or filter, split into levels. The arrays are reused for the next one. Levels are
  * compared as bytes, without normalization [MQTT-4.7.3-4]. A level may be empty.
  */
 export class TopicPath {
@@ -15,7 +15,6 @@ export class TopicPath {
   length = 0
   readonly starts: number[] = []
   readonly ends: number[] = []
-  readonly hashes: number[] = []
   /** The levels' numbers in a `LevelTable`. */
   readonly levels: number[] = []
   /**
@@ -25,6 +24,8 @@ export class TopicPath {
   readonly nodes: number[] = []
   knownNodes = 0
   readonly #key: HashKey
+  /** Undefined: not computed yet. */
+  readonly #hashes: (number | undefined)[] = []
   #size = 0
   /** Two buffers in turns, so that a text can be compared with the previous one. */
   #scratch = new Uint8Array(512)
@@ -45,7 +46,7 @@ export class TopicPath {
       if (at !== size && bytes[at] !== slash) continue
       this.starts[this.length] = start
       this.ends[this.length] = at
-      this.hashes[this.length++] = keyedHash(this.#key, bytes, start, at)
+      this.#hashes[this.length++] = undefined
       start = at + 1
     }
     return this
@@ -56,6 +57,11 @@ export class TopicPath {
     this.#lastScratch = this.#scratch
     this.#scratch = scratch
     return this.read(scratch, encode(text, scratch))
+  }
+
+  /** It is computed on first use, because filters such as `plant/+/#` need few levels of a topic. */
+  hashOf(level: number): number {
+    return (this.#hashes[level] ??= keyedHash(this.#key, this.bytes, this.starts[level]!, this.ends[level]!))
   }
 
   isPlus(level: number): boolean {

@@ -12,7 +12,7 @@ import { FilterSearch } from './filter-search.ts'
 import { FilterTrie } from './filter-trie.ts'
 import { SubscriptionLists } from './subscription-lists.ts'
 import { type HashKey, TopicPath } from './path.ts'
-import { SubscriptionChanges, CachedMatch, compact, LargeMatches } from './cached-match.ts'
+import { SubscriptionChanges, CachedMatch, compact, LargeMatches, outdated } from './cached-match.ts'
 import { type SubscriberSlot, SubscriberTable } from './subscriber-table.ts'
 import { SharedGroup } from './shared.ts'
 
@@ -60,6 +60,9 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   /** The last match that was merged since a subscription has changed, and its lists. */
   #lastMerged: CachedMatch<S, D> | undefined = undefined
   #lastHeads: readonly number[] = []
+  /** Topics whose first `#decidingBytes` are those of `#lastName` have the recipients of `#lastMerged`. */
+  #lastName: Uint8Array = new Uint8Array(0)
+  #decidingBytes: number | undefined = undefined
   #matchCount = 0
   #size = 0
 
@@ -175,10 +178,29 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   #refresh(topic: Topic): CachedMatch<S, D> {
     const route = this.#routeOf(topic)
+    if (route.version === outdated && this.#beginsLikeLast(topic.bytes) && this.#copyLast(route)) return route
     if (this.#isValid(route, topic)) return route
     this.#mergeLists(route, this.#listHeads, this.#filters.collect(this.#path, this.#listHeads))
     this.#pace.steps -= this.#filters.visited >> 6
+    this.#lastName = topic.bytes
+    this.#decidingBytes = this.#filters.decidingBytes
     return route
+  }
+
+  #beginsLikeLast(name: Uint8Array): boolean {
+    const length = this.#decidingBytes
+    if (length === undefined || length > name.length) return false
+    for (let at = 0; at < length; at++) if (name[at] !== this.#lastName[at]) return false
+    return true
+  }
+
+  /** Gives `route` the recipients of `#lastMerged`. False: they are outdated. */
+  #copyLast(route: CachedMatch<S, D>): boolean {
+    const last = this.#lastMerged
+    if (last === undefined || last.version !== this.#changes.version) return false
+    this.#largeMatches.update(route, last.deliveries, last.groups)
+    route.version = this.#changes.version
+    return true
   }
 
   /** The match that this tree has cached on the topic, or a new one, which is outdated. */
@@ -202,13 +224,9 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** Merges the first `count` lists into the match. */
   #mergeLists(route: CachedMatch<S, D>, heads: readonly number[], count: number): void {
-    const last = this.#lastMerged
+    this.#decidingBytes = undefined
     // Topics that follow each other often match the same filters, such as the `#` of a backend.
-    if (last !== undefined && last.version === this.#changes.version && this.#areLastHeads(heads, count)) {
-      this.#largeMatches.update(route, last.deliveries, last.groups)
-      route.version = last.version
-      return
-    }
+    if (this.#areLastHeads(heads, count) && this.#copyLast(route)) return
     this.#lastMerged = route
     this.#lastHeads = heads.slice(0, count)
     const deliveries: (D & Merger)[] = []

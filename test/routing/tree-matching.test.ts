@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { parseFilter, TopicTable } from '../../src/message/topic.ts'
-import type { Grant } from '../../src/routing/delivery.ts'
+import { parseFilter, Topic, TopicTable } from '../../src/message/topic.ts'
+import type { Grant, Subscriber } from '../../src/routing/delivery.ts'
 import { SubscriptionTree } from '../../src/routing/tree.ts'
 import { naiveMatches } from './naive.ts'
 
@@ -73,4 +73,23 @@ test('matches a hundred levels, and a level of 60,000 bytes', () => {
   for (const filter of [deep, '+/'.repeat(99) + '+', long])
     expect(tree.unsubscribe(session, parseFilter(filter))).toBe(true)
   expect([tree.size, tree.nodes]).toEqual([0, 0])
+})
+
+test('a new topic gets its own recipients, whatever topic was matched before it', () => {
+  const names = ['a', 'ab', 'a/', 'a/b', 'a/bc', 'a/b/c', 'a/c/c', 'b/b', '/a', '$s', '$s/b', '$t/b']
+  const filters = ['#', '+', '+/#', 'a', 'a/#', 'a/+', 'a/b', 'a/b/#', '+/b', 'a/+/c', '$s/#']
+  for (const pair of filters.flatMap((first, at) => filters.slice(at).map((second) => [...new Set([first, second])]))) {
+    const tree = new SubscriptionTree<Subscriber & { filter: string }>()
+    for (const filter of pair)
+      tree.subscribe({ filter, online: true, freeSlots: 1, mayReceive: () => true }, parseFilter(filter), grant)
+    const matching = (name: string): string[] =>
+      tree.match(new Topic(name, Buffer.from(name))).deliveries.map(({ subscriber }) => subscriber.filter)
+    for (const before of names)
+      for (const name of names) {
+        matching(before)
+        const wanted = pair.filter((filter) => naiveMatches(filter, name))
+        if (matching(name).sort().join() !== wanted.sort().join())
+          expect.fail(`${pair.join()}: ${name} after ${before}`)
+      }
+  }
 })
