@@ -27,6 +27,7 @@ export class TlsService {
   }
 }
 
+const received = Buffer.allocUnsafeSlow(readBytes)
 /** A chunk can complete a record that began before it. */
 const plain = Buffer.allocUnsafeSlow(readBytes + 2 * recordBytes)
 const encrypted = Buffer.allocUnsafeSlow(readBytes + recordBytes)
@@ -64,6 +65,11 @@ export class TlsWire implements Wire, WireEvents {
   }
 
   // ── From the socket ──
+
+  /** After the handshake OpenSSL copies each chunk at once, so all connections can read into the same memory. */
+  freeSpace(): Bytes | undefined {
+    return this.#handshake ? undefined : received
+  }
 
   data(chunk: Bytes): void {
     const handshake = this.#handshake
