@@ -7,8 +7,12 @@ export function chunkOf(from: Uint8Array, start: number, end: number): Buffer {
   return chunk
 }
 
+/** A larger chunk is not worth a copy, and keeps the buffer that it was read into. */
+export const maxCopiedBytes = 32 * 1024
+
 const collectionBytes = 8 * 1024 * 1024
 let receivedBytes = 0
+let hasRaisedTrimThreshold = false
 let collectYoung: (() => void) | undefined
 
 /**
@@ -23,5 +27,16 @@ export function countReceived(bytes: number): void {
   receivedBytes += bytes
   if (receivedBytes < collectionBytes) return
   receivedBytes = 0
-  collectYoung?.()
+  if (collectYoung === undefined) return
+  if (bytes > maxCopiedBytes && !hasRaisedTrimThreshold) raiseTrimThreshold()
+  collectYoung()
+}
+
+/**
+ * glibc would return the memory of the freed chunks to the system, and each page would cause a fault again. It keeps twice the size of
+ * the largest mapped block that was freed, so one unused buffer is enough. `mallopt` would turn off that adjustment for larger packets.
+ */
+function raiseTrimThreshold(): void {
+  hasRaisedTrimThreshold = true
+  Buffer.allocUnsafeSlow(collectionBytes)
 }

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../host.ts'
-import { chunkOf } from '../chunks.ts'
+import { chunkOf, maxCopiedBytes } from '../chunks.ts'
 import { socketsPerTurn, TurnQueue } from '../turn-queue.ts'
 import { Flag, type SystemCalls, systemError } from './system-calls.ts'
 
@@ -8,7 +8,8 @@ const Operation = { add: 1, remove: 2, change: 3 } as const
 
 /** Sockets that are served before the output is sent. With more, the first of them wait longer. */
 const eventsPerTurn = 256
-export const readBytes = 64 * 1024
+/** 64 KiB of payloads and their headers. With exactly 64 KiB, a few bytes would cost another read and the copy of a packet. */
+export const readBytes = 68 * 1024
 
 /** Something with a descriptor that the engine watches. */
 export interface Watched {
@@ -91,7 +92,7 @@ export class EpollEngine {
   /** The first bytes of `input`, in a buffer that does not change any more. */
   take(length: number): Buffer {
     const { input } = this
-    if (length <= readBytes / 2) return chunkOf(input, 0, length)
+    if (length <= maxCopiedBytes) return chunkOf(input, 0, length)
     this.input = Buffer.allocUnsafeSlow(readBytes)
     return input.subarray(0, length)
   }
