@@ -92,7 +92,6 @@ export class CheckedProperties {
   subscriptionId = 0
   willDelaySeconds = 0
   payloadIsText = false
-  authenticationMethod: string | undefined = undefined
   /** Where the Reason String begins, with its length. 0: absent. */
   reasonStringAt = 0
   /** Whether the whole block is forwarded to subscribers unchanged. */
@@ -105,7 +104,6 @@ export class CheckedProperties {
     this.subscriptionId = 0
     this.willDelaySeconds = 0
     this.payloadIsText = false
-    this.authenticationMethod = undefined
     this.reasonStringAt = 0
     this.forwardWhole = true
   }
@@ -209,8 +207,7 @@ function readValue(
       if (id === 0x1f) into.reasonStringAt = reader.at
       if (id !== 0x08 && id !== 0x15) return reader.skipText()
       const value = reader.text()
-      if (id === 0x15) into.authenticationMethod = value
-      else if (value === '' || value.includes('+') || value.includes('#'))
+      if (id === 0x08 && (value === '' || value.includes('+') || value.includes('#')))
         throw protocolError('MQTT-3.3.2-14', `response topic "${value}" is no topic name`)
       return
     }

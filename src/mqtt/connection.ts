@@ -323,7 +323,8 @@ export class Connection<S> implements StreamEvents {
       // Set the version first, so that a v5 client gets a reason code even when its CONNECT is invalid.
       if (sameBytes(connectV5Start, chunk, body, Math.min(body + connectV5Start.length, end))) this.version = 5
       this.sender.setVersion(this.version)
-      const packet = this.#context.decoder.connect(chunk.subarray(start, end), body - start)
+      const frame = end - start === chunk.length ? chunk : chunk.subarray(start, end)
+      const packet = this.#context.decoder.connect(frame, body - start)
       this.clientId = packet.clientId
       this.version = packet.version
       this.bridge = packet.bridge

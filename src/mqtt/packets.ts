@@ -1,12 +1,6 @@
 import { isUtf8 } from 'node:buffer'
-import {
-  type IAuthPacket,
-  type IConnectPacket,
-  type IDisconnectPacket,
-  type ISubscribePacket,
-  type IUnsubscribePacket,
-} from 'mqtt-packet'
-import { asBuffer, copyBytes } from '../message/bytes.ts'
+import { type IAuthPacket, type IDisconnectPacket, type ISubscribePacket, type IUnsubscribePacket } from 'mqtt-packet'
+import { asBuffer, copyBytes, sameBytes } from '../message/bytes.ts'
 import {
   CheckedProperties,
   checkProperties,
@@ -14,16 +8,16 @@ import {
   PropertyPlace,
   type PropertyLimits,
 } from '../message/properties.ts'
-import { producerOffsetProperty, producerOffsetVersion } from '../message/producer-offset.ts'
-import { retainedEndProperty } from '../message/retained-end.ts'
 import { malformed, protocolError, ByteReader } from '../message/reader.ts'
 import { MqttError, publishReasons, Reason } from '../message/reason.ts'
+import { type ConnectProperties, noConnectProperties, readConnectProperties } from './connect-properties.ts'
 import { ReferenceDecoder } from './reference-decoder.ts'
 import { parseTopicName, type QoS } from '../message/topic.ts'
+import { readText } from '../message/text.ts'
 import { remedies } from '../message/remedies.ts'
 
 // Decoding of all packets except PUBLISH. They are checked here where mqtt-packet accepts more than the standard
-// allows, then decoded by mqtt-packet.
+// allows, then decoded by mqtt-packet. The checks of CONNECT read all its fields, so it needs no second pass.
 
 export type ProtocolVersion = 3 | 4 | 5
 
@@ -130,77 +124,72 @@ export class PacketDecoder {
     const level = checkProtocol(reader)
     const bridge = (level & bridgeBit) !== 0
     const version = (level & ~bridgeBit) as ProtocolVersion
-    const flagsAt = reader.at
     const flags = reader.u8()
     checkConnectFlags(flags, version)
     // MQTT 3.1 does not use the low bits of the first byte and of the connect flags, and some clients set them.
     if (version !== 3 && frame[0] !== 0x10) throw malformed('MQTT-2.1.3-1', 'bad flags in CONNECT')
-    reader.u16()
-    this.#properties.clear()
-    if (version === 5) this.#check(PropertyPlace.connect)
-    const method = this.#properties.authenticationMethod
-    reader.text()
-    if (flags & 0x04) {
-      this.#willProperties.clear()
-      if (version === 5) checkProperties(reader, PropertyPlace.will, this.#limits, this.#willProperties)
-      parseTopicName(reader.topic())
-      reader.skipPrefixed()
-    }
-    let announced = flags & ~1
-    for (const flag of [0x80, 0x40]) {
-      if (!(flags & flag)) continue
-      // In MQTT 3.1, user name and password may be missing although their flags are set. The remaining length decides.
-      if (version === 3 && reader.left === 0) announced &= ~flag
-      else if (flag === 0x80) reader.text()
-      else reader.skipPrefixed()
-    }
+    const clean = (flags & 0x02) !== 0
+    const keepAliveSeconds = reader.u16()
+    const requested = version === 5 ? this.#connectProperties() : noConnectProperties
+    const clientId = reader.text()
+    const will = flags & 0x04 ? this.#will(flags, version) : undefined
+    // In MQTT 3.1, user name and password may be missing although their flags are set. The remaining length decides.
+    const username = flags & 0x80 && (version !== 3 || reader.left > 0) ? reader.text() : undefined
+    const password = flags & 0x40 && (version !== 3 || reader.left > 0) ? Buffer.from(reader.binary()) : undefined
     if (reader.left > 0) throw malformed('MQTT-3.1.4-1', 'bytes are left behind the last field of CONNECT')
-    const isNormal = frame[0] === 0x10 && !bridge && announced === flags
-    const normalized = isNormal ? frame : Buffer.from(frame)
-    if (!isNormal) {
-      normalized[0] = 0x10
-      normalized[flagsAt - 1] = version
-      normalized[flagsAt] = announced
-    }
-    const packet = this.#reference.decode(normalized, version) as IConnectPacket
-    const requested = packet.properties
-    if (requested?.authenticationData && method === undefined)
+    if (requested.authenticationData && requested.authenticationMethod === undefined)
       throw protocolError('MQTT-3.1.2.11.10', 'authentication data without a method')
+    if (will && this.#willProperties.payloadIsText) checkPayloadFormat(will.payload)
     return {
       bytes: frame.length,
       version,
       bridge,
-      clean: packet.clean === true,
-      keepAliveSeconds: packet.keepalive ?? 0,
-      clientId: packet.clientId,
-      username: packet.username,
-      password: packet.password && Buffer.from(packet.password),
-      will: packet.will && this.#will(packet.will, frame),
-      sessionExpirySeconds: version === 5 ? (requested?.sessionExpiryInterval ?? 0) : packet.clean ? 0 : Infinity,
-      receiveMaximum: requested?.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
-      maximumPacketBytes: requested?.maximumPacketSize ?? Infinity,
-      topicAliasMaximum: requested?.topicAliasMaximum ?? 0,
-      numbersMessages: requested?.userProperties?.[producerOffsetProperty] === producerOffsetVersion,
-      asksForRetainedEnd: requested?.userProperties?.[retainedEndProperty] !== undefined,
-      wantsResponseInformation: requested?.requestResponseInformation === true,
-      wantsProblemInformation: requested?.requestProblemInformation !== false,
-      asksForProblemInformation: requested?.requestProblemInformation === true,
-      authenticationMethod: method,
-      authenticationData: requested?.authenticationData && Buffer.from(requested.authenticationData),
+      clean,
+      keepAliveSeconds,
+      clientId,
+      username,
+      password,
+      will,
+      sessionExpirySeconds: version === 5 ? (requested.sessionExpirySeconds ?? 0) : clean ? 0 : Infinity,
+      receiveMaximum: requested.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
+      maximumPacketBytes: requested.maximumPacketBytes ?? Infinity,
+      topicAliasMaximum: requested.topicAliasMaximum ?? 0,
+      numbersMessages: requested.numbersMessages,
+      asksForRetainedEnd: requested.asksForRetainedEnd,
+      wantsResponseInformation: requested.wantsResponseInformation === true,
+      wantsProblemInformation: requested.wantsProblemInformation !== false,
+      asksForProblemInformation: requested.wantsProblemInformation === true,
+      authenticationMethod: requested.authenticationMethod,
+      authenticationData: requested.authenticationData,
     }
   }
 
-  #will(will: NonNullable<IConnectPacket['will']>, frame: Uint8Array): WillPacket {
-    const payload = typeof will.payload === 'string' ? Buffer.from(will.payload) : will.payload
-    if (this.#willProperties.payloadIsText) checkPayloadFormat(payload)
+  #connectProperties(): ConnectProperties {
+    const reader = this.#reader
+    const { bytes, end: packetEnd } = reader
+    const { start, end } = this.#check(PropertyPlace.connect)
+    const properties = readConnectProperties(reader.over(bytes, start, end))
+    reader.over(bytes, end, packetEnd)
+    return properties
+  }
+
+  /** @param flags the connect flags */
+  #will(flags: number, version: ProtocolVersion): WillPacket {
+    const reader = this.#reader
+    const properties = this.#willProperties
+    properties.clear()
+    if (version === 5) checkProperties(reader, PropertyPlace.will, this.#limits, properties)
+    const topic = reader.topic()
+    parseTopicName(topic)
+    const payloadStart = reader.skipPrefixed()
     return {
-      topic: will.topic,
-      payload: copyBytes(payload, 0, payload.length),
-      qos: will.qos ?? 0,
-      retain: will.retain === true,
-      delaySeconds: this.#willProperties.willDelaySeconds,
-      expirySeconds: this.#willProperties.messageExpirySeconds,
-      properties: forwardedProperties(frame, this.#willProperties),
+      topic,
+      payload: copyBytes(reader.bytes, payloadStart, reader.at),
+      qos: ((flags >> 3) & 3) as QoS,
+      retain: (flags & 0x20) !== 0,
+      delaySeconds: properties.willDelaySeconds,
+      expirySeconds: properties.messageExpirySeconds,
+      properties: forwardedProperties(reader.bytes, properties),
     }
   }
 
@@ -328,7 +317,11 @@ const bridgeWindow = 20
 
 /** @returns the protocol version, including the bridge bit */
 function checkProtocol(reader: ByteReader): number {
-  const name = reader.text()
+  const start = reader.skipPrefixed()
+  // Decoding a text takes longer than comparing four bytes.
+  const name = sameBytes(protocolName, reader.bytes, start, reader.at)
+    ? 'MQTT'
+    : readText(reader.bytes, start, reader.at)
   const level = reader.u8()
   const version = level & ~bridgeBit
   if (name === 'MQTT' ? version === 4 || level === 5 : name === 'MQIsdp' && version === 3) return level
@@ -341,6 +334,7 @@ function checkProtocol(reader: ByteReader): number {
   )
 }
 
+const protocolName = Buffer.from('MQTT')
 const protocols = 'MQTT 3.1 has the name MQIsdp and level 3, MQTT 3.1.1 has MQTT and 4, MQTT 5.0 has MQTT and 5'
 
 function checkConnectFlags(flags: number, version: ProtocolVersion): void {

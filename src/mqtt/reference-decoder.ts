@@ -11,8 +11,6 @@ export class ReferenceDecoder {
   /** Buffers in the result are parts of `frame`. */
   decode(frame: Uint8Array, version: number): object {
     const parser = this.#parsers.get(version) ?? this.#create(version)
-    // The parser keeps the CONNECT as its settings, which would affect later packets.
-    parser.settings = { protocolVersion: version }
     parser._list = this.#input
     parser.parse(frame)
     const decoded = this.#decoded
@@ -24,7 +22,7 @@ export class ReferenceDecoder {
   }
 
   #create(version: number): ReferenceParser {
-    const parser = mqttPacket.parser() as unknown as ReferenceParser
+    const parser = mqttPacket.parser({ protocolVersion: version }) as unknown as ReferenceParser
     parser.on('packet', (packet) => (this.#decoded = packet))
     parser.on('error', (error) => (this.#decoded = error))
     this.#parsers.set(version, parser)
@@ -33,7 +31,6 @@ export class ReferenceDecoder {
 }
 
 interface ReferenceParser {
-  settings: { protocolVersion: number }
   _list: OneFrame
   parse(frame: Uint8Array): number
   on(event: 'packet' | 'error', listener: (what: object) => void): void
@@ -43,7 +40,7 @@ const noBytes: Buffer = Buffer.alloc(0)
 
 /**
  * Replaces the parser's list of chunks (the package `bl`), which creates a Buffer for each number that is read. That takes
- * most of the time of decoding a CONNECT.
+ * most of the time of decoding a small packet.
  */
 class OneFrame {
   /** Bytes that are not consumed. Positions count from the first of them. */
