@@ -1,3 +1,4 @@
+import { type Link, LinkedQueue } from '../util/linked-queue.ts'
 import { inSlices } from '../util/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
@@ -40,12 +41,18 @@ interface Clients {
   /** Its scheme, and its number among those with that scheme. Kafka listeners with one name on several nodes belong together. */
   readonly name: string
   readonly rules: ListenerRules
-  readonly streams: Set<ByteStream>
   /** Those that the broker has ended and their peers have not closed yet, oldest first. */
   readonly closing: Set<ByteStream>
   tls: TlsContexts | undefined
   /** With the changes of reloads. */
   listener: Listener
+}
+
+/** A stream whose client has not logged in yet. */
+interface Arriving {
+  readonly stream: ByteStream
+  readonly client: Peer
+  readonly sinceMs: number
 }
 
 interface ClientListener {
@@ -68,12 +75,12 @@ export class ClientListeners {
   readonly #servers: ClientListener[] = []
   /** Also of closed listeners. */
   readonly #clients: Clients[] = []
-  #connections = 0
+  /** All open streams, each with its place in `#arriving` if it has one. */
+  readonly #streams = new Map<ByteStream, Link<Arriving> | undefined>()
   /** Why the last reload could not load TLS files, which may be others than those in use. */
   #reloadFault: string | undefined
   readonly #shares: ConnectionShares
-  /** The streams that have not logged in yet, with their clients, oldest first. */
-  readonly #arriving = new Map<ByteStream, { readonly client: Peer; readonly sinceMs: number }>()
+  readonly #arriving = new LinkedQueue<Arriving>()
   /** The broker divides them into shares. */
   readonly #limits: ConnectionShares['limits']
   /** Callers of `empty` that still wait. */
@@ -83,7 +90,7 @@ export class ClientListeners {
     this.#options = options
     this.#shares = options.broker.parts.connectionShares
     this.#shares.onClosed = ({ listener, transport }) => this.#closing(listener, transport as ByteStream)
-    this.#shares.onConnected = ({ transport }) => void this.#arriving.delete(transport as ByteStream)
+    this.#shares.onConnected = ({ transport }) => this.#endArrival(transport as ByteStream)
     options.pending.otherFiles = extraStoreFiles
     options.pending.freeSocket = () => this.#freeSocket()
     this.#limits = this.#shares.limits
@@ -155,7 +162,6 @@ export class ClientListeners {
     const clients: Clients = {
       name: `${scheme}-${this.inUse.filter((other) => schemeOf(other) === scheme).length}`,
       rules: rulesOf(listener),
-      streams: new Set(),
       closing: new Set(),
       tls: settings.tls,
       listener,
@@ -178,7 +184,7 @@ export class ClientListeners {
   #accept(
     stream: ByteStream,
     { url, durability, isKafka }: Listener,
-    { name, rules, streams, tls, listener: { maxConnections } }: Clients,
+    { name, rules, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
     // Its handshake has begun before the current revocation lists were loaded.
     if (tls?.revokes(stream)) return dropped(stream)
@@ -187,13 +193,11 @@ export class ClientListeners {
     if (this.#shares.count >= this.#limits.maxConnections)
       return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
     this.#limits.maxSockets = maxSockets() - extraStoreFiles()
-    streams.add(stream)
-    this.#connections++
     const { broker, kafka } = this.#options
     const client = isKafka
       ? kafka!.accept(stream, { name, rules, durability })
       : broker.accept(stream, durability, rules)
-    this.#arriving.set(stream, { client, sinceMs: this.#options.host.clock.now() })
+    this.#streams.set(stream, this.#arriving.add({ stream, client, sinceMs: client.lastSeenMs }))
     return client
   }
 
@@ -201,15 +205,22 @@ export class ClientListeners {
   #freeSocket(): boolean {
     if (this.#clients.some(({ closing }) => destroyOldest(closing))) return true
     const latestMs = this.#options.host.clock.now() - minWaitMs
-    for (const [stream, { client, sinceMs }] of this.#arriving) {
-      if (sinceMs > latestMs) break
+    while (this.#arriving.oldest && this.#arriving.oldest.sinceMs <= latestMs) {
+      const { stream, client } = this.#arriving.oldest
       // Each is examined once.
-      this.#arriving.delete(stream)
+      this.#endArrival(stream)
       if (client.state === 'connecting' && client.authenticationMethod === undefined) continue
       stream.destroy()
       return true
     }
     return false
+  }
+
+  #endArrival(stream: ByteStream): void {
+    const link = this.#streams.get(stream)
+    if (link === undefined) return
+    this.#arriving.remove(link)
+    this.#streams.set(stream, undefined)
   }
 
   #refuse(stream: ByteStream, setting: string, why: string): StreamEvents {
@@ -218,17 +229,17 @@ export class ClientListeners {
   }
 
   #closing(rules: ListenerRules, stream: ByteStream): void {
-    this.#arriving.delete(stream)
+    this.#endArrival(stream)
     const clients = this.#clients.find((one) => one.rules === rules)
-    if (!clients?.streams.has(stream)) return
+    if (!clients || !this.#streams.has(stream)) return
     const most = Math.min(rules.maxConnections ?? Infinity, this.#limits.maxConnections) + extraClosingSockets
     if (clients.closing.add(stream).size > most) destroyOldest(clients.closing)
   }
 
-  #ended(stream: ByteStream, { streams, closing }: Clients): void {
+  #ended(stream: ByteStream, { closing }: Clients): void {
     closing.delete(stream)
-    this.#arriving.delete(stream)
-    if (streams.delete(stream) && --this.#connections === 0) for (const end of this.#whenEmpty) end()
+    this.#endArrival(stream)
+    if (this.#streams.delete(stream) && this.#streams.size === 0) for (const end of this.#whenEmpty) end()
   }
 
   /** The rules that each listener would have with a new configuration, by its current ones. */
@@ -315,7 +326,7 @@ export class ClientListeners {
   }
 
   disconnectAll(): void {
-    for (const { streams } of this.#clients) for (const stream of streams) stream.destroy()
+    for (const stream of this.#streams.keys()) stream.destroy()
   }
 
   /** Call it after `close`, when the clients are disconnected. */
@@ -325,7 +336,7 @@ export class ClientListeners {
 
   /** Resolves when no stream is open, or after `maxMs`. */
   async empty(maxMs: number): Promise<void> {
-    if (this.#connections === 0) return
+    if (this.#streams.size === 0) return
     await new Promise<void>((resolve) => {
       const end = (): void => {
         stopTimer()

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import type { Clock, Log } from '../../host.ts'
+import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
@@ -94,8 +95,7 @@ export class PendingConnections {
   otherFiles = (): number => 0
   readonly #options: PendingConnectionOptions
   readonly #throttle: LogThrottle
-  /** Oldest first. */
-  readonly #waiting = new Set<PendingConnection>()
+  readonly #waiting = new LinkedQueue<PendingConnection>()
   readonly #bySocket = new WeakMap<Socket, PendingConnection<Socket>>()
   #bytes = 0
   #sockets = 0
@@ -143,13 +143,13 @@ export class PendingConnections {
     const connection = new PendingConnection(socket, source, bytes, this)
     if (++this.#sockets > maxSockets && !this.freeSocket()) {
       const why = `${maxSockets} connections are open, the most that the limit of open files allows`
-      const [oldest] = this.#waiting
+      const { oldest } = this.#waiting
       // A handshake needs round trips, but CONNECT follows it at once.
       const givesWay = oldest && (oldest.timer === undefined || connection.openedMs - oldest.openedMs >= minWaitMs)
       this.refuse(givesWay ? oldest : connection, 'too-many-connections', why)
       if (!givesWay) return connection
     }
-    this.#waiting.add(connection)
+    connection.link = this.#waiting.add(connection)
     this.#bytes += bytes
     this.#makeSpace(connection)
     return connection
@@ -202,7 +202,7 @@ export class PendingConnections {
 
   /** Counts received bytes, which are buffered until the CONNECT is complete. */
   countBytes(connection: PendingConnection, bytes: number): void {
-    if (!this.#waiting.has(connection)) return
+    if (connection.link === undefined) return
     connection.bytes += bytes
     connection.sent += bytes
     this.#bytes += bytes
@@ -252,7 +252,7 @@ export class PendingConnections {
 
   /** Closes the connections that the broker does not have yet. */
   close(): void {
-    for (const { socket, timer } of this.#waiting) if (timer) socket.destroy()
+    for (const { socket, timer } of this.#waiting.items()) if (timer) socket.destroy()
   }
 
   /** Starts the deadline of a connection that the broker does not get at once. */
@@ -270,17 +270,19 @@ export class PendingConnections {
 
   #remove(connection: PendingConnection): void {
     connection.stopTimer()
-    if (!this.#waiting.delete(connection)) return
+    if (connection.link === undefined) return
+    this.#waiting.remove(connection.link)
+    connection.link = undefined
     this.#bytes -= connection.bytes
     if (connection.admitted) this.#options.admission.identified(connection.source.address, connection.isProxied)
   }
 
   /** Closes connections until the memory limit holds, or this one is closed. */
   #makeSpace(connection: PendingConnection): void {
-    const nowMs = this.#options.clock.now()
     const maxBytes = this.limits.bytesBeforeConnectTotal
     while (this.#bytes > maxBytes) {
-      const [oldest] = this.#waiting
+      const nowMs = this.#options.clock.now()
+      const { oldest } = this.#waiting
       const closed = oldest && nowMs - oldest.openedMs >= minWaitMs ? oldest : connection
       this.refuse(closed, 'no-room', `connections without a CONNECT use the permitted ${maxBytes} bytes`)
       if (closed === connection) return
@@ -308,6 +310,8 @@ export class PendingConnection<S extends Closable = Closable> {
   bytes: number
   sent = 0
   timer: NodeJS.Timeout | undefined = undefined
+  /** Its place in `PendingConnections`; undefined: it does not wait. */
+  link: Link<PendingConnection> | undefined = undefined
   readonly #pending: PendingConnections
 
   constructor(socket: S, source: PeerAddress, bytes: number, pending: PendingConnections) {
@@ -332,7 +336,7 @@ export class PendingConnection<S extends Closable = Closable> {
 
   /** Ends the deadline for CONNECT here; the broker has its own from now on. */
   stopTimer(): void {
-    clearTimeout(this.timer)
+    if (this.timer !== undefined) clearTimeout(this.timer)
     this.timer = undefined
   }
 
