@@ -17,14 +17,15 @@ export class Watchdog implements Timed {
   #progressMs: number
 
   /** @param openedMs when the socket was accepted: the time for TLS and WebSocket handshakes counts */
-  constructor(connection: Peer, wheel: TimingWheel, limits: Limits, openedMs = connection.lastSeenMs) {
+  constructor(connection: Peer, wheel: TimingWheel, limits: Limits, openedMs?: number) {
+    const { lastSeenMs } = connection
     this.#connection = connection
     this.#wheel = wheel
     this.#limits = limits
     this.dueMs = Infinity
-    this.#openedMs = Math.ceil(openedMs)
-    this.#progressMs = Math.floor(connection.lastSeenMs)
-    this.#next(connection, connection.lastSeenMs)
+    this.#openedMs = Math.ceil(openedMs ?? lastSeenMs)
+    this.#progressMs = Math.floor(lastSeenMs)
+    this.#next(connection, lastSeenMs)
   }
 
   /** The connection has ended. The wheel refers to this object until its slot comes; the connection can be freed now. */

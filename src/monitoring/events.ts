@@ -242,15 +242,23 @@ export class EventLog {
     const ofMessage =
       packet === undefined ? type === 'dropped' || type === 'dead-letter' || type === 'limit' : packet !== 'CONNECT'
     const ring = ofMessage ? this.#messages : this.#connections
+    // With a spread, V8 would build each event field by field, which takes longer than opening a session.
     ring.add({
       number: ++this.#last,
       wallMs: Math.floor(this.#clock.wall()),
-      ...fields,
+      type,
       client: cutText(client, maxText),
+      user: fields.user,
+      tenant: fields.tenant,
+      remote: fields.remote,
+      by: fields.by,
+      packet,
       topic: topic && cutText(topic, maxText),
-      ...(reason !== undefined && { reason: cutText(reason, 2 * maxText) }),
+      reason: reason && cutText(reason, 2 * maxText),
+      detail: fields.detail,
+      remedy: fields.remedy,
       count,
-    })
+    } satisfies Record<keyof BrokerEvent, unknown>)
   }
 }
 

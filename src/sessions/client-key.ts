@@ -14,13 +14,15 @@ const ofTenant = `${separator}t/`
  * @param tenant a checked name: it has no slash
  */
 export function sessionKey(tenant: string | undefined, user: string | undefined, clientId: string): string {
+  if (tenant === undefined && user === undefined) return clientId
   const scope = [...(tenant === undefined ? [] : ['t', tenant]), ...(user === undefined ? [] : ['u', user])]
-  return scope.length === 0 ? clientId : `${separator}${scope.join('/')}${separator}${clientId}`
+  return `${separator}${scope.join('/')}${separator}${clientId}`
 }
 
 /** The tenant in a session key. */
 export function tenantOf(key: string): string | undefined {
-  return key.startsWith(ofTenant) ? /^[^/\u0001]*/.exec(key.slice(ofTenant.length))![0] : undefined
+  if (key.charCodeAt(0) !== 1 || !key.startsWith(ofTenant)) return undefined
+  return /^[^/\u0001]*/.exec(key.slice(ofTenant.length))![0]
 }
 
 /** The client id in a session key, as the client sends it. */

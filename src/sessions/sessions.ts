@@ -200,9 +200,9 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
    * @returns `ended`: the lsn of the record that ends the previous session, if `clean` has ended one
    */
   open(clientId: string, clean: boolean, expirySeconds: number): { session: Session; present: boolean; ended: Lsn } {
-    const holder = this.#byId.get(clientId)?.connection
-    if (holder) this.#close(holder)
-    const known = this.#unexpired(clientId)
+    const before = this.#byId.get(clientId)
+    if (before?.connection) this.#close(before.connection)
+    const known = before && this.#unexpired(clientId)
     if (known && !clean) {
       known.endDueMs = known.willDueMs = Infinity
       this.wheel.cancel(known)
@@ -234,7 +234,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.closeMemoryAccount()
     session.connection = connection
     this.charges.charge(session)
-    this.changed(session)
+    this.listeners.changed(session.clientId)
     session.sinceSeconds = wholeSeconds(this.now())
     if (session.tenant === undefined) return
     session.tenant.connections++
@@ -371,7 +371,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   #add(session: Session): void {
     this.#byId.set(session.clientId, session)
     this.charges.charge(session)
-    this.changed(session)
+    this.listeners.changed(session.clientId)
     const tenant = this.effects.joinTenant(session.clientId)
     if (tenant !== undefined) this.charges.joinTenant(session, tenant)
   }

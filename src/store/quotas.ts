@@ -136,10 +136,17 @@ export class Quota {
 
   /** Why the owner may not take so much more. Undefined: it may. */
   refusal(owner: string, amount = 1): string | undefined {
-    if (this.used + amount > this.limit) return `${this.key} is reached`
-    const isAllowed = this.take(owner, 0).hasSpace(amount)
-    this.release(owner, 0)
+    const { limit } = this
+    if (limit === Infinity) return undefined
+    if (this.used + amount > limit) return `${this.key} is reached`
+    const isAllowed = this.#shares.get(owner)?.hasSpace(amount) ?? this.#newOwnerHasSpace(owner, amount)
     return isAllowed ? undefined : shareUsedUp(owner, this.key)
+  }
+
+  #newOwnerHasSpace(owner: string, amount: number): boolean {
+    const hasSpace = this.take(owner, 0).hasSpace(amount)
+    this.release(owner, 0)
+    return hasSpace
   }
 
   /** `refusal` for a request that is then refused, which is counted. */

@@ -15,6 +15,14 @@ import type { Limits } from '../../limits/limits.ts'
 import type { MqttParts } from '../mqtt-handler.ts'
 import { remedies } from '../../message/remedies.ts'
 
+/** The CONNECT of a client that has logged in. */
+interface ConnectRequest {
+  readonly client: Client
+  readonly packet: ConnectPacket
+  /** For CONNACK: the last data of an exchange such as SCRAM. */
+  readonly authenticationData: Uint8Array | undefined
+}
+
 /**
  * From CONNECT to CONNACK (MQTT 5.0, 3.1.4).
  *
@@ -37,18 +45,14 @@ export class ConnectHandshake {
         new MqttError(Reason.clientIdNotValid, 'MQTT-3.1.3-8', 'an empty client id needs a clean session'),
       )
     this.#parts.peers.identify(client, packet, (authenticationData) => {
-      this.#authorizeWill(client, packet.will, (will) =>
-        this.#catchUp(client, () =>
-          this.#locateSession(client, packet, (epoch) =>
-            this.#openSession(client, will ? { ...packet, will } : packet, authenticationData, epoch),
-          ),
-        ),
-      )
+      const request = { client, packet, authenticationData }
+      if (packet.will) this.#authorizeWill(request, packet.will)
+      else this.#locateSession(request)
     })
   }
 
-  #authorizeWill(client: Client, will: WillPacket | undefined, then: (will: WillPacket | undefined) => void): void {
-    if (!will) return then(undefined)
+  #authorizeWill(request: ConnectRequest, will: WillPacket): void {
+    const { client, packet } = request
     const unsupported = unsupportedBy(client.listener, will.qos, will.retain)
     const refuse = (error: MqttError): void => client.fail(error.with({ topic: will.topic }))
     if (unsupported) return refuse(unsupported)
@@ -58,24 +62,27 @@ export class ConnectHandshake {
     this.#parts.wills.authorize(client, prefixed, (denied) => {
       const isTolerated = client.listener.acceptDeniedWills && denied?.reason === Reason.notAuthorized
       if (denied && !isTolerated) refuse(denied)
-      else then(prefixed)
+      else this.#locateSession(topicPrefix ? { ...request, packet: { ...packet, will: prefixed } } : request)
     })
   }
 
   // ── owner and node of the session ───────────────────────────────────────────────────────────────────────────────
 
+  #locateSession(request: ConnectRequest): void {
+    const { sessions, peers } = this.#parts
+    const holder = sessions.get(peers.sessionIdOf(request.client))?.connection
+    if (holder) this.#catchUp(request.client, holder, () => this.#claimSession(request))
+    else this.#claimSession(request)
+  }
+
   /**
    * I/O threads can report two connections of a client in the wrong order. Before a takeover both are read to their end, so that
    * the last packets of the old one count, and an attempt that the client has given up does not replace its next one.
    */
-  #catchUp(client: Client, then: () => void): void {
-    const holderOf = (): Client | undefined =>
-      this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
-    const holder = holderOf()
-    if (holder === undefined) return then()
+  #catchUp(client: Client, holder: Client, then: () => void): void {
     const caughtUp = (): void => {
       if (--waiting > 0) return
-      const current = holderOf()
+      const current = this.#parts.sessions.get(this.#parts.peers.sessionIdOf(client))?.connection
       if (current && client.transport.wasReplacedBy?.(current.transport))
         client.close(Reason.sessionTakenOver, 'another client connected with this client id')
       answer()
@@ -86,14 +93,21 @@ export class ConnectHandshake {
     else holdWhileConnected<void>(client, (given) => (answer = given), then)
   }
 
-  /** Fetches the session if another node has it. `then` gets the epoch for a new session; 0 without a cluster. */
-  #locateSession(client: Client, packet: ConnectPacket, then: (epoch: number) => void): void {
+  #claimSession(request: ConnectRequest): void {
+    const { client, packet } = request
     const { cluster, peers } = this.#parts
-    const clientId = this.#parts.peers.sessionIdOf(client)
-    if (this.#parts.peers.refuses(client, clientId)) return
-    if (this.#lacksReplica(clientId, packet))
+    const sessionId = peers.sessionIdOf(client)
+    if (peers.refuses(client, sessionId)) return
+    if (this.#lacksReplica(sessionId, packet))
       return client.fail(errorOf({ ...replicaUnreachable, reason: Reason.serverUnavailable }, 'MQTT-3.2.2'))
-    if (cluster.alone) return then(0)
+    if (cluster.alone) this.#openSession(request, sessionId, 0)
+    else this.#fetchSession(request, sessionId)
+  }
+
+  /** Fetches the session if another node has it. */
+  #fetchSession(request: ConnectRequest, clientId: string): void {
+    const { client, packet } = request
+    const { cluster, peers } = this.#parts
     const { clean } = packet
     const { connectNumber, username } = client
     const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
@@ -101,8 +115,10 @@ export class ConnectHandshake {
       client,
       (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),
       (decision) => {
-        if ('epoch' in decision) then(decision.epoch)
-        else client.close(decision.refused, decision.why, decision.options)
+        if (!('epoch' in decision)) return client.close(decision.refused, decision.why, decision.options)
+        const sessionId = peers.sessionIdOf(client)
+        // Checked again: another client may have connected with this client id while the answer was awaited.
+        if (!peers.refuses(client, sessionId)) this.#openSession(request, sessionId, decision.epoch)
       },
     )
   }
@@ -118,18 +134,17 @@ export class ConnectHandshake {
 
   // ── the session is opened ──────────────────────────────────────────────────────────────────────────────────────
 
-  #openSession(client: Client, packet: ConnectPacket, authenticationData: Uint8Array | undefined, epoch: number): void {
+  /** @param epoch for a new session; 0 without a cluster */
+  #openSession({ client, packet, authenticationData }: ConnectRequest, sessionId: string, epoch: number): void {
     const { limits, sessions, store, gate, cluster, presence } = this.#parts
-    const sessionId = this.#parts.peers.sessionIdOf(client)
-    // Checked again: another client may have connected with this client id while answers were awaited.
-    if (this.#parts.peers.refuses(client, sessionId)) return
-    const holder = sessions.get(sessionId)?.connection
+    const known = sessions.get(sessionId)
+    const holder = known?.connection
     // The client id belongs to the client that sent CONNECT last, whichever log-in ends first [MQTT-3.1.4-3].
     if (holder && holder.connectNumber > client.connectNumber)
       return client.close(Reason.sessionTakenOver, 'another client connected with this client id')
     const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
-    const isNew = packet.clean || !sessions.get(sessionId)
-    const mustRecord = store.full && needsRecord(sessions.get(sessionId), packet, expirySeconds)
+    const isNew = packet.clean || !known
+    const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
     if ((store.stalled && mustRecord) || (store.full && isNew && (expirySeconds > 0 || packet.will)))
       return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
     const noSpace = sessions.refuseSession(sessionId, client.username, packet.will)
@@ -147,6 +162,8 @@ export class ConnectHandshake {
       client.version === 5 ? connackProperties(client, packet, expirySeconds, limits, authenticationData) : {}
     const wait = presence.barrier(present || !session.persistent ? undefined : cluster.sessionBarrier())
     this.#reportConnected(client, present)
+    if (wait === undefined && gate.open(client, lsn))
+      return this.#accept(client, present, properties, packet.receiveMaximum)
     holdUntilAnswered<void>(
       client,
       (answer) => gate.sendWhenConfirmed(client, lsn, wait, () => answer()),

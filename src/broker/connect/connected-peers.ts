@@ -110,12 +110,13 @@ export class ConnectedPeers {
   refuses(peer: Peer, sessionId: string): boolean {
     if (this.#bans.refuses(peer)) return true
     const session = this.#parts.sessions.get(sessionId)
-    this.#revocation.review(session, session?.username === peer.username ? this.accountOf(peer) : undefined)
+    if (session) this.#revocation.review(session, session.username === peer.username ? this.accountOf(peer) : undefined)
     const refusal =
       userNameRefusal(peer) ??
-      this.#foreignSession(peer, sessionId) ??
-      this.#tenantLimit(peer, sessionId) ??
-      this.#connectionShare(peer, sessionId)
+      (session && this.#foreignSession(peer, sessionId)) ??
+      (peer.topicPrefix && this.#tenantLimit(peer, peer.topicPrefix.tenant, sessionId)) ??
+      // A takeover needs no further connection.
+      (session && this.#takenSession(peer, sessionId)?.connection ? undefined : this.#connectionShare(peer))
     if (!refusal) return false
     this.#parts.audit.refused(peer, 'connect', '', refusal.message)
     peer.fail(refusal)
@@ -147,10 +148,9 @@ export class ConnectedPeers {
   }
 
   /** A takeover needs no further connection, and a resumed session no further session. */
-  #tenantLimit(peer: Peer, sessionId: string): MqttError | undefined {
-    if (peer.topicPrefix === undefined) return undefined
+  #tenantLimit(peer: Peer, name: string, sessionId: string): MqttError | undefined {
     const { tenants } = this.#parts
-    const tenant = tenants.get(peer.topicPrefix.tenant)
+    const tenant = tenants.get(name)
     const session = this.#takenSession(peer, sessionId)
     const { limits } = tenant
     let key: 'connections' | 'sessions'
@@ -162,9 +162,8 @@ export class ConnectedPeers {
     return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', `its tenant may have ${limits[key]} ${key}`, { remedy })
   }
 
-  /** A takeover needs no further connection. */
-  #connectionShare(peer: Peer, sessionId: string): MqttError | undefined {
-    const why = this.#takenSession(peer, sessionId)?.connection ? undefined : this.#parts.connectionShares.refusal(peer)
+  #connectionShare(peer: Peer): MqttError | undefined {
+    const why = this.#parts.connectionShares.refusal(peer)
     return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
   }
 
@@ -185,12 +184,12 @@ export class ConnectedPeers {
     session.authName = peer.listener.authName
     session.rights = permissions.of(peer, session)
     peer.session = session
+    connectionShares.connected(peer)
     if (session instanceof TransientSession) {
       session.begin()
       this.transient.add(session)
     }
     throttle.begin(peer)
-    connectionShares.connected(peer)
   }
 
   /**

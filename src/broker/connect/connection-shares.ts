@@ -5,9 +5,6 @@ import type { Tenant } from '../../sessions/tenant.ts'
 import { ownerOf, type Quota, type Quotas } from '../../store/quotas.ts'
 import type { Access } from './authentication.ts'
 
-/** A limit, and the owner that a client has in it. */
-type QuotaOwner = readonly [Quota, owner: string]
-
 /**
  * Enforces the limits for connections, and gives each user a share of them. A connection counts from its log-in until the broker ends it:
  * other sockets have no owner, and would take the space that the shares leave.
@@ -21,24 +18,23 @@ export class ConnectionShares {
   readonly #quotas: Quotas
   readonly #tenants: Tenants
   readonly #access: Access
-  readonly #ofNode: readonly Quota[]
+  readonly #ofNode: Quota
+  readonly #ofSockets: Quota
   readonly #byScope = new WeakMap<ListenerRules | Tenant, Quota>()
-  /** The verified user of each counted client. A reload may change whether names are verified. */
-  readonly #users = new Map<Peer, string | undefined>()
+  /** The verified users of counted clients. A reload may change whether names are verified. */
+  readonly #users = new Map<Peer, string>()
 
   constructor(quotas: Quotas, tenants: Tenants, access: Access) {
     this.#quotas = quotas
     this.#tenants = tenants
     this.#access = access
-    this.#ofNode = [
-      quotas.create('maxConnections', () => this.limits.maxConnections),
-      quotas.create('the limit of open files', () => this.limits.maxSockets),
-    ]
+    this.#ofNode = quotas.create('maxConnections', () => this.limits.maxConnections)
+    this.#ofSockets = quotas.create('the limit of open files', () => this.limits.maxSockets)
   }
 
   /** The connections of all listeners. */
   get count(): number {
-    return this.#users.size
+    return this.#ofNode.used
   }
 
   countOf(listener: ListenerRules): number {
@@ -47,26 +43,29 @@ export class ConnectionShares {
 
   /** Why the user of a client may not have a further connection. */
   refusal(client: Peer): string | undefined {
-    for (const [quota, owner] of this.#claimsOf(client, this.#userOf(client))) {
-      const hasShares = quota !== this.#byScope.get(client.listener) || !this.#hasNoUsers(client.listener)
-      if (!hasShares && quota.used < quota.limit) continue
-      const why = quota.refuse(owner)
-      if (why !== undefined) return why
-    }
-    return undefined
+    const tenant = client.topicPrefix?.tenant
+    const user = this.#userOf(client)
+    const owner = ownerOf(tenant, user)
+    return (
+      this.#ofNode.refuse(owner) ??
+      this.#ofSockets.refuse(owner) ??
+      this.#refusalOfListener(client.listener, owner) ??
+      (tenant === undefined ? undefined : this.#ofTenant(tenant).refuse(ownerOf(undefined, user)))
+    )
   }
 
+  /** Call it when the client gets its session. */
   connected(client: Peer): void {
     const user = this.#userOf(client)
-    this.#users.set(client, user)
-    for (const [quota, owner] of this.#claimsOf(client, user)) quota.take(owner, 1)
+    if (user !== undefined) this.#users.set(client, user)
+    this.#count(client, user, take)
     this.onConnected(client)
   }
 
-  /** Call it while the client has its session. */
+  /** Call it once, while the client has its session. */
   closed(client: Peer): void {
-    const user = this.#users.get(client)
-    if (this.#users.delete(client)) for (const [quota, owner] of this.#claimsOf(client, user)) quota.release(owner, 1)
+    if (client.session !== undefined) this.#count(client, this.#users.get(client), release)
+    this.#users.delete(client)
     this.onClosed(client)
   }
 
@@ -79,19 +78,46 @@ export class ConnectionShares {
     return authName !== undefined && this.#access.byListener?.get(authName)?.methods?.length === 0
   }
 
-  #claimsOf({ listener, topicPrefix }: Peer, user: string | undefined): QuotaOwner[] {
-    const owner = ownerOf(topicPrefix?.tenant, user)
-    const ofListener = this.#quotaOf(listener, 'listeners.maxConnections', () => listener.maxConnections ?? Infinity)
-    const claims = [...this.#ofNode, ofListener].map((quota): QuotaOwner => [quota, owner])
-    if (topicPrefix === undefined) return claims
-    const tenant = this.#tenants.get(topicPrefix.tenant)
-    const ofTenant = this.#quotaOf(tenant, `tenants.${tenant.name}.connections`, () => tenant.limits.connections)
-    return [...claims, [ofTenant, ownerOf(undefined, user)]]
+  #refusalOfListener(listener: ListenerRules, owner: string): string | undefined {
+    if (listener.maxConnections === undefined) return undefined
+    const quota = this.#ofListener(listener)
+    return this.#hasNoUsers(listener) && quota.used < quota.limit ? undefined : quota.refuse(owner)
   }
 
-  #quotaOf(scope: ListenerRules | Tenant, key: string, limit: () => number): Quota {
-    let quota = this.#byScope.get(scope)
-    if (quota === undefined) this.#byScope.set(scope, (quota = this.#quotas.unlisted(key, limit)))
+  #count({ listener, topicPrefix }: Peer, user: string | undefined, change: typeof take): void {
+    const owner = ownerOf(topicPrefix?.tenant, user)
+    change(this.#ofNode, owner)
+    change(this.#ofSockets, owner)
+    change(this.#ofListener(listener), owner)
+    if (topicPrefix !== undefined) change(this.#ofTenant(topicPrefix.tenant), ownerOf(undefined, user))
+  }
+
+  #ofListener(listener: ListenerRules): Quota {
+    return (
+      this.#byScope.get(listener) ??
+      this.#add(listener, 'listeners.maxConnections', () => listener.maxConnections ?? Infinity)
+    )
+  }
+
+  #ofTenant(name: string): Quota {
+    const tenant = this.#tenants.get(name)
+    return (
+      this.#byScope.get(tenant) ??
+      this.#add(tenant, `tenants.${tenant.name}.connections`, () => tenant.limits.connections)
+    )
+  }
+
+  #add(scope: ListenerRules | Tenant, key: string, limit: () => number): Quota {
+    const quota = this.#quotas.unlisted(key, limit)
+    this.#byScope.set(scope, quota)
     return quota
   }
+}
+
+function take(quota: Quota, owner: string): void {
+  quota.take(owner, 1)
+}
+
+function release(quota: Quota, owner: string): void {
+  quota.release(owner, 1)
 }

@@ -67,19 +67,17 @@ export class MessageRates {
   open(user: string | undefined, clientId: string, nowMs: number, tenant?: TenantRates): MessageRate | undefined {
     const { client, user: ofUser } = this.#limits
     const accounts: RateAccount[] = []
-    const hold = (key: string, rates: SendingRates) => {
-      if (rates.messages || rates.bytes) accounts.push(this.#hold(shortKey(key), rates, nowMs))
-    }
     // Names do not contain NUL, so the keys are unique.
     const tenantName = tenant?.name ?? ''
-    hold(`c${tenantName}\0${user ?? ''}\0${clientId}`, client)
-    if (user) hold(`u${tenantName}\0${user}`, ofUser)
-    if (tenant) hold(`t${tenantName}`, tenant.rates)
-    this.#forgetSome(nowMs)
+    if (isLimited(client)) accounts.push(this.#hold(`c${tenantName}\0${user ?? ''}\0${clientId}`, client, nowMs))
+    if (user && isLimited(ofUser)) accounts.push(this.#hold(`u${tenantName}\0${user}`, ofUser, nowMs))
+    if (tenant && isLimited(tenant.rates)) accounts.push(this.#hold(`t${tenantName}`, tenant.rates, nowMs))
+    if (this.#unused.size > 0) this.#forgetSome(nowMs)
     return accounts.length === 0 ? undefined : new MessageRate(accounts, this.#release)
   }
 
-  #hold(key: string, rates: SendingRates, nowMs: number): RateAccount {
+  #hold(name: string, rates: SendingRates, nowMs: number): RateAccount {
+    const key = shortKey(name)
     const account = this.#inUse.get(key) ??
       this.#unused.get(key) ?? { key, buckets: bucketsOf(rates, nowMs), holders: 0 }
     if (account.holders++ === 0) {
@@ -108,6 +106,10 @@ export class MessageRates {
       if (!account.buckets.every(({ bucket }) => bucket.full(nowMs))) this.#unused.set(account.key, account)
     }
   }
+}
+
+function isLimited({ messages, bytes }: SendingRates): boolean {
+  return Boolean(messages || bytes)
 }
 
 /** The limits of one connection. */

@@ -66,7 +66,7 @@ export class ListeningSocket {
     const bytes = this.#address
     const address =
       bytes[0] === Family.v4
-        ? [bytes[4], bytes[5], bytes[6], bytes[7]].join('.')
+        ? `${bytes[4]}.${bytes[5]}.${bytes[6]}.${bytes[7]}`
         : this.#calls.inetNtop(Family.v6, bytes.subarray(8), this.#text, this.#text.length)
     return { address, port: bytes.readUInt16BE(2) }
   }
