@@ -3,23 +3,24 @@ const maxListed = 256
 const words = 65_536 / 32
 
 /**
- * A set of packet ids: a `Set` of up to 256 ids, else one bit for each possible id. A client that never sends PUBREL
+ * A set of packet ids: a list of up to 256 ids, else one bit for each possible id. A client that never sends PUBREL
  * thus uses 8 KiB at most, even if it ignores the receive maximum.
  */
 export class PacketIds {
   size = 0
-  readonly #list = new Set<number>()
+  /** Clients release their ids in the order of use, and a `Set` would be rehashed all the time. */
+  readonly #list: number[] = []
   #bits: Uint32Array | undefined = undefined
 
   has(id: number): boolean {
-    return this.#bits === undefined ? this.#list.has(id) : (this.#bits[id >>> 5]! & (1 << (id & 31))) !== 0
+    return this.#bits === undefined ? this.#list.includes(id) : (this.#bits[id >>> 5]! & (1 << (id & 31))) !== 0
   }
 
   add(id: number): void {
     if (this.has(id)) return
     this.size++
     if (this.#bits === undefined && this.size > maxListed) this.#switchToBits()
-    if (this.#bits === undefined) this.#list.add(id)
+    if (this.#bits === undefined) this.#list.push(id)
     else this.#bits[id >>> 5]! |= 1 << (id & 31)
   }
 
@@ -27,7 +28,7 @@ export class PacketIds {
   delete(id: number): boolean {
     if (!this.has(id)) return false
     this.size--
-    if (this.#bits === undefined) this.#list.delete(id)
+    if (this.#bits === undefined) this.#unlist(id)
     else if (this.size === 0) this.#bits = undefined
     else this.#bits[id >>> 5]! &= ~(1 << (id & 31))
     return true
@@ -43,9 +44,14 @@ export class PacketIds {
     return this.#bits?.byteLength ?? 0
   }
 
+  #unlist(id: number): void {
+    if (this.#list[0] === id) this.#list.shift()
+    else this.#list.splice(this.#list.indexOf(id), 1)
+  }
+
   #switchToBits(): void {
     this.#bits = new Uint32Array(words)
     for (const id of this.#list) this.#bits[id >>> 5]! |= 1 << (id & 31)
-    this.#list.clear()
+    this.#list.length = 0
   }
 }
