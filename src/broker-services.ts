@@ -1,6 +1,6 @@
 import type { Hooks } from './access/hooks.ts'
 import type { Clock, Host } from './host.ts'
-import type { OutputTurn } from './mqtt/output.ts'
+import type { OutputTurn } from './mqtt/output-turn.ts'
 import type { Pace } from './util/pace.ts'
 import type { TopicTable } from './message/topic.ts'
 import type { StoredSessions } from './sessions/stored/stored-sessions.ts'

@@ -1,4 +1,4 @@
-import { OutputTurn } from '../mqtt/output.ts'
+import { OutputTurn } from '../mqtt/output-turn.ts'
 import { Pace } from '../util/pace.ts'
 import { Slab, type Message } from '../message/message.ts'
 import { TopicTable } from '../message/topic.ts'

@@ -1,6 +1,6 @@
 import type { Log, MemoryGauge } from '../host.ts'
 import { MqttError, Reason } from '../message/reason.ts'
-import type { OutputTurn } from '../mqtt/output.ts'
+import type { OutputTurn } from '../mqtt/output-turn.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import type { Peer } from '../connections/peer.ts'
 import type { EventLog } from '../monitoring/events.ts'

@@ -1,5 +1,5 @@
 import type { SendingRates } from './rates/message-rates.ts'
-import { Traffic } from '../mqtt/output.ts'
+import { Traffic } from '../mqtt/traffic.ts'
 import { Tenant, type TenantLimits } from '../sessions/tenant.ts'
 import { tenantOf } from '../sessions/client-key.ts'
 

@@ -1,7 +1,9 @@
 import type { ByteStream } from '../host.ts'
-import { copyInto, RepeatedCopy, varintLength, viewOf, writeVarint } from '../message/bytes.ts'
+import { copyInto, varintLength, viewOf, writeVarint } from '../message/bytes.ts'
 import type { Message } from '../message/message.ts'
-import { largePageBytes, OutputPages } from './output-pages.ts'
+import { largePageBytes } from './output-pages.ts'
+import type { OutputTurn } from './output-turn.ts'
+import type { Traffic } from './traffic.ts'
 import { assert } from '../message/reason.ts'
 
 // The data that waits for one client.
@@ -26,78 +28,6 @@ const alwaysDirectBytes = 16 * 1024
 const copyingPagesBytes = 4 * 1024 * 1024
 /** More for one client, or for all, is written before the end of the turn, while it is still in the CPU's cache. */
 const maxGatheredBytes = { client: 256 * 1024, all: 1024 * 1024 }
-
-/** Counts the packets and bytes of connections. */
-export class Traffic {
-  /** PUBLISH packets. */
-  messagesIn = 0
-  messagesOut = 0
-  /** All other packets. */
-  othersIn = 0
-  othersOut = 0
-  bytesIn = 0
-  bytesOut = 0
-
-  get packetsIn(): number {
-    return this.messagesIn + this.othersIn
-  }
-
-  get packetsOut(): number {
-    return this.messagesOut + this.othersOut
-  }
-
-  add(other: Traffic): void {
-    this.messagesIn += other.messagesIn
-    this.messagesOut += other.messagesOut
-    this.othersIn += other.othersIn
-    this.othersOut += other.othersOut
-    this.bytesIn += other.bytesIn
-    this.bytesOut += other.bytesOut
-  }
-}
-
-/** The clients that have data to send. They are flushed together at the end of the turn, with one write each. */
-export class OutputTurn {
-  readonly pages = new OutputPages()
-  readonly copy = new RepeatedCopy()
-  /** Memory is low, so clients count as congested earlier. */
-  lowMemory = false
-  /** The `inputBytes` of all clients. `makeSpace` closes clients until they are below the limit. */
-  readonly input = { bytes: 0, maxBytes: Infinity, makeSpace: (): void => {} }
-  /** The QoS 0 messages that wait for congested clients; see `Output.addToBacklog`. */
-  readonly backlog = { bytes: 0, maxBytes: Infinity }
-  /** Bytes of full pages and large payloads that wait for the end of the turn. */
-  gatheredBytes = 0
-  readonly traffic = new Traffic()
-  #dirty: Output[] = []
-  #scheduled = false
-  readonly #endOfTurn: (run: () => void) => void
-  readonly #flush = () => {
-    this.#scheduled = false
-    this.flush(true)
-  }
-
-  constructor(endOfTurn: (run: () => void) => void) {
-    this.#endOfTurn = endOfTurn
-  }
-
-  /** Adds an output to those that are flushed at the end of the turn. It may still be empty. */
-  add(output: Output): void {
-    // Sending to many thousands of clients would use a page for each, so the first ones are flushed early.
-    if (this.pages.lentBytes > 64 * 1024 * 1024) this.flush()
-    this.#dirty.push(output)
-    if (this.#scheduled) return
-    this.#scheduled = true
-    this.#endOfTurn(this.#flush)
-  }
-
-  /** @param isIdle no message is being handled, so outputs may call `drained` at once */
-  flush(isIdle = false): void {
-    const dirty = this.#dirty
-    this.#dirty = []
-    for (const output of dirty) output.flush(isIdle)
-  }
-}
 
 /** The writes that a stream has not completed, and their shared callback. */
 interface OpenWrites {
@@ -158,7 +88,7 @@ export class Output {
 
   /** The client reads too slowly: QoS 1 and 2 messages are queued, and QoS 0 messages need space in the backlog. */
   get congested(): boolean {
-    return this.holdsAtLeast(this.limitBytes + this.#backlogBytes)
+    return this.holdsAtLeast(this.limitBytes + this.#backlogBytes())
   }
 
   /** Whether at least `bytes` are waiting. While memory is low, less is enough. */
@@ -168,7 +98,7 @@ export class Output {
     return waitingBytes >= bytes || (waitingBytes >= lowMemoryBytes && this.#turn.lowMemory)
   }
 
-  get #backlogBytes(): number {
+  #backlogBytes(): number {
     return this.#open?.backlogBytes ?? 0
   }
 
@@ -178,7 +108,7 @@ export class Output {
     if (lowMemory || this.#closed || this.waitingBytes >= maxBytes) return false
     const bytes = packetBytesOf(message)
     const ratio = bytes < alwaysDirectBytes ? backlogRatio.small : backlogRatio.large
-    return this.#backlogBytes + bytes <= ratio * (backlog.maxBytes - backlog.bytes - bytes)
+    return this.#backlogBytes() + bytes <= ratio * (backlog.maxBytes - backlog.bytes - bytes)
   }
 
   /**
@@ -188,12 +118,12 @@ export class Output {
    */
   addToBacklog(message: Message, maxBytes: number): boolean {
     if (!this.hasBacklogSpace(message, maxBytes)) return false
-    this.#setBacklog(this.#backlogBytes + packetBytesOf(message))
+    this.#setBacklog(this.#backlogBytes() + packetBytesOf(message))
     return true
   }
 
   #setBacklog(bytes: number): void {
-    this.#turn.backlog.bytes += bytes - this.#backlogBytes
+    this.#turn.backlog.bytes += bytes - this.#backlogBytes()
     this.#openWrites().backlogBytes = bytes
   }
 
@@ -371,7 +301,7 @@ export class Output {
   /** Drops all data, as the stream is closed. */
   close(): void {
     this.#closed = true
-    if (this.#backlogBytes > 0) this.#setBacklog(0)
+    if (this.#backlogBytes() > 0) this.#setBacklog(0)
     this.#dropPage()
     this.#dropGathered()
     this.#runSource = undefined
@@ -532,8 +462,8 @@ export class Output {
     const page = open.pages.shift()
     this.unsentBytes -= open.lengths.shift() ?? 0
     if (page) this.#turn.pages.release(page)
-    if (this.#backlogBytes > this.unsentBytes) this.#setBacklog(this.unsentBytes)
-    if (this.#closed || this.unsentBytes > this.limitBytes + this.#backlogBytes) return
+    if (this.#backlogBytes() > this.unsentBytes) this.#setBacklog(this.unsentBytes)
+    if (this.#closed || this.unsentBytes > this.limitBytes + this.#backlogBytes()) return
     if (this.unsentBytes === 0 && this.#used > 0 && !this.#dirty) this.#writePage()
     this.listener?.drained()
   }

@@ -1,4 +1,4 @@
-import { Traffic } from '../mqtt/output.ts'
+import { Traffic } from '../mqtt/traffic.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 
 /** Limits of a tenant on this node; Infinity: no limit. */

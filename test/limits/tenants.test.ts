@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Tenants, type TenantSettings } from '../../src/limits/tenants.ts'
-import { Traffic } from '../../src/mqtt/output.ts'
+import { Traffic } from '../../src/mqtt/traffic.ts'
 import { sessionKey } from '../../src/sessions/client-key.ts'
 
 const free: TenantSettings = {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { Message } from '../../src/message/message.ts'
-import { Output, OutputTurn } from '../../src/mqtt/output.ts'
+import { Output } from '../../src/mqtt/output.ts'
+import { OutputTurn } from '../../src/mqtt/output-turn.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { SeededRandom } from '../support/random.ts'
 import { FakeStream } from './test-connection.ts'
@@ -155,6 +156,58 @@ describe('a turn', () => {
       stream.take()
     }
     expect(turn.pages.lentBytes).toBe(0)
+  })
+})
+
+describe('a message to a whole fleet', () => {
+  const fleet = () => {
+    const runs: (() => void)[] = []
+    const turn = new OutputTurn((run) => runs.push(run))
+    const clients = Array.from({ length: 2000 }, () => setup(turn))
+    const publish = (payload: string) => {
+      const message = new Message(topic, 0, false, Buffer.from(payload))
+      for (const { output } of clients) output.publish(message, 0x30, 0, -1, 0, -1, undefined)
+    }
+    const served = () => clients.filter(({ stream }) => stream.writes.length > 0).length
+    return { turn, runs, clients, publish, served }
+  }
+
+  test('delays neither answers nor later messages to other clients', () => {
+    const { turn, runs, publish, served } = fleet()
+    const [publisher, other] = [setup(turn), setup(turn)]
+    publish('a')
+    publisher.output.shortPacket(0x40, 1)
+    runs.shift()!()
+    expect(publisher.stream.writes.length).toBe(1)
+    other.output.forward(arrived(1).messages[0]!)
+    runs.shift()!()
+    expect(other.stream.writes.length).toBe(1)
+    expect(served()).toBeLessThan(1000)
+  })
+
+  test('shares its waiting writes with the next message, and reaches all clients in order', () => {
+    const { runs, clients, publish } = fleet()
+    publish('a')
+    runs.shift()!()
+    runs.shift()!()
+    for (const { stream } of clients) stream.take()
+    publish('b')
+    while (runs.length > 0) runs.shift()!()
+    expect([clients[0]!, clients.at(-1)!].map(({ stream }) => stream.writes.length)).toEqual([2, 1])
+    const received = clients.map(({ stream }) => stream.bytes.toString('hex'))
+    expect([...new Set(received)]).toEqual(['300400017461300400017462'])
+  })
+
+  test.each([
+    ['memory is low', (turn: OutputTurn) => (turn.lowMemory = true), true],
+    ['the broker stops', () => {}, false],
+  ])('is written at once when %s', (_, prepare, isIdle) => {
+    const { turn, publish, served } = fleet()
+    publish('a')
+    turn.flush(true)
+    prepare(turn)
+    turn.flush(isIdle)
+    expect(served()).toBe(2000)
   })
 })
 
