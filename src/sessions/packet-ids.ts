@@ -11,13 +11,17 @@ export class PacketIds {
   /** Clients release their ids in the order of use, and a `Set` would be rehashed all the time. */
   readonly #list: number[] = []
   #bits: Uint32Array | undefined = undefined
+  /** No id in the set is higher. Most clients count upwards, so a new id needs no search. */
+  #highest = 0
 
   has(id: number): boolean {
+    if (id > this.#highest) return false
     return this.#bits === undefined ? this.#list.includes(id) : (this.#bits[id >>> 5]! & (1 << (id & 31))) !== 0
   }
 
   add(id: number): void {
     if (this.has(id)) return
+    this.#highest = this.size === 0 ? id : Math.max(this.#highest, id)
     this.size++
     if (this.#bits === undefined && this.size > maxListed) this.#switchToBits()
     if (this.#bits === undefined) this.#list.push(id)
