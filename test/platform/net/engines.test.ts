@@ -33,9 +33,7 @@ function interrupted(real: SystemCalls): SystemCalls {
     ...real,
     recv: sometimes(real.recv),
     send: sometimes((fd, bytes, length, flags) => real.send(fd, bytes, Math.min(length, 50_001), flags)),
-    writev: sometimes((fd, [first], _count: number) =>
-      real.writev(fd, [{ ...first!, length: Math.min(first!.length, 50_001) }], 1),
-    ),
+    writev: sometimes((fd, [first]) => real.writev(fd, [first!.subarray(0, 50_001)])),
     accept4: sometimes(real.accept4),
     errno: () => errno ?? real.errno(),
   }

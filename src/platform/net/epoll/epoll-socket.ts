@@ -1,18 +1,19 @@
 import type { Bytes } from '../../../host.ts'
+import { viewOf } from '../../../message/bytes.ts'
 import { lingerMs } from '../base-stream.ts'
 import { countReceived } from '../chunks.ts'
 import { type EpollEngine, Ready, type Watched } from './engine.ts'
-import { EAGAIN, EINTR, type IoVector, systemError } from './system-calls.ts'
+import { EAGAIN, EINTR, piecesPerWrite, systemError } from './system-calls.ts'
 import { noEvents, type Wire, type WireEvents } from './wire.ts'
 
 /** Full reads of one socket before the next socket is served. */
 const readsPerTurn = 4
-/** Linux allows 1,024, but a socket takes fewer at once. */
-const piecesPerWrite = 64
 const shutDownWriting = 1
 
-interface Unsent extends IoVector {
-  readonly written: () => void
+/** Writes that the kernel has not taken completely, and a callback for each. */
+interface Unsent {
+  readonly pieces: Bytes[]
+  readonly callbacks: (() => void)[]
 }
 
 /** A TCP connection of the engine. It has buffers only while its socket is full. */
@@ -21,7 +22,7 @@ export class EpollSocket implements Wire, Watched {
   readonly #engine: EpollEngine
   /** -1: closed. */
   #fd: number
-  #unsent: Unsent[] | undefined = undefined
+  #unsent: Unsent | undefined = undefined
   #isPaused = false
   #hasPeerEnded = false
   /** Set by `end`. */
@@ -46,17 +47,19 @@ export class EpollSocket implements Wire, Watched {
 
   write(bytes: Bytes, written: () => void): void {
     const sent = this.tryWrite(bytes, bytes.length)
-    if (this.#unsent !== undefined) this.#unsent.push({ bytes, length: bytes.length, written })
-    else if (sent === bytes.length || this.#fd < 0 || this.#linger !== undefined) this.#engine.confirm(written)
+    if (this.#unsent !== undefined) {
+      this.#unsent.pieces.push(bytes)
+      this.#unsent.callbacks.push(written)
+    } else if (sent === bytes.length || this.#fd < 0 || this.#linger !== undefined) this.#engine.confirm(written)
     else {
-      this.#unsent = [{ bytes: bytes.subarray(sent), length: bytes.length - sent, written }]
+      this.#unsent = { pieces: [bytes.subarray(sent)], callbacks: [written] }
       this.#watch()
     }
   }
 
   writeAll(pieces: readonly Bytes[], written: () => void): boolean {
     if (this.#unsent !== undefined || this.#linger !== undefined || this.#fd < 0) return false
-    this.#unsent = pieces.map((bytes) => ({ bytes, length: bytes.length, written }))
+    this.#unsent = { pieces: pieces.slice(), callbacks: pieces.map(() => written) }
     if (!this.#sendUnsent()) this.#watch()
     return true
   }
@@ -81,7 +84,7 @@ export class EpollSocket implements Wire, Watched {
     this.#engine.close(this.#fd)
     this.#fd = -1
     clearTimeout(this.#linger)
-    for (const { written } of this.#unsent ?? []) this.#engine.confirm(written)
+    for (const written of this.#unsent?.callbacks ?? []) this.#engine.confirm(written)
     this.#unsent = undefined
     this.#engine.whenEnding(() => this.events.closed(error))
   }
@@ -110,7 +113,7 @@ export class EpollSocket implements Wire, Watched {
       const length = calls.recv(this.#fd, into, into.length, 0)
       if (length === 0) return this.#peerEnded(reads > 0)
       if (length < 0) return this.#failed('read')
-      this.events.data(freeSpace === undefined ? engine.take(length) : freeSpace.subarray(0, length))
+      this.events.data(freeSpace === undefined ? engine.take(length) : viewOf(freeSpace, 0, length))
       countReceived(length)
       if (length < into.length || this.#isPaused) return
     }
@@ -134,23 +137,23 @@ export class EpollSocket implements Wire, Watched {
 
   /** @returns whether the kernel has taken everything */
   #sendUnsent(): boolean {
-    const unsent = this.#unsent ?? []
-    while (unsent.length > 0) {
-      const pieces = unsent.slice(0, piecesPerWrite)
-      let sent = this.#engine.calls.writev(this.#fd, pieces, pieces.length)
+    if (this.#unsent === undefined) return true
+    const { pieces, callbacks } = this.#unsent
+    while (pieces.length > 0) {
+      let sent = this.#engine.calls.writev(this.#fd, pieces)
       if (sent < 0) {
         this.#failed('write')
         return false
       }
-      for (const piece of pieces) {
+      for (let offered = Math.min(pieces.length, piecesPerWrite); offered > 0; offered--) {
+        const piece = pieces[0]!
         if (sent < piece.length) {
-          piece.bytes = piece.bytes.subarray(sent)
-          piece.length -= sent
+          pieces[0] = piece.subarray(sent)
           return false
         }
         sent -= piece.length
-        unsent.shift()
-        this.#engine.confirm(piece.written)
+        pieces.shift()
+        this.#engine.confirm(callbacks.shift()!)
       }
     }
     this.#unsent = undefined

@@ -16,7 +16,8 @@ export interface SystemCalls {
   /** For sockets, these two take less time than `read` and `write`. Node.js ignores SIGPIPE, so a closed socket gives an error. */
   readonly recv: (fd: number, into: Uint8Array, bytes: number, flags: number) => number
   readonly send: (fd: number, from: Uint8Array, bytes: number, flags: number) => number
-  readonly writev: (fd: number, pieces: readonly IoVector[], count: number) => number
+  /** Offers the kernel the first `piecesPerWrite` pieces. */
+  readonly writev: (fd: number, pieces: readonly Uint8Array[]) => number
   readonly fcntl: (fd: number, command: number, value: number) => number
   readonly shutdown: (fd: number, how: number) => number
   readonly close: (fd: number) => number
@@ -34,12 +35,6 @@ export interface SystemCalls {
   readonly eventLayout: EventLayout
 }
 
-/** `struct iovec` */
-export interface IoVector {
-  bytes: Uint8Array
-  length: number
-}
-
 /** `struct epoll_event` in words of 32 bits. Its first word has the events. */
 export interface EventLayout {
   readonly words: number
@@ -52,6 +47,8 @@ const eventLayouts: Partial<Record<string, EventLayout>> = {
   arm64: { words: 4, dataWord: 2 },
 }
 
+/** Linux allows 1,024, but a socket takes fewer at once. */
+export const piecesPerWrite = 64
 export const Flag = { nonBlocking: 0x800, closeOnExec: 0x8_0000 } as const
 export const { EAGAIN, EINTR, ECONNABORTED, EMFILE, ENFILE } = constants.errno
 
@@ -84,7 +81,6 @@ async function load(): Promise<SystemCalls | undefined> {
   // The symbols of the process include those of its C library, whether that is glibc or musl.
   const libc = koffi.load(null)
   mallocTrim = attempt(() => libc.func('int malloc_trim(size_t)'))
-  const ioVector = koffi.struct({ bytes: 'void*', length: 'size_t' })
   return {
     socket: libc.func('int socket(int, int, int)'),
     setsockopt: libc.func('int setsockopt(int, int, int, void*, int)'),
@@ -97,7 +93,7 @@ async function load(): Promise<SystemCalls | undefined> {
     write: libc.func('long write(int, void*, size_t)'),
     recv: libc.func('long recv(int, void*, size_t, int)'),
     send: libc.func('long send(int, void*, size_t, int)'),
-    writev: libc.func('writev', 'long', ['int', koffi.pointer(ioVector), 'int']),
+    writev: withIoVectors(libc.func('long writev(int, void*, int)'), koffi.address),
     fcntl: libc.func('int fcntl(int, int, int)'),
     shutdown: libc.func('int shutdown(int, int)'),
     close: libc.func('int close(int)'),
@@ -111,6 +107,23 @@ async function load(): Promise<SystemCalls | undefined> {
     errno: () => koffi.errno(),
     poll: (fd, readable) => koffi.node.poll(fd, () => asCallback(readable)),
     eventLayout,
+  }
+}
+
+/** Fills the array of `struct iovec` here, because koffi would look up each member of each piece by its name. */
+function withIoVectors(
+  writev: (fd: number, vectors: BigUint64Array, count: number) => number,
+  addressOf: (bytes: Uint8Array) => bigint,
+): SystemCalls['writev'] {
+  const vectors = new BigUint64Array(2 * piecesPerWrite)
+  return (fd, pieces) => {
+    const count = Math.min(pieces.length, piecesPerWrite)
+    for (let at = 0; at < count; at++) {
+      const piece = pieces[at]!
+      vectors[2 * at] = addressOf(piece)
+      vectors[2 * at + 1] = BigInt(piece.length)
+    }
+    return writev(fd, vectors, count)
   }
 }
 
