@@ -195,6 +195,10 @@ export function levelsOf(text: string): number {
 }
 
 const generationTopics = 32_768
+/** So many names are added when they are first seen. */
+const unconditionalTopics = 4096
+/** With more slots, names that are too rare to stay in the table would be added too. */
+const recentSlots = 8192
 /** Memory of a topic with its cached match, in addition to its name. */
 const topicBytes = 512
 /** A generation is also full when its names have this many bytes: one name may have 65,535. */
@@ -208,8 +212,8 @@ const generationBytes = 8 * 1024 * 1024
  * A topic that is found in `old` is added to `young` again. So topics in use are kept, and memory is limited without a
  * list in order of use.
  *
- * Once a generation has been full, only a random one of 64 unknown names is added. Frequent names still get in soon. The objects of
- * the others are freed with their message, which costs a tenth of keeping them until their generation is dropped.
+ * Once the table has `unconditionalTopics`, it adds only names that repeat. The objects of the others are freed with
+ * their message, which costs a tenth of keeping them until their generation is dropped.
  */
 export class TopicTable {
   readonly #seed: number
@@ -218,6 +222,8 @@ export class TopicTable {
   #youngBytes = 0
   #limitBytes = generationBytes
   #old: Generation
+  /** For names that were not added: the upper half of the hash, in the slot that the lower half chooses. */
+  readonly #recent = new Uint16Array(recentSlots)
   /** State of a linear congruential generator. */
   #random: number
   /** Buffer for a tenant prefix followed by the client's topic. */
@@ -258,8 +264,8 @@ export class TopicTable {
     if (topic === undefined) {
       const name = isPlainName(bytes, start, end) ? undefined : parseTopicName(readText(bytes, start, end))
       topic = new Topic(name, copyBytes(bytes, start, end))
-      this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0
-      if (this.#old.size > 0 && this.#random >>> 26 !== 0) return topic
+      const hasMany = this.#old.size > 0 || this.#young.size >= unconditionalTopics
+      if (hasMany && !this.#repeats(hash)) return topic
     }
     if (this.#young.size >= this.#limit || this.#youngBytes >= this.#limitBytes) {
       this.#youngBytes = 0
@@ -269,6 +275,16 @@ export class TopicTable {
     this.#young.add(hash, topic)
     this.#youngBytes += end - start
     return topic
+  }
+
+  /** Whether a name with this hash was seen recently. A frequent name gets true after three calls on average. */
+  #repeats(hash: number): boolean {
+    const slot = hash & (recentSlots - 1)
+    if (this.#recent[slot] === hash >>> 16) return true
+    // Only a random half is stored, or two names with the same slot could always replace each other.
+    this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0
+    if (this.#random < 0) this.#recent[slot] = hash >>> 16
+    return false
   }
 
   /**

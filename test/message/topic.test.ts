@@ -1,6 +1,13 @@
 import { describe, expect, test } from 'vitest'
 import { MqttError } from '../../src/message/reason.ts'
-import { maxLevels, parseFilter, parseTopicName, topicMatches, TopicTable } from '../../src/message/topic.ts'
+import {
+  maxLevels,
+  parseFilter,
+  parseTopicName,
+  type Topic,
+  topicMatches,
+  TopicTable,
+} from '../../src/message/topic.ts'
 import { SeededRandom } from '../support/random.ts'
 
 function clauseOf(parse: () => unknown): string {
@@ -144,6 +151,7 @@ describe('the topic table', () => {
     for (let n = 0; n < 20_000; n++) {
       if (table.named('used') !== used) expect.fail(`dropped after ${n} names`)
       table.named(String(n))
+      table.named(String(n))
       if (n === 98) expect(table.named('0')).toBe(first)
     }
     expect(table.named('0')).not.toBe(first)
@@ -159,12 +167,29 @@ describe('the topic table', () => {
     expect(['frequent/0', 'frequent/1'].map(isKept)).toEqual([true, true])
   })
 
+  test('adds about 4,096 of 20,000 names at once, and nearly all when they repeat in turns', () => {
+    const table = new TopicTable(1)
+    const names = Array.from({ length: 20_000 }, (_, n) => Buffer.from(`plant/${n}`))
+    const round = (): Topic[] => names.map((name) => table.at(name, 0, name.length))
+    const keptNames = (): number => {
+      const before = round()
+      return round().filter((topic, at) => topic === before[at]).length
+    }
+    expect(keptNames()).toBeLessThan(4200)
+    for (let rounds = 0; rounds < 25; rounds++) round()
+    expect(keptNames()).toBeGreaterThan(19_000)
+  })
+
   test('grows, and distinguishes names with equal hashes', { tags: ['full'] }, () => {
     // Enough names that about ten pairs have the same 32-bit hash.
     const table = new TopicTable(7, 1_000_000)
     const random = new SeededRandom(1)
     const names = Array.from({ length: 300_000 }, () => Buffer.from(random.bytes(8)).toString('hex'))
-    const topics = names.map((name) => table.named(name))
+    const topics = names.map((name) => {
+      let topic = table.named(name)
+      for (let next = table.named(name); next !== topic; next = table.named(name)) topic = next
+      return topic
+    })
     names.forEach((name, at) => {
       if (topics[at]!.name !== name || table.named(name) !== topics[at]) expect.fail(`${name} was taken for another`)
     })
