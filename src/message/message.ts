@@ -1,4 +1,4 @@
-import { copyBytes, copyInto } from './bytes.ts'
+import { copyBytes, RepeatedCopy } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
 import type { QoS, Topic } from './topic.ts'
 import { noOrigin, type Origin } from './origin.ts'
@@ -131,6 +131,13 @@ export class Message {
     return this.topic.wire.length + this.payloadLength + (this.properties?.length ?? 0)
   }
 
+  /** Whether it has only a topic, a QoS, a publisher, and a payload that fits into a `Slab` and has not been copied yet. */
+  get isPlain(): boolean {
+    const hasMore =
+      this.retain || this.properties !== undefined || this.expiresAtMs !== Infinity || this.#rare !== undefined
+    return !hasMore && !this.#isOwnCopy && this.payloadLength <= maxSlabPayloadBytes
+  }
+
   /** The payload as a view, which must not be changed. */
   payload(): Uint8Array {
     return this.source.subarray(this.payloadStart, this.payloadEnd)
@@ -172,25 +179,38 @@ function copyPayload(message: Message): void {
 }
 
 const slabBytes = 16 * 1024
+const maxSlabPayloadBytes = slabBytes / 4
 
 /** Packs small payloads into shared pages of 16 KiB. A page is freed when none of its messages is left. */
 export class Slab {
   #page = Buffer.allocUnsafeSlow(slabBytes)
   #used = 0
+  readonly #copy = new RepeatedCopy()
+
+  /** The page of the last payload. */
+  get page(): Uint8Array {
+    return this.#page
+  }
 
   store(message: Message): void {
-    const { source, payloadStart, payloadEnd } = message
+    const length = message.payloadLength
+    if (length > maxSlabPayloadBytes) return copyPayload(message)
+    const start = this.append(message)
+    message.source = this.#page
+    message.payloadStart = start
+    message.payloadEnd = start + length
+  }
+
+  /** Copies a small payload and leaves the message as it is. @returns its start in `page` */
+  append({ source, payloadStart, payloadEnd }: Message): number {
     const length = payloadEnd - payloadStart
-    if (length > slabBytes / 4) return copyPayload(message)
     if (this.#used + length > slabBytes) {
       this.#page = Buffer.allocUnsafeSlow(slabBytes)
       this.#used = 0
     }
     const start = this.#used
-    copyInto(this.#page, start, source, payloadStart, payloadEnd)
+    this.#copy.into(this.#page, start, source, payloadStart, payloadEnd)
     this.#used += length
-    message.source = this.#page
-    message.payloadStart = start
-    message.payloadEnd = start + length
+    return start
   }
 }

@@ -6,6 +6,8 @@ export interface Subscriber {
   readonly online: boolean
   /** How many more messages it can take. */
   readonly freeSlots: number
+  /** It has many messages in flight, and none waits. */
+  readonly isBusy?: boolean
   /** Whether it may be sent messages on the topic. */
   mayReceive(topic: Topic): boolean
 }

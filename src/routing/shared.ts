@@ -3,6 +3,8 @@ import { MergedDelivery, type Delivery, type Grant, type Subscriber, packGrant }
 
 /** Number of members that `pick` compares. */
 const candidateCount = 8
+/** Most messages in a row for a busy member. */
+const runLength = 16
 
 /**
  * The members of one shared subscription `$share/group/filter`. Each message goes to one of them [MQTT-4.8.2-4].
@@ -16,6 +18,8 @@ export class SharedGroup<S extends Subscriber> {
   /** As a client writes it: `$share/group/filter`. */
   readonly name: string
   #nextIndex = 0
+  /** How many more messages the member before `#nextIndex` may get without a comparison. */
+  #leftInRun = 0
 
   constructor(
     readonly group: string,
@@ -57,23 +61,43 @@ export class SharedGroup<S extends Subscriber> {
       this.#indexes.set(last.subscriber, index)
     }
     this.#indexes.delete(subscriber)
+    this.#leftInRun = 0
     return true
   }
 
   /** The member that `pick` would return. */
   peek(topic: Topic): Delivery<S> | undefined {
-    const start = this.#nextIndex
-    const member = this.pick(topic)
-    this.#nextIndex = start
-    return member
+    const index = this.#continuesRun(topic, undefined) ? this.#nextIndex - 1 : this.#bestIndex(topic, undefined)
+    return index < 0 ? undefined : this.#members[index]
   }
 
   /**
-   * Picks the member for the next message. Among the next eight members, this is the online one with the most free slots.
-   * Otherwise it is the next online member, or the offline member whose queue has the most free slots. Members with equal
-   * free slots take turns. `except` and members without permission are skipped. Undefined when no member is left.
+   * Picks the member for the next message. `except` and members without permission are skipped. Undefined when no member is left.
+   * If even the best member is busy, it gets a run of messages: a few more make no difference to it, and comparing the members
+   * and changing the socket for each message is slow.
    */
   pick(topic: Topic, except?: S): Delivery<S> | undefined {
+    if (this.#continuesRun(topic, except)) this.#leftInRun--
+    else {
+      const best = this.#bestIndex(topic, except)
+      if (best < 0) return undefined
+      this.#nextIndex = best + 1
+      this.#leftInRun = this.#members[best]?.subscriber.isBusy === true ? runLength - 1 : 0
+    }
+    return this.#members[this.#nextIndex - 1]
+  }
+
+  #continuesRun(topic: Topic, except: S | undefined): boolean {
+    if (this.#leftInRun === 0) return false
+    const subscriber = this.#members[this.#nextIndex - 1]?.subscriber
+    return subscriber !== except && subscriber?.isBusy === true && subscriber.mayReceive(topic)
+  }
+
+  /**
+   * Among the next eight members, the online one with the most free slots. Otherwise the next online member, or the offline
+   * member whose queue has the most free slots. Members with equal free slots take turns. -1: there is none.
+   */
+  #bestIndex(topic: Topic, except: S | undefined): number {
     const members = this.#members
     const count = members.length
     let best = -1
@@ -91,8 +115,6 @@ export class SharedGroup<S extends Subscriber> {
       bestFreeSlots = freeSlots
       bestOnline = online
     }
-    if (best < 0) return undefined
-    this.#nextIndex = best + 1
-    return members[best]
+    return best
   }
 }

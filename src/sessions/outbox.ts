@@ -57,6 +57,14 @@ export class Outbox extends DeliveryQueue {
     this.#growth = growth
   }
 
+  /** Whether the limits of queues leave room for more messages in flight than the normal window. */
+  get hasRoomToGrow(): boolean {
+    return (
+      this.bytes - this.storedBytes < this.context.limits.queueBytes &&
+      this.shares?.exhausted(this, false) === undefined
+    )
+  }
+
   /** Whether a message with QoS 1 must wait for an acknowledgement. */
   get isWindowFull(): boolean {
     return this.#isWindowFullFor(1)
@@ -65,7 +73,8 @@ export class Outbox extends DeliveryQueue {
   /** `unacked`, with a grown window scaled to the normal one, so that clients can be compared. */
   get scaledUnacked(): number {
     const { unackedCount, window } = this
-    return this.#growth === 0 ? unackedCount : Math.ceil((unackedCount * (window - this.#growth)) / window)
+    // Truncation keeps the result an integer for V8, and makes it 0 for a session that has no window yet.
+    return ((unackedCount * (window - this.#growth)) / window) | 0
   }
 
   /** Whether the queue is too full for another waiting message, even if its durability allows to store it. */
@@ -129,7 +138,8 @@ export class Outbox extends DeliveryQueue {
     }
     const slot = this.append(flagsOf(qos, retain, keep) | sent)
     if (stored) this.setStored(slot, message)
-    else if (keep || this.keepUntilAcked) this.setInMemory(slot, message, options)
+    else if (keep) this.setOwnCopy(slot, message, options)
+    else if (this.keepUntilAcked) this.setInMemory(slot, message, options)
     this.cursor++
     this.unackedCount++
     return stored ? seq : PushResult.kept
@@ -360,13 +370,12 @@ export class Outbox extends DeliveryQueue {
   }
 
   #isWindowFullFor(qos: number): boolean {
-    if (this.unackedCount < this.window - this.#growth) return false
+    // Everything is read first: V8 would discard the code of each caller when a window grows for the first time.
+    const { unackedCount, window } = this
+    const normal = window - this.#growth
+    const isLarge = this.bytes - this.storedBytes >= maxGrownBytes
     // After a crash, only the QoS 2 messages within the normal window count as sent.
-    if (this.unackedCount >= this.window || qos === 2) return true
-    const memoryBytes = this.bytes - this.storedBytes
-    if (memoryBytes === 0) return false
-    const mostBytes = Math.min(maxGrownBytes, this.context.limits.queueBytes)
-    return memoryBytes >= mostBytes || this.shares?.exhausted(this, false) !== undefined
+    return unackedCount >= (qos === 2 || isLarge ? normal : window)
   }
 
   /**

@@ -2,7 +2,9 @@ import type { Message } from '../message/message.ts'
 import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
+import { PlainCopies } from './plain-copies.ts'
 import type { QueueQuotas, QueueShares, QueueContents } from './queue-limits.ts'
+import { emptySlots, unrolled } from './slots.ts'
 
 const { stateBits, gone, bytesShift, maxBytes } = Entry
 const flagMask = (1 << bytesShift) - 1
@@ -46,6 +48,8 @@ export abstract class Ring implements QueueView, QueueContents {
   /** Messages that are in memory only, and their options, by position in the ring. */
   #messages: (Message | undefined)[] | undefined = undefined
   #options: (DeliveryOptions | undefined)[] | undefined = undefined
+  /** Holds some of these messages instead of `#messages`. */
+  #plainCopies: PlainCopies | undefined = undefined
 
   constructor(context: OutboxContext) {
     this.context = context
@@ -127,7 +131,7 @@ export abstract class Ring implements QueueView, QueueContents {
     this.#count(slot, -bytes, -1)
     this.page.setLsn(slot, this.context.store.next)
     this.#count(slot, bytes, 1)
-    this.#messages![slot - this.#base] = this.#options![slot - this.#base] = undefined
+    this.#forgetInMemory(slot)
   }
 
   protected slot(offset: number): number {
@@ -150,7 +154,7 @@ export abstract class Ring implements QueueView, QueueContents {
   }
 
   protected messageIn(slot: number): Message | undefined {
-    return this.#messages?.[slot - this.#base]
+    return this.#messages?.[slot - this.#base] ?? this.#plainCopies?.get(slot - this.#base)
   }
 
   protected optionsIn(slot: number): DeliveryOptions | undefined {
@@ -197,6 +201,24 @@ export abstract class Ring implements QueueView, QueueContents {
     this.addBytes(slot, message.bytes)
   }
 
+  /** `setInMemory` for a message that was sent, and that no other queue is likely to share. */
+  protected setOwnCopy(slot: number, message: Message, options: DeliveryOptions): void {
+    if (!message.isPlain) return this.setInMemory(slot, message, options)
+    const size = this.#mask + 1
+    const at = slot - this.#base
+    ;(this.#plainCopies ??= new PlainCopies(size)).set(at, message, this.context.slab)
+    ;(this.#options ??= emptySlots(size))[at] = options
+    this.addBytes(slot, message.bytes)
+  }
+
+  #forgetInMemory(slot: number): void {
+    if (this.#options === undefined) return
+    const at = slot - this.#base
+    this.#options[at] = undefined
+    if (this.#messages !== undefined) this.#messages[at] = undefined
+    this.#plainCopies?.delete(at)
+  }
+
   /** Counts the message of an entry. Its lsn, if it has one, must be set before. */
   protected addBytes(slot: number, bytes: number): void {
     const counted = bytes < maxBytes ? bytes : maxBytes
@@ -226,7 +248,7 @@ export abstract class Ring implements QueueView, QueueContents {
       this.#count(slot, -counted, -1)
       this.entries[slot] = entry & flagMask
     }
-    if (this.#messages) this.#messages[slot - this.#base] = this.#options![slot - this.#base] = undefined
+    this.#forgetInMemory(slot)
     this.page.forget(slot)
   }
 
@@ -263,12 +285,13 @@ export abstract class Ring implements QueueView, QueueContents {
     this.page.copy(this.#base, start, page, base + straight)
     if (this.#messages) this.#messages = unrolled(this.#messages, start, slots)
     if (this.#options) this.#options = unrolled(this.#options, start, slots)
+    this.#plainCopies?.unroll(start, slots)
     if (this.#mask >= 0) this.page.release(this.#base)
     this.#useSlots(page, base, slots - 1)
   }
 
   #releaseSlots(): void {
-    this.#messages = this.#options = undefined
+    this.#messages = this.#options = this.#plainCopies = undefined
     if (this.#mask >= 0) this.page.release(this.#base)
     this.#useSlots(noPage, 0, -1)
   }
@@ -289,16 +312,4 @@ export function packetIdOf(seq: number): number {
 /** The first sequence number from `head` on that has this packet id. */
 export function seqOfPacketId(packetId: number, head: number): number {
   return head + ((packetId - packetIdOf(head) + packetIdCount) % packetIdCount)
-}
-
-/** Copies a ring whose first element is at `from` into a larger array, beginning with that element. */
-function unrolled<T>(ring: (T | undefined)[], from: number, slots: number): (T | undefined)[] {
-  const larger = emptySlots<T>(slots)
-  for (let at = 0; at < ring.length; at++) larger[at] = ring[(from + at) % ring.length]
-  return larger
-}
-
-/** All arrays are created here, so that V8 sees only one kind of them. */
-function emptySlots<T>(slots: number): (T | undefined)[] {
-  return new Array<undefined>(slots).fill(undefined)
 }

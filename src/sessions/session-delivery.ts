@@ -17,6 +17,8 @@ import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 
 /** `freeSlots` of a full queue, which ranks behind all others. */
 const fullRank = -1_000_000_000
+/** Messages in flight from which a client `isBusy`. */
+const busyMessages = 64
 
 /** The part of a `Session` that sends or queues messages for the client, and handles its acknowledgements. */
 export abstract class SessionDelivery extends SessionRights implements LocalSubscriber {
@@ -75,6 +77,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     // A queue on disk that is longer than the base still takes messages, so it ranks before one that is full.
     if (outbox.waiting >= base && base !== limits.queueMessages && outbox.full) return fullRank
     return base + (outbox.isWindowFull ? 0 : limits.inflightMessages) - outbox.scaledUnacked - outbox.waiting
+  }
+
+  get isBusy(): boolean {
+    const outbox = this.outbox
+    return this.online && outbox?.waiting === 0 && outbox.unacked >= busyMessages
   }
 
   /** Drops queued messages that have expired by `nowSeconds` of the store's clock. */
@@ -211,11 +218,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.retainedFeeds) this.retainedFeeds.holds = 0
     const { outbox } = this
     outbox?.resume(this.#window, connection.sender)
-    this.#adaptiveWindow?.discard()
-    this.#adaptiveWindow = undefined
+    this.resetWindow()
     // A client with a receive maximum has chosen its window.
-    if (outbox !== undefined && outbox.bytes > slowStartBytes && receiveMaximum === 65_535)
-      this.#adaptWindow().startSlowly(outbox)
+    if (outbox !== undefined && outbox.bytes > slowStartBytes && receiveMaximum === 65_535) this.#adaptWindow(outbox)
     this.pump()
   }
 
@@ -275,15 +280,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     return hasUnsent && unacked >= this.#window && this.#window < this.windowLimit && isActive
   }
 
-  #adaptWindow(): AdaptiveWindow {
-    const { context } = this
-    this.#adaptiveWindow = new AdaptiveWindow(
-      this,
-      context.wheel,
-      context.now(),
-      () => (this.#adaptiveWindow = undefined),
-    )
-    return this.#adaptiveWindow
+  #adaptWindow(backlog?: Outbox): void {
+    this.#adaptiveWindow = new AdaptiveWindow(this, this.context.wheel, this.context.now(), backlog)
+  }
+
+  /** Returns to the normal window. */
+  resetWindow(): void {
+    this.#adaptiveWindow?.discard()
+    this.#adaptiveWindow = undefined
+    this.outbox?.setWindow(this.#window, 0)
   }
 
   /** Reads the next message of the queue from the disk, then continues. */

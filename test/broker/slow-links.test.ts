@@ -126,9 +126,9 @@ function backends(filter: string, count: number, limits: Partial<Limits> = {}, p
     }
     server.runTurns()
   }
-  /** The first backend acknowledges 8,000 messages at once, which is enough for a window of 2,000. */
+  /** The first backend acknowledges 2,000 messages at once. */
   function warmUp(): void {
-    publish(8000)
+    publish(2000)
     while (members[0]!.inFlight() > 0) members[0]!.acknowledge()
   }
   return { server, members, backend: members[0]!, publish, warmUp }
@@ -168,6 +168,7 @@ test.each([
 
 test('a member with a grown window is preferred to one that has stopped', () => {
   const { server, members, backend, publish, warmUp } = backends('$share/g/a', 2)
+  warmUp()
   warmUp()
   warmUp()
   const waiting = (): number => server.broker.parts.sessions.get('backend1')!.outbox!.waiting

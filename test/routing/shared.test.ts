@@ -9,6 +9,7 @@ interface Fake extends Subscriber {
   online: boolean
   freeSlots: number
   barred: boolean
+  isBusy?: boolean
 }
 const topic = new Topic('a/b', Buffer.from('a/b'))
 const grant: Grant = { qos: 1, noLocal: false, retainAsPublished: true, subscriptionId: 7 }
@@ -54,6 +55,27 @@ for (const count of [1, 2, 3, 8, 9, 50])
     for (const make of [online, offline])
       expect([...picks(group(...manySubscribers(count, make)), count * 20).values()]).toEqual(Array(count).fill(20))
   })
+
+test('busy members take turns in runs, which `peek` predicts', () => {
+  const busy = group(...manySubscribers(3, (id) => ({ ...online(id), isBusy: true })))
+  for (let at = 0; at < 100; at++) {
+    const next = busy.peek(topic)
+    expect(busy.pick(topic)).toBe(next)
+    expect(next?.subscriber.id).toBe(Math.floor(at / 16) % 3)
+  }
+})
+
+test.each<[string, (member: Fake, from: SharedGroup<Fake>) => Fake | void]>([
+  ['is no longer busy', (member) => void (member.isBusy = false)],
+  ['loses its permission', (member) => void (member.barred = true)],
+  ['leaves', (member, from) => void from.leave(member)],
+  ['is excluded', (member) => member],
+])('a run ends when its member %s', (_, change) => {
+  const first = { ...online(1), isBusy: true }
+  const two = group(first, online(2))
+  two.pick(topic)
+  expect(two.pick(topic, change(first, two) ?? undefined)?.subscriber.id).toBe(2)
+})
 
 for (const [what, members, expected] of [
   ['the most free slots', [online(1, 5), online(2, 9), online(3, 8)], 2],

@@ -12,11 +12,22 @@ import { SeededRandom } from '../support/random.ts'
 import { outboxContext } from './outbox-context.ts'
 
 const topic = new TopicTable().named('t')
+const byPublisher = new WeakMap<object, Message>()
 const terms: DeliveryOptions = { subscriptionIds: undefined }
 
 function message(qos: QoS, payloadBytes = 1, expiresAtMs = Infinity): Message {
   const payload = new Uint8Array(payloadBytes)
-  return new Message(topic, qos, false, payload, 0, payloadBytes, undefined, expiresAtMs)
+  const publisher = {}
+  const made = new Message(topic, qos, false, payload, 0, payloadBytes, undefined, expiresAtMs, publisher)
+  byPublisher.set(publisher, made)
+  return made
+}
+
+/** The outbox builds some messages again. Each has a publisher of its own, which identifies it. */
+function originalOf(copy: Message): Message {
+  const original = byPublisher.get(copy.publisher!)!
+  if (copy !== original) expect([copy.qos, copy.bytes]).toEqual([original.qos, original.bytes])
+  return original
 }
 
 /** A connection that accepts `budget` packets, and no message in `tooLarge`. */
@@ -29,7 +40,8 @@ class FakeSender implements OutboxSender {
     return this.budget <= 0
   }
 
-  send(it: Message, qos: QoS, retain: boolean, dup: boolean, packetId: number): boolean {
+  send(copy: Message, qos: QoS, retain: boolean, dup: boolean, packetId: number): boolean {
+    const it = originalOf(copy)
     if (this.tooLarge.has(it)) return false
     this.budget--
     this.sent.push({ message: it, qos, retain, dup, packetId })
@@ -420,7 +432,7 @@ function run({
   outbox.end((copy) => {
     const takes = ends[asked++ % Math.max(1, ends.length)] ?? false
     if (takes) {
-      moved.push(copy)
+      moved.push(originalOf(copy))
       ledger.copies--
     }
     return takes

@@ -1,0 +1,47 @@
+import { expect, test } from 'vitest'
+import { Message, Slab } from '../../src/message/message.ts'
+import { Topic } from '../../src/message/topic.ts'
+import { PlainCopies } from '../../src/sessions/plain-copies.ts'
+
+const topic = new Topic('a', Buffer.from('a'))
+
+test('messages are built again after their chunk has changed and the ring has grown', () => {
+  // The first four fill a page, so the empty payload starts at its end.
+  const sizes = [4096, 4096, 4096, 4096, 0, 1, 64, 64]
+  const copies = new PlainCopies(8)
+  const slab = new Slab()
+  const expected = sizes.map((size, at) => {
+    const chunk = Buffer.alloc(size + 2, at + 1)
+    const message = new Message(topic, at % 2 ? 2 : 1, false, chunk, 2, size + 2, undefined, Infinity, { at })
+    message.persistent = at % 3 === 0
+    expect(message.isPlain).toBe(true)
+    copies.set((at + 3) % 8, message, slab)
+    const fields = fieldsOf(message)
+    chunk.fill(0)
+    return fields
+  })
+  copies.unroll(3, 16)
+  expect(sizes.map((_, at) => fieldsOf(copies.get(at)!))).toEqual(expected)
+  copies.delete(0)
+  expect([copies.get(0), copies.get(8)]).toEqual([undefined, undefined])
+})
+
+test.each([
+  ['the retain flag', new Message(topic, 1, true, Buffer.alloc(1))],
+  ['properties', new Message(topic, 1, false, Buffer.alloc(1), 0, 1, Uint8Array.of(1, 1))],
+  ['an expiry', new Message(topic, 1, false, Buffer.alloc(1), 0, 1, undefined, 1000)],
+  ['a serial', Object.assign(new Message(topic, 1, false, Buffer.alloc(1)), { serial: 1 })],
+  ['a large payload', new Message(topic, 1, false, Buffer.alloc(4097))],
+])('a message with %s is not plain', (_, message) => expect(message.isPlain).toBe(false))
+
+function fieldsOf(message: Message): object {
+  const { qos, persistent, publisher, bytes } = message
+  return {
+    topic: message.topic.name,
+    qos,
+    persistent,
+    publisher,
+    bytes,
+    payload: Buffer.from(message.payload()).toString('hex'),
+  }
+}
