@@ -23,7 +23,10 @@ export function tuneForClients(hasOutputs: boolean): () => void {
   return hasOutputs ? () => {} : adaptYoungGeneration()
 }
 
-/** On one core, V8's four helper threads would leave a fifth of the time to clients while they compile. */
+/**
+ * On one core, V8's four helper threads would leave a fifth of the time to clients while they compile. With a still lower priority,
+ * a busy broker would run unoptimized code for seconds.
+ */
 function lowerHelperPriority(): void {
   if (/v8[-_]pool[-_]size/.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
   // They have no names in Node.js 20. It creates them first, after the main thread and one for their timers.
@@ -31,7 +34,7 @@ function lowerHelperPriority(): void {
     .map(Number)
     .sort((a, b) => a - b)
   if (threads[0] !== process.pid) return
-  for (const thread of threads.slice(2, 6)) setPriority(thread, Math.min(19, getPriority() + 10))
+  for (const thread of threads.slice(2, 6)) setPriority(thread, Math.min(19, getPriority() + 4))
 }
 
 const maxYoungBytes = 3 * 1024 * 1024
