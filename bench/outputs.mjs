@@ -72,7 +72,11 @@ async function withBroker(config, use) {
   }
 }
 
-/** Publishes with QoS 1, and waits for all acknowledgements. @param payloadOf gives an ASCII text; the packet may have 16 KiB */
+/**
+ * Publishes with QoS 1 on a new connection, and waits for all acknowledgements.
+ * @param topic a name, or a function that gives the name for each message
+ * @param payloadOf gives an ASCII text; the packet may have 16 KiB
+ */
 async function publish(port, topic, count, payloadOf = (n) => `{"n":${n},"temp":${(n % 400) / 10},"unit":"celsius"}`) {
   const socket = net.connect({ port, host: '127.0.0.1', noDelay: true })
   socket.write(mqttPacket.generate({ cmd: 'connect', clientId: 'bench', keepalive: 0 }))
@@ -84,7 +88,8 @@ async function publish(port, topic, count, payloadOf = (n) => `{"n":${n},"temp":
     let text = ''
     for (const end = Math.min(count, Math.floor(answerBytes / 4) + window); sent < end; sent++) {
       const id = (sent % 65_535) + 1
-      const body = chars(0, topic.length) + topic + chars(id >> 8, id & 255) + payloadOf(sent)
+      const name = typeof topic === 'string' ? topic : topic(sent)
+      const body = chars(0, name.length) + name + chars(id >> 8, id & 255) + payloadOf(sent)
       text +=
         (body.length < 128 ? chars(0x32, body.length) : chars(0x32, (body.length & 127) | 128, body.length >> 7)) + body
     }

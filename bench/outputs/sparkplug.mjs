@@ -23,8 +23,9 @@ export default async function ({ messages = 50_000, withBroker, print }) {
     await withBroker({ formats, outputs: { rows } }, async (broker) => {
       await broker.pause('rows')
       const startNs = broker.processorNs()
-      await broker.publish('spBv1.0/plant/NBIRTH/press', 1, () => payloadOf(0, true))
-      await broker.publish('spBv1.0/plant/NDATA/press', messages, (n) => payloads[(n + 1) % 256])
+      // A birth applies only to the data of its own connection.
+      const topicOf = (n) => `spBv1.0/plant/${n === 0 ? 'NBIRTH' : 'NDATA'}/press`
+      await broker.publish(topicOf, 1 + messages, (n) => (n === 0 ? payloadOf(0, true) : payloads[n % 256]))
       const publishedNs = broker.processorNs()
       print('sparkplug backlog: metrics/s', Math.round(metrics / (await broker.drain('rows'))))
       print('  CPU of the broker, ns/metric', Math.round((broker.processorNs() - publishedNs) / metrics))
