@@ -428,27 +428,34 @@ describe('the key formats', () => {
   })
 })
 
-test('the output of the guide gives a row for each metric, or a dead letter without the birth', async () => {
-  const yaml = /```yaml\n([^`]*)/.exec(readFileSync('docs/guides/formats.md', 'utf8'))![1]!
+test('the output of the guide gives the rows that it shows, or a dead letter without the birth', async () => {
+  const guide = readFileSync('docs/guides/formats.md', 'utf8')
+  const yaml = /```yaml\n([^`]*)/.exec(guide)![1]!
+  const [born, data] = Array.from(guide.matchAll(/```json\n([^`]*)/g), (match) => encoded(JSON.parse(match[1]!)))
+  const edges = new EdgeNodes({ resize: () => true })
+  const device = { edge: 'spBv1.0/plant/gateway', device: 'pump' }
+  edges.follow({ ...device, kind: 'BIRTH' }, born!, '')
+  const names = edges.follow({ ...device, kind: 'DATA' }, data!, '')
   const { outputs, formats, limits } = configOf([], { 'godwit.yaml': yaml })
   const [output, host] = [outputs![0]!, nodeHost(silentLog)]
   const preview = new Preview(output, (await output.loadSink())({ host, broker: undefined }), host.clock)
-  const payload = encoded({ timestamp: 1e12, metrics: [{ alias: 1, intValue: 255 }] }).toString('base64')
   const sample = {
-    topic: 'spBv1.0/g/DDATA/n/pump',
-    payload,
+    topic: 'spBv1.0/plant/DDATA/gateway/pump',
+    payload: data!.toString('base64'),
     encoding: 'base64',
     qos: 0,
     retain: false,
     client: '',
     user: '',
   } as const
-  for (const birthNote of ['[["rpm",1]]', undefined])
+  for (const birthNote of [names, undefined])
     await preview.addSample(
       sampleRecord({ ...sample, birthNote }, undefined, limits, 0, new Formats(formats)),
       output.filters,
     )
   const { messages, preview: rows } = await preview.read()
   expect(messages.map(({ result }) => result)).toEqual(['sent', 'dead-letter'])
-  expect(rows.join()).toMatch(/2001-09-09.*pump.*rpm.*-1/s)
+  const cells = guide.match(/^\| 2026.*/gm)!.flatMap((row) => row.split(/Z? *\| */).slice(1, -1))
+  expect(cells).toHaveLength(8)
+  expect(rows.join()).toMatch(new RegExp(cells.join('.*'), 's'))
 })
