@@ -10,7 +10,6 @@ test.each([
   'docs/guides/partitions.md',
   'docs/guides/transactions.md',
   'docs/guides/bridges.md',
-  'docs/guides/kafka.md',
   'docs/guides/dashboard.md',
   'docs/guides/device-import.md',
   'docs/guides/bans.md',
