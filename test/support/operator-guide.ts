@@ -11,8 +11,8 @@ const portPattern = /\b(?:188[345]|8083|8883|9092|700[123]|18083)\b/g
  * `# prints "TEXT"` and `# exits with CODE` are checked.
  */
 export class OperatorGuide {
-  readonly #folder = temporary()
-  readonly #config = join(this.#folder, 'godwit.yaml')
+  readonly folder = temporary()
+  readonly #config = join(this.folder, 'godwit.yaml')
   readonly #env: Record<string, string>
   readonly #ports = new Map<string, string>()
   readonly #brokers: Program[] = []
@@ -21,7 +21,7 @@ export class OperatorGuide {
   constructor() {
     const bin = temporary()
     writeFileSync(join(bin, 'godwit'), `#!/bin/sh\nexec "${process.execPath}" "${main}" "$@"\n`, { mode: 0o755 })
-    this.#env = { PATH: `${bin}:${process.env['PATH']}`, XDG_CONFIG_HOME: this.#folder, no_proxy: '*' }
+    this.#env = { PATH: `${bin}:${process.env['PATH']}`, XDG_CONFIG_HOME: this.folder, no_proxy: '*' }
   }
 
   async follow(page: string, edit = (text: string): string => text): Promise<void> {
@@ -53,6 +53,11 @@ export class OperatorGuide {
     if (variable !== undefined) this.#env[variable] = out.trim()
   }
 
+  /** Ends the brokers without a shutdown. */
+  async killBrokers(): Promise<void> {
+    for (const broker of this.#brokers.splice(0)) await broker.kill()
+  }
+
   async #start(command: string): Promise<void> {
     const url = 'tcp://127.0.0.1:1883'
     const hasConfig = existsSync(this.#config)
@@ -76,7 +81,7 @@ export class OperatorGuide {
 
   async #spawn(command: string): Promise<Program> {
     const script = `unset GODWIT_DATA; exec ${await this.#withFreePorts(command)}`
-    return new Program('sh', ['-c', script], { cwd: this.#folder, env: this.#env, input: 'a password\n' })
+    return new Program('sh', ['-c', script], { cwd: this.folder, env: this.#env, input: 'a password\n' })
   }
 
   async #withFreePorts(text: string): Promise<string> {
