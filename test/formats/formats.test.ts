@@ -431,7 +431,9 @@ describe('the key formats', () => {
 test('the output of the guide gives the rows that it shows, or a dead letter without the birth', async () => {
   const guide = readFileSync('docs/guides/formats.md', 'utf8')
   const yaml = /```yaml\n([^`]*)/.exec(guide)![1]!
-  const [born, data] = Array.from(guide.matchAll(/```json\n([^`]*)/g), (match) => encoded(JSON.parse(match[1]!)))
+  const [born, data] = Array.from(guide.matchAll(/```json\n([^`]*)/g), (match) =>
+    encoded(JSON.parse(match[1]!) as object),
+  )
   const edges = new EdgeNodes({ resize: () => true })
   const device = { edge: 'spBv1.0/plant/gateway', device: 'pump' }
   edges.follow({ ...device, kind: 'BIRTH' }, born!, '')
