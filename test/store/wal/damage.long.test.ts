@@ -118,7 +118,7 @@ describe('a log of one file', () => {
 
   test('continues at its end, although zeros or old bytes follow', () => {
     for (const rest of [Buffer.alloc(5000), bytes.subarray(1000, 9000), Buffer.alloc(3, 0xff)]) {
-      const testLog = opened(new Map([[own, Buffer.concat([bytes, rest])]]))
+      const testLog = opened(new Map([[own, Buffer.concat([bytes.subarray(0, whole.end), rest])]]))
       expect(testLog.replayed.map(told)).toEqual(whole.records.map(told))
       expect(testLog.damage).toEqual([])
       expect(testLog.log.written).toBe(whole.end)
@@ -252,9 +252,9 @@ describe('a log of many files', () => {
   })
 })
 
-/** The ends of the header and of each frame in a file. */
+/** The ends of the header and of each frame in the file of `whole`, which has padding behind them. */
 function frameEnds(file: Buffer): number[] {
   const ends = [40]
-  while (ends.at(-1)! < file.length) ends.push(ends.at(-1)! + file.readUInt32LE(ends.at(-1)! + 8))
+  while (ends.at(-1)! < whole.end) ends.push(ends.at(-1)! + file.readUInt32LE(ends.at(-1)! + 8))
   return ends
 }
