@@ -15,14 +15,20 @@ test('the programs compile, and those of the README run', async () => {
   const modules = join(folder, 'node_modules')
   mkdirSync(join(modules, '@types'), { recursive: true })
   symlinkSync(root, join(modules, 'godwit'))
-  for (const name of ['aedes', 'mqtt', '@types/node'])
+  for (const name of ['aedes', 'kafkajs', 'mqtt', '@types/node'])
     symlinkSync(join(root, 'node_modules', name), join(modules, name))
   const programs = all.flatMap(({ name, examples }) =>
     examples
       .filter(({ language, text }) => /^[jt]s$/.test(language) && text.includes('import '))
-      .map(({ text }, at) => ({ name, text, file: `${name.replace(/\W/g, '-')}-${at}` })),
+      // A program that names its file in the first line can be imported by another one.
+      .map(({ text }, at) => ({
+        name,
+        text,
+        file: /^\/\/ (\w+)\.mjs\n/.exec(text)?.[1] ?? `${name.replace(/\W/g, '-')}-${at}`,
+      })),
   )
   expect(programs.length).toBeGreaterThan(1)
+  expect(new Set(programs.map(({ file }) => file)).size).toBe(programs.length)
   for (const { file, text } of programs) writeFileSync(join(folder, `${file}.mts`), text)
   const options = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', 'node']
   const files = programs.map(({ file }) => `${file}.mts`)
