@@ -35,7 +35,6 @@ interface PeerLease {
   absentMs: number
   /** Until this time, its last linked process acknowledges nothing that its copy lacks. */
   currentUntilMs: number
-  wasLinked: boolean
 }
 
 /**
@@ -107,10 +106,13 @@ export class Leases implements ClusterModule {
     return endedMs !== undefined && endedMs < currentUntilMs ? endedMs : undefined
   }
 
-  /** No process listens at the address of the node. After a link, that may also be the answer of a firewall. */
+  /** No process listens at the address of the node. */
   refused(node: NodeId): void {
     const lease = this.#of(node)
-    if (!lease.wasLinked) lease.endedMs ??= this.#parts.clock.now()
+    if (lease.endedMs !== undefined) return
+    lease.endedMs = this.#parts.clock.now()
+    // A firewall gives the same answer, so a refusal alone never permits a failover.
+    lease.currentUntilMs = -Infinity
   }
 
   /** See `DialerOwner.turnedAway`. */
@@ -120,7 +122,7 @@ export class Leases implements ClusterModule {
   }
 
   linked(node: NodeId): void {
-    Object.assign(this.#of(node), { wasLinked: true, endedMs: undefined, currentUntilMs: -Infinity })
+    Object.assign(this.#of(node), { endedMs: undefined, currentUntilMs: -Infinity })
     this.#requestedMs = -Infinity
   }
 
@@ -190,7 +192,7 @@ export class Leases implements ClusterModule {
     let lease = this.#leases.get(node)
     if (lease === undefined) {
       const times = { heldSinceMs: -Infinity, grantedMs: this.#startMs, aliveMs: this.#startMs, endedMs: undefined }
-      this.#leases.set(node, (lease = { ...times, absentMs: -Infinity, currentUntilMs: -Infinity, wasLinked: false }))
+      this.#leases.set(node, (lease = { ...times, absentMs: -Infinity, currentUntilMs: -Infinity }))
     }
     return lease
   }

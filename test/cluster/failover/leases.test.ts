@@ -108,6 +108,16 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
     expect(sendsWithin(8000)).toBe(true)
   })
 
+  test('continues when the other nodes hang and are then killed', () => {
+    const { cluster, runs, sendsWithin } = plain(nodes)
+    for (const node of others) cluster.machine(node).process.stop()
+    cluster.until(() => !runs('a'))
+    cluster.run(10_000)
+    for (const node of others) cluster.crash(node)
+    cluster.run(5000)
+    for (let second = 0; second < 15; second++) expect(sendsWithin(1000)).toBe(true)
+  })
+
   test.each(['partition', 'pause'])('stops when ended nodes start again during a %s', (fault) => {
     const { cluster, replace, turns, runs } = plain(nodes)
     for (const node of others) cluster.crash(node)
