@@ -7,9 +7,6 @@ export function chunkOf(from: Uint8Array, start: number, end: number): Buffer {
   return chunk
 }
 
-/** A larger chunk is not worth a copy, and keeps the buffer that it was read into. */
-export const maxCopiedBytes = 32 * 1024
-
 const collectionBytes = 8 * 1024 * 1024
 let receivedBytes = 0
 let hasRaisedTrimThreshold = false
@@ -28,7 +25,7 @@ export function countReceived(bytes: number): void {
   if (receivedBytes < collectionBytes) return
   receivedBytes = 0
   if (collectYoung === undefined) return
-  if (bytes > maxCopiedBytes && !hasRaisedTrimThreshold) raiseTrimThreshold()
+  if (!hasRaisedTrimThreshold) raiseTrimThreshold()
   collectYoung()
 }
 

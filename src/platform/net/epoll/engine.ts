@@ -1,5 +1,5 @@
 import type { Clock } from '../../../host.ts'
-import { chunkOf, maxCopiedBytes } from '../chunks.ts'
+import { chunkOf } from '../chunks.ts'
 import { socketsPerTurn, TurnQueue } from '../turn-queue.ts'
 import { Flag, type SystemCalls, systemError } from './system-calls.ts'
 
@@ -10,6 +10,8 @@ const Operation = { add: 1, remove: 2, change: 3 } as const
 const eventsPerTurn = 256
 /** 64 KiB of payloads and their headers. With exactly 64 KiB, a few bytes would cost another read and the copy of a packet. */
 export const readBytes = 68 * 1024
+/** A larger chunk is not worth a copy, and keeps the buffer that it was read into. */
+const maxCopiedBytes = 32 * 1024
 
 /** Something with a descriptor that the engine watches. */
 export interface Watched {
