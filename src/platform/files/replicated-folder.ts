@@ -12,6 +12,14 @@ const historyName = 'replica-history'
 const acknowledgedName = 'replica-acknowledged'
 const storeEntries = ['log', 'index']
 
+/** The content of the file `replica-history`. Earlier releases write the same keys. */
+interface StoredHistory<Entry> {
+  readonly mark: string
+  /** Development versions of 0.5.0 wrote this key instead of `mark`. */
+  readonly marker?: string
+  readonly history: readonly Entry[]
+}
+
 /** A data directory as replication needs it; see `ReplicatedFolder`. */
 export class MarkedFolder<Entry> {
   readonly disk: Disk
@@ -40,7 +48,10 @@ export class MarkedFolder<Entry> {
   }
 
   setMarker(marker: string, history?: readonly Entry[]): void {
-    if (history && history !== this.history) this.#replace(historyName, JSON.stringify({ marker, history }))
+    if (history && history !== this.history) {
+      const stored: StoredHistory<Entry> = { mark: marker, history }
+      this.#replace(historyName, JSON.stringify(stored))
+    }
     this.history = history
     if (marker === this.marker) return
     this.#replace(markerName, marker)
@@ -66,8 +77,8 @@ export class MarkedFolder<Entry> {
 
   #readHistory(): readonly Entry[] | undefined {
     const text = ifPresent(() => readFileSync(join(this.#root, historyName), 'utf8')) ?? ''
-    const stored = parseJson(text) as { marker: string; history: Entry[] } | undefined
-    return stored?.marker === this.marker ? stored?.history : undefined
+    const stored = parseJson(text) as StoredHistory<Entry> | undefined
+    return (stored?.mark ?? stored?.marker) === this.marker ? stored?.history : undefined
   }
 
   #replace(name: string, line: string): void {

@@ -1,0 +1,27 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import type { DataFolder } from '../../../src/platform/files/data-folder.ts'
+import { MarkedFolder } from '../../../src/platform/files/replicated-folder.ts'
+import { temporary } from '../../support/program.ts'
+
+/** The marker and the history do not use the disk of the store. */
+const open = (root: string): MarkedFolder<number> => new MarkedFolder(root, { storeId: 1 } as DataFolder)
+
+test.each([
+  ['{"mark":"a","history":[1]}', [1]],
+  ['{"marker":"a","history":[1]}', [1]],
+  ['{"mark":"b","history":[1]}', undefined],
+  ['', undefined],
+])('the history file %j gives the history %j for the marker "a"', (text, history) => {
+  const root = temporary()
+  writeFileSync(join(root, 'replica-id'), 'a\n')
+  writeFileSync(join(root, 'replica-history'), `${text}\n`)
+  expect(open(root).history).toEqual(history)
+})
+
+test('writes the history with the keys of earlier releases', () => {
+  const root = temporary()
+  open(root).setMarker('a', [1])
+  expect(readFileSync(join(root, 'replica-history'), 'utf8')).toBe('{"mark":"a","history":[1]}\n')
+})
