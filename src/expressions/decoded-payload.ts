@@ -1,11 +1,9 @@
 import { FormatError } from '../formats/decoded.ts'
-import { isTombstone } from '../formats/kafka-record.ts'
 import type { Formats, PayloadFormat } from '../formats/formats.ts'
 import type { Steps } from '../util/steps.ts'
 import type { Value } from './expression.ts'
 import { addWork, pauseIfDue } from './pausable.ts'
-import { type OutputRecord, RecordError } from './record.ts'
-import { deletesRetained } from '../message/origin.ts'
+import { isDeletion, type OutputRecord, RecordError } from './record.ts'
 
 const workPerStep = 10_000
 
@@ -65,7 +63,6 @@ export function decodedPayload(
   formats: Formats | undefined,
   message: OutputRecord['message'],
 ): DecodedPayload | undefined {
-  const deletes = message.payloadLength === 0 && (deletesRetained(message) || isTombstone(message))
-  const format = formats?.ofMessage(message.topic.name, deletes, message.payloadLength)
+  const format = formats?.ofMessage(message.topic.name, isDeletion(message), message.payloadLength)
   return format && new DecodedPayload(format)
 }

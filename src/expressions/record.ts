@@ -1,4 +1,6 @@
+import { isTombstone } from '../formats/kafka-record.ts'
 import type { Message } from '../message/message.ts'
+import { deletesRetained } from '../message/origin.ts'
 import type { DecodedPayload } from './decoded-payload.ts'
 import type { Value } from './expression.ts'
 import type { FieldObserver } from './fields.ts'
@@ -42,3 +44,13 @@ export class RecordError extends Error {
 
 /** There is nothing to send for this message. It is counted as skipped. */
 export class NothingToSend extends RecordError {}
+
+/** Whether the message deletes a retained message, or a key of a compacted stream. */
+export function isDeletion(message: Message): boolean {
+  return message.payloadLength === 0 && (deletesRetained(message) || isTombstone(message))
+}
+
+/** Whether a message whose conversion has failed is skipped. A deletion has no fields, so its replay would fail again. */
+export function isSkippedAfter(error: unknown, { message }: OutputRecord): boolean {
+  return error instanceof NothingToSend || (error instanceof RecordError && isDeletion(message))
+}

@@ -60,3 +60,18 @@ test.each([
     rejections: [{ offset: 1, why: expect.stringContaining(limit) as string }],
   })
 })
+
+test.each([
+  ['payload.temp', true, { skipped: 1, rejections: [] }],
+  ['double(payload)', true, { skipped: 1, rejections: [] }],
+  ['topic', true, { count: 1 }],
+  ['payload.temp', false, { rejections: [{ why: expect.stringContaining('payload is empty') as string }] }],
+])('only the deletion of a retained message is skipped if %s fails; retain: %s', (source, retain, expected) => {
+  const expression = compileExpression(source)
+  const batch = { add: (record) => void expression.evaluate(record) } as Batch
+  const context = { when: undefined, log: {} as Log, outcomes: undefined }
+  const draft = new Draft(batch, { stream: 's', generation: 0, offset: 0, atMs: 0 }, context)
+  const record = recordOf('')
+  draft.add({ ...record, message: Object.assign(record.message, { retain }) }, false, 0)
+  expect(draft).toMatchObject(expected)
+})

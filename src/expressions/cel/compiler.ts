@@ -159,7 +159,7 @@ export class CelCompiler {
       const found = member(value, name)
       if (found === undefined && value !== null && !isOptional && !isMap(value) && !(isList(value) && isNumber(name)))
         throw new RecordError(
-          `${parent} is of type ${typeName(value)}, not a JSON ${isNumber(name) ? 'array' : 'object'}`,
+          `${parent} is ${value === '' ? 'empty' : `of type ${typeName(value)}`}, not a JSON ${isNumber(name) ? 'array' : 'object'}`,
         )
       record.fields?.read(access, value, name, found !== undefined)
       return found
