@@ -64,15 +64,26 @@ test('commands count only the sessions, subscriptions and messages of users', as
   expect(await output('why', 'picky', 'colour/x', ...online)).toContain('user properties colour=red')
   await broker.node.close()
 
-  // In the session inbox, queues and streams, delayed messages, the dead letter, and open transactions.
-  const messages = 6 + (10 + 1 + 14) + 2 + 1 + 2
+  // In the session inbox, queues, delayed messages, the dead letter, and open transactions.
+  const messages = 6 + (10 + 1) + 2 + 1 + 2
+  const counts = { queued: { messages }, streamed: { messages: 14 } }
   const tables = { destinations: 3, 'stream-offsets': 2, 'property-filters': 1 }
-  expect(await records('store', 'verify', data)).toMatchObject([{ sessions: 3, queued: { messages }, tables }])
-  expect(await records('store', 'ls', data)).toMatchObject([{ sessionCount: 3, queued: { messages }, tables }])
+  expect(await records('store', 'verify', data)).toMatchObject([{ sessions: 3, ...counts, tables }])
+  expect(await records('store', 'ls', data)).toMatchObject([{ sessionCount: 3, ...counts, tables }])
   for (const command of ['ls', 'verify'])
     expect(await output('store', command, data)).toContain('destinations (3 rows)')
   const backup = await records('backup', 'create', temporaryFolder(), ...online)
-  expect(backup).toMatchObject([{ sessions: 3, queued: messages, retained: 1 }])
+  expect(backup).toMatchObject([{ sessions: 3, queued: messages, streamed: 14, retained: 1 }])
+  expect(await output('backup', 'verify', String(backup[0]?.['backup']))).toContain(
+    '22 queued messages, 14 messages in streams and outputs, 1 retained message',
+  )
+})
+
+test('the buffer of an output is counted with the streams', async () => {
+  const listing = await output('store', 'ls', copyOf('state-10/broker'))
+  const inBuffer = Number(/\$output\/golden\).*?never\s+(\d+)/.exec(listing)?.[1])
+  expect(inBuffer).toBeGreaterThan(0)
+  expect(listing).toContain(` ${14 + inBuffer} in streams and outputs `)
 })
 
 test('store ls leaves out the state of a cluster in format 4', async () => {

@@ -27,6 +27,8 @@ const manifestSchema = z.object({
   source: z.string(),
   sessions: count,
   queued: count,
+  /** The messages in streams and outputs. A backup without this field counts them in `queued`. */
+  streamed: count.optional(),
   retained: count,
   /** False: the store was damaged when it was copied. */
   sound: z.boolean(),
@@ -65,14 +67,20 @@ export function summaryOf(backup: string, { files, ...rest }: Manifest): BackupS
   return { backup, ...rest, bytes: sum(files, ({ bytes }) => bytes) }
 }
 
-export function contentText({ sessions, queued, retained, files }: Manifest): string {
+export function contentText({ sessions, queued, streamed = 0, retained, files }: Manifest): string {
   const size = bytesText(sum(files, ({ bytes }) => bytes))
-  return `${plural(sessions, 'session')}, ${plural(queued, 'queued message')}, ${plural(retained, 'retained message')} (${size})`
+  const counts = [
+    plural(sessions, 'session'),
+    plural(queued, 'queued message'),
+    ...(streamed > 0 ? [`${plural(streamed, 'message')} in streams and outputs`] : []),
+    plural(retained, 'retained message'),
+  ]
+  return `${counts.join(', ')} (${size})`
 }
 
 function checksumOf(manifest: Manifest): string {
-  // The schema puts the fields in a fixed order.
-  return hash('sha256', JSON.stringify(manifestSchema.parse(manifest)))
+  // The schema puts the fields in a fixed order. It omits `streamed`, so that earlier versions accept the checksum.
+  return hash('sha256', JSON.stringify(manifestSchema.omit({ streamed: true }).parse(manifest)))
 }
 
 /** A restore must not write outside the data directory. */

@@ -10,7 +10,9 @@ import { escapeControls } from '../../support/terminal.ts'
 import { withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
 
-export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'retained'> & { readonly damage: readonly string[] }
+export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'streamed' | 'retained'> & {
+  readonly damage: readonly string[]
+}
 
 /** `godwit backup verify`. */
 export function verify(backup: string, { json }: CommonFlags, io: Io): Promise<void> {
@@ -29,8 +31,8 @@ export function verify(backup: string, { json }: CommonFlags, io: Io): Promise<v
 /** Reads the store of a backup as a start would, and verifies all of its records. */
 export function inspectStore(backup: string): Promise<StoreContent> {
   return withStore(join(backup, 'data'), ({ store }) => {
-    const { sessions, queued, retained } = statsOf(store)
+    const { sessions, queued, streamed, retained } = statsOf(store)
     const damage = verifyStore(store).damage.map(({ place, what }) => `${place}: ${what}`)
-    return { sessions, queued: queued.messages, retained: retained.messages, damage }
+    return { sessions, queued: queued.messages, streamed: streamed.messages, retained: retained.messages, damage }
   })
 }

@@ -59,11 +59,13 @@ function recordOf({ summary, sessions, retained, damage }: StoreListing): object
 }
 
 function printListing({ summary, sessions, moreSessions, retained, damage }: StoreListing, io: Io): void {
-  const { log, index, queued } = summary
+  const { log, index, queued, streamed } = summary
+  const inStreams = `${countText(streamed.messages)} in streams and outputs (${bytesText(streamed.bytes)}), `
   const files = `log ${bytesText(log.bytes)} in ${plural(log.segments, 'segment')}, index ${bytesText(index.bytes)}`
   io.stdout.write(
     `${escapeControls(summary.directory)}: ${files}\n` +
       `${plural(summary.sessions, 'session')}, ${plural(queued.messages, 'message')} queued (${bytesText(queued.bytes)}), ` +
+      (streamed.messages > 0 ? inStreams : '') +
       `${countText(summary.retained.messages)} retained (${bytesText(summary.retained.bytes)})\n`,
   )
   if (Object.keys(summary.tables).length > 0) io.stdout.write(`tables: ${tablesText(summary.tables)}\n`)

@@ -1,3 +1,4 @@
+import { outputOfAddress } from '../../../destinations/address.ts'
 import { internalQueues } from '../../../sessions/stored/stored-sessions.ts'
 import type { OfflineStore } from '../../../store/inspect/offline.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -9,7 +10,10 @@ import { type ListedSession, listedSessions } from './sessions.ts'
 export interface QueueStats {
   /** The sessions of clients, without the internal ones. */
   readonly sessions: number
+  /** The messages that are deleted once they are delivered. */
   readonly queued: QueueSize
+  /** The messages in streams and in the buffers of outputs, which keep them after their delivery. */
+  readonly streamed: QueueSize
   readonly retained: QueueSize
 }
 
@@ -24,9 +28,21 @@ export function statsOf(store: OfflineStore): QueueStats {
   const all = userQueues(store)
   return {
     sessions: all.filter(({ session }) => !session.head.clientId.startsWith('\0')).length,
-    queued: { messages: sum(all, ({ messages }) => messages), bytes: sum(all, ({ bytes }) => bytes) },
+    queued: sizeOf(all.filter((one) => !keepsDelivered(one))),
+    streamed: sizeOf(all.filter(keepsDelivered)),
     retained: { messages: retained.size, bytes: sum([...retained.values()], ({ bytes }) => bytes) },
   }
+}
+
+function sizeOf(queues: readonly QueueSize[]): QueueSize {
+  return { messages: sum(queues, ({ messages }) => messages), bytes: sum(queues, ({ bytes }) => bytes) }
+}
+
+function keepsDelivered({ session: { head } }: ListedSession): boolean {
+  const { prefix } = internalQueues.destination
+  if (!head.clientId.startsWith(prefix)) return false
+  const address = head.clientId.slice(prefix.length)
+  return address.startsWith('$stream/') || outputOfAddress(address) !== undefined
 }
 
 /** The sessions of clients, queues and streams, and the other sessions in which messages of users wait. */

@@ -42,7 +42,7 @@ function reportOf(opened: OpenedData) {
 }
 
 function asText(report: ReturnType<typeof reportOf>, width: number): string {
-  const { sound, directory, format, storeId, log, index, sessions, queued, retained } = report
+  const { sound, directory, format, storeId, log, index, sessions, queued, streamed, retained } = report
   const { lastHeardOf, tables, quarantine, damage } = report
   const records = Object.entries(log.records).map(([type, count]) => `${countText(count)} ${type}`)
   const id = storeId.toString(16).padStart(8, '0')
@@ -54,6 +54,7 @@ function asText(report: ReturnType<typeof reportOf>, width: number): string {
     ['index', `${plural(index.entries, 'entry', 'entries')}, ${bytesText(index.bytes)}`],
     ['sessions', countText(sessions)],
     ['queued', `${plural(queued.messages, 'message')}, ${bytesText(queued.bytes)}`],
+    ['in streams', `${plural(streamed.messages, 'message')}, ${bytesText(streamed.bytes)}`],
     ['retained', `${plural(retained.messages, 'message')}, ${bytesText(retained.bytes)}`],
     ['tables', tablesText(tables)],
   ]
