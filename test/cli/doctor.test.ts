@@ -1,7 +1,17 @@
-import { chmodSync, mkdirSync, readFileSync, utimesSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { clock, expiry, links, memory, openFiles, syncing } from '../../src/cli/commands/doctor/checks.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { makeCertificates } from '../support/certificates.ts'
@@ -100,6 +110,47 @@ describe('without a running node', () => {
     expect(code).toBe(0)
     expect(out).toMatch(/^LEVEL +SUBJECT +FINDING +WHAT TO DO\n/)
     expect(out).toContain('the first start creates it')
+  })
+})
+
+describe.runIf(process.geteuid?.() === 0)('as root, for a broker with its own user', () => {
+  const user = 54_321
+  const cases: Record<string, [advice: string | undefined, change: (at: (name: string) => string) => void]> = {
+    'a secret of root': [`chown ${user} `, () => {}],
+    'a secret of that user': [undefined, (at) => chownSync(at('secrets/password'), user, 0)],
+    'a secret in a closed directory': ['enter the directories', (at) => chmodSync(at('secrets'), 0o700)],
+    'a data directory of root': [undefined, (at) => chownSync(at('data'), 0, 0)],
+    'no data directory': [undefined, (at) => rmSync(at('data'), { recursive: true })],
+    'the directory of a container, seen from the host': [undefined, (at) => chmodSync(at('.'), 0o700)],
+  }
+
+  test.for(Object.entries(cases))('%s', async ([, [advice, change]]) => {
+    const folder = mkdtempSync('/tmp/godwit-owner-')
+    onTestFinished(() => rmSync(folder, { recursive: true }))
+    const at = (name: string): string => join(folder, name)
+    const [file, secret] = [at('godwit.yaml'), at('secrets/password')]
+    for (const name of ['data', 'secrets']) mkdirSync(at(name), 0o700)
+    chownSync(at('data'), user, user)
+    writeFileSync(secret, 'secret-one', { mode: 0o600 })
+    writeFileSync(
+      file,
+      `data: data
+listeners: [{ url: 'tcp://127.0.0.1:0' }]
+connectors: { db: { to: 'postgres://127.0.0.1/db', passwordFile: secrets/password } }`,
+    )
+    for (const path of [folder, at('secrets'), file]) chmodSync(path, 0o755)
+    change(at)
+    const identity = () => [process.geteuid?.(), process.getegid?.(), process.getgroups?.()]
+    const before = identity()
+
+    const checked = await godwit(['config', 'check', '--json', file], { env })
+    const { code, problems } = await findingsOf(['-c', file])
+    const warnings = advice ? [{ source: secret, message: expect.stringContaining(advice) as unknown }] : []
+    expect(JSON.parse(checked.out)).toMatchObject({ valid: true, problems: [], warnings })
+    expect(problems.filter(({ message }) => message.includes(secret))).toMatchObject(
+      advice ? [{ level: 'warning', advice: expect.stringContaining(advice) as unknown }] : [],
+    )
+    expect([checked.code, code, identity()]).toEqual([0, 0, before])
   })
 })
 

@@ -21,7 +21,8 @@ import { printRecord } from '../../support/output.ts'
 import { readTextFile, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { storedEntriesOf } from '../acl/review.ts'
-import { loadAsStart } from './load.ts'
+import { loadWithPaths } from './load.ts'
+import { unreadableFiles } from './unreadable-files.ts'
 import { valueAt } from '../../../config/readings.ts'
 import { destinationWarnings, tenantWarnings } from '../../../config/user-tenants.ts'
 
@@ -34,8 +35,13 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   let problems: readonly Problem[] = []
   let warnings: readonly Problem[] = []
   try {
-    const config = loadAsStart(flags, io.env)
+    const { config, paths } = loadWithPaths(flags, io.env)
     ;({ problems, warnings } = await checkNamedFiles(config, io.env))
+    const unreadable = unreadableFiles(config, paths).map(({ file, message, advice }) => ({
+      source: file,
+      message: `${message}; ${advice}`,
+    }))
+    warnings = [...unreadable, ...warnings]
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error
     problems = error.problems

@@ -5,11 +5,17 @@ import { ConfigError, type Problem } from '../../../config/problem.ts'
 import { readText } from '../../../platform/files/read-file.ts'
 import { availableMemory } from '../../../platform/process/memory.ts'
 import { CliError, Exit, type Io } from '../../support/io.ts'
-import { readTextFile, readTextPieces, readWith } from '../../support/read-file.ts'
+import { readWith, recordingReaders } from '../../support/read-file.ts'
 
 /** Loads a configuration as `godwit start` does. @throws ConfigError */
 export function loadAsStart(flags: Flags, env: Io['env']): Config {
-  return loadConfig({ flags, env, readFile: readTextFile, readPieces: readTextPieces, memory: availableMemory() })
+  return loadWithPaths(flags, env).config
+}
+
+/** `loadAsStart`, with the paths of the files that it has read. @throws ConfigError */
+export function loadWithPaths(flags: Flags, env: Io['env']): { config: Config; paths: readonly string[] } {
+  const { readers, paths } = recordingReaders()
+  return { config: loadConfig({ flags, env, ...readers, memory: availableMemory() }), paths }
 }
 
 export interface ConfigFile extends ParsedFile {

@@ -3,18 +3,30 @@ import { definedOnly } from '../../../util/defined-only.ts'
 import { AdminClient } from '../../support/admin/client.ts'
 import { dataDirectory } from '../../support/flags.ts'
 import { type Column, jsonLines, rowsText } from '../../support/output.ts'
-import { loadAsStart } from '../config/load.ts'
+import { loadWithPaths } from '../config/load.ts'
+import { unreadableFiles } from '../config/unreadable-files.ts'
 import type { DoctorFlags } from '../doctor.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { writeBundle } from './bundle.ts'
-import { configurationFindings, machineFindings, nodeFindings, ok, problemsFinding, type Finding } from './checks.ts'
+import {
+  configurationFindings,
+  machineFindings,
+  nodeFindings,
+  ok,
+  problemsFinding,
+  warning,
+  type Finding,
+} from './checks.ts'
 
 /** `godwit doctor`. @throws CliError with exit code 1 when there is an error */
 export async function runDoctor(flags: DoctorFlags, io: Io): Promise<void> {
   const findings: Finding[] = []
   let config
   try {
-    config = loadAsStart(flags, io.env)
+    const loaded = loadWithPaths(flags, io.env)
+    config = loaded.config
+    for (const { file, message, advice } of unreadableFiles(config, loaded.paths))
+      findings.push(warning('permissions', `${file}: ${message}`, advice))
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error
     findings.push(problemsFinding(error.problems))
