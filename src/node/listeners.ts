@@ -16,6 +16,7 @@ import { minWaitMs, type PendingConnections } from '../platform/net/pending-conn
 import { IoThreads } from '../platform/net/threads/io-threads.ts'
 import { TrustedProxies } from '../platform/net/trusted-proxies.ts'
 import { maxSockets } from '../platform/process/process.ts'
+import { ServedChains } from '../platform/tls/chains.ts'
 import { TlsContexts } from '../platform/tls/contexts.ts'
 import { expiriesOf, type Expiry } from '../platform/tls/expiry.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
@@ -60,6 +61,7 @@ interface ClientListener {
   readonly listener: Listener
   readonly url: string
   readonly server: OpenListener
+  readonly chains: ServedChains
   settings: ListenSettings
   stopWatching?: () => void
   expiries?: readonly Expiry[]
@@ -126,7 +128,8 @@ export class ClientListeners {
       const opened = await this.#open(listener).catch((error: unknown) => {
         throw new ListenError(listener.url, error)
       })
-      this.#servers.push({ listener, url: addressUrl({ ...listener, port: opened.server.port }), ...opened })
+      const url = addressUrl({ ...listener, port: opened.server.port })
+      this.#servers.push({ listener, url, chains: new ServedChains(), ...opened })
       this.#watchCertificates(this.#servers.at(-1)!)
     }
   }
@@ -146,6 +149,11 @@ export class ClientListeners {
     return [this.#reloadFault, ...this.#servers.map(({ renewalFault }) => renewalFault)].filter(
       (why) => why !== undefined,
     )
+  }
+
+  /** A text for each certificate file in use that has lost its chain. */
+  get lostChains(): readonly string[] {
+    return this.#servers.flatMap(({ chains }) => chains.lost)
   }
 
   /** Notes that a reload has failed because of TLS files, until one succeeds or the files in use are repaired. */
@@ -303,6 +311,7 @@ export class ClientListeners {
     // A reload may end after `close`.
     if (!settings.tls || !this.#servers.includes(open)) return
     open.expiries = expiriesOf(settings.tls.settings)
+    open.chains.use(settings.tls.settings)
     const repaired = (): void => (open.renewalFault = this.#reloadFault = undefined)
     open.stopWatching = watchRenewal(settings.tls.settings, clock, {
       stuck: (why) => (open.renewalFault = why),

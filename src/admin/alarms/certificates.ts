@@ -1,4 +1,5 @@
 import { timeText } from '../../platform/host.ts'
+import { chainRemedy } from '../../platform/tls/chains.ts'
 import type { Expiry } from '../../platform/tls/expiry.ts'
 import { type AlarmCause, shortened } from './alarm.ts'
 
@@ -8,6 +9,8 @@ export interface NodeCertificates {
     readonly expiries: readonly Expiry[]
     /** Why changed files cannot be loaded. Each text names a file. */
     readonly renewalFaults: readonly string[]
+    /** A text for each file in use that has lost its chain. */
+    readonly lostChains: readonly string[]
   }
   readonly cluster: readonly Expiry[]
 }
@@ -22,15 +25,22 @@ const remedies = {
     'then run godwit config reload',
 }
 
-/** Alarms for certificates that expire soon or have expired, and for renewals that cannot be loaded. */
+/** Alarms for certificates that expire soon or have expired, and for renewals that cannot be loaded or lack their chain. */
 export function* certificateAlarms({ listeners, cluster }: NodeCertificates, wallMs: number): Generator<AlarmCause> {
-  const { expiries, renewalFaults } = listeners
+  const { expiries, renewalFaults, lostChains } = listeners
   if (renewalFaults.length > 0)
     yield {
       alarm: 'certificate',
       reason: 'renewal-failed',
       text: `changed TLS files cannot be loaded, so the previous ones remain in use: ${[...new Set(renewalFaults)].join('; ')}`,
       remedy: remedies.renewal,
+    }
+  if (lostChains.length > 0)
+    yield {
+      alarm: 'certificate',
+      reason: 'chain-lost',
+      text: `a renewed certificate has lost its chain: ${[...new Set(lostChains)].join('; ')}`,
+      remedy: chainRemedy,
     }
   yield* expiryAlarms(expiries, remedies.listener, wallMs)
   yield* expiryAlarms(cluster, remedies.cluster, wallMs)

@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream'
 import { createSecureContext, type SecureContext, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import type { ByteStream } from '../../host.ts'
 import { type RevocationList, revocationLists } from '../identity/certificates.ts'
+import { chainWarnings } from './chains.ts'
 import { tlsErrorText } from './error-text.ts'
 
 /** A file of the TLS settings: its path, for messages, and its text when the configuration was loaded. */
@@ -84,7 +85,7 @@ export class TlsContexts {
   static async open(settings: TlsSettings, nowMs: number): Promise<TlsContexts> {
     checkCiphers(settings)
     const pairs = [settings, ...(settings.sni ?? [])]
-    const warnings = pairs.flatMap((pair) => checkPair(pair, nowMs))
+    const warnings = pairs.flatMap((pair) => [...checkPair(pair, nowMs), ...chainWarnings(pair, settings)])
     return new TlsContexts(settings, warnings, await checkLists(settings, nowMs, warnings))
   }
 

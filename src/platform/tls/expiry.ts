@@ -29,9 +29,14 @@ export function lastExpiryIn(authorities: PemFile): Expiry[] {
     .slice(0, 1)
 }
 
-export function expiriesIn({ file, pem }: PemFile): Expiry[] {
+export function expiriesIn(file: PemFile): Expiry[] {
+  return certificatesIn(file).flatMap((certificate) => attempt(() => expiryOf(file.file, certificate)) ?? [])
+}
+
+/** Skips those that cannot be read. */
+export function certificatesIn({ pem }: PemFile): X509Certificate[] {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []
-  return blocks.flatMap((block) => attempt(() => expiryOf(file, new X509Certificate(block))) ?? [])
+  return blocks.flatMap((block) => attempt(() => new X509Certificate(block)) ?? [])
 }
 
 function expiryOf(file: string, certificate: X509Certificate): Expiry {

@@ -17,7 +17,7 @@ const current = await datedCertificate('current', -1, 89, authority)
 const renewed = await datedCertificate('renewed', 0, 90, authority)
 
 function alarmsFor(settings: TlsSettings): string[] {
-  const listeners = { expiries: [...expiriesOf(settings), ...expiriesOf(settings)], renewalFaults: [] }
+  const listeners = { expiries: [...expiriesOf(settings), ...expiriesOf(settings)], renewalFaults: [], lostChains: [] }
   return Array.from(certificateAlarms({ listeners, cluster: [] }, Date.now()), ({ alarm, text }) => `${alarm}: ${text}`)
 }
 
@@ -149,6 +149,21 @@ test.for(['wss', 'kafkas'])('a renewal of %s in two steps raises no alarm', { ta
   expect(command.err.text).not.toContain('an alarm has begun')
   write('key', current.key)
   await expect.poll(check, patient).toContain('is not the private key')
+})
+
+test('a renewal without the intermediate certificate raises an alarm until the chain is back', async () => {
+  const { at, write, run, alarms, check } = await startTls()
+  const intermediate = await datedCertificate('intermediate', -1, 500, authority)
+  const { cert, key } = await datedCertificate('broker', -1, 89, intermediate)
+  write('key', key)
+  write('cert', `${cert}\n${intermediate.cert}`)
+  expect([(await run('config', 'reload')).code, await alarms()]).toEqual([0, ''])
+  write('cert', cert)
+  await expect.poll(check, patient).toContain(`${at('cert')} lacks the intermediate certificate CN=intermediate`)
+  await run('config', 'reload')
+  expect(await alarms()).toContain('lacks the intermediate')
+  write('cert', `${cert}\n${intermediate.cert}`)
+  await expect.poll(check, patient).toBe('')
 })
 
 test('a reload that cannot load TLS files raises the alarm at once', async () => {
