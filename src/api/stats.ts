@@ -22,7 +22,11 @@ export const statsContract = contractOf(paths.stats, () => ({
   tenants: {
     summary: 'Figures of each tenant on the node',
     scope: 'read',
-    answer: z.object({ forgotten: int, tenants: z.array(tenant) }),
+    answer: z.object({
+      forgotten: int,
+      tenants: z.array(tenant),
+      configured: z.array(z.string()).optional().describe('The names in the section `tenants`, which can include `*`.'),
+    }),
   },
   refusals: {
     summary: 'Refused connections and log-ins by reason',

@@ -110,6 +110,11 @@ export class Tenants {
     return this.#configured.named.keys()
   }
 
+  /** Whether the configuration has the tenant `*`. */
+  get acceptsOthers(): boolean {
+    return this.#configured.others !== undefined
+  }
+
   *known(): Generator<Tenant, void, void> {
     yield* this.#active.values()
     yield* this.#idle.values()

@@ -23,6 +23,8 @@ export interface TenantReport {
   readonly forgotten: number
   /** By name. */
   readonly tenants: readonly TenantStats[]
+  /** The names in the section `tenants`, which can include `*`. */
+  readonly configured: readonly string[]
 }
 
 /** The figures of all tenants that the configuration names or that have had sessions or retained messages here. */
@@ -34,7 +36,11 @@ export function tenantStats(tenants: Tenants, retained: RetainedStore): TenantRe
     ...Array.from(retained.tenantPrefixes(), (tenantPrefix) => TenantTopicPrefix.tenantOf(tenantPrefix)),
   ])
   const rows = [...names].sort().map((name) => statsOf(name, known.get(name), retained))
-  return { forgotten: tenants.forgotten, tenants: rows }
+  return {
+    forgotten: tenants.forgotten,
+    tenants: rows,
+    configured: [...tenants.named, ...(tenants.acceptsOthers ? ['*'] : [])],
+  }
 }
 
 /** The figures of up to `maxTenants` tenants: those with the most messages since the start. */

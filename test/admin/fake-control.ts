@@ -23,7 +23,7 @@ export function fakeTenants(): TenantReport {
     },
     { tenant: 'south', ...nothing, ...silent },
   ]
-  return { forgotten: 1, tenants }
+  return { forgotten: 1, tenants, configured: ['north', 'south'] }
 }
 
 /** A fake cluster of three nodes: `c` is dead and 1,200 messages are queued for it. */

@@ -1,8 +1,10 @@
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { temporaryFolder } from '../support/broker.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { hash } from '../support/stored-access.ts'
+import { startAdministered } from './administered.ts'
 import { Godwit, godwit } from './godwit.ts'
 
 const fault = 'tenant "north" is not in the configuration'
@@ -47,4 +49,26 @@ test('commands and the broker name a user whose tenant is not configured', async
   // The broker has not read this yet.
   configure('tenants: { north: {} }')
   expect((await run('users', 'import', csv)).err).toContain(`"fan" and 1 more cannot log in: ${fault}`)
+})
+
+test.each([
+  ['{ south: {} }', true],
+  ['{ north: {} }', false],
+  ["{ '*': {} }", false],
+])('with the tenants %s, commands that store something for north warn: %s', async (named, warns) => {
+  const { auth, tenants } = new AuthFiles().config(`auth: { stored: true }\ntenants: ${named}`)
+  const { run } = await startAdministered({ config: { auth, tenants } })
+  const messages = join(temporaryFolder(), 'messages.jsonl')
+  writeFileSync(messages, '{"topic":"a","payload":"1"}\n')
+  for (const line of [
+    'queues add jobs@north',
+    'streams add log@north',
+    'bans add --client lamp --tenant north',
+    'retained set a 1 --tenant north',
+    `retained import ${messages} --tenant north`,
+  ]) {
+    const { code, err } = await run(line.split(' '))
+    expect([code, err.includes(`warning: ${fault}`)], `${line}: ${err}`).toEqual([0, warns])
+  }
+  expect((await run(['queues', 'add', 'jobs'])).err).not.toContain('warning')
 })

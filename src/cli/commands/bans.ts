@@ -2,8 +2,9 @@ import type { Command } from 'commander'
 import { type BanTarget, banTargetText } from '../../access/bans/bans.ts'
 import type { BanItem, LoopItem } from '../../api/bans.ts'
 import { api } from '../../api/index.ts'
-import { adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
+import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
+import { warnOfUnknownTenant } from '../support/admin/unknown-tenant.ts'
 import { commandGroup, duration } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
 import { type Column, numbers } from '../support/output.ts'
@@ -47,12 +48,15 @@ export function bansCommand(io: Io): Command {
         .addHelpText('after', addHelp)
         .action(
           async (flags: TargetFlags & { readonly for?: number; readonly reason?: string; readonly literal?: true }) => {
-            const ban = await callAdmin(flags, io, api.bans.add, {
-              ...targetOf(flags),
+            const target = targetOf(flags)
+            const client = await AdminClient.of(flags, io.env)
+            const ban = await client.call(api.bans.add, {
+              ...target,
               seconds: flags.for,
               reason: flags.reason,
               literal: flags.literal,
             })
+            await warnOfUnknownTenant(client, target.tenant, io)
             note(io, `banned ${escapeControls(banTargetText(ban))} until ${ban.expiresAt ?? 'the ban is removed'}`)
             if (ban.note) note(io, escapeControls(ban.note))
           },

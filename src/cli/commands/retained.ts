@@ -5,6 +5,7 @@ import type { RetainedItem, RetainedSearch } from '../../api/retained.ts'
 import type { QoS } from '../../message/topic.ts'
 import { AdminClient, adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
+import { warnOfUnknownTenant } from '../support/admin/unknown-tenant.ts'
 import { confirm } from '../support/confirm.ts'
 import { commandGroup, duration, integer, qos, topicFilter, topicName } from '../support/flags.ts'
 import { wholeInput } from '../support/input.ts'
@@ -139,6 +140,7 @@ function setCommand(io: Io): Command {
         qos: flags.qos,
         properties,
       })
+      await warnOfUnknownTenant(client, tenant, io)
       note(io, `${escapeControls(topic)} was set`)
     })
 }
@@ -208,6 +210,7 @@ function importCommand(io: Io): Command {
         },
         send: (messages, options) => client.call(api.messages.publish, { messages, ...options }, Infinity),
       }
+      await warnOfUnknownTenant(client, flags.tenant, io)
       await importMessages(file, target, flags, io)
     })
 }

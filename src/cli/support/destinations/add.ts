@@ -11,6 +11,7 @@ import {
 import { flagName, unitOfKey } from '../../../api/units.ts'
 import { filterWarnings } from '../../../config/filter-warnings.ts'
 import { AdminClient, type AdminFlags, AdminRefusal } from '../admin/client.ts'
+import { warnOfUnknownTenant } from '../admin/unknown-tenant.ts'
 import { note, usageError, type Io } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
 import { destinationCommand } from './command.ts'
@@ -55,12 +56,11 @@ async function add(kind: DestinationKind, name: string, flags: AddDestinationFla
   for (const [[, , key], warning] of filterWarnings({ [`${kind}s`]: { settings } }, 'repeat the flag'))
     note(io, `warning: --${String(key)}: ${escapeControls(warning)}`)
   const { node, state, partitions } = await client.call(routes.set, { ...plainSettings(settings), name })
+  const [ownName, tenant] = name.split('@')
+  await warnOfUnknownTenant(client, tenant, io)
   if (state === 'pending')
     return note(io, `${kind} ${name} waits for a majority of the nodes; until then its messages are kept`)
-  note(
-    io,
-    `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${name.split('@')[0]!}`,
-  )
+  note(io, `${kind} ${name} was ${before ? 'changed' : 'created'}; consumers subscribe to $${kind}/${ownName}`)
   // A queue that a client has created has this policy, although no operator has chosen it.
   if (kind === 'queue' && flags.overflow === undefined && settings.overflow === 'drop-oldest')
     note(io, 'it still drops its oldest messages when it is full; --unset overflow max-bytes gives it the defaults')
