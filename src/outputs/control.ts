@@ -32,6 +32,8 @@ export interface OutputStats {
   readonly problem: string | undefined
   /** `problem` with the words of the target, which may quote a payload. */
   readonly fullProblem?: string | undefined
+  /** It is `blocked` by the state of the cluster or the replica, not by its target. */
+  readonly isHeldBack?: boolean | undefined
   /** A fault that does not stop the sending, such as a subscription of a bridge that was refused. */
   readonly warning?: string | undefined
   /** Most of the last messages have not arrived. Also set while an attempt fails. */

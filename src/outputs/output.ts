@@ -141,7 +141,8 @@ export class LocalOutput implements HostedOutput {
     const state = this.#state()
     const { degradation, fields } = reader?.outcomes ?? {}
     const cause = failure ?? (state === 'degraded' ? degradation : undefined)
-    const problem = cause?.summary ?? cause?.why ?? (state === 'blocked' ? this.#stoppedBy : undefined)
+    const isHeldBack = state === 'blocked' && cause === undefined
+    const problem = isHeldBack ? this.#stoppedBy : (cause?.summary ?? cause?.why)
     const obstacle = this.isRunning ? this.source.others.obstacle() : undefined
     const warnings = [shareWarning(this.source.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
     const warning = warnings.filter(Boolean).join('; ') || undefined
@@ -158,6 +159,7 @@ export class LocalOutput implements HostedOutput {
       ...lag,
       problem,
       fullProblem: cause?.why,
+      isHeldBack,
       warning,
       failingMs,
       degradation,

@@ -40,6 +40,10 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
 const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
 const abandonedRemedy = 'nobody had read the queue: define it in the configuration, or raise limits.unusedSeconds'
 const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
+/** An output that reads a stream has no buffer to which a dead letter could return. */
+const rewindRemedy =
+  'list them with godwit dlq ls --output NAME, remove the cause, send the messages again with godwit outputs rewind NAME, ' +
+  'and then use godwit dlq rm'
 
 /** Alarms for dropped messages and dead letters. A message that is not lost costs nothing here. */
 export class LossAlarms {
@@ -124,10 +128,16 @@ export class LossAlarms {
         alarm: 'dead-letters',
         reason,
         names,
-        remedy: replayRemedy.replace('dlq ls', () => `dlq ls${listFlag(names)}`),
+        remedy: this.#letterRemedy(names),
         text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason}), ${waiting} waiting`,
       }
     })
+  }
+
+  #letterRemedy(names: AlarmNames): string {
+    const output = outputOfAddress(names.source ?? '')
+    if (output !== undefined && this.#node.outputs.configured.get(output)?.stream !== undefined) return rewindRemedy
+    return replayRemedy.replace('dlq ls', () => `dlq ls${listFlag(names)}`)
   }
 
   #waitingFor(key: string, isOfSource: boolean): number {

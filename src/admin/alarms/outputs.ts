@@ -57,8 +57,9 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
     yield {
       alarm: 'output-blocked',
       text: `output ${name} is blocked, with ${waiting} waiting: ${problem}`,
-      remedy:
-        'correct the destination, or the configuration and reload; godwit outputs resume NAME tries again at once',
+      remedy: stats.isHeldBack
+        ? 'the output continues by itself when that cause is removed; godwit cluster status shows the nodes'
+        : 'correct the destination, or the configuration and reload; godwit outputs resume NAME tries again at once',
     }
   else if (state !== 'paused' && stats.failingMs >= failingMs)
     yield {
@@ -67,13 +68,14 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       remedy: 'start the destination, or check the network; the output continues by itself',
     }
   const { degradation } = stats
+  const resend = stats.stream === undefined ? 'godwit dlq replay --output NAME' : 'godwit outputs rewind NAME'
   if (degradation !== undefined && state !== 'paused' && state !== 'blocked')
     yield {
       alarm: 'output-degraded',
       reason: degradation.hasLetters ? 'output-rejected' : 'skipped',
       text: `output ${name} is degraded: ${degradation.summary}${degradation.hasLetters ? `; see godwit dlq ls --output ${name}` : ''}`,
       remedy: degradation.hasLetters
-        ? 'godwit outputs show NAME has the last error; remove the cause, and use godwit dlq replay --output NAME'
+        ? `godwit outputs show NAME has the last error; remove the cause, and use ${resend}`
         : 'godwit outputs test NAME --from earliest shows why; correct the output, reload, and rewind it',
     }
   const absent = absentWarning(name, stats.missingFields)

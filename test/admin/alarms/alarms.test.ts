@@ -1,5 +1,5 @@
 // @run slow
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { maxPerKind } from '../../../src/admin/alarms/alarm.ts'
 import { sessionKey } from '../../../src/sessions/client-key.ts'
 import { losses } from '../../../src/sessions/losses.ts'
@@ -8,6 +8,7 @@ import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
+import { ScriptedSink, scriptedOutput } from '../outputs/kit.ts'
 import { alarmsAt, offline, patient, destinations, subscribed, useClock, useCluster } from './kit.ts'
 
 const textsAt = async (broker: TestBroker): Promise<string[]> => (await alarmsAt(broker)).map(({ text }) => text)
@@ -205,4 +206,35 @@ test('a new node that reaches no address of join has an alarm', { tags: ['full']
     pass(2)
     expect((await godwit(['check', 'alarms', '--data', data])).out).toContain('no address of cluster.join')
   }, patient)
+})
+
+describe('the remedies for an output', () => {
+  const remediesAt = async (broker: TestBroker) => (await alarmsAt(broker)).map(({ alarm, remedy }) => [alarm, remedy])
+
+  test.each([
+    ['a buffer', {}, /dlq replay/],
+    ['a stream', { stream: 's', filters: [] }, /^(?!.*replay).*outputs rewind/],
+  ])('with dead letters from %s', async (_, source, advice) => {
+    const outputs = [scriptedOutput(new ScriptedSink(), source)]
+    const config = { durability: 'fsync', outputs, ...destinations({ '$stream/s': { filter: 'plant/#' } }) } as const
+    const broker = await startBroker({ config })
+    await expect.poll(() => broker.node.api.call('GET', '/v1/outputs/readings')).toMatchObject({ state: 'running' })
+    await publish(broker, 'plant/1', 'bad', 'bad', 'bad')
+    await expect
+      .poll(() => remediesAt(broker), patient)
+      .toEqual([
+        ['output-degraded', expect.stringMatching(advice)],
+        ['dead-letters', expect.stringMatching(advice)],
+      ])
+  })
+
+  test('whose node reaches no majority', { tags: ['full'] }, async () => {
+    const broker = await startBroker({ config: { outputs: [scriptedOutput(new ScriptedSink())] } })
+    await expect.poll(() => broker.node.api.call('GET', '/v1/outputs/readings')).toMatchObject({ state: 'running' })
+    const risk = vi.spyOn(broker.node.broker.parts.cluster.leases, 'risk').mockReturnValue('no majority')
+    onTestFinished(() => risk.mockRestore())
+    await expect
+      .poll(() => remediesAt(broker), patient)
+      .toEqual([['output-blocked', expect.stringContaining('godwit cluster status')]])
+  })
 })
