@@ -89,11 +89,14 @@ test('commands find the mistakes of ./godwit.yaml, or warn that it is not used',
     ['config check --log-level warn', { GODWIT_DATA: 'elsewhere' }, 'GODWIT_DATA'],
     ['config check --log-level warn', { GODWIT_CONFIG: 'other.yaml' }, 'GODWIT_CONFIG'],
     ['config check -c other.yaml', {}, '--config'],
-    ['status --data elsewhere', {}, '--data'],
     ['users ls --file more.yaml', {}, '--file'],
   ] as const)
     expect((await run(line, variables)).err, line).toContain(`warning: ./godwit.yaml is not used, because ${cause} is`)
-  expect((await run('status --data state')).err).not.toContain('warning')
+  for (const line of ['status', 'config reload', 'users ls --stored', 'acl ls --stored', 'defs export --stored']) {
+    expect((await run(`${line} --data elsewhere`)).err, line).not.toContain('warning')
+    const { err } = await run(line, { GODWIT_DATA: 'elsewhere' })
+    expect(err, line).toContain('warning: GODWIT_DATA selects the broker, not ./godwit.yaml')
+  }
   expect((await run('config check other.yaml')).err).toBe('other.yaml is valid\n')
   expect((await run('config check -c godwit.yaml')).err).not.toContain('warning')
 })

@@ -43,7 +43,7 @@ export function aclCommand(io: Io): Command {
 const configOption = (): ConfigOption =>
   new ConfigOption('configuration file with the rules', (flags, env) =>
     namesStore(flags) ? otherBroker(flags, env) : anyOf('--acl-file')(flags, env),
-  )
+  ).locatingIf(namesStore)
 const aclFileHelp = 'acl_file of Mosquitto, instead of a configuration file'
 const dryRunHelp = 'print the new file instead of saving it; with --stored, show which clients would be affected'
 const ruleNumber = integer(1, 1_000_000_000)

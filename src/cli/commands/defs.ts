@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
+import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
 import { ConfigOption } from '../support/config-option.ts'
 import { applyHelp, commandGroup } from '../support/flags.ts'
 import { showFlags, type ShowFlags } from '../support/output.ts'
@@ -23,7 +23,7 @@ export function defsCommand(io: Io): Command {
 function command(name: string, description: string): Command {
   return storeFlags(new Command(name))
     .description(description)
-    .addOption(new ConfigOption('configuration file of the broker', otherBroker))
+    .addOption(new ConfigOption('configuration file of the broker', otherBroker).locatingIf(namesStore))
 }
 
 const exportHelp = `

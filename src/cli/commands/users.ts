@@ -56,7 +56,7 @@ function command(name: string, description: string): Command {
   return storeFlags(new Command(name))
     .description(description)
     .option('--file <file>', 'users file (default: GODWIT_USERS_FILE)')
-    .addOption(new ConfigOption('configuration file of the broker', otherUsersFile))
+    .addOption(new ConfigOption('configuration file of the broker', otherUsersFile).locatingIf(namesStore))
 }
 
 function changingCommand(name: string, description: string): Command {

@@ -2,7 +2,6 @@ import { lstatSync, readdirSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { attempt } from '../../util/attempt.ts'
-import { isSameDirectory } from '../../platform/files/same-path.ts'
 import { type Io, note } from './io.ts'
 
 const usualName = 'godwit.yaml'
@@ -34,11 +33,19 @@ export class ConfigOption extends Option {
   readonly alternative: Alternative
   /** The file only supplies defaults for `--data`, `--token-file`, `--admin` and `--cluster`. */
   readonly locates: boolean
+  /** Whether these flags make another command use the file only to find the broker. */
+  locatesWith: (flags: GivenOptions) => boolean = () => false
 
   constructor(description: string, alternative: Alternative = () => undefined, locates = false) {
     super('-c, --config <file>', `${description} (default: GODWIT_CONFIG, or else ./${usualName})`)
     this.alternative = alternative
     this.locates = locates
+  }
+
+  /** For a command that works either on files or on the store of a running broker. */
+  locatingIf(usesStore: (flags: GivenOptions) => boolean): this {
+    this.locatesWith = usesStore
+    return this
   }
 
   /** For a command in which `-c` has another meaning. */
@@ -76,11 +83,13 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
   const alternative = flags.config === undefined ? await option.alternative(flags, io.env) : undefined
   const named = flags.config ?? inVariable
   const usesLocal = named === undefined ? alternative === undefined : hasLocal && resolve(named) === resolve(localFile)
-  const isSameNode = hasLocal && option.locates && (await isLocalData(localFile, flags.data, io.env))
-  if (hasLocal && !usesLocal && !isSameNode) {
+  if (hasLocal && !usesLocal) {
     const cause = alternative ?? (flags.config === undefined ? 'GODWIT_CONFIG' : '--config')
     const advice = named === undefined ? `; to use it, add --config ${basename(localFile)}` : ''
-    note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
+    const onlyLocates = option.locates || option.locatesWith(flags)
+    if (!onlyLocates) note(io, `warning: ${localFile} is not used, because ${cause} is given${advice}`)
+    // A flag shows which broker is meant, but a variable or a context is easily forgotten.
+    else if (!cause.startsWith('--')) note(io, `warning: ${cause} selects the broker, not ${localFile}${advice}`)
   }
   if (alternative !== undefined) return
   if (named === undefined) {
@@ -94,11 +103,4 @@ export async function chooseConfig(command: Command, io: Io): Promise<void> {
       if (flags[key] === undefined && command.options.some((one) => one.attributeName() === key))
         command.setOptionValueWithSource(key, value, 'config')
   } else if (named === undefined) command.setOptionValueWithSource('config', localFile, 'default')
-}
-
-/** With the data directory of the local file, a command reaches the same node without the file. */
-async function isLocalData(localFile: string, data: string | undefined, env: Io['env']): Promise<boolean> {
-  if (data === undefined) return false
-  const { defaultsFrom } = await import('../commands/config/location.ts')
-  return attempt(() => isSameDirectory(defaultsFrom(localFile, {}, env).data, data)) ?? false
 }
