@@ -175,7 +175,7 @@ export function noSuchDestination(address: string): MqttError {
   return new MqttError(
     Reason.topicFilterInvalid,
     'MQTT-3.9.3',
-    `${address} does not exist; ${address}/FILTER creates it`,
+    `${address} does not exist; ${shownAddress(address)}/FILTER creates it`,
     { remedy: remedies.noDestination },
   )
 }

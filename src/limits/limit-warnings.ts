@@ -1,5 +1,6 @@
 import type { Clock, Log } from '../host.ts'
 import type { Message } from '../message/message.ts'
+import { remedies } from '../message/remedies.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
@@ -59,10 +60,21 @@ export class LimitWarnings {
     return key
   }
 
-  /** The client never sees the message, so only the broker's log can say why a queue or stream does not go on. */
-  notConsumed({ clientId }: Pick<Session, 'clientId'>, { topic }: Message, reason: 'not-allowed' | 'too-large'): void {
+  /** The client never sees the message, so only the log and the events can say why a queue or stream does not go on. */
+  notConsumed(
+    session: Pick<Session, 'clientId' | 'rights'>,
+    { topic }: Message,
+    reason: 'not-allowed' | 'too-large',
+  ): void {
+    const { clientId } = session
     this.#consumers.log(clientId, (more) => {
-      const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, ...more }
+      // `not-allowed` is also the reason for a message that does not match the consumer's filter, which has its own event.
+      const remedy = session.rights?.receives(topic) === false ? remedies.receive : undefined
+      if (remedy !== undefined) {
+        const text = 'a consumer may not receive the topic of a message in its queue or stream'
+        this.#parts.events.subscriptionWarning(clientId, topic.shown, text, remedy)
+      }
+      const fields = { client: clientIdOf(clientId), topic: topic.shown, reason, remedy, ...more }
       this.#parts.log.warn(fields, 'a consumer cannot get a message of its queue or stream')
     })
   }

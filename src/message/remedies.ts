@@ -2,8 +2,10 @@ import { Reason, type Refusal } from './reason.ts'
 
 const reload = 'then run godwit config reload'
 const raise = (key: string): string => `raise ${key}, ${reload}`
-const allow = (actions: string): string =>
-  `allow it with godwit acl set allow ${actions} TOPIC --user USER, or in the acl_file of Mosquitto; godwit acl test shows the deciding rule`
+const allow = (actions: string, topic = 'TOPIC'): string =>
+  `allow it with godwit acl set allow ${actions} ${topic} --user USER, or in the acl_file of Mosquitto; godwit acl test shows the deciding rule`
+const consumerRules =
+  'ADDRESS is $queue/NAME or $stream/NAME, and the consumer also needs receive for the topics of the messages'
 
 /**
  * The configuration key or the command that changes the outcome of a refusal. The texts have placeholders instead of the names that
@@ -36,6 +38,10 @@ export const remedies = {
   retain: allow('publish,retain'),
   will: allow('publish,retain,will'),
   subscribe: allow('subscribe,receive'),
+  shared: `${allow('subscribe,shared,receive')}. TOPIC is the filter without $share/GROUP/`,
+  consume: `${allow('subscribe', 'ADDRESS')}. ${consumerRules}`,
+  consumeInGroup: `${allow('subscribe,shared', 'ADDRESS')}. ${consumerRules}`,
+  receive: `${allow('receive')}. TOPIC must match the topics of the messages, not the name of the queue or stream`,
   deniedByRule: 'find the deciding rule with godwit acl test, and remove it with godwit acl rm',
   reservedTopic: 'let the client use a topic that does not begin with $; godwit acl test checks a topic',
   // Limits.

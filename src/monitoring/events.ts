@@ -30,7 +30,7 @@ export interface BrokerEvent {
   readonly reason?: string | undefined
   /** For refusals and disconnects by the broker: the cause as a sentence, with the value at fault. */
   readonly detail?: string | undefined
-  /** For the same events: the configuration key or the command that changes the outcome. */
+  /** For the same events, and some warnings: the configuration key or the command that changes the outcome. */
   readonly remedy?: string | undefined
   /** How often it happened: the repetitions of an event within a second are one more event. */
   readonly count: number
@@ -153,9 +153,9 @@ export class EventLog {
   }
 
   /** A subscription is accepted, but does not do what its client probably expects. @param key session key */
-  subscriptionWarning(key: string, topic: string, reason: string): void {
+  subscriptionWarning(key: string, topic: string, reason: string, remedy?: string): void {
     if (this.#isRepeated('warning', key, reason, topic)) return
-    const common = { client: clientIdOf(key), tenant: tenantOf(key), topic, reason }
+    const common = { client: clientIdOf(key), tenant: tenantOf(key), topic, reason, remedy }
     this.#addFirst(key, topic, { type: 'warning', packet: 'SUBSCRIBE', ...common })
   }
 

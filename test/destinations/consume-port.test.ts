@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { Denied } from '../../src/access/hooks.ts'
 import { type Action, compileRules } from '../../src/access/rules/rules.ts'
 import type { Broker } from '../../src/broker/broker.ts'
+import { noSuchDestination } from '../../src/destinations/address.ts'
 import { Outcome, type Ticket } from '../../src/destinations/consumer.ts'
 import type { ConsumeRequest } from '../../src/destinations/consumers/consume-port.ts'
 import type { FeedLink } from '../../src/destinations/consumers/feed.ts'
@@ -62,6 +63,9 @@ test.each([
   server.advance(100)
   expect(consumer.seen).toEqual(['t/1 1'])
   expect([broker.ledger.delivered - delivered, broker.ledger.lost['not-allowed']]).toEqual([1, lost])
+  const warning = { topic: 't/0', remedy: expect.stringContaining('acl set allow receive TOPIC') as string }
+  expect(broker.parts.events.read({ type: 'warning', limit: 9 }).events).toMatchObject([warning])
+  expect(server.log.at(-1)?.fields).toMatchObject(warning)
   broker.checkInvariants()
 })
 
@@ -118,6 +122,10 @@ test('a consumer reads only the queue of its tenant, on any node', () => {
   cluster.run(500)
   expect(own.map(({ seen }) => seen)).toEqual([['t/a '], ['t/a ']])
   for (const other of others) expect([other.answer, other.seen]).toEqual([Reason.topicFilterInvalid, []])
+})
+
+test('the advice for a missing queue of a tenant has the filter as its clients write it', () => {
+  expect(noSuchDestination('$queue/q@north').message).toBe('$queue/q@north does not exist; $queue/q/FILTER creates it')
 })
 
 test.each([

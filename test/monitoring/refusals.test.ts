@@ -406,9 +406,20 @@ describe('with users and rules', () => {
   test('a subscription and a message', async () => {
     const { broker } = await start()
     const client = await logIn(broker, right)
-    client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'a/#', qos: 0 }] })
-    await client.next()
-    expectReport(broker, { user: 'ann', topic: 'a/#', remedy: containing('acl set allow subscribe,receive') })
+    for (const [topic, remedy] of [
+      ['a/#', 'allow subscribe,receive TOPIC'],
+      ['$share/g/a/#', 'allow subscribe,shared,receive TOPIC'],
+      ['$queue/q', 'allow subscribe ADDRESS'],
+      ['$share/$queue:q/a/#', 'allow subscribe ADDRESS'],
+      ['$share/g/$stream/s', 'allow subscribe,shared ADDRESS'],
+      ['$share/$stream:s:g/a/#', 'allow subscribe,shared ADDRESS'],
+    ] as const) {
+      client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 0 }] })
+      await client.next()
+      const { events } = broker.node.broker.parts.events.read({ type: 'refused', limit: 1 })
+      expect(events).toMatchObject([{ user: 'ann', topic, remedy: containing(remedy) }])
+      if (topic === 'a/#') expectReport(broker, { user: 'ann', topic, remedy: containing(remedy) })
+    }
     client.send({ cmd: 'publish', topic: 'own', payload: '', qos: 1, messageId: 2, retain: true, dup: false })
     await client.next()
     expectReport(broker, { user: 'ann', topic: 'own', remedy: containing('acl set allow publish,retain') })

@@ -33,12 +33,18 @@ interface RulesInUse {
 
 export const openToAll: PolicySet = { policies: [], named: (user) => ({ user }) }
 
+const notSubscribed = (remedy: string): MqttError =>
+  denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedy)
+
 /** Shared, because a client may be refused a million times. */
 export const notAllowed = {
   publish: denial('MQTT-3.3.5-2', 'no permission to publish to this topic', remedies.publish),
   retain: denial('MQTT-3.3.5-2', 'no permission to publish to this topic and retain it', remedies.retain),
   will: denial('MQTT-3.1.4-2', 'no permission to leave this will', remedies.will),
-  subscribe: denial('MQTT-3.9.3', 'no permission to subscribe to this filter', remedies.subscribe),
+  subscribe: notSubscribed(remedies.subscribe),
+  shared: notSubscribed(remedies.shared),
+  consume: notSubscribed(remedies.consume),
+  consumeInGroup: notSubscribed(remedies.consumeInGroup),
 }
 
 function denial(clause: string, why: string, remedy: string): MqttError {

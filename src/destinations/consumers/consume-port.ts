@@ -1,4 +1,3 @@
-import { notAllowed } from '../../access/authorization/authorization.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { checkClient, type Peer } from '../../connections/peer.ts'
 import { assert, MqttError, Reason } from '../../message/reason.ts'
@@ -12,6 +11,7 @@ import { OffsetReader } from './offset-reader.ts'
 import { CheckedTarget, type PeerFeedParts, PeerFeeds, type ProtocolConsumer } from './peer-feeds.ts'
 import {
   authorizeFilters,
+  consumeDenial,
   countRefusedFilter,
   type FilterToCheck,
   maxGroupChars,
@@ -100,10 +100,10 @@ export class ConsumePort {
     consumer: ProtocolConsumer,
     opened: FeedOpened,
   ): Feed | undefined {
-    if (!mayConsume(peer, filter)) return void opened(notAllowed.subscribe)
-    const own = this.feedsOf(peer)
     const destination = destinationOf(filter)!
     const { address, group } = destination
+    if (!mayConsume(peer, filter)) return void opened(consumeDenial(group))
+    const own = this.feedsOf(peer)
     const { clientId: client, owner } = peer.session!
     const request = { ...options, address, group, client, owner, node: this.#destinations.self }
     const target = new CheckedTarget(this.#parts, own, consumer, isShared(destination))
@@ -208,7 +208,7 @@ export class ConsumePort {
         else
           peer.close(Reason.notAuthorized, 'may no longer read a queue or stream', {
             topic: deniedFilter,
-            remedy: remedies.subscribe,
+            remedy: destinationOf(deniedFilter)?.group === undefined ? remedies.consume : remedies.consumeInGroup,
           })
       })
     }

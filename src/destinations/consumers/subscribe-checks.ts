@@ -125,11 +125,19 @@ export function subscribeDenial({ rights, hasTenant }: Permitted, parsed: Parsed
   if (isTenantTopic(parsed.filter) || (topics !== undefined && isReservedFilter(topics, hasTenant)))
     return reservedFilter
   if (rights === undefined) return undefined
-  for (const { filter, group } of neededFilters(parsed)) {
-    const isAllowed = destination ? rights.mayConsume(filter, group) : rights.mayFilter(filter, group !== undefined)
-    if (!isAllowed) return destination && filter !== destination.address ? mayNotCreate : notAllowed.subscribe
+  if (destination === undefined) {
+    const isShared = parsed.group !== undefined
+    if (rights.mayFilter(parsed.filter, isShared)) return undefined
+    return isShared ? notAllowed.shared : notAllowed.subscribe
   }
+  for (const { filter, group } of neededFilters(parsed))
+    if (!rights.mayConsume(filter, group)) return filter === destination.address ? consumeDenial(group) : mayNotCreate
   return undefined
+}
+
+/** For a client that may not read a queue or stream. */
+export function consumeDenial(group: string | undefined): MqttError {
+  return group === undefined ? notAllowed.consume : notAllowed.consumeInGroup
 }
 
 /** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters, certificates and events. */

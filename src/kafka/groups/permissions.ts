@@ -7,6 +7,7 @@ import {
   type FilterToCheck,
 } from '../../destinations/consumers/subscribe-checks.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
+import { remedies } from '../../message/remedies.ts'
 import { parseFilter } from '../../message/topic.ts'
 import { inOrder } from '../../util/in-order.ts'
 import type { KafkaContext } from '../api.ts'
@@ -23,6 +24,7 @@ const deniedToMember = new MqttError(
   Reason.notAuthorized,
   'godwit',
   'another user in the group may not read this topic',
+  { remedy: remedies.consumeInGroup },
 )
 
 /**
@@ -85,7 +87,7 @@ export function qualifyingTopics(
   deniedTopics(context, peer, group, all, 'filter', (denied) => {
     const found = all.find((name) => !denied.has(name) && topics.baseOf(peer, name) !== undefined)
     if (found !== undefined) return then([found])
-    countRefusedFilter(broker.parts, peer, `$share/${shareName}/$stream/+`, notAllowed.subscribe)
+    countRefusedFilter(broker.parts, peer, `$share/${shareName}/$stream/+`, notAllowed.consumeInGroup)
     then(undefined)
   })
 }
