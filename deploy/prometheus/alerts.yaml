@@ -175,15 +175,15 @@ groups:
           summary: 'An output of {{ $labels.instance }} is blocked'
           description: >-
             Its messages wait on disk. godwit outputs show NAME has the error, such as a wrong password or a missing
-            column. Correct the destination, or the configuration and reload.
+            column. Correct the target, or the configuration and reload.
 
       - alert: GodwitOutputFailing
         expr: godwit_alarms{kind="output-failing"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'The destination of an output of {{ $labels.instance }} keeps failing'
+          summary: 'The target of an output of {{ $labels.instance }} keeps failing'
           description: >-
-            Its messages wait on disk. godwit outputs show NAME has the last error. Start the destination, or check the
+            Its messages wait on disk. godwit outputs show NAME has the last error. Start the target, or check the
             network; the output continues by itself.
 
       - alert: GodwitOutputDegraded
@@ -209,7 +209,7 @@ groups:
         annotations:
           summary: 'The buffer of an output of {{ $labels.instance }} is nearly full'
           description: >-
-            godwit_output_lag_bytes shows which one. Repair or resume the output, make its destination faster, or raise
+            godwit_output_lag_bytes shows which one. Repair or resume the output, make its target faster, or raise
             its maxBytes and reload.
 
       - alert: GodwitOutputRemoved

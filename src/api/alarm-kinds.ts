@@ -16,7 +16,7 @@ export const alarmKinds = {
   'output-blocked': { severity: 'critical', summary: 'an output has an error that only an operator can remove' },
   'certificate-expired': { severity: 'critical', summary: 'a certificate has expired' },
   certificate: { severity: 'warning', summary: 'a certificate expires soon, or its renewal cannot be loaded' },
-  'output-failing': { severity: 'warning', summary: 'the destination of an output keeps failing' },
+  'output-failing': { severity: 'warning', summary: 'the target of an output keeps failing' },
   'output-degraded': { severity: 'warning', summary: 'an output skips or rejects most messages' },
   'output-impaired': { severity: 'warning', summary: 'a part of an output or bridge does not work' },
   'output-filling': { severity: 'warning', summary: 'the buffer of an output is nearly full' },

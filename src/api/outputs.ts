@@ -20,7 +20,7 @@ const summary = z.object({
   name: z.string(),
   node: z.string(),
   kind: z.string().describe(kindsText(outputKindNames)),
-  to: z.string().describe('The destination, without secrets.'),
+  to: z.string().describe('The target, without secrets.'),
   isStored: z.boolean().optional().describe('It was created at run time. Others are changed in the configuration.'),
   filters: z.array(z.string()),
   stream: z.string().optional().describe('The stream that it reads instead of a buffer of its own.'),
@@ -38,7 +38,7 @@ const summary = z.object({
   lastErrorSummary: z
     .string()
     .optional()
-    .describe('`lastError` without the words of the destination, which may quote a payload.'),
+    .describe('`lastError` without the words of the target, which may quote a payload.'),
   warning: z.string().optional().describe('A fault that does not stop the sending, such as a refused subscription.'),
   missingFields: z
     .array(
@@ -75,7 +75,7 @@ const summary = z.object({
   lagSeconds: int.describe('Age of the oldest message that is not confirmed.'),
   maxBytes: int.optional().describe('The limit of its buffer.'),
   isFull: z.boolean().describe('Its buffer refuses messages.'),
-  sent: counter('Messages that the destination has confirmed'),
+  sent: counter('Messages that the target has confirmed'),
   skipped: counter('Messages that did not meet `when`, or that a rewind has skipped'),
   undecided: counter('Those of `skipped` for which `when` has failed, for example without JSON'),
   retries: counter('Attempts that have failed'),
@@ -114,7 +114,7 @@ const preview = z.object({
     z.object({
       offset: int.optional().describe('Of a stored message.'),
       topic: z.string(),
-      result: z.enum(['sent', 'skipped', 'dead-letter']).describe('What would happen, if the destination accepts it.'),
+      result: z.enum(['sent', 'skipped', 'dead-letter']).describe('What would happen, if the target accepts it.'),
       why: z.string().optional(),
       missingFields: z
         .array(z.object({ path: z.string(), suggestion: z.string().optional().describe('The likely spelling.') }))

@@ -114,7 +114,7 @@ const deadLetterItem = z.object({
     .string()
     .optional()
     .describe(
-      'The last error of a job, or why the destination of an output has rejected the message. It may quote the payload, so it needs the scope `operate`.',
+      'The last error of a job, or why the target of an output has rejected the message. It may quote the payload, so it needs the scope `operate`.',
     ),
   worker: z.string().optional().describe('Client id of the consumer at which the last attempt of a job has failed.'),
   publisher: z.object(publisherFields).optional().describe('Who has published a message that an output has rejected.'),

@@ -26,7 +26,7 @@ export type StoredOutput = z.output<typeof stored>
 const connector = z.object({
   name: z.string(),
   kind: z.string().describe(kindsText(outputKindNames.filter((kind) => kind !== 'topic'))),
-  to: z.string().describe('The destination, without secrets.'),
+  to: z.string().describe('The target, without secrets.'),
 })
 export type ConnectorSummary = z.output<typeof connector>
 
@@ -36,7 +36,7 @@ const nodeState = z.object({
   isSettled: z.boolean().describe('The node has stored the revision, and routes messages by it.'),
   unsent: int.optional().describe('If the node has the buffer.'),
   lineage: z.string().optional().describe('Of its buffer. A new output that takes over the buffer keeps it.'),
-  connector: z.string().optional().describe('Equal on nodes whose connector has the same destination.'),
+  connector: z.string().optional().describe('Equal on nodes whose connector has the same target.'),
 })
 export type StoredOutputState = z.output<typeof nodeState>
 
@@ -159,7 +159,7 @@ export const storedOutputContract = contractOf(paths.storedOutputs, () => ({
     ...change,
     summary: 'Removes a stored output; its unsent messages stay until its buffer is deleted',
     parameters,
-    answer: z.object({ unsent: int, warning: z.string().optional().describe('What stays at the destination.') }),
+    answer: z.object({ unsent: int, warning: z.string().optional().describe('What stays at the target.') }),
   },
   propose: {
     summary: 'Proposes the filters, columns and types of an output for a topic',

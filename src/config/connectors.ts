@@ -140,7 +140,7 @@ function definitionOf(name: string, entry: object, place: EntryPlace): OutputDef
   const { data, error } = schema.safeParse(written)
   for (const issue of error?.issues ?? []) {
     const unknown = issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : []
-    const message = unknown.length > 0 ? 'is no setting for this kind of destination' : issue.message
+    const message = unknown.length > 0 ? 'is no setting for this kind of target' : issue.message
     problems.push({ ...place.where([...issue.path.slice(1), ...unknown]), message })
   }
   if (data === undefined) return undefined

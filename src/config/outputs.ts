@@ -36,7 +36,7 @@ const commonShape = {
     .refine((name) => isDestinationName(name) && !name.includes('@'), streamRule)
     .optional()
     .describe('Stream whose messages are sent, in place of `filter`. The output then has no buffer of its own.'),
-  to: z.string(toRule).describe(`The destination: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
+  to: z.string(toRule).describe(`The target: ${outputKinds.map(({ example }) => `\`${example}\``).join(', ')}.`),
   when: condition.optional().describe('Expression that a message must meet to be sent.'),
   each: expression
     .optional()

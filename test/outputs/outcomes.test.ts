@@ -6,7 +6,7 @@ import { RecentOutcomes } from '../../src/outputs/reader/outcomes.ts'
 import { ScriptedSink } from '../admin/outputs/kit.ts'
 import { recordOf } from './payload-record.ts'
 
-/** The sink rejects the payload `bad`, and skips `nothing`. The destination rejects `refused`. */
+/** The sink rejects the payload `bad`, and skips `nothing`. The target rejects `refused`. */
 function output(when?: string) {
   let [nowMs, offset] = [0, 0]
   const ignore = (): void => {}
@@ -28,7 +28,7 @@ function output(when?: string) {
 
 test.for<[when: string | undefined, payloads: string[], summary: RegExp | undefined]>([
   [undefined, ['bad'], /^most messages cannot be converted/],
-  [undefined, ['refused', 'refused', '1'], /^the destination rejects most messages.*: status 400$/],
+  [undefined, ['refused', 'refused', '1'], /^the target rejects most messages.*: status 400$/],
   [undefined, ['bad', 'bad', 'refused', '1'], /^most messages cannot be converted/],
   [undefined, ['nothing'], /^most messages are skipped: they give nothing to send$/],
   [undefined, ['1', 'bad'], undefined],

@@ -79,7 +79,7 @@ class Story {
         this.#outputs.set(machine.name, new Outputs(broker))
         this.#configure(machine)
       },
-      logged: ({ message }) => message.includes('destination') && this.warnings.push(message),
+      logged: ({ message }) => message.includes('the target') && this.warnings.push(message),
     })
     this.cluster.until(() => this.#output !== undefined)
     this.cluster.run(300)

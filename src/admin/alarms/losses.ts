@@ -27,7 +27,7 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
     '(godwit sessions rm ID)',
   'too-large': 'raise the Maximum Packet Size of the client, or publish smaller messages',
   'refused-by-client': 'the client has answered with an error code: see its log',
-  'output-rejected': 'an output could not convert it, or its destination has rejected it: see godwit dlq show',
+  'output-rejected': 'an output could not convert it, or its target has rejected it: see godwit dlq show',
   'session-ended':
     'unless the session was deleted on purpose, let the client connect without Clean Start and with a longer session ' +
     'expiry (at most limits.sessionExpirySeconds)',

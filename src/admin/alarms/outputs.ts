@@ -3,7 +3,7 @@ import { absentWarning } from '../../expressions/fields.ts'
 import { type AlarmCause, counted } from './alarm.ts'
 import { RecentEvents } from './recent.ts'
 
-/** A restart of the destination usually takes less. */
+/** A restart of the target usually takes less. */
 const failingMs = 60_000
 const nearlyFull = 0.8
 
@@ -26,7 +26,7 @@ export class OutputAlarms {
 
   *problems(nowMs: number): Generator<AlarmCause> {
     const before = this.#droppedBefore
-    // An output may run on another node for a moment, to refill its destination from a former source.
+    // An output may run on another node for a moment, to refill its target from a former source.
     this.#droppedBefore = new Map([...before].filter(([name]) => this.#outputs.configured.has(name)))
     for (const [name, output] of this.#outputs.hosted) {
       const stats = output.stats()
@@ -37,7 +37,7 @@ export class OutputAlarms {
         alarm: 'overtaken',
         names,
         remedy: spaceRemedy,
-        text: `${counted(count, 'message')} dropped that output ${name} had not sent, or that its destination has lost`,
+        text: `${counted(count, 'message')} dropped that output ${name} had not sent, or that its target has lost`,
       }))
     }
     yield* this.#dropped.problems(nowMs)
@@ -59,13 +59,13 @@ function* causesOf(stats: OutputStats): Generator<AlarmCause, void, void> {
       text: `output ${name} is blocked, with ${waiting} waiting: ${problem}`,
       remedy: stats.isHeldBack
         ? 'the output continues by itself when that cause is removed; godwit cluster status shows the nodes'
-        : 'correct the destination, or the configuration and reload; godwit outputs resume NAME tries again at once',
+        : 'correct the target, or the configuration and reload; godwit outputs resume NAME tries again at once',
     }
   else if (state !== 'paused' && stats.failingMs >= failingMs)
     yield {
       alarm: 'output-failing',
       text: `output ${name} has failed for more than a minute, with ${waiting} waiting: ${problem}`,
-      remedy: 'start the destination, or check the network; the output continues by itself',
+      remedy: 'start the target, or check the network; the output continues by itself',
     }
   const { degradation } = stats
   const resend = stats.stream === undefined ? 'godwit dlq replay --output NAME' : 'godwit outputs rewind NAME'

@@ -69,7 +69,7 @@ export function outputsCommand(io: Io): Command {
 }
 
 function showCommand(io: Io): Command {
-  return outputCommand('show', 'print an output with its destination, lag and last error', 'readings')
+  return outputCommand('show', 'print an output with its target, lag and last error', 'readings')
     .option('--json', 'print JSON')
     .action(async (name: string, flags: AdminFlags) => {
       const output = await callAdmin(flags, io, api.outputs.show, { name, node: flags.node })
@@ -129,8 +129,8 @@ function rewindCommand(io: Io): Command {
         const skips = Math.min(unsent, (next?.offset ?? Infinity) - before)
         const effect =
           skips > 0
-            ? `This skips ${plural(skips, 'unsent message')}, which the destination never gets.`
-            : 'The destination gets earlier messages a second time.'
+            ? `This skips ${plural(skips, 'unsent message')}, which the target never gets.`
+            : 'The target gets earlier messages a second time.'
         await confirm(io, `Move the output ${name} from offset ${before} to ${to}? ${effect}`)
       }
       const { offset, lagMessages, skippedUnsent } = await client.call(api.outputs.rewind, { name, node, to })

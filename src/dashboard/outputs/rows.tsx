@@ -130,10 +130,10 @@ export function LatestRows({ output, follows }: { output: OutputSummary; follows
       actions={left === 0 && <button onClick={follow}>Follow</button>}
     >
       {sent === 0 ? (
-        <Empty>Waiting for the first message that the destination confirms.</Empty>
+        <Empty>Waiting for the first message that the target confirms.</Empty>
       ) : (
         <p class="hint">
-          The destination has confirmed {many(sent, 'message')}.
+          The target has confirmed {many(sent, 'message')}.
           {texts.length > 0 &&
             ` ${left > 0 ? 'These are the latest, converted with the current settings.' : 'The list is no longer updated.'}`}
         </p>

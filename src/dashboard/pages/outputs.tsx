@@ -21,7 +21,7 @@ const columns: Column<OutputSummary>[] = [
   { head: 'State', cell: (row) => <State {...row} /> },
   { head: 'Last error', cell: (row) => words(row.lastError ?? row.warning ?? '') },
   { head: 'Kind', cell: (row) => row.kind, wide: true },
-  { head: 'Destination', cell: (row) => <Code text={row.to} /> },
+  { head: 'Target', cell: (row) => <Code text={row.to} /> },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Lag', cell: (row) => row.lagMessages, right: true },
   { head: 'Oldest', cell: oldest, right: true },
@@ -85,7 +85,7 @@ function factsOf(output: OutputSummary) {
     State: <State {...output} />,
     Node: output.node,
     Kind: output.kind,
-    Destination: <Code text={output.to} />,
+    Target: <Code text={output.to} />,
     Source:
       stream === undefined ? <Code text={filtersText(output.filters)} /> : <ClientLink client={`$stream/${stream}`} />,
     'Defined in': output.state === 'removed' ? undefined : output.isStored ? 'the store' : 'a file (read-only)',
@@ -170,7 +170,7 @@ function RemoveStored({ name }: { name: string }): VNode {
     const kept = unsent > 0 ? ` It keeps ${many(unsent, 'unsent message')} until you delete it.` : ''
     return `${name} was removed.${kept}${warning === undefined ? '' : ` Warning: ${warning}`}`
   }
-  const question = `Remove ${name}? It gets no more messages. What it has sent stays at the destination.`
+  const question = `Remove ${name}? It gets no more messages. What it has sent stays at the target.`
   return <Action label="Remove" scope="admin" danger question={question} run={remove} />
 }
 

@@ -81,7 +81,7 @@ export class RecentOutcomes {
       ? [skipped, 'most messages are skipped']
       : isUnconverted
         ? [unconverted, 'most messages cannot be converted, and become dead letters']
-        : [rejected, 'the destination rejects most messages, which become dead letters']
+        : [rejected, 'the target rejects most messages, which become dead letters']
     const absent =
       isSkipping && this.#absent !== undefined && reason.why.endsWith(this.#absent)
         ? this.fields.get(this.#absent)

@@ -27,7 +27,7 @@ export interface RefillSize {
   readonly noLongerStored: number
 }
 
-export const lostDataText = 'the destination has lost data; it gets the missing messages that are still stored'
+export const lostDataText = 'the target has lost data; it gets the missing messages that are still stored'
 
 /** Stores where the output continues. True: that has changed, and must be durable before a batch is sent. */
 export function resume(source: OutputSource, found: FoundPosition, log: Log): boolean {
@@ -35,7 +35,7 @@ export function resume(source: OutputSource, found: FoundPosition, log: Log): bo
   const storesPosition = found.place !== undefined || found.position !== undefined
   const fields = { offset: progress.offset, destinationOffset: found.position?.offset }
   if (found.position !== undefined && !isInHistory(source, found.position))
-    log.warn(fields, 'the position in the destination is from another history of the stream; messages may be repeated')
+    log.warn(fields, 'the position in the target is from another history of the stream; messages may be repeated')
   const report = (size: RefillSize): void => {
     log.warn({ ...fields, ...size }, lostDataText)
     source.losses?.countGap(size.noLongerStored)

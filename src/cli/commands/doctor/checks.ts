@@ -270,7 +270,7 @@ async function outputs(client: AdminClient): Promise<readonly Finding[]> {
     if (state === 'running') return finding(text, name, 'ok')
     if (state === 'paused') return finding(text, name, 'warning', `godwit outputs resume ${name}`)
     if (state === 'blocked' || state === 'degraded' || state === 'removed') return []
-    return finding(`${text}: ${lastError}`, name, 'warning', 'start its destination, or check the network')
+    return finding(`${text}: ${lastError}`, name, 'warning', 'start its target, or check the network')
   })
 }
 

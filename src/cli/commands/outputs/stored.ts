@@ -63,7 +63,7 @@ export function definitionCommand(io: Io): Command {
 }
 
 export function connectorsCommand(io: Io): Command {
-  return showFlags(adminCommand('connectors', 'list the destinations that stored outputs can use'))
+  return showFlags(adminCommand('connectors', 'list the targets that stored outputs can use'))
     .addHelpText('after', '\nExample:\n  godwit outputs connectors')
     .action(async (flags: AdminFlags & ShowFlags) => {
       const { items } = await callAdmin(flags, io, api.storedOutputs.connectors, {})

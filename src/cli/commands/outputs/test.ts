@@ -30,7 +30,7 @@ const examples = [
 const help = `
 With --topic it uses a sample message, and otherwise stored ones. With --topic and -c it takes the output from that
 file, and no broker needs to run. The exit code is 1 if a message would become a dead letter.
-The destination is not asked, so a missing column or a wrong password is not found.`
+The target is not asked, so a missing column or a wrong password is not found.`
 
 export function testCommand(io: Io): Command {
   const command = outputCommand('test', 'print the rows or requests for messages, without sending them', ...examples)
