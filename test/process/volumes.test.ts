@@ -43,6 +43,14 @@ describe.skipIf(!canSwitchUser)('as a user of a container', () => {
     await startAndStop(data)
   })
 
+  test.for(['status', 'start'])('the directory of a service: %s advises sudo, and no new owner', async (command) => {
+    const data = volume(0o700)
+    chownSync(data, 1883, 1883)
+    const { err } = await inContainer(command === 'start' ? start : [command], data).ended()
+    expect(err).toContain("sudo -u '#1883'")
+    expect(err).not.toContain('chown')
+  })
+
   test('volumes of a group, with the entries of a NAS, take a start, a restart, a backup and a restore', async () => {
     const [data, backups, restored] = [volume(0o2770, fsGroup), volume(0o2770, fsGroup), volume(0o2770, fsGroup)]
     const addEntries = (folder: string): void => {

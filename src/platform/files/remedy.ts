@@ -41,8 +41,9 @@ function ownerRemedy(directory: string, refused: string): string | undefined {
   const word = /^[\w./-]+$/.test(directory) ? directory : `'${directory.replaceAll("'", "'\\''")}'`
   if (uid === process.geteuid?.())
     return `${facts}. Run chmod -R u+rwX ${word}; if SELinux refuses a mount of a container, add the option :Z to it`
-  const create = existsSync(directory) ? '' : `mkdir -p ${word} && `
   // A directory of another user may be that of a service, which would lose it by chown.
-  const asOwner = uid === 0 ? 'Run' : `Run godwit as user ${uid}, or run`
-  return `${facts}. ${asOwner} ${create}chown -R ${owner} ${word} as root; for a container, on the directory of the host. In Kubernetes, set fsGroup`
+  if (uid !== 0)
+    return `${facts}. Run this command as that user, with sudo -u '#${uid}', or in a container with --user ${uid}:${gid}. In Kubernetes, set fsGroup`
+  const create = existsSync(directory) ? '' : `mkdir -p ${word} && `
+  return `${facts}. Run ${create}chown -R ${owner} ${word} as root; for a container, on the directory of the host. In Kubernetes, set fsGroup`
 }
