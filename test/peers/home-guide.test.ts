@@ -38,6 +38,14 @@ test('in the home set-up, clients with the topics of Home Assistant and Zigbee2M
   zigbee.stream.destroy()
   await expect.poll(() => assistant.received).toContain(`${bridgeState} {"state":"offline"}`)
 
+  await pi.followSection('Add other devices')
+  const plug = await pi.logIn(url, 'tasmota', {
+    will: { topic: 'tele/plug/LWT', payload: Buffer.from('Offline'), qos: 1, retain: true },
+  })
+  await plug.subscribeAsync(['cmnd/plug/#', 'cmnd/tasmotas/#'])
+  await assistant.publishAsync('cmnd/plug/POWER', 'ON')
+  await expect.poll(() => plug.received).toEqual(['cmnd/plug/POWER ON'])
+
   await pi.killBrokers()
   await pi.type('godwit start')
   const restarted = await pi.logIn(url, 'homeassistant')
