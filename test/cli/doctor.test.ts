@@ -110,6 +110,8 @@ describe('without a running node', () => {
     expect(code).toBe(0)
     expect(out).toMatch(/^LEVEL +SUBJECT +FINDING +WHAT TO DO\n/)
     expect(out).toContain('the first start creates it')
+    expect(out).toMatch(/warning +configuration +no configuration file was read/)
+    expect(out).not.toContain('it is valid')
   })
 })
 

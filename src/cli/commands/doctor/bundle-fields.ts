@@ -14,6 +14,7 @@ const subjects =
 /** Messages in which only numbers and times vary. */
 const plainMessages = [
   /^(it is valid|no limit|it runs and accepts clients|there is a link to every other node)$/,
+  /^no configuration file was read; the flags and variables are valid$/,
   /^no node with an admin listener runs on this directory$/,
   /^the limit of this shell allows [\d,]+ connections$/,
   /^(memory\.limitBytes is [\d.]+ [KMGT]?i?B, but )?(only )?[\d.]+ [KMGT]?i?B are (available|free)$/,

@@ -61,7 +61,7 @@ const warningDays = 21
 /** Checks the configuration, the files that it names, and its certificates. */
 export async function configurationFindings(config: Config): Promise<readonly Finding[]> {
   const { problems, warnings } = await checkNamedFiles(config)
-  const findings = [problems.length > 0 ? problemsFinding(problems) : ok('configuration', 'it is valid')]
+  const findings = [problems.length > 0 ? problemsFinding(problems) : validFinding(config)]
   if (warnings.length > 0)
     findings.push({
       ...problemsFinding(warnings),
@@ -78,6 +78,12 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
     if (contexts) findings.push(expiry(url, contexts.expiresMs))
   }
   return findings
+}
+
+function validFinding({ file }: Config): Finding {
+  if (file) return ok('configuration', 'it is valid')
+  const message = 'no configuration file was read; the flags and variables are valid'
+  return warning('configuration', message, 'if the broker has one, name it with --config FILE')
 }
 
 /** The messages quote values, which may be secrets, so the support bundle gets only the positions. */
