@@ -315,7 +315,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'A certificate of {{ $labels.instance }} expires soon, or its renewal cannot be loaded'
+          summary: 'A certificate of {{ $labels.instance }} expires soon, or its renewal is faulty'
           description: godwit status names the file and what to do. Clients will refuse the certificate once it has expired.
 
       - alert: GodwitCertificateExpired
