@@ -78,7 +78,17 @@ export const remedies = {
   kafkaRecords:
     'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',
   // Before CONNECT.
-  tls: 'check that the client uses TLS and trusts listeners.tls.cert, and that a certificate of the client matches listeners.tls.ca',
+  tls: 'check that the client uses TLS and trusts listeners.tls.cert, and that this file contains the intermediate certificates',
+  tlsVersion:
+    'update the client or its modem: the oldest version is TLS 1.2, or 1.3 if listeners.tls.minVersion says so',
+  tlsCipher:
+    'if the client supports only RSA, put a certificate with an RSA key into listeners.tls.cert; otherwise add a suite of the client to listeners.tls.ciphers',
+  tlsNotUsed: 'turn TLS on in the client, or let it use a port without TLS in listeners.url',
+  tlsTrust:
+    'check that listeners.tls.cert is valid for the host name and contains the intermediate certificates, and that the client trusts its authority and has the right time',
+  tlsNoClientCertificate: 'give the client a certificate and its key, or turn listeners.tls.requestCert off',
+  tlsClientCertificate: 'give the client a valid certificate from an authority in listeners.tls.ca',
+  tlsRevocationList: 'put a current revocation list for each authority of the client into listeners.tls.crl',
   webSocket:
     'let the client use the path in listeners.url and the subprotocol mqtt; a web page must be in listeners.origins',
   proxy: 'let the proxy send the address of the client, or remove the proxy from listeners.proxy',

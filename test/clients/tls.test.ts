@@ -4,6 +4,7 @@ import { connect as connectTcp } from 'node:net'
 import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls'
 import type { TlsSettings } from '../../src/config/listener.ts'
 import { beforeAll, describe, expect, test } from 'vitest'
+import { remedies } from '../../src/message/remedies.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { type Certificates, listenerTls, makeCertificates } from '../support/certificates.ts'
 import { Client, type JoinOptions, told } from './kit.ts'
@@ -13,6 +14,11 @@ let others: Certificates
 beforeAll(async () => {
   ;[ours, others] = await Promise.all([makeCertificates('ours'), makeCertificates('others')])
 })
+
+/** The remedy in the log for the first failed handshake. */
+function remedyIn(broker: TestBroker): unknown {
+  return broker.log.find(({ message }) => message.startsWith('a TLS handshake failed'))?.fields['remedy']
+}
 
 for (const transport of ['tls', 'wss'] as const)
   describe(transport, () => {
@@ -31,6 +37,7 @@ for (const transport of ['tls', 'wss'] as const)
       const broker = await startBroker({ tls: listenerTls(ours) })
       await expect(join(broker, { ca: others.cert })).rejects.toThrow(/self-signed certificate/)
       expect(broker.node.clients).toBe(0)
+      await expect.poll(() => remedyIn(broker)).toBe(remedies.tls)
       expect((await join(broker)).connack.reasonCode).toBe(0)
     })
 
@@ -51,10 +58,14 @@ for (const transport of ['tls', 'wss'] as const)
         expect(told(await client.next())).toBe('a=x q0')
       })
 
-      for (const [name, own] of [
-        ['a client without a certificate', () => ({})],
-        ['a certificate of another authority', () => ({ cert: others.clientCert, key: others.clientKey })],
-        ['a self-signed certificate', () => ({ cert: others.cert, key: others.key })],
+      for (const [name, own, remedy] of [
+        ['a client without a certificate', () => ({}), remedies.tlsNoClientCertificate],
+        [
+          'a certificate of another authority',
+          () => ({ cert: others.clientCert, key: others.clientKey }),
+          remedies.tlsClientCertificate,
+        ],
+        ['a self-signed certificate', () => ({ cert: others.cert, key: others.key }), remedies.tlsClientCertificate],
       ] as const)
         test(`${name} is refused`, async () => {
           const broker = await start()
@@ -63,23 +74,27 @@ for (const transport of ['tls', 'wss'] as const)
           const failed = () => broker.log.find(({ message }) => message.startsWith('a TLS handshake failed'))
           // Only the reason, without the file names and codes of OpenSSL.
           await expect.poll(() => failed()?.message).toMatch(/^a TLS handshake failed: [\w -]+$/)
+          expect(remedyIn(broker)).toBe(remedy)
           // The listener still works.
           expect((await join(broker, { cert: ours.clientCert, key: ours.clientKey })).connack.reasonCode).toBe(0)
         })
     })
 
-    for (const [name, options, accepted] of [
-      ['TLS 1.0', { minVersion: 'TLSv1', maxVersion: 'TLSv1', ciphers: 'DEFAULT@SECLEVEL=0' }, false],
-      ['TLS 1.1', { minVersion: 'TLSv1.1', maxVersion: 'TLSv1.1', ciphers: 'DEFAULT@SECLEVEL=0' }, false],
-      ['TLS 1.2', { minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' }, true],
-      ['TLS 1.3', { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' }, true],
-      ['no encryption', { maxVersion: 'TLSv1.2', ciphers: 'eNULL@SECLEVEL=0' }, false],
-      ['CBC', { maxVersion: 'TLSv1.2', ciphers: 'ECDHE-ECDSA-AES128-SHA' }, true],
-    ] as [string, ConnectionOptions, boolean][])
-      test(`${name} is ${accepted ? 'accepted' : 'refused'}`, async () => {
+    for (const [name, options, remedy] of [
+      ['TLS 1.0', { minVersion: 'TLSv1', maxVersion: 'TLSv1', ciphers: 'DEFAULT@SECLEVEL=0' }, remedies.tlsVersion],
+      ['TLS 1.1', { minVersion: 'TLSv1.1', maxVersion: 'TLSv1.1', ciphers: 'DEFAULT@SECLEVEL=0' }, remedies.tlsVersion],
+      ['TLS 1.2', { minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' }],
+      ['TLS 1.3', { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' }],
+      ['no encryption', { maxVersion: 'TLSv1.2', ciphers: 'eNULL@SECLEVEL=0' }, remedies.tlsCipher],
+      ['only RSA suites', { maxVersion: 'TLSv1.2', ciphers: 'aRSA' }, remedies.tlsCipher],
+      ['only RSA signatures', { sigalgs: 'rsa_pss_rsae_sha256' }, remedies.tlsCipher],
+      ['CBC', { maxVersion: 'TLSv1.2', ciphers: 'ECDHE-ECDSA-AES128-SHA' }],
+    ] as [string, ConnectionOptions, string?][])
+      test(`${name} is ${remedy ? 'refused' : 'accepted'}`, async () => {
         const broker = await startBroker({ tls: listenerTls(ours) })
-        if (!accepted) {
+        if (remedy) {
           await expect(handshake(broker, options)).rejects.toThrow(/alert (protocol version|handshake failure)/)
+          await expect.poll(() => remedyIn(broker)).toBe(remedy)
           return
         }
         const socket = await handshake(broker, options)
@@ -121,6 +136,7 @@ for (const transport of ['tls', 'wss'] as const)
       const broker = await startBroker({ tls: listenerTls(ours) })
       const plain = { ...broker, port: portOf(broker), ws: broker.wss.replace('wss', 'ws') }
       await expect(Client.join(plain, 5, { transport: transport === 'tls' ? 'tcp' : 'ws' })).rejects.toThrow()
+      await expect.poll(() => remedyIn(broker)).toBe(remedies.tlsNotUsed)
       expect((await join(broker)).connack.reasonCode).toBe(0)
     })
   })

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net'
 import type { Clock, Log } from '../../host.ts'
 import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
+import { handshakeRemedy } from '../tls/handshake-remedy.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
 import { remedies, raiseLimit } from '../../message/remedies.ts'
@@ -237,8 +238,9 @@ export class PendingConnections {
     if (connection.refused || connection.failed) return
     connection.failed = true
     this.refused[failure]++
-    const what = failure === 'bad-tls' ? 'a TLS handshake failed' : 'a WebSocket handshake failed'
-    this.#report(connection.remote, failure, `${what}: ${why}`)
+    const { remote } = connection
+    if (failure === 'bad-tls') this.#report(remote, failure, `a TLS handshake failed: ${why}`, handshakeRemedy(why))
+    else this.#report(remote, failure, `a WebSocket handshake failed: ${why}`)
   }
 
   #report(remote: string, cause: keyof typeof causes, message: string, remedy = causes[cause].remedy): void {
