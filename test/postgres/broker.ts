@@ -1,7 +1,7 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { onTestFailed } from 'vitest'
-import { godwit, type Program, readListeners, temporary } from '../support/program.ts'
+import { main, Program, readListeners, temporary } from '../support/program.ts'
 
 /** Messages that a full queue drops would count as lost. */
 const limits = { queueMessages: 100_000_000, queueBytes: 2 ** 40, sysSeconds: 0 }
@@ -10,6 +10,8 @@ const limits = { queueMessages: 100_000_000, queueBytes: 2 ** 40, sysSeconds: 0 
 export class Broker {
   /** 0: it does not listen. */
   port = 0
+  /** The `main.js` of the next start and of admin commands. */
+  main = main
   readonly #folder = temporary()
   readonly data = join(this.#folder, 'data')
   readonly #runs: Program[] = []
@@ -34,8 +36,7 @@ export class Broker {
   }
 
   async start(): Promise<void> {
-    const args = ['start', '--data', 'data', '--config', 'godwit.yaml']
-    this.#runs.push(godwit(args, { cwd: this.#folder }))
+    this.#runs.push(this.#run(['start', '--data', 'data', '--config', 'godwit.yaml']))
     void this.program.code.then(() => (this.port = 0))
     this.port = (await readListeners(this.program)).port
   }
@@ -48,11 +49,15 @@ export class Broker {
 
   /** Runs an admin command on this broker. */
   command(...args: string[]): ReturnType<Program['ended']> {
-    return godwit([...args, '--data', 'data'], { cwd: this.#folder }).ended()
+    return this.#run([...args, '--data', 'data']).ended()
   }
 
   async kill(losesDisk: boolean): Promise<void> {
     await this.program.kill()
     if (losesDisk) rmSync(this.data, { recursive: true })
+  }
+
+  #run(args: readonly string[]): Program {
+    return new Program(process.execPath, [this.main, ...args], { cwd: this.#folder })
   }
 }

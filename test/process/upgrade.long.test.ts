@@ -1,5 +1,4 @@
-import { spawnSync } from 'node:child_process'
-import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect, connectAsync, type IClientOptions, type IClientPublishOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
@@ -7,14 +6,12 @@ import { releaseRefusal } from '../../src/cluster/transport/wire.ts'
 import { format } from '../../src/platform/files/store-format.ts'
 import { Cluster, type Node } from '../support/cluster.ts'
 import { Load } from '../support/load.ts'
-import { main, root, run, temporary } from '../support/program.ts'
+import { main, temporary } from '../support/program.ts'
+import { buildRelease, hasRelease, previousRelease } from '../support/releases.ts'
 
-/** 0.4.0, which writes store format 8. */
-const previousRelease = '850faa32'
 /** 0.3.0 sends the same hello as 0.4.0. Older releases are refused for their wire version alone. */
 const tooOld = '9159d7b1'
-/** A shallow clone or an archive does not have them. */
-const hasReleases = spawnSync('git', ['cat-file', '-e', `${tooOld}^{commit}`], { cwd: root }).status === 0
+const hasReleases = hasRelease(tooOld)
 
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
@@ -130,21 +127,6 @@ test.skipIf(!hasReleases)('a node of 0.3.0 is refused, and joins with its data a
   await cluster.untilConnected()
   await state.expectWhole()
 })
-
-/** Compiles the release from the history of the repository. @returns its `main.js` */
-async function buildRelease(release: string): Promise<string> {
-  const folder = temporary()
-  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
-  const archive = join(folder, 'release.tar')
-  const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
-  for (const [command, ...args] of [
-    ['git', 'archive', '-o', archive, release, 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'],
-    ['tar', '-xf', archive, '-C', folder],
-    [process.execPath, compiler, '-p', join(folder, 'tsconfig.build.json'), '--noCheck', '--declaration', 'false'],
-  ])
-    expect(await run(command!, args)).toMatchObject({ code: 0 })
-  return join(folder, 'dist/main.js')
-}
 
 function formatOf({ data }: Node): number {
   return (JSON.parse(readFileSync(join(data, 'store.json'), 'utf8')) as { format: number }).format

@@ -1,0 +1,51 @@
+// Brokers of the previous release write the data directories and the replica, and this release continues with them.
+import { expect, test } from 'vitest'
+import { main } from '../support/program.ts'
+import { buildRelease, hasRelease, previousRelease } from '../support/releases.ts'
+import { Broker } from './broker.ts'
+import { Load } from './load.ts'
+import { startNodes } from './nodes.ts'
+import { startPostgres } from './server.ts'
+
+type Ending = 'stop' | 'kill' | 'loss of the disk'
+
+// One test for both cases, because the build of the release takes seconds.
+test.skipIf(!hasRelease(previousRelease))('an upgrade from 0.4.0 with a replica loses nothing', async () => {
+  const [{ url, port }, oldMain] = await Promise.all([startPostgres(), buildRelease(previousRelease)])
+  await upgradeSingleBroker(url, oldMain)
+  await upgradeCluster(port, oldMain)
+})
+
+async function upgradeSingleBroker(url: string, oldMain: string): Promise<void> {
+  const broker = new Broker('broker', { url, schema: 'single' })
+  broker.main = oldMain
+  await broker.startFirst()
+  const load = new Load([broker], 1)
+  await load.start()
+  // The second start restores a copy that both releases have written.
+  for (const ending of ['stop', 'loss of the disk'] as const) {
+    await restartWithThisRelease(broker, ending)
+    await load.progress()
+  }
+  await load.verify()
+}
+
+async function upgradeCluster(databasePort: number, oldMain: string): Promise<void> {
+  const brokers = (await startNodes([databasePort], [], {}, oldMain)).map(({ broker }) => broker)
+  const load = new Load(brokers, 2)
+  await load.start()
+  for (const [at, ending] of (['stop', 'kill', 'loss of the disk'] as const).entries()) {
+    await restartWithThisRelease(brokers[at]!, ending)
+    await load.progress()
+  }
+  await load.verify()
+}
+
+async function restartWithThisRelease(broker: Broker, ending: Ending): Promise<void> {
+  if (ending === 'stop') {
+    broker.program.signal('SIGTERM')
+    expect(await broker.program.code).toBe(0)
+  } else await broker.kill(ending === 'loss of the disk')
+  broker.main = main
+  await broker.start()
+}

@@ -1,0 +1,28 @@
+import { spawnSync } from 'node:child_process'
+import { symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect } from 'vitest'
+import { root, run, temporary } from './program.ts'
+
+/** 0.4.0, which writes store format 8. */
+export const previousRelease = '850faa32'
+
+/** A shallow clone or an archive does not have the commits of releases. */
+export function hasRelease(release: string): boolean {
+  return spawnSync('git', ['cat-file', '-e', `${release}^{commit}`], { cwd: root }).status === 0
+}
+
+/** Compiles the release from the history of the repository. @returns its `main.js` */
+export async function buildRelease(release: string): Promise<string> {
+  const folder = temporary()
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
+  const archive = join(folder, 'release.tar')
+  const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
+  for (const [command, ...args] of [
+    ['git', 'archive', '-o', archive, release, 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'],
+    ['tar', '-xf', archive, '-C', folder],
+    [process.execPath, compiler, '-p', join(folder, 'tsconfig.build.json'), '--noCheck', '--declaration', 'false'],
+  ])
+    expect(await run(command!, args)).toMatchObject({ code: 0 })
+  return join(folder, 'dist/main.js')
+}
