@@ -126,11 +126,11 @@ test('store and backup count the messages in the segments of a stream', async ()
   for (let count = 0; count < 40; count++) broker.publish({ topic: 'a', payload: 'x'.repeat(10_000), qos: 1 })
   await expect.poll(async () => (await broker.streams.get('log'))?.storedBytes, patient).toBeLessThan(300_000)
   await broker.close()
-  expect((await godwit(['store', 'ls', data])).out).toContain('0 sessions, 40 messages queued')
+  expect((await godwit(['store', 'ls', data])).out).toContain('0 messages queued (0 B), 40 in streams and outputs')
   expect((await godwit(['store', 'verify', data])).code).toBe(0)
   const backup = await godwit(['backup', 'create', temporaryFolder(), '--data', data])
   expect((await godwit(['backup', 'verify', backup.out.trim()])).out).toMatch(
-    /nothing is damaged: 0 sessions, 40 queued/,
+    /nothing is damaged: 0 sessions, 0 queued messages, 40 messages in streams and outputs/,
   )
 })
 
