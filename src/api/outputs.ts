@@ -47,7 +47,7 @@ const summary = z.object({
         messages: int.describe(
           'Messages without it, since the output has started on this node, or was changed or rewound.',
         ),
-        isAbsent: z.boolean().describe('No message has it.'),
+        isAbsent: z.boolean().describe('No message has it, or it has stopped arriving.'),
       }),
     )
     .optional(),

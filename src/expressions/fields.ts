@@ -1,5 +1,7 @@
+import type { Topic } from '../message/topic.ts'
 import { closest } from '../platform/text/spelling.ts'
 import { isMap } from './cel/types.ts'
+import { FieldArrivals } from './field-arrivals.ts'
 import { keysIn } from './large-object.ts'
 import type { OutputRecord } from './record.ts'
 
@@ -29,8 +31,10 @@ export interface MissingField {
   readonly messages: number
   /** Each expression that reads it has a test, or a default other than null. */
   readonly isOptional: boolean
-  /** No message has it, so the expression is probably wrong. */
+  /** No recent message has it, so the expression is probably wrong. */
   readonly isAbsent: boolean
+  /** It is absent, and earlier messages had it. */
+  readonly hasStopped: boolean
   /** The likely spelling. It quotes a name from a payload. */
   readonly suggestion: string | undefined
 }
@@ -41,17 +45,23 @@ interface FieldCount {
   mayBeAbsent: boolean
   missing: number
   missingInRow: number
-  foundMs: number
+  readonly arrivals: FieldArrivals
+  /** The number of the last message that was counted in `arrivals`. */
+  foundMessage: number
   /** The number of the last message that was counted in `missing`. */
   message: number
   suggestion: string | undefined
+  /** The similar field that its topics have had since it stopped. */
+  successor: string | undefined
+  /** `onAbsent` was called since the field last arrived. */
+  isReported: boolean
 }
 
 /** Paths come from the configuration, not from payloads. The limit bounds the size of an answer. */
 const maxFields = 256
 /** A field is absent after so many messages, if none has had it. */
 export const absentMessages = 10
-/** A field that messages have had before may be rare. */
+/** A field that messages have had before may be rare. This limit applies if nothing else shows that it has stopped. */
 const vanished = { messages: 1000, ms: 3_600_000 }
 /** In a warning. */
 const namedFields = 5
@@ -66,6 +76,7 @@ export class FieldCounts implements FieldObserver {
   #lacking: FieldCount | undefined = undefined
   #message = 0
   #nowMs = 0
+  #topic: Topic | undefined = undefined
   readonly #counts = new Map<string, FieldCount>()
   readonly #onAbsent: (field: MissingField) => void
 
@@ -90,6 +101,7 @@ export class FieldCounts implements FieldObserver {
     record.fields = this
     this.#message++
     this.#nowMs = nowMs
+    this.#topic = record.message.topic
     this.#lacking = this.failedSource = undefined
   }
 
@@ -105,10 +117,15 @@ export class FieldCounts implements FieldObserver {
 
   read(field: FieldAccess, container: unknown, key: unknown, isFound: boolean): void {
     const count = this.#counts.get(field.path) ?? this.#add(field)
-    if (count === undefined) return
+    const topic = this.#topic
+    if (count === undefined || topic === undefined) return
+    const { arrivals } = count
     if (isFound) {
       count.missingInRow = 0
-      count.foundMs = this.#nowMs
+      count.successor = undefined
+      count.isReported = false
+      if (count.foundMessage !== this.#message) arrivals.found(topic, this.#nowMs)
+      count.foundMessage = this.#message
       return
     }
     if (!field.isOptional && (this.#lacking === undefined || !this.#isAbsent(this.#lacking))) this.#lacking = count
@@ -118,10 +135,14 @@ export class FieldCounts implements FieldObserver {
     count.message = this.#message
     count.missing++
     count.missingInRow++
-    // The search is slow, so it runs for the first messages, and then less and less often.
-    const isDue = count.missing <= absentMessages || (count.missing & (count.missing - 1)) === 0
-    if (isDue && typeof key === 'string') count.suggestion ??= likelySpelling(field, container, key)
-    if (count.missing === absentMessages && this.#isAbsent(count)) this.#onAbsent(this.#describe(count))
+    const isLate = arrivals.missed(topic, this.#nowMs)
+    if (typeof key === 'string') {
+      if (isSearchDue(count.missing)) count.suggestion ??= likelySpelling(field, container, key)
+      if (isLate && isSearchDue(arrivals.lateMessages)) count.successor ??= this.#successorIn(field, container, key)
+    }
+    if (count.isReported || !this.#isAbsent(count)) return
+    count.isReported = true
+    this.#onAbsent(this.#describe(count))
   }
 
   #add({ path, isOptional, mayBeAbsent }: FieldAccess): FieldCount | undefined {
@@ -132,20 +153,35 @@ export class FieldCounts implements FieldObserver {
       mayBeAbsent,
       missing: 0,
       missingInRow: 0,
-      foundMs: NaN,
+      arrivals: new FieldArrivals(),
+      foundMessage: 0,
       message: 0,
       suggestion: undefined,
+      successor: undefined,
+      isReported: false,
     }
     this.#counts.set(path, count)
     return count
   }
 
   #isAbsent(count: FieldCount): boolean {
+    if (count.successor !== undefined) return true
     if (count.mayBeAbsent) return false
     // An optional field may never come. Only a similar name shows that it is misspelt.
     if (count.isOptional && this.#suggestionOf(count) === undefined) return false
-    if (Number.isNaN(count.foundMs)) return count.missingInRow >= absentMessages
-    return count.missingInRow >= vanished.messages && this.#nowMs - count.foundMs >= vanished.ms
+    const { arrivals, missing, missingInRow } = count
+    if (arrivals.messages === 0) return missingInRow >= absentMessages
+    const wasInMostMessages = arrivals.messages > missing - missingInRow
+    if (wasInMostMessages && arrivals.isOverdue) return true
+    return missingInRow >= vanished.messages && this.#nowMs - arrivals.lastMs >= vanished.ms
+  }
+
+  /** Undefined: the container has no similar field, or the output reads that one too. */
+  #successorIn(field: FieldAccess, container: unknown, key: string): string | undefined {
+    const successor = likelySpelling(field, container, key) ?? otherLength(field, container, key)
+    if (successor === undefined) return undefined
+    const wanted = withDots(successor)
+    return [...this.#counts.keys()].some((path) => withDots(path) === wanted) ? undefined : successor
   }
 
   /** A field that the output reads anyway is another one, as `payload.t1` is for `payload.t2`. */
@@ -156,19 +192,44 @@ export class FieldCounts implements FieldObserver {
   #describe(count: FieldCount): MissingField {
     const { path, missing: messages } = count
     const isOptional = count.isOptional && !count.mayBeAbsent
-    return { path, messages, isOptional, isAbsent: this.#isAbsent(count), suggestion: this.#suggestionOf(count) }
+    const isAbsent = this.#isAbsent(count)
+    const hasStopped = isAbsent && count.arrivals.messages > 0
+    return {
+      path,
+      messages,
+      isOptional,
+      isAbsent,
+      hasStopped,
+      suggestion: count.successor ?? this.#suggestionOf(count),
+    }
   }
 }
 
-/** The warning about the fields that no message has. It quotes no payload. */
+/** The search for a spelling is slow, so it runs for the first messages, and then less and less often. */
+function isSearchDue(messages: number): boolean {
+  return messages <= absentMessages || (messages & (messages - 1)) === 0
+}
+
+/** The warning about the absent fields. It quotes no payload. */
 export function absentWarning(output: string, fields: readonly MissingField[] = []): string | undefined {
-  const absent = fields.filter(({ isAbsent }) => isAbsent)
-  if (absent.length === 0) return undefined
-  const more = absent.length > namedFields ? ` and ${absent.length - namedFields} more fields` : ''
-  const paths = absent.slice(0, namedFields).map(({ path }) => path)
-  const hasSimilar = absent.some(({ suggestion }) => suggestion !== undefined)
-  const advice = hasSimilar ? `; godwit outputs test ${output} --from earliest shows the likely spelling` : ''
-  return `no message has ${paths.join(', ')}${more}${advice}`
+  const unseen = fields.filter(({ isAbsent, hasStopped }) => isAbsent && !hasStopped)
+  const stopped = fields.filter(({ hasStopped }) => hasStopped)
+  const parts: string[] = []
+  if (unseen.length > 0) parts.push(`no message has ${pathsText(unseen)}`)
+  if (unseen.some(({ suggestion }) => suggestion !== undefined))
+    parts.push(`godwit outputs test ${output} --from earliest shows the likely spelling`)
+  if (stopped[0] !== undefined)
+    parts.push(
+      `messages no longer have ${pathsText(stopped)}`,
+      `if a field was renamed, read both names, as in ${stopped[0].path}.orValue(payload.NEW_NAME)`,
+    )
+  return parts.join('; ') || undefined
+}
+
+function pathsText(fields: readonly MissingField[]): string {
+  const more = fields.length > namedFields ? ` and ${fields.length - namedFields} more fields` : ''
+  const paths = fields.slice(0, namedFields).map(({ path }) => path)
+  return paths.join(', ') + more
 }
 
 /** `payload.tmep (did you mean payload.temp?)` */
@@ -193,6 +254,25 @@ function likelySpelling({ from, rest }: FieldAccess, container: unknown, key: st
   const similar = names.filter((one) => one.length > 2 && one.replace(/\d/g, '') !== key.replace(/\d/g, ''))
   const near = closest(key, similar)
   return near === undefined ? undefined : from + accessOf(near)
+}
+
+/** The expression for a field whose name is `key` written out or abbreviated, as `temperature` is for `temp`. */
+function otherLength({ from }: FieldAccess, container: unknown, key: string): string | undefined {
+  // A further word, as in `temp_max` or `tempMax`, names another value.
+  const abbreviates = (short: string, long: string): boolean =>
+    short.length > 2 &&
+    long.toLowerCase().startsWith(short.toLowerCase()) &&
+    /^\p{Ll}+$/u.test(long.slice(short.length))
+  const name = namesOf(container).find((one) => abbreviates(key, one) || abbreviates(one, key))
+  return name === undefined ? undefined : from + accessOf(name)
+}
+
+/** `payload.?a['b']` becomes `payload.a.b`. */
+function withDots(path: string): string {
+  return path
+    .replaceAll('?', '')
+    .replace(/\[['"]/g, '.')
+    .replace(/['"]\]/g, '')
 }
 
 /** Finds the name further down, the nearest first. */

@@ -3,9 +3,9 @@ import { noOrigin } from '../../src/message/origin.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import type { OutputRecord } from '../../src/expressions/record.ts'
 
-const topic = new TopicTable().named('plant/p7')
+const defaultTopic = new TopicTable().named('plant/p7')
 
-export function recordOf(payload: string | Uint8Array, atMs = 1_700_000_000_123): OutputRecord {
+export function recordOf(payload: string | Uint8Array, atMs = 1_700_000_000_123, topic = defaultTopic): OutputRecord {
   const bytes = Buffer.from(payload)
   const message = new Message(topic, 1, false, bytes, 0, bytes.length, undefined)
   message.origin = { ...noOrigin, client: 'c1', user: 'ann' }

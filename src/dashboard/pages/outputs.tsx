@@ -31,7 +31,7 @@ const columns: Column<OutputSummary>[] = [
 
 const fieldColumns: Column<NonNullable<OutputSummary['missingFields']>[number]>[] = [
   { head: 'Field', cell: (row) => <Code text={row.path} /> },
-  { head: 'Found in', cell: (row) => (row.isAbsent ? 'no message' : undefined) },
+  { head: 'Found in', cell: (row) => (row.isAbsent ? 'no recent message' : undefined) },
   { head: 'Messages without it', cell: (row) => row.messages, right: true },
 ]
 

@@ -96,8 +96,13 @@ export class RecentOutcomes {
   /** Forgets all messages, because the settings or the position have changed. */
   reset(): void {
     const { log } = this.#host
-    this.fields = new FieldCounts(({ path: field, suggestion }) =>
-      log.warn({ field, suggestion }, 'the output reads a field that no message has'),
+    this.fields = new FieldCounts(({ path: field, suggestion, hasStopped }) =>
+      log.warn(
+        { field, suggestion },
+        hasStopped
+          ? 'the output reads a field that has stopped arriving'
+          : 'the output reads a field that no message has',
+      ),
     )
     this.#skipped = new OutcomeStage()
     this.#unconverted = new OutcomeStage()
