@@ -131,6 +131,7 @@ export const paths = {
     list: get('/v1/stored-outputs'),
     show: get('/v1/stored-outputs/:name'),
     nodes: get('/v1/stored-outputs/:name/nodes'),
+    samples: get('/v1/stored-outputs/:name/samples'),
     create: post('/v1/stored-outputs'),
     update: put('/v1/stored-outputs/:name'),
     remove: remove('/v1/stored-outputs/:name'),

@@ -68,12 +68,10 @@ const table = z.object({
 export type DraftTable = z.output<typeof table>
 
 export const maxSamples = 20
+const sample = z.strictObject({ ...sampleFields, at: z.iso.datetime().optional().describe('When it arrived.') })
 const previewRequest = draft.extend({
   topic: sampleFields.topic.optional().describe('Adds the recent messages of this topic, as the explorer has them.'),
-  messages: z
-    .array(z.strictObject({ ...sampleFields, at: z.iso.datetime().optional().describe('When it arrived.') }))
-    .max(maxSamples)
-    .default([]),
+  messages: z.array(sample).max(maxSamples).default([]),
 })
 export type DraftPreviewRequest = z.output<typeof previewRequest>
 
@@ -134,6 +132,13 @@ export const storedOutputContract = contractOf(paths.storedOutputs, () => ({
       after: z.literal('forwarded').optional().describe('Wait for the messages that other nodes have for its buffer.'),
     }),
     answer: nodeState,
+  },
+  samples: {
+    summary: 'The latest messages in the buffer of an output, for the preview of a change',
+    scope: 'admin',
+    nodes: 'first',
+    parameters,
+    answer: z.object({ messages: z.array(sample).describe('The newest first, without payloads above 64 KiB.') }),
   },
   create: {
     ...change,

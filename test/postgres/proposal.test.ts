@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { localCalls } from '../../src/admin/http/requests.ts'
 import { api } from '../../src/api/index.ts'
-import { definitionOf, proposedDraft } from '../../src/dashboard/outputs/draft.ts'
+import { definitionOf, proposedDraft, typesOf } from '../../src/dashboard/outputs/draft.ts'
 import { absentMessages } from '../../src/expressions/fields.ts'
 import { encoded } from '../formats/sparkplug-payloads.ts'
 import { temporaryFolder } from '../support/broker.ts'
@@ -75,7 +75,7 @@ test('the form, the command and the message propose the same table, whose output
     })
     const { name } = draft
     const definition = definitionOf(draft)
-    const given = Object.fromEntries(draft.maps['columns']!.map((column) => [column.name, column.type]))
+    const given = typesOf(draft)
     const { statement = '' } = await stored.checkTable(name, definition, { types: given })
     expect(statement).toContain(`${types})`)
 

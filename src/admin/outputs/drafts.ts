@@ -17,7 +17,7 @@ import type { ProposedTypes } from '../../outputs/proposal/types.ts'
 import { inSlices } from '../../util/steps.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import { Preview, sampleRecord } from './preview.ts'
-import { type DraftSample, filterSamples, prefixOf, recentSamples } from './samples.ts'
+import { type DraftSample, filterSamples, outputSamples, prefixOf, recentSamples } from './samples.ts'
 import type { OutputStore } from './store.ts'
 
 /** The most that a preview shows for one message. */
@@ -96,11 +96,15 @@ export class OutputDrafts {
     }
   }
 
-  async #proposeTypes({ proposeTypes, filters, tenant }: OutputDefinition, call: ApiCall): Promise<ProposedTypes> {
+  async #proposeTypes(
+    { name, proposeTypes, filters, tenant }: OutputDefinition,
+    call: ApiCall,
+  ): Promise<ProposedTypes> {
     if (proposeTypes === undefined) return new Map()
     const { clock } = this.#broker.parts
     const written = filters.map((filter) => filter.slice(prefixOf(tenant).length))
-    const samples = this.#samplesOf(await filterSamples(written, tenant, call), written, tenant)
+    const messages = [...(await outputSamples(name, written, call)), ...(await filterSamples(written, tenant, call))]
+    const samples = this.#samplesOf(messages, written, tenant)
     return inSlices(proposeTypes(samples, clock.wall()), clock)
   }
 

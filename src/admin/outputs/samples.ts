@@ -5,6 +5,10 @@ import { type DraftPreviewRequest, maxSamples } from '../../api/stored-outputs.t
 import type { TopicValue } from '../../api/topics.ts'
 import { topicMatches } from '../../message/topic.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
+import type { HostedOutput } from '../../outputs/control.ts'
+import { timeText } from '../../platform/host.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { contentOf } from '../messages/messages.ts'
 
 export type DraftSample = DraftPreviewRequest['messages'][number]
 
@@ -13,6 +17,8 @@ const maxFilters = 4
 const maxSearchCharacters = 1000
 /** A node keeps the whole payloads of few topics, and users of the explorer need those places too. */
 const maxFollowedTopics = 2
+/** As in the explorer. */
+const maxPayloadBytes = 64 * 1024
 
 export const prefixOf = (tenant: string | undefined): string =>
   tenant === undefined ? '' : new TenantTopicPrefix(tenant).text
@@ -56,6 +62,38 @@ export async function filterSamples(
   }
   for (const topic of cutTopics.slice(0, maxFollowedTopics)) samples.push(...(await recentSamples(topic, tenant, call)))
   return samples
+}
+
+/** The latest messages in the buffer of an output, whether they wait, were sent or have failed. The newest first. */
+export function bufferSamples(output: HostedOutput): DraftSample[] {
+  const samples: DraftSample[] = []
+  let left = maxSamples
+  output.read({ offset: Math.max(0, output.end - maxSamples) }, ({ message, atMs }) => {
+    const { topic, qos, retain, origin, payloadLength } = message
+    if (payloadLength <= maxPayloadBytes) {
+      const { payload = '', encoding = 'utf8', properties } = contentOf(message)
+      const { client, user, birth: birthNote } = origin
+      const at = timeText(atMs)
+      samples.push({ topic: topic.shown, at, payload, encoding, properties, birthNote, qos, retain, client, user })
+    }
+    return --left > 0
+  })
+  return samples.reverse()
+}
+
+/**
+ * The messages in the buffer of an output, on whichever node, that match the filters of its draft.
+ * @param filters without the prefix of the tenant
+ */
+export async function outputSamples(name: string, filters: readonly string[], call: ApiCall): Promise<DraftSample[]> {
+  try {
+    const { messages } = await call(api.storedOutputs.samples, { name })
+    return messages.filter(({ topic }) => filters.some((filter) => topicMatches(filter, topic)))
+  } catch (error) {
+    // The output is new, or its node does not answer.
+    if (error instanceof AdminProblem) return []
+    throw error
+  }
 }
 
 const isWhole = ({ payload, truncated }: TopicValue): boolean => payload !== undefined && !truncated

@@ -2,8 +2,10 @@ import { storedOutputContract } from '../../api/stored-outputs.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { OutputControl } from '../../outputs/control.ts'
 import { OutputDrafts } from '../outputs/drafts.ts'
+import { bufferSamples } from '../outputs/samples.ts'
 import type { OutputStore } from '../outputs/store.ts'
 import { StoredOutputChanges } from '../outputs/stored-changes.ts'
+import { missing } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 
 export function storedOutputRoutes(
@@ -22,6 +24,11 @@ export function storedOutputRoutes(
     nodes: async ({ path, query }) => {
       if (query.after) await changes.untilForwarded(path.name)
       return changes.stateOf(path.name, query.connector)
+    },
+    samples: ({ path }) => {
+      const output = outputs.hosted.get(path.name)
+      if (output === undefined) throw missing('output', path.name)
+      return { messages: bufferSamples(output) }
     },
     create: {
       hosts: ({ body }) => hosts({ path: body }),

@@ -18,7 +18,12 @@ export const columnTypes = [
   'bytea',
 ] as const
 
-export type ProposedColumn = OutputProposal['fields'][number]
+type ProposedColumn = OutputProposal['fields'][number]
+
+export interface DraftColumn extends Omit<ProposedColumn, 'type'> {
+  /** Undefined: the broker proposes it from the expression and the messages. */
+  readonly type?: ProposedColumn['type'] | undefined
+}
 
 export interface Setting {
   readonly key: keyof StoredDefinition
@@ -90,7 +95,7 @@ export interface Target {
 export interface Draft extends Target {
   readonly name: string
   readonly texts: Readonly<Record<string, string>>
-  readonly maps: Readonly<Record<string, readonly ProposedColumn[]>>
+  readonly maps: Readonly<Record<string, readonly DraftColumn[]>>
   /** JSON with the keys and values for which the form has no field, so that a change keeps them. */
   readonly more: string
 }
@@ -122,13 +127,13 @@ const isLine = (value: unknown): value is string =>
 
 export function draftOf(name: string, kind: string, { connector, to: _to, ...settings }: StoredDefinition): Draft {
   const texts: Record<string, string> = {}
-  const maps: Record<string, ProposedColumn[]> = {}
+  const maps: Record<string, DraftColumn[]> = {}
   const more: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(settings)) {
     const setting = settingsOf(kind).find((one) => one.key === key)
     const pairs = setting?.shape === 'map' ? Object.entries(value as Record<string, string>) : []
     if (pairs.length > 0 && pairs.flat().every(isLine))
-      maps[key] = pairs.map(([name, expression]) => ({ name, expression, type: 'text' }))
+      maps[key] = pairs.map(([name, expression]) => ({ name, expression }))
     else if (setting?.shape === 'lines' && Array.isArray(value) && value.every(isLine)) texts[key] = value.join('\n')
     else if (setting && isLine(value)) texts[key] = value
     else more[key] = value
@@ -151,10 +156,15 @@ export function linesOf(text = ''): string[] {
 }
 
 /** Without the rows that are still empty. */
-export function filledRows(rows: readonly ProposedColumn[] = []): ProposedColumn[] {
+export function filledRows(rows: readonly DraftColumn[] = []): DraftColumn[] {
   return rows
     .map((row) => ({ ...row, name: row.name.trim(), expression: row.expression.trim() }))
     .filter(({ name, expression }) => name || expression)
+}
+
+/** The types that the columns of a draft have so far, by name. */
+export function typesOf({ maps }: Draft): Record<string, ProposedColumn['type']> {
+  return Object.fromEntries(filledRows(maps['columns']).flatMap(({ name, type }) => (type ? [[name, type]] : [])))
 }
 
 /** @throws Error that names the field */

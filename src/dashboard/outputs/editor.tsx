@@ -11,10 +11,10 @@ import { many, visible } from '../format.ts'
 import { useDebounced } from '../polling.ts'
 import { goTo, linkTo } from '../router.ts'
 import '../styles/outputs.css'
-import { definitionOf, type Draft, filledRows, linesOf, settingsOf, type Target, withTypes } from './draft.ts'
+import { definitionOf, type Draft, filledRows, linesOf, settingsOf, type Target, typesOf, withTypes } from './draft.ts'
 import { Expressions } from './expressions.tsx'
 import { DraftRows } from './rows.tsx'
-import { messagesOf, type useSamples } from './samples.ts'
+import type { useSamples } from './samples.ts'
 
 interface EditorProps {
   readonly draft: Draft
@@ -92,18 +92,25 @@ export function Settings({ draft, onChange, stored, connectors, onTarget, onProp
 export function Editor({ draft, onChange, sampled, stored, removed }: EditorProps): VNode {
   const { name, kind } = draft
   const { definition, mistake } = checked(draft, stored)
-  const samples = sampled.samples ? messagesOf(sampled.samples) : []
+  const samples = sampled.samples?.messages ?? []
   const preview = useDebounced(api.storedOutputs.preview, definition && { name, definition, messages: samples })
   const error = mistake ?? preview.error
 
   const [key, setKey] = useState('')
-  const types = Object.fromEntries(filledRows(draft.maps['columns']).map((column) => [column.name, column.type]))
+  const types = typesOf(draft)
   const ofTable =
     kind === 'postgres' && definition ? { name, definition, types, key: linesOf(key.replaceAll(',', '\n')) } : undefined
   const table = useDebounced(api.storedOutputs.checkTable, ofTable)
   useLayoutEffect(() => {
     if (stored && table.data?.exists) onChange(withTypes(draft, table.data.columns))
   }, [table.data?.exists])
+  const { types: proposed, untyped = [] } = table.data ?? {}
+  useLayoutEffect(() => {
+    if (untyped.length > 0) table.repeat()
+  }, [sampled.samples?.newestAt])
+  const shownTypes = { ...proposed, ...types }
+  const typesByName = new Map(Object.entries(shownTypes))
+  const columns = filledRows(draft.maps['columns']).map((one) => ({ ...one, type: typesByName.get(one.name) ?? '' }))
   const isMissing = table.data?.exists === false
   const { missingColumns = [] } = table.data ?? {}
   const addsColumns = missingColumns.length > 0
@@ -120,12 +127,15 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
     if (ofTable && !unchecked) {
       // An output that is refused must not leave a table behind.
       await send(true)
-      // A column cannot be removed again, so only the statement that is shown may run.
-      if (addsColumns && table.isPending) throw new Error('The statement is being updated. Check it, and save again.')
+      // A column cannot be removed again or get another type, so only the statement that is shown may run.
+      const needsProposal = isMissing && columns.some((column) => !Object.hasOwn(types, column.name))
+      if ((addsColumns || needsProposal) && table.isPending)
+        throw new Error('The statement is being updated. Check it, and save again.')
       const { createTable, checkTable } = api.storedOutputs
+      const shown = table.isPending ? ofTable : { ...ofTable, types: shownTypes }
       const { exists, problem } = addsColumns
-        ? await call(createTable, { ...ofTable, addColumns: true })
-        : await call(isMissing ? createTable : checkTable, ofTable)
+        ? await call(createTable, { ...shown, addColumns: true })
+        : await call(isMissing ? createTable : checkTable, shown)
       if (!exists || problem) {
         table.repeat()
         throw new Error(problem ?? 'The table does not exist yet.')
@@ -146,6 +156,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
             rows={draft.maps[setting.key] ?? []}
             existing={table.data?.exists ? table.data.columns : undefined}
             addable={missingColumns}
+            types={typesByName}
             messages={preview.data?.messages ?? []}
             error={error}
             onChange={(rows) => onChange({ ...draft, maps: { ...draft.maps, [setting.key]: rows } })}
@@ -161,11 +172,7 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
                 messages.length === 0 ? (
                   <Empty>No message yet. The next one of up to 64 KiB appears here.</Empty>
                 ) : (
-                  <DraftRows
-                    kind={kind}
-                    columns={[...(table.data?.columns ?? []), ...filledRows(draft.maps['columns'])]}
-                    messages={messages}
-                  />
+                  <DraftRows kind={kind} columns={[...(table.data?.columns ?? []), ...columns]} messages={messages} />
                 )
               }
             </Loaded>
@@ -186,6 +193,12 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
                 : `The table lacks ${many(missingColumns.length, 'column')}.`}{' '}
               Saving runs this statement:
               <code class="lines">{visible(table.data.statement, 20_000)}</code>
+            </p>
+          )}
+          {untyped.length > 0 && (
+            <p class="notice warn">
+              No message shows the type of {visible(untyped.join(', '))}. Choose a type, or keep jsonb, which holds any
+              value.
             </p>
           )}
         </div>

@@ -5,17 +5,19 @@ import { verbatim } from '../components/form.tsx'
 import { many, visible } from '../format.ts'
 import { misfitOf, type PreviewRow, readsField, rowOf, typeIn } from './cells.ts'
 import type { Setting } from './draft.ts'
-import { columnTypes, type ProposedColumn } from './draft.ts'
+import { columnTypes, type DraftColumn } from './draft.ts'
 
 interface ExpressionsProps extends DraftPreview {
   readonly setting: Setting
-  readonly rows: readonly ProposedColumn[]
+  readonly rows: readonly DraftColumn[]
   /** The columns of the table, if it exists. */
   readonly existing: readonly { name: string; type: string }[] | undefined
   /** The columns that saving adds to that table. */
   readonly addable: readonly string[]
+  /** The types of the columns that saving creates, chosen or proposed. */
+  readonly types: ReadonlyMap<string, string>
   readonly error: string | undefined
-  readonly onChange: (rows: readonly ProposedColumn[]) => void
+  readonly onChange: (rows: readonly DraftColumn[]) => void
 }
 
 /** Edits columns, tags or fields. */
@@ -24,6 +26,7 @@ export function Expressions({
   rows,
   existing,
   addable,
+  types,
   messages,
   error,
   onChange,
@@ -31,7 +34,7 @@ export function Expressions({
   const hasTypes = key === 'columns'
   const noun = label.toLowerCase()
   const results = hasTypes ? messages.flatMap(({ preview }) => preview.map(rowOf)) : []
-  const add = (): void => onChange([...rows, { name: '', expression: '', type: 'text' }])
+  const add = (): void => onChange([...rows, { name: '', expression: '' }])
   return (
     <Card title={`${label}s`} actions={<button onClick={add}>Add {noun}</button>}>
       {rows.length === 0 ? (
@@ -45,10 +48,10 @@ export function Expressions({
           </div>
           {rows.map((row, at) => {
             const [name, which] = [row.name.trim(), `${noun} ${at + 1}`]
-            const edit = (part: keyof ProposedColumn) => (event: { currentTarget: { value: string } }) =>
+            const edit = (part: keyof DraftColumn) => (event: { currentTarget: { value: string } }) =>
               onChange(rows.with(at, { ...row, [part]: event.currentTarget.value }))
             const isNew = existing === undefined || addable.includes(name)
-            const type = isNew ? row.type : typeIn(existing, name)
+            const type = isNew ? (row.type ?? types.get(name)) : typeIn(existing, name)
             const fault = error?.split(`definition.${key}.${name}: `)[1]
             const note = fault ?? misfitNote(name, type ?? '', results) ?? missingNote(row.expression, messages)
             const noteId = note && `${key}-note-${at}`
@@ -66,7 +69,8 @@ export function Expressions({
                 />
                 {hasTypes && !isNew && <span class={type ? 'muted' : 'badge bad'}>{type ?? 'not in the table'}</span>}
                 {hasTypes && isNew && (
-                  <select aria-label={`Type of ${which}`} value={type} onChange={edit('type')}>
+                  <select aria-label={`Type of ${which}`} value={type ?? ''} onChange={edit('type')}>
+                    {type === undefined && <option value="">automatic</option>}
                     {columnTypes.map((one) => (
                       <option>{one}</option>
                     ))}

@@ -80,12 +80,13 @@ export function DraftRows({ kind, columns, messages: converted }: DraftRowsProps
       ...(kind === 'postgres' ? [] : missingFields.map(({ path }) => `had no ${path}`)),
     ])
       reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
+  const topics = new Set(messages.map(({ topic }) => topic)).size
   const total = sum(messages, (message) => message.total)
   return (
     <>
       <p class="hint">
         {many(total, kind === 'postgres' ? 'row' : 'result')} from {many(messages.length, 'recent message')} of{' '}
-        <code>{visible(messages[0]!.topic)}</code>
+        {topics > 1 ? many(topics, 'topic') : <code>{visible(messages[0]!.topic)}</code>}
         {total > mostRows && `; ${mostRows} are shown`}.
         {kind !== 'bridge' && ' The output gets only messages that arrive after it was created.'}
       </p>

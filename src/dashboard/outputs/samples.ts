@@ -4,36 +4,93 @@ import { call } from '../api.ts'
 import { loadRetained, splitTenant, streamOf, type Value } from '../explorer/values.ts'
 import { usePolling } from '../polling.ts'
 
-export interface Samples {
-  /** Without its tenant. */
+type Sample = NonNullable<InputOf<typeof api.storedOutputs.preview>['messages']>[number]
+
+interface Samples {
+  /** The topic from the explorer, without its tenant. Empty: there is none. */
   readonly topic: string
-  /** The newest first. */
-  readonly values: readonly Value[]
+  /** Dead letters, and then the other messages with the newest first. */
+  readonly messages: Sample[]
+  /** When the newest message has arrived. Undefined: there is none, or only a retained one, whose time is an estimate. */
+  readonly newestAt?: string | undefined
 }
 
 const mostFilters = 4
 const mostSamples = 20
 const mostCharacters = 256 * 1024
+/** They come first in the preview, which must also have room for the latest messages. */
+const mostLetters = 3
+const mostLetterBytes = 64 * 1024
+const noSamples: Samples = { topic: '', messages: [] }
 
 /**
- * Messages of the first topic that matches a filter. They stay until `renew` is called, so that the form does not change by itself.
+ * The dead letters and the latest messages of an output, or else the messages of the first topic that matches a filter.
+ * They stay until `renew` is called, so that the form does not change by itself.
  * @param filters with the prefix of their tenant
+ * @param output undefined: no output has received the messages of these filters
  */
-export function useSamples(filters: readonly string[]): { samples?: Samples; error?: string; renew?: () => void } {
-  const { data, error } = usePolling(JSON.stringify(filters), () => load(filters), true)
+export function useSamples(
+  filters: readonly string[],
+  output: string | undefined,
+): { samples?: Samples; error?: string; renew?: () => void } {
+  // The search for letters may read thousands of them, so it is not repeated.
+  const letters = useRef<Sample[]>()
+  const { data, error } = usePolling(
+    JSON.stringify([filters, output]),
+    async () => {
+      if (output === undefined) return ofFilters(filters)
+      letters.current ??= await lettersOf(output).catch(() => [])
+      return ofOutput(output, letters.current, filters)
+    },
+    true,
+  )
   const kept = useRef<Samples>()
   const [, render] = useState<Samples>()
-  if (data && (!kept.current?.values.length || kept.current.topic !== data.topic)) kept.current = data
-  const hasNewer = data?.values[0]?.number !== undefined && data.values[0].at !== kept.current?.values[0]?.at
+  if (data && (!kept.current?.messages.length || kept.current.topic !== data.topic)) kept.current = data
+  const hasNewer = data?.newestAt !== undefined && data.newestAt !== kept.current?.newestAt
   return { samples: kept.current, error, renew: hasNewer ? () => render((kept.current = data)) : undefined }
 }
 
-/** The samples as a request has them. */
-export function messagesOf({
-  topic,
-  values,
-}: Samples): NonNullable<InputOf<typeof api.storedOutputs.preview>['messages']> {
-  return values.map(({ payload, encoding, properties, at, client, qos, retain, birthNote }) => ({
+async function ofOutput(name: string, letters: readonly Sample[], filters: readonly string[]): Promise<Samples> {
+  // The form also works while the node of the output does not answer.
+  const { messages } = await call(api.storedOutputs.samples, { name }).catch(() => noSamples)
+  const latest = messages[0] ? { topic: '', messages, newestAt: messages[0].at } : await ofFilters(filters)
+  const isLetter = ({ at, topic, payload }: Sample): boolean =>
+    letters.some((letter) => letter.at === at && letter.topic === topic && letter.payload === payload)
+  return { ...latest, messages: limited([...letters, ...latest.messages.filter((one) => !isLetter(one))]) }
+}
+
+async function lettersOf(output: string): Promise<Sample[]> {
+  const { items } = await call(api.deadLetters.list, { output, limit: mostLetters })
+  const letters: Sample[] = []
+  for (const { id, node, topic, bytes = 0 } of items) {
+    if (topic === undefined || bytes > mostLetterBytes) continue
+    const { payload, encoding, properties, qos, publisher, arrival } = await call(api.deadLetters.show, { id, node })
+    const { retain, birthNote } = arrival ?? {}
+    const at = arrival && new Date(arrival.atMs).toISOString()
+    letters.push({ ...publisher, topic, payload, encoding, properties, at, retain, birthNote, qos: qos as 0 | 1 | 2 })
+  }
+  return letters
+}
+
+async function ofFilters(filters: readonly string[]): Promise<Samples> {
+  let samples = noSamples
+  for (const filter of filters.slice(0, mostFilters))
+    if (samples.messages.length === 0) samples = await ofFilter(filter)
+  return samples
+}
+
+async function ofFilter(filter: string): Promise<Samples> {
+  const name = /[+#]/.test(filter) ? await firstTopic(filter) : filter
+  if (!name) return noSamples
+  const { nodes } = await call(api.topics.recent, { topic: name, payload: true })
+  const recent = nodes.flatMap(({ values }) => values)
+  const values: readonly Value[] = (recent.length > 0 ? recent : await earlierValues(name))
+    .filter(({ payload, truncated }) => payload !== undefined && !truncated)
+    .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
+    .reverse()
+  const { topic } = splitTenant(name)
+  const messages = values.map(({ payload, encoding, properties, at, client, qos, retain, birthNote }) => ({
     topic,
     payload,
     encoding,
@@ -44,27 +101,15 @@ export function messagesOf({
     birthNote,
     qos: qos as 0 | 1 | 2,
   }))
+  return { topic, messages: limited(messages), newestAt: values[0]?.number === undefined ? undefined : values[0].at }
 }
 
-async function load(filters: readonly string[]): Promise<Samples> {
-  let samples: Samples = { topic: '', values: [] }
-  for (const filter of filters.slice(0, mostFilters)) if (samples.values.length === 0) samples = await samplesOf(filter)
-  return samples
-}
-
-async function samplesOf(filter: string): Promise<Samples> {
-  const name = /[+#]/.test(filter) ? await firstTopic(filter) : filter
-  if (!name) return { topic: '', values: [] }
-  const { nodes } = await call(api.topics.recent, { topic: name, payload: true })
-  const recent = nodes.flatMap(({ values }) => values)
+/** As many as one request may have. */
+function limited(messages: readonly Sample[]): Sample[] {
   let characters = 0
-  const values = (recent.length > 0 ? recent : await earlierValues(name))
-    .filter(({ payload, truncated }) => payload !== undefined && !truncated)
-    .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
-    .slice(-mostSamples)
-    .reverse()
+  return messages
+    .slice(0, mostSamples)
     .filter(({ payload = '', birthNote = '' }) => (characters += payload.length + birthNote.length) <= mostCharacters)
-  return { topic: splitTenant(name).topic, values }
 }
 
 async function firstTopic(filter: string): Promise<string | undefined> {

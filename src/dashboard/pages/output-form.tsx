@@ -2,13 +2,13 @@ import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
-import type { ConnectorSummary, OutputProposal, StoredOutput } from '../../api/stored-outputs.ts'
+import type { ConnectorSummary, OutputProposal, StoredDefinition, StoredOutput } from '../../api/stored-outputs.ts'
 import { call } from '../api.ts'
 import { Card, Loaded } from '../components/display.tsx'
 import { splitTenant } from '../explorer/values.ts'
 import { type Draft, draftOf, proposedDraft, type Target } from '../outputs/draft.ts'
 import { checked, Editor, filtersOf, Settings } from '../outputs/editor.tsx'
-import { messagesOf, useSamples } from '../outputs/samples.ts'
+import { useSamples } from '../outputs/samples.ts'
 import { useDebounced, usePolling } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -69,10 +69,12 @@ function Drafting({ connectors, outputs, stored, source }: Known & { source: str
   const first = connectors.find(({ kind }) => kind === 'postgres') ?? connectors[0]
   const [target, setTarget] = useState<Target>({ kind: first?.kind ?? 'topic', connector: first?.name })
   const [edited, setEdited] = useState(stored && draftOf(stored.name, stored.kind, stored.definition))
-  const sampled = useSamples(source ? [source] : edited ? sampledFilters(edited, stored) : [])
+  const filters = source ? [source] : edited ? sampledFilters(edited, stored) : []
+  const keepsFilters = stored && prefixedFilters(stored.definition).every((filter) => filters.includes(filter))
+  const sampled = useSamples(filters, keepsFilters ? stored.name : undefined)
   const { samples } = sampled
   const { topic, tenant } = splitTenant(source ?? '')
-  const request = { topic: samples?.topic || topic, tenant, messages: samples ? messagesOf(samples) : [] }
+  const request = { topic: samples?.topic || topic, tenant, messages: samples?.messages ?? [] }
   const mayAsk = !stored && request.topic !== '' && (samples !== undefined || sampled.error !== undefined)
   const answer = useDebounced(api.storedOutputs.propose, mayAsk ? request : undefined)
   // A failed request must not discard the input.
@@ -99,7 +101,7 @@ function Drafting({ connectors, outputs, stored, source }: Known & { source: str
     setEdited({ ...draft, maps: proposed.maps, texts: { ...draft.texts, each, timestamp } })
   }
   const mayPropose =
-    !stored && edited && samples?.values[0] && !answer.isPending && /postgres|influxdb/.test(draft.kind)
+    !stored && edited && samples?.messages[0] && !answer.isPending && /postgres|influxdb/.test(draft.kind)
   const removed = outputs.find((output) => !stored && output.name === draft.name && output.state === 'removed')
   const shared = { draft, stored, onChange: setEdited }
   return (
@@ -132,6 +134,10 @@ function unusedName(name: string, taken: ReadonlySet<string>): string {
 
 function sampledFilters(draft: Draft, stored: StoredOutput | undefined): string[] {
   const { definition = {} } = checked({ ...draft, maps: {} }, stored)
+  return prefixedFilters(definition)
+}
+
+function prefixedFilters(definition: StoredDefinition): string[] {
   const prefix = typeof definition.tenant === 'string' ? `$tenant/${definition.tenant}/` : ''
   return filtersOf(definition).flatMap((filter) => (typeof filter === 'string' ? prefix + filter : []))
 }
