@@ -19,6 +19,8 @@ import {
   produceRequest,
   type TestRecord,
 } from './support/record-batches.ts'
+import { deleteRecords } from '../../src/kafka/records/delete-records.ts'
+import { createTopics } from '../../src/kafka/admin/apis.ts'
 
 function start(...settings: Parameters<typeof DestinationBroker.stream>) {
   const server = DestinationBroker.stream(...settings)
@@ -335,6 +337,29 @@ test('ListOffsets finds timestamps that are not in order', () => {
   for (const ms of [0, 4000, 9000, 11_500, 20_000])
     expect(offsetAt(client, ms)).toBe(times.findIndex((time) => time >= ms))
   expect([-1, -2, -3].map((place) => offsetAt(client, place))).toEqual([9000, 0, times.indexOf(Math.max(...times))])
+})
+
+test.each<[string, (client: KafkaTestClient) => number | undefined, number]>([
+  ['the end offset', (client) => offsetAt(client, -1), 3],
+  ['the offset of the latest time', (client) => offsetAt(client, -3), 2],
+  [
+    'DeleteRecords up to the end',
+    (client) =>
+      client.call(deleteRecords, { topics: [{ name: 's', partitions: [{ offset: -1 }] }] }).topics[0]?.partitions[0]
+        ?.lowWatermark,
+    3,
+  ],
+])('%s includes QoS 0 messages whose sync was deferred', (_, ask, expected) => {
+  const cluster = new DestinationCluster('a', { withBroker: kafkaOf })
+  const client = new KafkaTestClient(kafkaOf(cluster.machine('a').broker), (done) => cluster.until(done))
+  client.call(createTopics, { topics: [{ name: 's', partitions: 1 }] })
+  const sensor = cluster.client('a', 'sensor')
+  // Only the first message is synced at once, because no reader follows it.
+  for (const payload of numbers(0, 3)) {
+    sensor.publish('$stream/s', payload, 0)
+    cluster.run(100)
+  }
+  expect(ask(client)).toBe(expected)
 })
 
 test('what retention has deleted of a compacted stream is out of range, also after a restart', () => {

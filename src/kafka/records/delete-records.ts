@@ -2,11 +2,11 @@ import { checkClient } from '../../connections/peer.ts'
 import { inOrder } from '../../util/in-order.ts'
 import { authorizeChange } from '../admin/permissions.ts'
 import { isCreatedBy } from '../admin/topic-changes.ts'
-import { type Api, handler, type KafkaContext, type KafkaService } from '../api.ts'
+import { type Api, handler, type KafkaContext, type KafkaService, type Call, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, int64, string, struct, type Written } from '../wire/fields.ts'
-import { ledPartition, logStartOf } from './leader.ts'
+import { ledPartition, logStartOf, whenSynced } from './leader.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
 
 const partitionAnswer = struct({ index: int32, lowWatermark: int64.or(-1), errorCode: int16 })
@@ -29,29 +29,37 @@ export const deleteRecords = {
 const highWatermark = -1
 
 export function deleteRecordsService(context: KafkaContext): KafkaService {
-  const deletion = handler(deleteRecords, (request, { peer, respond }) => {
-    const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
-    inOrder(
-      request.topics.flatMap(({ partitions }, at) => partitions.map((each) => ({ ...each, topic: topics[at]! }))),
-      ({ topic, index, offset }, next) => {
-        if (peer.state === 'closed') return
-        const done = (answer: PartitionAnswer): void => {
-          topic.partitions.push(answer)
-          // A removal reads a segment, so other clients get a turn.
-          context.broker.destinations.tasks.create(() => checkClient(peer, next))()
-        }
-        authorizeChange(
-          context,
-          peer,
-          topic.name,
-          ({ errorCode }) => done({ index, errorCode }),
-          () => trim(context, peer, { name: topic.name, index, offset }, done),
-        )
-      },
-      () => respond({ topics }),
-    )
-  })
+  const deletion = handler(deleteRecords, (request, call) =>
+    whenSynced(context, call.peer, request.topics, () => trimAll(context, request, call)),
+  )
   return { handlers: [deletion] }
+}
+
+function trimAll(
+  context: KafkaContext,
+  request: RequestOf<typeof deleteRecords>,
+  { peer, respond }: Call<typeof deleteRecords>,
+): void {
+  const topics = request.topics.map(({ name }) => ({ name, partitions: new Array<PartitionAnswer>() }))
+  inOrder(
+    request.topics.flatMap(({ partitions }, at) => partitions.map((each) => ({ ...each, topic: topics[at]! }))),
+    ({ topic, index, offset }, next) => {
+      if (peer.state === 'closed') return
+      const done = (answer: PartitionAnswer): void => {
+        topic.partitions.push(answer)
+        // A removal reads a segment, so other clients get a turn.
+        context.broker.destinations.tasks.create(() => checkClient(peer, next))()
+      }
+      authorizeChange(
+        context,
+        peer,
+        topic.name,
+        ({ errorCode }) => done({ index, errorCode }),
+        () => trim(context, peer, { name: topic.name, index, offset }, done),
+      )
+    },
+    () => respond({ topics }),
+  )
 }
 
 function trim(

@@ -1,8 +1,9 @@
-import type { Peer } from '../../connections/peer.ts'
+import { checkClient, type Peer } from '../../connections/peer.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
+import { unlessOutage } from '../../store/replica-outage.ts'
 
 export type HostedStream = HostedDestination & { readonly destination: MessageStream }
 
@@ -25,6 +26,27 @@ export function ledPartition(
   if (directory.isCopied(address) || directory.isOutranked(address, found.state)) return ErrorCode.notLeaderOrFollower
   const { log } = found.destination
   return log.readableEnd() < log.inheritedEnd ? ErrorCode.notLeaderOrFollower : found
+}
+
+interface AskedTopic {
+  readonly name: string
+  readonly partitions: readonly { readonly index: number }[]
+}
+
+/**
+ * Calls `then` when the offsets of these partitions include the messages that have arrived, because a sync that nobody awaits is
+ * deferred. During an outage of the replica, it is called without them.
+ */
+export function whenSynced(context: KafkaContext, peer: Peer, topics: readonly AskedTopic[], then: () => void): void {
+  const isBehind = (name: string, index: number): boolean => {
+    const hosted = ledPartition(context, peer, name, index)
+    return typeof hosted !== 'number' && hosted.destination.log.durable < hosted.destination.log.end
+  }
+  if (!topics.some(({ name, partitions }) => partitions.some(({ index }) => isBehind(name, index)))) return then()
+  const { destinations, parts } = context.broker
+  // The logs learn of the sync after those who wait for it.
+  const later = destinations.tasks.create(() => checkClient(peer, then))
+  parts.store.whenDurable(parts.store.sync(), unlessOutage(parts.store, later, later))
 }
 
 /** Comes before `readablePartition`. */

@@ -5,7 +5,7 @@ import { inOrder } from '../../util/in-order.ts'
 import { type Api, type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, int64, int8, string, struct, type Written } from '../wire/fields.ts'
-import { authorizeReading, logStartOf, readablePartition } from './leader.ts'
+import { authorizeReading, logStartOf, readablePartition, whenSynced } from './leader.ts'
 
 const partitionRequest = struct({
   index: int32,
@@ -45,7 +45,8 @@ export function listOffsetsService(context: KafkaContext): KafkaService {
     handlers: [
       handler(listOffsets, (request, call) => {
         const names = request.topics.map(({ name }) => name)
-        authorizeReading(context, call.peer, names, () => list(context, request, call))
+        const answer = (): void => list(context, request, call)
+        authorizeReading(context, call.peer, names, () => whenSynced(context, call.peer, request.topics, answer))
       }),
     ],
   }
