@@ -137,9 +137,10 @@ export class Link implements StreamEvents, LinkFrameSink {
     }
   }
 
-  closed(error?: Error): void {
+  closed(error?: Error & { readonly code?: string }): void {
     if (this.state === 'over') return
-    if (error) this.#end('broken', error.message)
+    // EPIPE only means that a frame was written after the peer had closed the link.
+    if (error && error.code !== 'EPIPE') this.#end('broken', error.message)
     else this.#end('closed', 'the peer has closed it')
   }
 

@@ -36,6 +36,8 @@ export class TlsNet implements Net {
   readonly #connectMs: number
   readonly #handshakeMs: number
   readonly #sockets = new Set<Socket>()
+  /** The sockets that have become links. */
+  readonly #links = new Set<TLSSocket>()
   readonly #throttle = new LogThrottle({ now: () => performance.now() })
   #identity: NodeIdentity
   #server: Server | undefined = undefined
@@ -81,7 +83,7 @@ export class TlsNet implements Net {
         return void socket.destroy(new Error('the server there is not a node of this cluster'))
       clearTimeout(timer)
       socket.off('close', fail)
-      open(socket, node, opened)
+      this.#open(socket, node, opened)
     })
   }
 
@@ -116,9 +118,11 @@ export class TlsNet implements Net {
       else handshakes--
       this.#accept(guardTls(socket), accept)
     })
-    server.on('tlsClientError', (error, socket) => {
+    server.on('tlsClientError', (error: Error & { readonly code?: string }, socket) => {
       handshakes--
-      this.#logFailure(socket, 'a TLS handshake at the cluster port failed', error.message)
+      // A node closes a connection that it no longer needs, as does a health check. A node that refuses ours logs that itself.
+      const level = error.code === 'ECONNRESET' || error.code === 'EPIPE' ? 'debug' : 'warn'
+      this.#logFailure(socket, 'a TLS handshake at the cluster port failed', error.message, level)
       // Node does not close the socket after a handshake timeout.
       socket.destroy()
     })
@@ -138,10 +142,12 @@ export class TlsNet implements Net {
     this.#server?.setSecureContext(this.#credentials())
   }
 
-  /** Stops listening, and closes all links. */
+  /** Stops listening, and closes all links. Those that are ending get `lingerMs` to deliver their last frames. */
   async close(): Promise<void> {
     const server = this.#server
     const closed = server && new Promise<void>((resolve) => server.close(() => resolve()))
+    const ending = [...this.#links].filter((socket) => socket.writableEnded)
+    await Promise.all(ending.map((socket) => new Promise((resolve) => socket.once('close', resolve))))
     for (const socket of this.#sockets) socket.destroy()
     await closed
   }
@@ -149,16 +155,23 @@ export class TlsNet implements Net {
   #accept(socket: TLSSocket, accept: (stream: ByteStream, node: string) => StreamEvents): void {
     if (socket.alpnProtocol === alpn.join) return void answerJoin(socket, this.#directory, this.#log)
     const node = this.#peerName(socket)
-    if (node !== undefined && socket.alpnProtocol === alpn.link) return open(socket, node, accept)
+    if (node !== undefined && socket.alpnProtocol === alpn.link) return this.#open(socket, node, accept)
     const why: unknown = socket.authorizationError ?? 'its certificate names no node of this cluster'
     this.#logFailure(socket, 'a connection to the cluster port was refused', String(why))
     socket.destroy()
   }
 
+  #open(socket: TLSSocket, node: string, take: (stream: ByteStream, node: string) => StreamEvents): void {
+    this.#links.add(socket)
+    socket.once('close', () => this.#links.delete(socket))
+    const stream = new SocketStream(socket)
+    stream.feed(take(stream, node))
+  }
+
   /** Repeated failures of one address are combined into one line. */
-  #logFailure(socket: TLSSocket, message: string, why: string): void {
+  #logFailure(socket: TLSSocket, message: string, why: string, level: keyof Log = 'warn'): void {
     const remote = underlyingSocket(socket).remoteAddress
-    this.#throttle.log(`${remote} ${why}`, (more) => this.#log.warn({ remote, why, ...more }, message))
+    this.#throttle.log(`${remote} ${why}`, (more) => this.#log[level]({ remote, why, ...more }, message))
   }
 
   /** The node name in the peer's certificate; undefined when it is not a node of this cluster. */
@@ -179,11 +192,6 @@ export class TlsNet implements Net {
     socket.setNoDelay(true)
     socket.once('close', () => this.#sockets.delete(socket))
   }
-}
-
-function open(socket: TLSSocket, node: string, take: (stream: ByteStream, node: string) => StreamEvents): void {
-  const stream = new SocketStream(socket)
-  stream.feed(take(stream, node))
 }
 
 /** Clearer messages for some error codes of Node. */

@@ -160,6 +160,13 @@ const cases: readonly Case[] = [
     then: ({ events }) => events.closed(),
   },
   {
+    what: 'a write after the end of the stream',
+    says: [...up, publish(0)],
+    end: 'closed',
+    why: 'the peer has closed it',
+    then: ({ events }) => events.closed(Object.assign(new Error('write EPIPE'), { code: 'EPIPE' })),
+  },
+  {
     what: 'a broken stream, within a frame',
     says: [...up, publish(0), publish(1).subarray(0, 7)],
     end: 'broken',

@@ -153,6 +153,7 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
     socket.write('GET / HTTP/1.1\r\n\r\n')
     await closed(socket)
     await a.log.until('a TLS handshake at the cluster port failed')
+    expect(a.log.all).toMatchObject([{ level: 'warn' }])
     expect(a.accepted).toEqual([])
   })
 
@@ -180,6 +181,27 @@ describe('abuse 29: refuses peers that are not nodes of the cluster', () => {
     expect(a.accepted).toEqual([])
     expect((await b.dial(a.address)).peer).toBe('a')
   })
+})
+
+test('a connection that is closed during its handshake is no warning', async () => {
+  const { a } = await two()
+  connectTcp(a.port, '127.0.0.1').end().resume()
+  await a.log.until('a TLS handshake at the cluster port failed')
+  expect(a.log.all).toMatchObject([{ level: 'debug' }])
+})
+
+test.for(['dialled', 'accepted'])('the last data of a link that a node has %s arrives when it stops', async (side) => {
+  const { a, b } = await two()
+  const dialled = await b.dial(a.address)
+  const accepted = await a.acceptedStream()
+  const [node, near, far] = side === 'dialled' ? [b, dialled, accepted] : [a, accepted, dialled]
+  // The second write waits in Node.js until the first one is complete.
+  near.say('frames, ')
+  near.say('goodbye')
+  near.stream.end()
+  await node.net.close()
+  await far.gone()
+  expect(far.bytes).toBe('frames, goodbye')
 })
 
 describe('dialling', () => {
