@@ -191,7 +191,6 @@ export class RunningNode {
     this.#comparison?.use(config)
     const settings = this.#comparison?.exchange
     const certificates = () => ({ listeners: this.#clientListeners, cluster: parts.cluster?.expiries() ?? [] })
-    this.#alarms = new Alarms({ broker, outputs, log: host.log, store, replica, cluster, settings, certificates })
     parts.storedOutputs.start(outputs, broker.parts.cluster.channel)
     this.#sync = parts.cluster && collections.share(parts.cluster.node, clock)
     collections.isCurrent = this.#sync === undefined
@@ -201,6 +200,17 @@ export class RunningNode {
     parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
     const kafka = parts.kafka && new parts.kafka.KafkaServer(broker)
+    this.#alarms = new Alarms({
+      broker,
+      outputs,
+      log: host.log,
+      store,
+      replica,
+      cluster,
+      settings,
+      certificates,
+      kafka: kafka?.brokers,
+    })
     const others = cluster ? otherNodes(cluster, broker.parts) : noOtherNodes
     const { remoteKeys } = parts.access
     remoteKeys.onRemoved = () =>

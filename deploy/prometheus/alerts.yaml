@@ -119,7 +119,8 @@ groups:
           summary: '{{ $labels.instance }} does not reach another node'
           description: >-
             Messages for that node wait on this one; godwit status names it. Check that it runs, and that the cluster
-            port is open between both machines. If it will not return, remove it with godwit cluster evict NODE.
+            port is open between both machines. If it will not return, follow the advice of godwit status. With a
+            replica, restore the node and do not evict it, because an eviction drops messages.
 
       - alert: GodwitNodeOpen
         expr: godwit_alarms{kind="node-open"} > 0
@@ -269,20 +270,20 @@ groups:
         expr: godwit_alarms{kind="stand-in"} > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has taken over a failed node'
+          summary: '{{ $labels.instance }} reports a failed node that was taken over'
           description: >-
-            Run godwit replica status for its name. Start or replace that node, or remove it with godwit cluster leave
-            --node NAME.
+            godwit status names the node. Start or replace it. To continue without it, wait until godwit cluster status
+            shows it as left, and then run godwit cluster evict NODE.
 
       - alert: GodwitSettingsDiffer
         expr: godwit_alarms{kind="settings-differ"} > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} and another node differ in their settings'
+          summary: '{{ $labels.instance }} and another node differ in their settings, or have one Kafka address'
           description: >-
             godwit status names the nodes and settings. Give all nodes the same configuration and files, and reload
-            them.
+            them. Each node needs its own value of listeners[].advertise.
 
       - alert: GodwitClocksDiffer
         expr: godwit_alarms{kind="clocks-differ"} > 0

@@ -21,6 +21,8 @@ export interface OverviewParts {
 export function overviewOf(parts: OverviewParts): NodeOverview {
   const { broker, control, version, sockets, replica, outputs, alarms } = parts
   const { sessions, retained, ledger } = broker
+  const cluster = control.status()
+  const unlinked = cluster.nodes.filter(isUnreachable).map(({ node }) => node)
   return {
     version,
     uptimeSeconds: broker.uptimeSeconds,
@@ -31,7 +33,8 @@ export function overviewOf(parts: OverviewParts): NodeOverview {
     waitingLetters: broker.parts.deadLetters.waiting(),
     rates: broker.rates.read(),
     messages: accountOfNode(ledger),
-    ...forwardingField(control.status()),
+    ...forwardingField(cluster),
+    ...(unlinked.length > 0 && { unlinked }),
     ...(sockets && { listeners: sockets.engines, threads: sockets.threads }),
     ...(replica && { replica: replica.replicator.stats.state }),
     ...(outputs.hosted.size > 0 && { outputs: outputTotals(outputs) }),

@@ -26,8 +26,11 @@ export const alarmKinds = {
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
   limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or refuses requests' },
   'replica-slow': { severity: 'warning', summary: 'the database of the replica answers slowly' },
-  'stand-in': { severity: 'warning', summary: 'a stand-in runs for a failed node' },
-  'settings-differ': { severity: 'warning', summary: 'nodes differ in their settings' },
+  'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
+  'settings-differ': {
+    severity: 'warning',
+    summary: 'nodes differ in their settings, or announce the same Kafka address',
+  },
   'clocks-differ': { severity: 'warning', summary: 'the clocks of nodes differ by more than five seconds' },
   'takeover-loop': { severity: 'warning', summary: 'several clients use the same client id' },
   'slow-clients': { severity: 'warning', summary: 'clients are too slow for their messages' },
@@ -58,15 +61,23 @@ export interface NodeAlarm extends Reported {
   readonly summary: string
 }
 
-/** The alarms of all nodes, the critical ones first. A node that does not answer is one, as its alarms are unknown. */
+/**
+ * The alarms of all nodes, the critical ones first. A node that has links but does not answer is one, as its alarms are unknown.
+ * The nodes themselves report a missing link, when it lasts longer than a restart.
+ */
 export function alarmsOf(status: {
-  readonly nodes: readonly { readonly node: string; readonly alarms: readonly Reported[] }[]
+  readonly nodes: readonly {
+    readonly node: string
+    readonly alarms: readonly Reported[]
+    readonly unlinked?: readonly string[] | undefined
+  }[]
   readonly unreachable?: readonly string[]
 }): NodeAlarm[] {
   const reported = status.nodes.flatMap(({ node, alarms }) => alarms.map((alarm) => ofNode(node, alarm)))
   const down = new Set(reported.filter(({ alarm }) => alarm === 'node-down').map(({ names }) => names?.node))
+  const unlinked = new Set(status.nodes.flatMap((node) => node.unlinked ?? []))
   const silent = (status.unreachable ?? [])
-    .filter((node) => !down.has(node))
+    .filter((node) => !down.has(node) && !unlinked.has(node))
     .map((node) =>
       ofNode(node, {
         alarm: 'node-down',

@@ -21,6 +21,10 @@ const nodeStatus = z.object({
     .string()
     .optional()
     .describe('The node has failed, and the named one runs its stand-in. The other fields describe the stand-in.'),
+  lost: z
+    .boolean()
+    .optional()
+    .describe('The node has failed, its stand-in has left the cluster, and it has neither returned nor been evicted.'),
   droppedQos0: int,
   refused: int,
 })

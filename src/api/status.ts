@@ -105,6 +105,10 @@ export const nodeOverview = z.object({
     })
     .optional()
     .describe('These are not counted in `messages`. Absent if both are 0.'),
+  unlinked: z
+    .array(z.string())
+    .optional()
+    .describe('Other nodes to which this one has no link. Absent if there are none.'),
   listeners: z.array(listener).optional(),
   threads: int.optional().describe('I/O threads that run.'),
   replica: replicaState.optional(),

@@ -22,6 +22,7 @@ import { NodeDeparture } from './departure.ts'
 import type { DrainProgress } from './drain.ts'
 import { branchKey, branchValue } from './failover/last-branch.ts'
 import { Leases } from './failover/leases.ts'
+import { LostNodes } from './failover/lost-nodes.ts'
 import { convertClusterState } from '../older-formats/cluster-state.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import { LostRelays } from './forwarding/lost-relays.ts'
@@ -155,6 +156,7 @@ export class ClusterNode implements Cluster {
       tableChanges: this.#tableChanges,
       addresses: this.#addresses,
       evictedSenders,
+      lostNodes: new LostNodes(this, tables.node),
       log,
     })
     this.#departure = new NodeDeparture(this, store, clock)
@@ -252,13 +254,13 @@ export class ClusterNode implements Cluster {
   /** Removes a node that will not return from all nodes. Returns the size of the discarded queue for it. */
   evict(node: NodeId): DiscardedQueue {
     const discarded = this.#removals.evict(node)
-    this.membership.evict(node)
+    this.membership.evict(node, this.#removals.lostNodes.get(node))
     return discarded
   }
 
   /** This node first, then the others by name. */
   status(): NodeStatus[] {
-    return statusOf(this, this.#options.address)
+    return statusOf(this, this.#options.address, this.#removals.lostNodes)
   }
 
   /** Nodes that can answer now. */
@@ -415,6 +417,7 @@ export class ClusterNode implements Cluster {
       dead: (node, left, incarnation) => {
         this.forwarding.setAlive(node, false)
         if (left) this.#removals.left(node, incarnation)
+        else this.#removals.lostNodes.died(node)
       },
       evicted: (node, incarnation) => this.#removals.evicted(node, incarnation),
     })

@@ -1,5 +1,6 @@
 import type { Log } from '../host.ts'
 import type { ClusterNode } from './cluster.ts'
+import type { LostNodes } from './failover/lost-nodes.ts'
 import type { EvictedSenders } from './handover/evicted-senders.ts'
 import type { PeerAddresses } from './peer-addresses.ts'
 import type { TableChanges } from './table-changes.ts'
@@ -21,6 +22,7 @@ export interface RemovalParts {
   readonly tableChanges: TableChanges
   readonly addresses: PeerAddresses
   readonly evictedSenders: EvictedSenders
+  readonly lostNodes: LostNodes
   readonly log: Log
 }
 
@@ -32,15 +34,18 @@ export interface DiscardedQueue {
 
 /** Discards everything that is kept for, or known of, a node that has left or was evicted. */
 export class NodeRemovals {
+  readonly lostNodes: LostNodes
   readonly #parts: RemovalParts
 
   constructor(parts: RemovalParts) {
     this.#parts = parts
+    this.lostNodes = parts.lostNodes
   }
 
   left(node: NodeId, incarnation: number): void {
     const { retained, persistedTables } = this.#parts.cluster
     retained.departures.add(node)
+    this.lostNodes.left(node, incarnation)
     // The store may know a later start of the node than the one that has left.
     if (persistedTables.versionOf(node).incarnation <= incarnation) this.#forget(node, 0)
   }
@@ -48,6 +53,7 @@ export class NodeRemovals {
   /** The membership has reported an eviction, which may be that of this node. */
   evicted(node: NodeId, incarnation: number): void {
     const { cluster, log } = this.#parts
+    this.lostNodes.forget(node, incarnation)
     if (node !== cluster.node) this.evict(node, incarnation)
     else log.error({ node }, 'this node was evicted from the cluster: restart it to join as a new node')
   }
@@ -62,6 +68,7 @@ export class NodeRemovals {
   /** Stops waiting for evicted nodes that have returned or are overdue. */
   tick(): void {
     const { cluster, evictedSenders } = this.#parts
+    this.lostNodes.tick()
     for (const node of evictedSenders.all()) {
       if (cluster.isMember(node) && cluster.nodes.hasTable(node)) evictedSenders.delete(node)
       else if (evictedSenders.isOverdue(node) && cluster.links.version(node) === 0) {

@@ -1,4 +1,5 @@
 import type { ClusterNode } from './cluster.ts'
+import type { LostNodes } from './failover/lost-nodes.ts'
 import { standInKey } from './gossip/keys.ts'
 import type { NodeMember } from './membership/member.ts'
 import { wireVersions } from './transport/wire.ts'
@@ -18,6 +19,8 @@ export interface NodeStatus extends Pick<NodeMember, 'node' | 'address' | 'incar
   readonly draining: boolean
   /** The node has failed, and the named one runs its stand-in. The other fields describe the stand-in. */
   readonly standInOn?: string | undefined
+  /** The node has failed, its stand-in has left the cluster, and it has neither returned nor been evicted. */
+  readonly lost?: boolean | undefined
   readonly droppedQos0: number
   /** Publishes that were refused because the queue was full. */
   readonly refused: number
@@ -28,10 +31,10 @@ type NodeState = Pick<NodeStatus, 'node' | 'address' | 'incarnation' | 'state'>
 const emptyQueue = { queueMessages: 0, queueBytes: 0, handoff: false, droppedQos0: 0, refused: 0 } as const
 
 /** This node first, then the others by name. */
-export function statusOf(cluster: ClusterNode, address: string): NodeStatus[] {
+export function statusOf(cluster: ClusterNode, address: string, lostNodes: LostNodes): NodeStatus[] {
   const { node, incarnation, draining } = cluster
   const self = { node, address, state: 'self', incarnation, version: wireVersions.newest, draining } as const
-  const others = [...otherNodes(cluster)].map((other) => otherStatus(cluster, other))
+  const others = [...otherNodes(cluster, lostNodes)].map((other) => otherStatus(cluster, other, lostNodes))
   const all: NodeStatus[] = [{ ...self, ...emptyQueue }, ...others.sort((a, b) => (a.node < b.node ? -1 : 1))]
   return all.map((status) => withStandIn(cluster, status, all))
 }
@@ -44,18 +47,28 @@ function withStandIn({ gossip }: ClusterNode, status: NodeStatus, all: readonly 
   return host ? { ...status, standInOn: host.node } : status
 }
 
-function* otherNodes({ membership, persistedTables, links, ready }: ClusterNode): Iterable<NodeState> {
+function* otherNodes(
+  { membership, persistedTables, links, ready }: ClusterNode,
+  lostNodes: LostNodes,
+): Iterable<NodeState> {
   yield* membership.all()
   // Known from the store, and not reported by any node since our start.
   for (const node of persistedTables.nodes())
     if (membership.state(node) === undefined)
       yield { node, address: '-', incarnation: 0, state: ready ? 'dead' : 'suspect' }
+  // The membership forgets nodes that have left.
+  for (const lost of lostNodes.all())
+    if (membership.state(lost.node) === undefined && !persistedTables.has(lost.node)) yield { ...lost, state: 'left' }
   // Evicted nodes that still run must be restarted. If two nodes have evicted each other, no other node reports it.
   for (const node of links.linked())
     if (membership.isEvicted(node)) yield { node, address: '-', incarnation: 0, state: 'evicted' }
 }
 
-function otherStatus(cluster: ClusterNode, { node, address, incarnation, state }: NodeState): NodeStatus {
+function otherStatus(
+  cluster: ClusterNode,
+  { node, address, incarnation, state }: NodeState,
+  lostNodes: LostNodes,
+): NodeStatus {
   const queue = cluster.forwarding.findQueue(node)
   return {
     node,
@@ -67,6 +80,7 @@ function otherStatus(cluster: ClusterNode, { node, address, incarnation, state }
     queueBytes: queue?.bytes ?? 0,
     handoff: queue?.storing === true && queue.messages > 0,
     draining: (state === 'alive' || state === 'suspect') && cluster.nodes.isDraining(node),
+    ...(state === 'left' && lostNodes.get(node) !== undefined && { lost: true }),
     droppedQos0: queue?.droppedQos0 ?? 0,
     refused: queue?.refused ?? 0,
   }

@@ -9,6 +9,11 @@ export interface KafkaEndpoint {
   readonly port: number
 }
 
+/** Another node announces the same address as this one, so clients reach only one of them. */
+export interface SharedEndpoint extends Pick<KafkaEndpoint, 'host' | 'port'> {
+  readonly node: string
+}
+
 /**
  * The nodes as Kafka clients see them. Each announces `LISTENER HOST` with the port as the value.
  * A client gets the addresses of the listeners that have the same name as its own.
@@ -22,6 +27,7 @@ export class KafkaBrokers {
   readonly #channel: Channel
   /** By listener and node. */
   readonly #endpoints = new Map<string, KafkaEndpoint>()
+  readonly #ownListeners = new Set<string>()
 
   constructor(context: NodeCallsContext) {
     this.#calls = new NodeCalls(ChannelKind.kafkaBrokers, context, {
@@ -33,6 +39,7 @@ export class KafkaBrokers {
   }
 
   advertise(listenerName: string, host: string, port: number): void {
+    this.#ownListeners.add(listenerName)
     this.#channel.announce(`${listenerName} ${host}`, port)
     this.#note(this.self, `${listenerName} ${host}`, port)
   }
@@ -49,6 +56,18 @@ export class KafkaBrokers {
   /** Undefined: the node has no listener for this client. */
   endpointOf(node: string, { listenerName }: { readonly listenerName: string }): KafkaEndpoint | undefined {
     return this.#endpoints.get(`${listenerName} ${node}`)
+  }
+
+  *sharedEndpoints(): Iterable<SharedEndpoint> {
+    for (const listenerName of this.#ownListeners) {
+      const own = this.endpointOf(this.self, { listenerName })
+      if (own === undefined) continue
+      for (const node of this.#channel.nodes()) {
+        const other = this.endpointOf(node, { listenerName })
+        if (other?.port === own.port && other.host.toLowerCase() === own.host.toLowerCase())
+          yield { node, host: own.host, port: own.port }
+      }
+    }
   }
 
   /** @param then gets undefined if the node does not answer */

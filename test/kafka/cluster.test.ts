@@ -1,5 +1,6 @@
 import * as library from '@platformatic/kafka'
 import { expect, test } from 'vitest'
+import { kafkaAddressAlarms } from '../../src/admin/alarms/settings.ts'
 import { describeCluster } from '../../src/kafka/describe-cluster.ts'
 import { findCoordinator } from '../../src/kafka/groups/membership.ts'
 import { initProducerId } from '../../src/kafka/tables/init-producer-id.ts'
@@ -62,4 +63,22 @@ test('a transactional producer learns that transactions are not supported, and s
   expect(client.call(findCoordinator, { keyType: 1, key: 'id' }, 2).errorCode).toBe(ErrorCode.none)
   expect(client.call(initProducerId, { transactionalId: 'id' })).toMatchObject({ errorCode })
   expect(log.filter(({ fields }) => 'remedy' in fields)).toMatchObject([{ message: why }])
+})
+
+test.for([
+  ['lb', 9092, 1],
+  ['LB', 9092, 1],
+  ['lb', 9093, 0],
+  ['other', 9092, 0],
+] as const)('beside lb:9092, a node that announces %s:%i raises %i alarms', ([host, port, count]) => {
+  const cluster = new TestCluster(['a', 'b'], { withBroker: kafkaOf })
+  const brokersOf = (node: string) => kafkaOf(cluster.machine(node).broker).brokers
+  cluster.machine('a').process.enter(() => brokersOf('a').advertise('kafka-1', 'lb', 9092))
+  cluster.machine('b').process.enter(() => brokersOf('b').advertise('kafka-1', host, port))
+  cluster.run(3000)
+  for (const node of ['a', 'b']) expect(kafkaAddressAlarms(brokersOf(node))).toHaveLength(count)
+  for (const { text } of kafkaAddressAlarms(brokersOf('a'))) expect(text).toContain('a and b both announce lb:9092')
+  cluster.crash('b')
+  cluster.run(3000)
+  expect(kafkaAddressAlarms(brokersOf('a'))).toEqual([])
 })

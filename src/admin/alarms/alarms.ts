@@ -18,7 +18,7 @@ import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
 import { NodeAlarms } from './node.ts'
 import { OutputAlarms } from './outputs.ts'
-import { type ComparedNodes, settingsAlarms } from './settings.ts'
+import { type ComparedNodes, kafkaAddressAlarms, type KafkaNodes, settingsAlarms } from './settings.ts'
 import { SlowReplicaAlarm } from './slow-replica.ts'
 import { DestinationAlarms } from './destinations.ts'
 
@@ -31,6 +31,7 @@ export interface WatchedNode {
   readonly outputs: OutputControl
   readonly certificates: () => NodeCertificates
   readonly settings?: ComparedNodes | undefined
+  readonly kafka?: KafkaNodes | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
     | undefined
@@ -69,6 +70,7 @@ export class Alarms {
       new LimitAlarms(services),
       new ClockAlarms(cluster.channel, clock),
       { problems: () => settingsAlarms(node.settings) },
+      { problems: () => kafkaAddressAlarms(node.kafka) },
       { problems: () => certificateAlarms(node.certificates(), clock.wall()) },
     ]
     this.#throttles = new Map(kindNames.map((kind) => [kind, new LogThrottle(clock)]))

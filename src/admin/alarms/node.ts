@@ -11,7 +11,7 @@ import type { AdminServices } from '../services.ts'
 
 type NodeServices = Pick<AdminServices, 'store' | 'memory' | 'cluster'>
 
-/** Time in which the nodes of a cluster find each other and agree on the node of a queue. */
+/** Time in which a node restarts, and in which the nodes of a cluster find each other and agree on the node of a queue. */
 export const graceMs = 10_000
 
 /** Alarms for the disk, the memory, the replica and the other nodes. */
@@ -42,6 +42,14 @@ export class NodeAlarms {
       }
     if (this.#replica) yield* replicaProblems(this.#replica)
     yield* this.#nodesDown(nowMs, nodes)
+    for (const { node, lost } of nodes)
+      if (lost)
+        yield {
+          alarm: 'stand-in',
+          names: { node },
+          text: `node ${node} has failed and has not returned; the other nodes have taken over its data`,
+          remedy: 'start or replace that node; if the cluster is to stay smaller: godwit cluster evict NODE',
+        }
   }
 
   *#nodesDown(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
@@ -65,8 +73,7 @@ export class NodeAlarms {
       unreachable.map(({ node }) => node),
       nowMs,
     )
-    for (const status of unreachable)
-      if (status.state === 'dead' || lasting.has(status.node)) yield this.#nodeDown(status)
+    for (const status of unreachable) if (lasting.has(status.node)) yield this.#nodeDown(status)
   }
 
   #nodeDown({ node, queueMessages }: NodeStatus): AlarmCause {

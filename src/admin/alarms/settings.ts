@@ -1,7 +1,10 @@
 import { SettingEffect, type SettingsDifference, type SettingsExchange } from '../../cluster/settings-exchange.ts'
+import type { KafkaBrokers } from '../../kafka/brokers.ts'
+import { hostPortText } from '../../config/host-port.ts'
 import { type AlarmCause, shortened } from './alarm.ts'
 
 export type ComparedNodes = Pick<SettingsExchange, 'self' | 'differences'>
+export type KafkaNodes = Pick<KafkaBrokers, 'self' | 'sharedEndpoints'>
 
 const maxKeys = 5
 const remedy = 'give all nodes the same configuration and files, and reload them; godwit config show lists the settings'
@@ -9,6 +12,19 @@ const remedy = 'give all nodes the same configuration and files, and reload them
 /** Alarms for nodes whose settings differ from those of this one. */
 export function settingsAlarms(nodes: ComparedNodes | undefined): AlarmCause[] {
   return nodes?.differences.map((difference) => causeOf(nodes.self, difference)) ?? []
+}
+
+/** Alarms for nodes that give Kafka clients the same address as this one. */
+export function kafkaAddressAlarms(brokers: KafkaNodes | undefined): AlarmCause[] {
+  if (brokers === undefined) return []
+  return Array.from(brokers.sharedEndpoints(), (shared) => ({
+    alarm: 'settings-differ',
+    reason: 'kafka-address',
+    names: { node: shared.node },
+    text: `nodes ${brokers.self} and ${shared.node} both announce ${hostPortText(shared)} to Kafka clients, which therefore cannot reach all partitions`,
+    remedy:
+      'set listeners[].advertise on each node to an address that leads only to that node, and restart the nodes that you have changed',
+  }))
 }
 
 function causeOf(self: string, { node, section, settings }: SettingsDifference): AlarmCause {

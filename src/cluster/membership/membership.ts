@@ -217,10 +217,15 @@ export class Membership implements ClusterModule {
     this.#add({ node, address, incarnation, refutation: 0, status: 'dead', accusers: [], removedSecondsAgo: 0 }, false)
   }
 
-  /** Removes a node from the lists of all nodes, until it returns with a higher incarnation. */
-  evict(node: NodeId): void {
+  /**
+   * Removes a node from the lists of all nodes, until it returns with a higher incarnation.
+   * @param stored what the store knows of the node, which the list may have forgotten
+   */
+  evict(node: NodeId, stored?: Pick<NodeMember, 'address' | 'incarnation'>): void {
     const member = this.#table.get(node)
     if (member) this.#update(member, { ...member.toUpdate(this.#clock.now()), status: 'evicted', removedSecondsAgo: 0 })
+    else if (stored)
+      this.#add({ ...stored, node, refutation: 0, status: 'evicted', accusers: [], removedSecondsAgo: 0 }, false)
   }
 
   stop(): void {

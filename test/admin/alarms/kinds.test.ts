@@ -139,6 +139,8 @@ const causes: Record<AlarmKind, Cause> = {
       pass(0.5)
       expect(await state()).toContain('"dead"')
     }, patient)
+    expect(await godwit(['check', 'alarms', '--data', node.data])).toMatchObject({ code: 0 })
+    pass(10)
     const end = () => godwit(['cluster', 'evict', 'node-b', '--yes', '--data', node.data])
     return { node, names: { node: 'node-b' }, end }
   },
@@ -278,7 +280,7 @@ test('alarms of older and newer releases, and a node that does not answer', () =
     { alarm: 'disk', text: '' },
     { alarm: 'node-down', text: '', names: { node: 'b' } },
   ]
-  const listed = alarmsOf({ nodes: [{ node: 'a', alarms }], unreachable: ['b', 'c'] })
+  const listed = alarmsOf({ nodes: [{ node: 'a', alarms, unlinked: ['d'] }], unreachable: ['b', 'c', 'd'] })
   expect(listed.map(({ node, alarm, severity }) => `${node} ${alarm} ${severity}`)).toEqual([
     'a disk critical',
     'a node-down critical',

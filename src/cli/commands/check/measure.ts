@@ -53,8 +53,8 @@ export async function alarms(flags: AdminFlags & { readonly ignore?: string[] },
 
 export async function cluster(flags: AdminFlags, io: Io): Promise<CheckMeasurement> {
   const { nodes, state } = await callAdmin(flags, io, api.cluster.status, { node: flags.node })
-  const members = nodes.filter((node) => !['left', 'evicted'].includes(node.state))
-  const lost = nodes.filter(isUnreachable)
+  const members = nodes.filter((node) => node.lost === true || !['left', 'evicted'].includes(node.state))
+  const lost = nodes.filter((node) => isUnreachable(node) || node.standInOn !== undefined || node.lost === true)
   const names = lost.length === 0 ? '' : `: ${lost.map(({ node }) => node).join(', ')}`
   return {
     text:

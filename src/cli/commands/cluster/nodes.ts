@@ -39,6 +39,9 @@ function* statusNotes({ nodes, copies = [], unbalanced = [] }: ClusterStatus): I
   for (const { node, standInOn } of nodes)
     if (standInOn !== undefined)
       yield `node ${node} has failed: node ${standInOn} has taken over its replica, and moves its data to the running nodes`
+  for (const { node, lost } of nodes)
+    if (lost)
+      yield `node ${node} has failed, and the other nodes have taken over its data: start or replace it, or run godwit cluster evict ${node}`
   for (const { node, partitions } of unbalanced)
     yield `node ${node} has ${plural(partitions, 'partition')} less than its share: run godwit cluster rebalance`
 }

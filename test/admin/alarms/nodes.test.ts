@@ -1,0 +1,77 @@
+// @run slow
+import { expect, test } from 'vitest'
+import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
+import { clusterControl } from '../../../src/admin/cluster/cluster-control.ts'
+import { TestCluster } from '../../cluster/support/test-cluster.ts'
+import { Deployment } from '../../sim/replica/deployment.ts'
+
+test('a node that is down raises the alarm only after 10 seconds', () => {
+  const cluster = new TestCluster(['a', 'b'])
+  cluster.run(3000)
+  cluster.crash('b')
+  cluster.until(() => cluster.node('a').membership.state('b') === 'dead')
+  const alarms = new NodeAlarms(cluster.machine('a').broker.parts, undefined)
+  const counts = [0, 9999, 10_000].map((nowMs) => [...alarms.problems(nowMs, cluster.node('a').status())].length)
+  expect(counts).toEqual([0, 0, 1])
+})
+
+/** Three nodes with a replica, of which c has left the cluster after `remove`. */
+function withoutC(remove: (site: Deployment) => void): Deployment {
+  const site = new Deployment(['a', 'b', 'c'], { destinations: new Map() })
+  for (const machine of site.machines.values()) machine.start()
+  site.run(12_000)
+  remove(site)
+  site.until(() => site.node('a').membership.state('c') === 'left', 90_000)
+  site.run(1000)
+  return site
+}
+
+function alarmsAt(site: Deployment): string[] {
+  return ['a', 'b'].flatMap((name) => {
+    const problems = new NodeAlarms(site.machine(name).broker.parts, undefined).problems(0, site.node(name).status())
+    return Array.from(problems, ({ alarm, names }) => `${name}: ${alarm} ${names?.node}`)
+  })
+}
+
+function evict(site: Deployment): void {
+  const { cluster, broker, process } = site.machine('a')
+  process.enter(() => clusterControl({ cluster, clusterId: '', sessions: broker.sessions, left() {} }).evict('c'))
+}
+
+/** Afterwards only the stores know of c. */
+function restartAll(site: Deployment): void {
+  for (const name of ['a', 'b']) site.crash(name)
+  for (const name of ['a', 'b']) site.restart(name)
+  site.run(12_000)
+}
+
+test.for([
+  ['it returns', false, (site: Deployment) => site.boot('c')],
+  ['it returns', true, (site: Deployment) => site.boot('c')],
+  ['it is evicted', false, evict],
+  ['it is evicted', true, evict],
+] as const)('a node that was taken over is an alarm until %s; the others restart: %s', ([, restarts, end]) => {
+  const site = withoutC((site) => site.destroy('c'))
+  if (restarts) {
+    site.run(6000)
+    restartAll(site)
+  }
+  expect(alarmsAt(site)).toEqual(['a: stand-in c', 'b: stand-in c'])
+  end(site)
+  site.run(6000)
+  expect(alarmsAt(site)).toEqual([])
+  restartAll(site)
+  expect(alarmsAt(site)).toEqual([])
+})
+
+test.for([
+  ['leaves', (site: Deployment) => site.machine('c').process.enter(() => site.node('c').leave())],
+  ['is killed', (site: Deployment) => site.crash('c')],
+] as const)('a node that %s in its drain leaves no alarm', ([, end]) => {
+  const site = withoutC((site) => {
+    site.machine('c').process.enter(() => site.node('c').drain(100, () => {}))
+    site.run(2000)
+    end(site)
+  })
+  expect(alarmsAt(site)).toEqual([])
+})
