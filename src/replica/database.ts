@@ -16,6 +16,10 @@ export interface CopyFile {
   readonly size: number
 }
 
+export function bytesOf(files: Iterable<Pick<CopyFile, 'size'>>): number {
+  return [...files].reduce((sum, { size }) => sum + size, 0)
+}
+
 /** The part of the log that one process has written; see history.ts. */
 export interface LogBranch {
   readonly id: string

@@ -36,8 +36,31 @@ export function withBranch(history: readonly LogBranch[], branch: LogBranch): re
   return [...history, branch].slice(-maxBranches)
 }
 
+/** The copy has had the log of the directory up to this lsn. */
+export function sharedLogEnd(copy: Copy, directory: DirectoryState): Lsn {
+  const { common, fork } = forkOf(copy, directory)
+  if (common < 0) return 0
+  // A later start may have discarded the end of the log, and written other records in its place.
+  return common < directory.history.length - 1 ? Math.min(fork, directory.logEnd) - 1 : fork
+}
+
 export function relationOf(copy: Copy, directory: DirectoryState): CopyRelation {
   const { history, logEnd } = directory
+  const { fork, copyHasMore } = forkOf(copy, directory)
+  const { acknowledged = logEnd > logEndOf(copy.files) ? logEnd : 0 } = directory
+  if (Math.min(acknowledged, logEnd) > fork) return copyHasMore ? 'diverged' : 'contained'
+  if (!copyHasMore && history.some(({ folder }) => folder === copy.folder)) return 'contained'
+  return copy.folder === directory.folder ? 'newer' : 'replaced'
+}
+
+interface Fork {
+  /** The index of the last branch of the directory that the copy also has; -1: there is none. */
+  readonly common: number
+  readonly fork: Lsn
+  readonly copyHasMore: boolean
+}
+
+function forkOf(copy: Copy, { history, logEnd }: DirectoryState): Fork {
   const copyEnd = logEndOf(copy.files)
   // Without a history, the copy is some state of its folder.
   const copied = copy.history ?? history.filter(({ folder }) => folder === copy.folder)
@@ -49,8 +72,5 @@ export function relationOf(copy: Copy, directory: DirectoryState): CopyRelation 
   const fork = common < 0 ? copyEnd : Math.min(ownEnd, copied[commonInCopy + 1]?.from ?? copyEnd)
   // A power cut may take the part behind `synced` from the disk, but then it was not acknowledged.
   const copyHasMore = common < 0 || (commonInCopy === copied.length - 1 ? copy.synced > ownEnd : copyEnd > fork)
-  const { acknowledged = logEnd > copyEnd ? logEnd : 0 } = directory
-  if (Math.min(acknowledged, logEnd) > fork) return copyHasMore ? 'diverged' : 'contained'
-  if (!copyHasMore && history.some(({ folder }) => folder === copy.folder)) return 'contained'
-  return copy.folder === directory.folder ? 'newer' : 'replaced'
+  return { common, fork, copyHasMore }
 }

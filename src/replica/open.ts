@@ -1,8 +1,9 @@
-import type { Disk } from '../host.ts'
+import type { Disk, DiskError } from '../host.ts'
 import { restoreMarkerName } from '../platform/files/restore-marker.ts'
 import { format } from '../platform/files/store-format.ts'
-import { type LogBranch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
-import { type CopyRelation, historyOf, relationOf, withBranch } from './history.ts'
+import { bytesOf, type LogBranch, type Copy, type CopyOwner, type Done, ReplicaError } from './database.ts'
+import { type CopyRelation, type DirectoryState, historyOf, relationOf, sharedLogEnd, withBranch } from './history.ts'
+import { filesToKeep, noSpaceError } from './old-store.ts'
 import { call, pause, type Procedure } from './procedure.ts'
 import { leaseMs, type FolderProgress, type ReplicaContext, Replicator, retryMs } from './replicator.ts'
 import { type ReadChunks, restoreFiles } from './restore.ts'
@@ -19,8 +20,8 @@ export interface ReplicatedFolder extends FolderProgress {
   readonly history: readonly LogBranch[] | undefined
   /** With another marker, `acknowledged` is unknown. */
   setMarker(marker: string, history?: readonly LogBranch[]): void
-  /** Removes the store, and prepares for one with this id. @param keeps moves the files aside instead of deleting them */
-  reset(storeId: number, keeps: boolean): void
+  /** Removes the store, and prepares for one with this id. @param kept files to move aside instead of deleting them */
+  reset(storeId: number, kept: readonly string[]): void
 }
 
 export interface OpenOptions extends ReplicaContext, Pick<CopyOwner, 'standIn' | 'address'> {
@@ -34,7 +35,7 @@ export interface OpenOptions extends ReplicaContext, Pick<CopyOwner, 'standIn' |
  *   any                none                        the folder is copied
  *   empty              has files                   the folder is restored, and a running owner is fenced
  *   replicated         contained                   the copy is continued
- *   replicated         replaced                    the folder is restored, unless the copy is in use; its files are moved aside
+ *   replicated         replaced                    the folder is restored, unless the copy is in use; see `filesToKeep`
  *   replicated         newer, diverged             an error: either of them may be the right one
  *   never replicated   has files                   the same
  *
@@ -73,7 +74,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     }
     const restores = mustRestore(options, disk, found, own.holder)
     const owner = restores ? { ...own, folder: newId(), storeId: found!.storeId } : own
-    if (restores) prepareRestore(options, disk, owner.storeId)
+    if (restores) prepareRestore(options, disk, found!)
     else folder.setMarker(owner.folder, folder.history)
     const copy = yield* claim(options, owner, found?.epoch ?? 0)
     if (copy === undefined) continue
@@ -136,27 +137,38 @@ function mustRestore(
   if (copy === undefined)
     return folder.marker === '' && refuse('was deleted during a restore: empty the data directory')
   if (copy.format > format) refuse(`was written by a newer version (format ${copy.format}): use that version`)
-  const { marker, history, acknowledged } = folder
+  const { marker } = folder
   if (marker === '' || disk.files.size === 0) return true
   if (copy.files.length === 0) return false
   const endStandIn = copy.standIn === undefined ? '' : `godwit cluster leave --node ${node}, then `
   const choose = `To keep the replica, empty the data directory. To keep the data directory, run ${endStandIn}godwit replica rm`
   if (marker === undefined || copy.storeId !== folder.storeId)
     return refuse(`belongs to another data directory. ${choose}`)
-  const directory = { folder: marker, history: historyOf(marker, history), logEnd: disk.logEnd, acknowledged }
-  const relation = relationOf(copy, directory)
+  const relation = relationOf(copy, stateOf(marker, folder, disk))
   if (relation in conflicts) refuse(`${conflicts[relation]}. ${choose}`)
   if (relation === 'contained') return false
   const isInUse = copy.leaseLeftMs > 0 && copy.standIn === undefined && copy.holder !== holder
   return !isInUse || refuse('is in use by a broker that has replaced this one. Stop that one, and wait 30 seconds')
 }
 
-function prepareRestore({ folder, host, node }: OpenOptions, disk: WatchedDisk, storeId: number): void {
-  const keeps = folder.marker !== '' && disk.files.size > 0
-  if (keeps)
-    host.log.warn({ node }, 'this node was replaced: its old store is moved to "replaced" in the data directory')
+function stateOf(marker: string, { history, acknowledged }: ReplicatedFolder, disk: WatchedDisk): DirectoryState {
+  return { folder: marker, history: historyOf(marker, history), logEnd: disk.logEnd, acknowledged }
+}
+
+/** It precedes the claim, so that a start without enough space does not end a stand-in. @throws ReplicaError */
+function prepareRestore({ folder, host, node }: OpenOptions, disk: WatchedDisk, copy: Copy): void {
+  const { marker } = folder
+  const sharedEnd = marker ? sharedLogEnd(copy, stateOf(marker, folder, disk)) : Infinity
+  const kept = filesToKeep(disk, copy, sharedEnd)
+  if (kept.length > 0)
+    host.log.warn(
+      { node, missingBytes: disk.logEnd - sharedEnd, kept: kept.length === disk.files.size ? 'the whole store' : kept },
+      'this node was replaced, and the replica may lack its last writes: they are moved to "replaced" in the data directory',
+    )
+  else if (marker && disk.files.size > 0)
+    host.log.info({ node }, 'this node was replaced: its old store is deleted, because the replica has had all of it')
   folder.setMarker('')
-  folder.reset(storeId, keeps)
+  folder.reset(copy.storeId, kept)
 }
 
 /** Undefined: another process was faster. */
@@ -180,10 +192,16 @@ function* restore(options: OpenOptions, copy: Copy): Procedure<Copy> {
       throw new ReplicaError(`another process has taken over the replica of "${node}" during the restore`)
     return yield* ask(options, (done) => database.chunks(node, file, after, done))
   }
-  host.log.info({ node, bytes: files.reduce((sum, { size }) => sum + size, 0) }, 'restoring the store from the replica')
+  host.log.info({ node, bytes: bytesOf(files) }, 'restoring the store from the replica')
   if (!isCurrent)
     host.log.warn({ node }, 'the replica was not current: the newest acknowledged messages may be missing')
-  yield* restoreFiles(files, read, folder.disk)
+  try {
+    yield* restoreFiles(files, read, folder.disk)
+  } catch (error) {
+    if ((error as DiskError).code !== 'ENOSPC') throw error
+    // Another program has used the space in the meantime.
+    throw noSpaceError(copy, bytesOf(new WatchedDisk(folder.disk).files.values()))
+  }
   return { ...copy, commit }
 }
 

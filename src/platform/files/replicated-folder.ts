@@ -63,9 +63,9 @@ export class MarkedFolder<Entry> {
     return this.#acknowledged.close()
   }
 
-  reset(storeId: number, keeps: boolean): void {
+  reset(storeId: number, kept: readonly string[]): void {
     const root = this.#root
-    if (keeps) this.#moveTo(join(root, 'replaced'))
+    if (kept.length > 0) this.#moveTo(join(root, 'replaced'), kept)
     for (const name of storeEntries) removeFolder(join(root, name))
     writeIdentity(root, storeId)
     this.storeId = storeId
@@ -88,12 +88,12 @@ export class MarkedFolder<Entry> {
     sync(this.#root)
   }
 
-  /** The result is a data directory of its own. It replaces the one of an earlier time. */
-  #moveTo(aside: string): void {
+  /** With all files, the result is a data directory of its own. It replaces the one of an earlier time. */
+  #moveTo(aside: string, names: readonly string[]): void {
     removeFolder(aside)
-    createFolder(aside)
-    for (const name of storeEntries)
-      if (existsSync(join(this.#root, name))) rename(join(this.#root, name), join(aside, name))
+    for (const folder of storeEntries) createFolder(join(aside, folder))
+    for (const name of names) rename(join(this.#root, name), join(aside, name))
+    for (const folder of storeEntries) sync(join(aside, folder))
     writeIdentity(aside, this.storeId)
   }
 }

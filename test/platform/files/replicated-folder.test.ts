@@ -1,5 +1,5 @@
-import { readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, sep } from 'node:path'
 import { expect, test } from 'vitest'
 import type { DataFolder } from '../../../src/platform/files/data-folder.ts'
 import { MarkedFolder } from '../../../src/platform/files/replicated-folder.ts'
@@ -24,4 +24,16 @@ test('writes the history with the keys of earlier releases', () => {
   const root = temporary()
   open(root).setMarker('a', [1])
   expect(readFileSync(join(root, 'replica-history'), 'utf8')).toBe('{"mark":"a","history":[1]}\n')
+})
+
+test.each([
+  [[], ['store.json']],
+  [['log/2'], ['replaced', 'replaced/index', 'replaced/log', 'replaced/log/2', 'replaced/store.json', 'store.json']],
+])('a reset that keeps %j deletes the other files of the store', (kept, left) => {
+  const root = temporary()
+  for (const folder of ['log', 'index']) mkdirSync(join(root, folder))
+  for (const name of ['log/1', 'log/2', 'index/1']) writeFileSync(join(root, name), name)
+  open(root).reset(2, kept)
+  const names = readdirSync(root, { recursive: true, encoding: 'utf8' })
+  expect(names.map((name) => name.replaceAll(sep, '/')).sort()).toEqual(left)
 })

@@ -152,7 +152,7 @@ describe('a start', () => {
     site.load(10)
     site.crash('b')
     site.run(4000)
-    expect(site.boot('a').folder.hasMovedAside).toBe(true)
+    expect(site.boot('a').folder.wasReplaced).toBe(true)
     site.deliver()
   })
 

@@ -180,5 +180,5 @@ test('a replaced node that starts without the database keeps what it then acknow
     expect.stringMatching(/lacks messages that were acknowledged here/),
     expect.stringMatching(/have diverged/),
   ])
-  expect(machine.folder.hasMovedAside).toBe(false)
+  expect(machine.folder.wasReplaced).toBe(false)
 })

@@ -44,7 +44,7 @@ test.each(['old', 'empty'])(
     expectService(site)
     site.run(2000)
     site.boot(name)
-    expect([home.broker.sessions.size, home.folder.hasMovedAside, standIn()]).toEqual([0, disk === 'old', undefined])
+    expect([home.broker.sessions.size, home.folder.wasReplaced, standIn()]).toEqual([0, disk === 'old', undefined])
     expectService(site)
     expect(site.client(name, 'offline', { clean: false }).present).toBe(true)
     expect(watcher.texts).toEqual(['gone'])
@@ -205,7 +205,7 @@ test('a node that returns in time after an orderly stop keeps its store and sess
   home.stop()
   site.run(20_000)
   site.boot(name)
-  expect([home.broker.sessions.size, home.folder.hasMovedAside]).toEqual([3, false])
+  expect([home.broker.sessions.size, home.folder.wasReplaced]).toEqual([3, false])
   expectService(site)
 })
 

@@ -20,7 +20,10 @@ class Folder implements ReplicatedFolder {
   marker: string | undefined = undefined
   history: readonly LogBranch[] | undefined = undefined
   acknowledged: number | undefined = undefined
-  hasMovedAside = false
+  /** A restore has replaced a store. */
+  wasReplaced = false
+  /** The files that the last restore has moved aside. They still use their space. */
+  kept: readonly string[] = []
 
   constructor(
     public disk: Disk,
@@ -37,10 +40,15 @@ class Folder implements ReplicatedFolder {
     this.acknowledged = Math.max(lsn, this.acknowledged ?? 0)
   }
 
-  reset(storeId: number, keeps: boolean): void {
-    for (const folder of copiedFolders) for (const name of this.disk.list(folder)) this.disk.remove(`${folder}/${name}`)
+  reset(storeId: number, kept: readonly string[]): void {
+    const names = copiedFolders.flatMap((folder) => this.disk.list(folder).map((name) => `${folder}/${name}`))
+    if (kept.length > 0) for (const name of this.disk.list('replaced')) this.disk.remove(`replaced/${name}`)
+    for (const name of names)
+      if (kept.includes(name)) this.disk.rename(name, `replaced/${name.replace('/', '-')}`)
+      else this.disk.remove(name)
     this.storeId = storeId
-    this.hasMovedAside ||= keeps
+    this.wasReplaced ||= names.length > 0
+    this.kept = kept
   }
 }
 

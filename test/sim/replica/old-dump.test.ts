@@ -46,7 +46,7 @@ test.each(pairs.flatMap((pair) => ['stopped', 'running'].map((state) => [state, 
     site.database.rows = dump
     if (state === 'stopped') site.boot('a')
     site.run(3000)
-    expect([site.machine('a').exits, site.machine('a').folder.hasMovedAside]).toEqual([[], false])
+    expect([site.machine('a').exits, site.machine('a').folder.wasReplaced]).toEqual([[], false])
     site.destroy('a')
     site.boot('a')
     site.deliver()
@@ -84,7 +84,7 @@ test('a node keeps its disk when a stand-in has started from an old dump', () =>
   site.until(() => site.database.rows.get('a')!.standIn !== undefined, 30_000)
   site.run(3000)
   const a = site.boot('a')
-  expect([a.exits, a.folder.hasMovedAside]).toEqual([[expect.stringMatching(/diverged.*cluster leave/)], false])
+  expect([a.exits, a.folder.wasReplaced]).toEqual([[expect.stringMatching(/diverged.*cluster leave/)], false])
 })
 
 test.each(['a dump from before the failover', 'an empty database'])('a stand-in copies its store to %s', (what) => {
@@ -99,7 +99,7 @@ test.each(['a dump from before the failover', 'an empty database'])('a stand-in 
   site.database.rows = dump
   site.run(5000)
   expect(site.database.rows.get('a')).toMatchObject({ holder, isCurrent: true })
-  expect(site.boot('a').folder.hasMovedAside).toBe(true)
+  expect(site.boot('a').folder.wasReplaced).toBe(true)
   site.deliver()
 })
 

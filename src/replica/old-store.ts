@@ -1,0 +1,38 @@
+// A restore needs the space of the store that it replaces. All changes go through the log, so that store has data of its own
+// only behind the part of the log that the copy has had: the last writes before a failure, which the classes `fsync` and `os`
+// acknowledge without the database.
+
+import type { Lsn } from '../store/port.ts'
+import { attempt } from '../util/attempt.ts'
+import { bytesOf, type Copy, ReplicaError } from './database.ts'
+import { firstLsnOf, type WatchedDisk } from './watched-disk.ts'
+
+/**
+ * The files that a restore must move aside instead of deleting them. If the store has data of its own, these are all files, so
+ * that a broker can read it. On a disk with little space, they are only the log files that contain this data.
+ * @param sharedEnd the copy has had the log up to here
+ * @throws ReplicaError if the copy does not fit beside them
+ */
+export function filesToKeep(disk: WatchedDisk, copy: Copy, sharedEnd: Lsn): string[] {
+  const files = [...disk.files].map(([name, { size }]) => ({ name, size }))
+  const own = files.filter(({ name, size }) => (firstLsnOf(name) ?? -Infinity) + size > sharedEnd)
+  const freeBytes = attempt(() => disk.freeBytes()) ?? Infinity
+  const availableBytes = freeBytes + bytesOf(files) - bytesOf(own)
+  if (availableBytes < bytesOf(copy.files)) throw noSpaceError(copy, availableBytes, bytesOf(own))
+  // The old store must not take more than half of the space that the node would have without it.
+  const keepsAll = own.length > 0 && freeBytes - bytesOf(copy.files) >= bytesOf(files)
+  return (keepsAll ? files : own).map(({ name }) => name)
+}
+
+/** @param keptBytes the size of the files that cannot be deleted for the copy */
+export function noSpaceError({ node, files }: Copy, availableBytes: number, keptBytes = 0): ReplicaError {
+  const sizes = `it needs ${sizeText(bytesOf(files))}, and ${sizeText(availableBytes)} are available`
+  const kept =
+    keptBytes > 0 ? ` beside ${sizeText(keptBytes)} of the old store with writes that the replica may lack` : ''
+  const remedy = 'Free space on that volume, or enlarge it. A folder "replaced" in the data directory can be deleted'
+  return new ReplicaError(`the replica of "${node}" does not fit into the data directory: ${sizes}${kept}. ${remedy}`)
+}
+
+function sizeText(bytes: number): string {
+  return `${(Math.max(0, bytes) / 2 ** 20).toFixed(1)} MiB`
+}
