@@ -74,7 +74,10 @@ function listCommand(io: Io): Command {
 
 const setHelp = `
 A subscriber needs both subscribe and receive. Comments outside a replaced rule are kept. A running broker gets the
-change at once, unless the rules of the file have other changes that it has not read.`
+change at once, unless the rules of the file have other changes that it has not read.
+
+On a terminal, the command asks before it adds the first rule to a file, because everything else is denied from then
+on. With --stored, it asks before a rule is replaced or clients lose subscriptions, and needs --yes without a terminal.`
 
 function setCommand(io: Io): Command {
   return storeFlags(new Command('set'))
@@ -88,7 +91,7 @@ function setCommand(io: Io): Command {
     .option('--anonymous', 'for clients without a user name')
     .option('--everybody', 'for all clients')
     .option('--rule <number>', 'replace the rule with this number or id in godwit acl ls', numberOrId)
-    .option('-y, --yes', 'do not ask before a stored rule is replaced, or clients lose subscriptions')
+    .option('-y, --yes', 'do not ask')
     .addOption(configOption())
     .option('--data <directory>', applyHelp)
     .option('--dry-run', dryRunHelp)

@@ -7,10 +7,15 @@ import { CliError, Exit, interruptible, usageError, type Io } from './io.ts'
 export async function confirm(io: Io, question: string, yes = false): Promise<void> {
   if (yes) return
   const { stdin, stderr } = io
-  if (!stdin.isTTY || !stderr.isTTY) throw usageError(`${question} This is not a terminal: confirm with --yes`)
+  if (!canAsk(io)) throw usageError(`${question} This is not a terminal: confirm with --yes`)
   stderr.write(`${question} [y/N] `)
   const answer = await interruptible(io, line(stdin))
   if (!/^y(es)?$/i.test(answer.trim())) throw new CliError(Exit.refused, 'cancelled, nothing was changed')
+}
+
+/** Whether somebody can see a question and answer it. */
+export function canAsk({ stdin, stderr }: Io): boolean {
+  return stdin.isTTY === true && stderr.isTTY === true
 }
 
 function line(stdin: Io['stdin']): Promise<string> {

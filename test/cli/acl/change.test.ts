@@ -85,6 +85,28 @@ test.each([
   expect([answer.code, saved()]).toEqual([code, text])
 })
 
+test.each([
+  { text: tail, flags: [], answer: 'n', code: 5 },
+  { text: tail, flags: [], answer: 'y', code: 0 },
+  { text: tail, flags: ['--yes'], answer: undefined, code: 0 },
+  { text: original, flags: [], answer: undefined, code: 0 },
+])('on a terminal, only the first rule needs an answer: $flags $answer', async ({ text, flags, answer, code }) => {
+  writeFileSync(file, text)
+  const command = new Godwit(['acl', ...set, ...flags, '--config', file], { terminal: true })
+  command.stdin.write(`${answer ?? 'n'}\n`)
+  expect(await command.code).toBe(code)
+  expect(command.err.text.includes('[y/N]')).toBe(answer !== undefined)
+  expect(saved().includes('a/#')).toBe(code === 0)
+})
+
+test('the refusal to remove the last rule names a command that lets all clients in again', async () => {
+  writeFileSync(file, head + added)
+  const words = /godwit acl (.*) --config/.exec((await acl('rm', '1')).err)?.[1] ?? ''
+  expect((await acl(...words.replaceAll("'", '').split(' '))).code).toBe(0)
+  expect((await acl('test', 'ann', 'pub', 'a/b', '--retain')).code).toBe(0)
+  expect((await acl('test', 'bob', 'sub', '$share/g/x')).code).toBe(0)
+})
+
 test('keeps a change that was made while it asked', async () => {
   const command = new Godwit(['acl', 'rm', '1', '--config', file], { terminal: true })
   await command.err.until('[y/N]')

@@ -8,9 +8,9 @@ import { changeOwned } from '../../../platform/files/owned-file.ts'
 import type { AclFlags, AclSetFlags } from '../acl.ts'
 import { applyChanges, definitionsChange } from '../../support/admin/apply.ts'
 import { type ConfigFile, checkEditable, readConfigFile } from '../config/load.ts'
-import { confirm } from '../../support/confirm.ts'
+import { canAsk, confirm } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
-import { escapeControls } from '../../support/terminal.ts'
+import { escapeControls, shellWord } from '../../support/terminal.ts'
 import { warnOfFileRule } from './review.ts'
 import { withRule } from './rules-text.ts'
 
@@ -38,14 +38,18 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const rules = file.rules.toSpliced(at, 1, rule)
   verify(file, text, rules)
   await warnOfFileRule(file.source, { rules, index: at, data: flags.data }, io)
-  if (file.rules.length === 0 && !hasAclFile(file))
-    note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
+  const isFirst = file.rules.length === 0 && !hasAclFile(file)
+  if (isFirst) note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
   if (flags.dryRun) return void io.stdout.write(text)
+  // Scripts that set up a broker add their first rule without --yes.
+  if (isFirst && canAsk(io)) await confirm(io, 'Add the rule, and deny everything else to all clients?', flags.yes)
   await save(file, text)
   if (old) note(io, `removed ${old}`)
   note(io, `added rule ${at + 1} (${escapeControls(ruleText(rule))})`)
   await applyChanges([definitionsChange(file, ['permissions'])], flags, io)
 }
+
+const allowAllCommand = "godwit acl set allow publish,retain,will,subscribe,shared,receive '#' --everybody --rule 1"
 
 /** `godwit acl rm`. @throws CliError, ConfigError; the file is unchanged then */
 export async function removeRule(number: number, flags: AclFlags, io: Io): Promise<void> {
@@ -54,7 +58,8 @@ export async function removeRule(number: number, flags: AclFlags, io: Io): Promi
   if (file.rules.length === 1 && !hasAclFile(file))
     throw new CliError(
       Exit.refused,
-      'this is the last rule, and without rules everything is allowed: add another one first',
+      'this is the last rule, and without rules everything is allowed: add another one first. ' +
+        `To allow all topics that do not begin with $, replace it: ${allowAllCommand} --config ${shellWord(file.source)}`,
     )
   const text = withRule(file.text, number - 1, undefined)
   verify(file, text, file.rules.toSpliced(number - 1, 1))
