@@ -1,6 +1,7 @@
 import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import type { ConnectPacket, SubscribePacket, UnsubscribePacket } from '../mqtt/packets.ts'
+import { neverExpires } from '../mqtt/session-expiry.ts'
 import { reasonName } from '../message/reason.ts'
 import { topicMatches } from '../message/topic.ts'
 import type { Delivery, Match } from '../routing/delivery.ts'
@@ -152,7 +153,8 @@ export class Tracing {
   // ── packets ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   connect(client: Client, { clean, keepAliveSeconds, sessionExpirySeconds, will }: ConnectPacket): void {
-    const flags = `clean ${clean}, keep alive ${keepAliveSeconds} s, session expiry ${sessionExpirySeconds} s`
+    const expiry = neverExpires(sessionExpirySeconds) ? 'never' : `${sessionExpirySeconds} s`
+    const flags = `clean ${clean}, keep alive ${keepAliveSeconds} s, session expiry ${expiry}`
     const user = client.username === undefined ? '' : `, user ${client.username}`
     this.#add(client, 'CONNECT', {
       detail: `MQTT ${versions[client.version]}, ${flags}${user}${will ? ', with a will' : ''}`,

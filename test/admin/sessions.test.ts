@@ -110,6 +110,12 @@ describe('one session', () => {
     ])
   })
 
+  test('has no expiry if it is a persistent session of MQTT 3', async () => {
+    const { broker, ask } = await adminNode()
+    await RawClient.connect(broker, 4, { clientId: 'garage', clean: false })
+    expect(await ask('GET', '/v1/sessions/garage')).toMatchObject({ status: 200, expirySeconds: null })
+  })
+
   test('is found with its tenant only', async () => {
     const files = new AuthFiles()
     files.write('key.pem', tokenKey)

@@ -318,6 +318,19 @@ for (const { name, answer, text, limits, overflow, rules, message, prepare } of 
     expect(isQueued ? 'queued' : isAccepted && !isLost ? 'yes' : 'no').toBe(answer)
   })
 
+test.each([
+  [4, undefined, 'its session does not end'],
+  [5, 0xffff_ffff, 'its session does not end'],
+  [5, 3600, 'its session and queue end in 3600 s'],
+] as const)('an offline session of protocol level %i with the expiry %s: %s', (version, seconds, text) => {
+  const hand = new InProcessBroker()
+  const properties = seconds === undefined ? {} : { properties: { sessionExpiryInterval: seconds } }
+  hand.client('sub', { clean: false, ...properties }, version).send({ cmd: 'disconnect' })
+  const about = { topic: 'plant/1', qos: 1, retain: false, size: 1 } as const
+  const [session] = explainDelivery(hand.broker, 'sub', undefined, about).checks
+  expect(session?.found).toBe(`offline, 0 subscriptions; ${text}`)
+})
+
 function lostBy({ losses }: { readonly losses: Readonly<Record<string, number>> | undefined }): number {
   return Object.values(losses ?? {}).reduce((sum, count) => sum + count, 0)
 }

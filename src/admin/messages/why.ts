@@ -13,6 +13,7 @@ import { originalOf } from '../../message/dead-letter-topic.ts'
 import { Message } from '../../message/message.ts'
 import { MqttError } from '../../message/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../../message/topic.ts'
+import { neverExpires } from '../../mqtt/session-expiry.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
@@ -292,11 +293,12 @@ function banChecks(
   return [{ check: 'session', result: session ? 'waits' : 'no', found, change: 'remove it with "godwit bans rm"' }]
 }
 
-function sessionCheck(broker: Broker, { connection, endDueMs, subscriptions }: Session): Check {
+function sessionCheck(broker: Broker, { connection, endDueMs, expirySeconds, subscriptions }: Session): Check {
   const count = counted(subscriptions.size, 'subscription')
   if (connection) return { check: 'session', result: 'ok', found: `online from ${connection.remote}, ${count}` }
   const seconds = Math.round((endDueMs - broker.parts.now()) / 1000)
-  const end = Number.isFinite(seconds) ? `its session and queue end in ${seconds} s` : 'its session does not end'
+  const ends = Number.isFinite(seconds) && !neverExpires(expirySeconds)
+  const end = ends ? `its session and queue end in ${seconds} s` : 'its session does not end'
   return { check: 'session', result: 'note', found: `offline, ${count}; ${end}` }
 }
 

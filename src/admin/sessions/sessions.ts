@@ -12,6 +12,7 @@ import type {
 } from '../../api/sessions.ts'
 import { TransientSession } from '../../broker/connect/transient-session.ts'
 import { hiddenPrefixLength } from '../../message/tenant-name.ts'
+import { neverExpires } from '../../mqtt/session-expiry.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { Reason } from '../../message/reason.ts'
 import { parseFilter } from '../../message/topic.ts'
@@ -92,7 +93,7 @@ export class SessionAdmin {
     const transport = connection?.transport.protocol ?? 'tcp'
     return {
       ...this.#summary(session),
-      expirySeconds: expirySeconds === Infinity ? null : expirySeconds,
+      expirySeconds: neverExpires(expirySeconds) ? null : expirySeconds,
       ...(connection && {
         connection: {
           protocol: protocols[connection.version],

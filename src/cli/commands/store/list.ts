@@ -1,6 +1,7 @@
 import { internalSessionText } from '../../../sessions/stored/stored-sessions.ts'
 import { unpackGrant } from '../../../routing/delivery.ts'
 import type { Message } from '../../../message/message.ts'
+import { neverExpires } from '../../../mqtt/session-expiry.ts'
 import type { OfflineQueue, OfflineStore } from '../../../store/inspect/offline.ts'
 import { Entry } from '../../../store/port.ts'
 import { type Io, note, usageError, CliError, Exit } from '../../support/io.ts'
@@ -112,9 +113,10 @@ function sessionRow({ session, messages, bytes }: ListedSession, { lastMs, ahead
     ...(username !== undefined && { username }),
     // At the time when the broker stopped.
     connected: online,
-    // JSON has no Infinity.
-    expirySeconds: Number.isFinite(expirySeconds) ? expirySeconds : null,
-    ends: timeOf((online ? lastMs + expirySeconds * 1000 : endDueStoreMs) + aheadMs),
+    expirySeconds: neverExpires(expirySeconds) ? null : expirySeconds,
+    ends: neverExpires(expirySeconds)
+      ? null
+      : timeOf((online ? lastMs + expirySeconds * 1000 : endDueStoreMs) + aheadMs),
     // Format 4 stores the conditions of a subscription as another one.
     subscriptions: [...subscriptions]
       .filter(([filter]) => !filter.startsWith('$match/'))
