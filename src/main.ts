@@ -33,6 +33,9 @@ if (process.argv[2] === 'start') {
   // Until the modules of the broker are loaded.
   useCompilers(false)
 }
+// The memory of these commands grows with the stored data, and they often run in the container of the broker.
+if (['backup', 'defs', 'replica', 'retained'].includes(process.argv[2] ?? ''))
+  (await import('./platform/process/process.ts')).preferForOomKill()
 const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
 

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { attempt } from '../../util/attempt.ts'
@@ -80,6 +80,14 @@ async function freeMemory(): Promise<void> {
   session.connect()
   await session.post('HeapProfiler.collectGarbage')
   session.disconnect()
+}
+
+/**
+ * Asks Linux to end this process first when the memory runs out. It would otherwise choose the largest process, which in
+ * a container is the broker.
+ */
+export function preferForOomKill(): void {
+  if (process.platform === 'linux') attempt(() => writeFileSync('/proc/self/oom_score_adj', '1000'))
 }
 
 let gc: ((options?: { type: 'minor' }) => void) | undefined

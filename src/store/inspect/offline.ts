@@ -6,6 +6,7 @@ import { loadEntry } from '../../older-formats/lmdb/entries.ts'
 import { findIndex } from '../index/load.ts'
 import { IndexReader } from '../index/reader.ts'
 import { WalReplay } from '../wal/replay.ts'
+import { ScanBuffer } from '../wal/scan.ts'
 import type { LogLoss } from '../recovery/loss.ts'
 import { Entry, isAlive, type Lsn, type QueueView } from '../port.ts'
 import { Quarantine } from '../wal/quarantine.ts'
@@ -88,7 +89,9 @@ export function readStore(options: OfflineOptions): OfflineStore {
   const quarantine = new Quarantine(disk, silentLog)
   const { replayFrom, floor, losses } = replay
   const { end, paddingBytes } = finish(
-    new WalReplay({ segments, key, from: replayFrom, quarantine, visitor: replay }).run(silentLog),
+    new WalReplay({ segments, key, from: replayFrom, quarantine, visitor: replay, reused: new ScanBuffer() }).run(
+      silentLog,
+    ),
   )
   replay.finish()
   segments.close()

@@ -6,7 +6,7 @@ import { MessageReader } from '../records/message.ts'
 import { type Damage, type OfflineStore, describeRange } from './offline.ts'
 import { isAlive, type Lsn, type QueueView } from '../port.ts'
 import { readGrant, readHead, RecordType } from '../records/records.ts'
-import { scanSegment } from '../wal/scan.ts'
+import { ScanBuffer, scanSegment } from '../wal/scan.ts'
 import { type Segment, Segments } from '../wal/segments.ts'
 import { CorruptRecordError, RecordReader } from '../records/codec.ts'
 import { readRow } from '../tables/tables.ts'
@@ -48,6 +48,7 @@ class StoreVerification {
   readonly #topics = new TopicTable()
   readonly #message = new MessageReader()
   readonly #reader = new RecordReader()
+  readonly #buffer = new ScanBuffer()
 
   constructor(store: OfflineStore) {
     this.#store = store
@@ -86,7 +87,7 @@ class StoreVerification {
             stats.records += this.#frame(lsn, buffer, at, length)
           },
         }
-        const whole = finish(scanSegment(file, segment, this.#store.key, visitor))
+        const whole = finish(scanSegment(file, segment, this.#store.key, visitor, this.#buffer))
         this.#unread(whole, end, 'not as it was written')
       })
     } catch (error) {

@@ -14,7 +14,7 @@ import { WalTail } from './tail-copy.ts'
 import { paddingBehind } from './padding.ts'
 import type { Lsn } from '../port.ts'
 import type { Quarantine } from './quarantine.ts'
-import { scanSegment, type ScanVisitor } from './scan.ts'
+import { type ScanBuffer, scanSegment, type ScanVisitor } from './scan.ts'
 import type { Segment, Segments } from './segments.ts'
 import type { Steps } from '../../util/steps.ts'
 
@@ -23,7 +23,7 @@ export interface WalVisitor {
   segment(first: Lsn): void
   /**
    * Each record from `from` on, in order.
-   * @param bytes the content is `bytes[start, end)`; the buffer is not reused
+   * @param bytes the content is `bytes[start, end)`; the buffer may be reused after the call
    * @param atMs the store's time when the frame was completed
    */
   record(lsn: Lsn, type: number, bytes: Uint8Array, start: number, end: number, atMs: number): void
@@ -46,6 +46,8 @@ interface WalReplayOptions {
   readonly from: Lsn
   readonly quarantine: Quarantine
   readonly visitor: WalVisitor
+  /** Saves memory if the log will not be written. The frames of `unsynced` are not kept then, so the result has none. */
+  readonly reused?: ScanBuffer
 }
 
 /** Where the log ends. */
@@ -122,7 +124,8 @@ export class WalReplay implements ScanVisitor {
     if (this.#handledTo !== undefined && this.#handledTo < next) this.#report(this.#handledTo, next)
     else if (torn > 0) log.info({ bytes: torn, end }, 'cut off the torn end of the log')
     this.#options.visitor.synced(this.#synced)
-    const unsynced = last && empty.length === 0 && this.#tail.bytes > 0 ? this.#tail : undefined
+    const keepsTail = this.#options.reused === undefined
+    const unsynced = keepsTail && last && empty.length === 0 && this.#tail.bytes > 0 ? this.#tail : undefined
     unsynced?.mark(this.#synced, this.#options.key)
     return { end, next, unsynced, paddingBytes: this.#paddingBytes }
   }
@@ -177,7 +180,8 @@ export class WalReplay implements ScanVisitor {
     this.#options.visitor.segment(segment.first)
     const file = this.#options.segments.useNow(segment)
     try {
-      const end = Math.max(begin, yield* scanSegment(file, segment, this.#options.key, this))
+      const { key, reused } = this.#options
+      const end = Math.max(begin, yield* scanSegment(file, segment, key, this, reused))
       this.#paddingBytes = end > begin ? paddingBehind(file, segment.first, end) : 0
       if (segment.end > end + this.#paddingBytes) this.#unclassified.push(this.#read(end, segment.end))
       this.#handledTo ??= begin

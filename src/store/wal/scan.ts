@@ -18,10 +18,23 @@ import type { Steps } from '../../util/steps.ts'
 export interface ScanVisitor {
   /** The head, if it is intact. */
   head(head: SegmentHead): void
-  /** An intact frame at `buffer[at, at + length)`. The buffer is not reused. */
+  /** An intact frame at `buffer[at, at + length)`. The buffer stays valid, unless the scan has a `ScanBuffer`. */
   frame(lsn: Lsn, buffer: Buffer, at: number, length: number): void
   /** The bytes [from, to) are unreadable, and an intact frame follows. */
   gap(from: Lsn, to: Lsn): void
+}
+
+/**
+ * One buffer for the scans of a visitor that keeps no reference to a frame. Otherwise each part of a file gets a new
+ * buffer, and V8 frees these only when they add up to about 30 MiB.
+ */
+export class ScanBuffer {
+  #buffer: Buffer = Buffer.alloc(0)
+
+  take(bytes: number): Buffer {
+    if (this.#buffer.length < bytes) this.#buffer = Buffer.allocUnsafeSlow(Math.max(bytes, 2 * this.#buffer.length))
+    return this.#buffer.subarray(0, bytes)
+  }
 }
 
 /**
@@ -34,9 +47,10 @@ export function* scanSegment(
   segment: Pick<SegmentInfo, 'first' | 'end'>,
   key: FrameKey,
   visitor: ScanVisitor,
+  reused?: ScanBuffer,
 ): Steps<Lsn> {
   const { first } = segment
-  const window = new ScanWindow(file, segment.end - first)
+  const window = new ScanWindow(file, segment.end - first, reused)
   const head = readSegmentHead(window.load(0, segmentHead), first, key)
   if (head !== undefined) visitor.head(head)
   let end = head === undefined ? 0 : segmentHead
@@ -57,14 +71,16 @@ export function* scanSegment(
 /** The part of a file that is in memory. */
 class ScanWindow {
   readonly #file: DiskFile
+  readonly #reused: ScanBuffer | undefined
   /** Position of the buffer in the file. */
   base = 0
   buffer: Buffer = Buffer.alloc(0)
   /** Size of the part of the file that is read. */
   readonly size: number
 
-  constructor(file: DiskFile, maxBytes: number) {
+  constructor(file: DiskFile, maxBytes: number, reused: ScanBuffer | undefined) {
     this.#file = file
+    this.#reused = reused
     this.size = Math.min(file.size, maxBytes)
   }
 
@@ -72,8 +88,9 @@ class ScanWindow {
   load(at: number, count: number): Buffer {
     const end = Math.min(at + count, this.size)
     if (at < this.base || end > this.base + this.buffer.length) {
-      // Visitors may keep references to the old buffer.
-      const into = Buffer.allocUnsafeSlow(Math.max(0, Math.min(Math.max(count, pieceBytes), this.size - at)))
+      const wanted = Math.max(count, this.#reused ? reusedPieceBytes : pieceBytes)
+      const bytes = Math.max(0, Math.min(wanted, this.size - at))
+      const into = this.#reused?.take(bytes) ?? Buffer.allocUnsafeSlow(bytes)
       this.buffer = into.subarray(0, this.#file.readNow(into, at))
       this.base = at
     }
@@ -82,6 +99,7 @@ class ScanWindow {
 }
 
 const pieceBytes = 4 * 1024 * 1024
+const reusedPieceBytes = 1024 * 1024
 
 /** Length of the frame of `lsn` at `at`; 0: there is no intact one. */
 function wholeFrame(window: ScanWindow, at: number, lsn: Lsn, key: FrameKey): number {

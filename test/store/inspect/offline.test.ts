@@ -66,6 +66,28 @@ function options(seed: number) {
   return { segmentBytes: 2048 << (seed % 3), checkpointBytes: 1 << (10 + (seed % 8)), cacheBytes: 16_384 }
 }
 
+test('reading and verifying a log of many files takes only a few buffers', () => {
+  const simulation = new StoreSimulation(1, { ...options(0), checkpointBytes: 1 << 30 })
+  for (let deeds = 0; deeds < 1000; deeds++) simulation.act()
+  simulation.crash('kill')
+  const { disk } = simulation
+  const buffers = new Set<ArrayBufferLike>()
+  const open = disk.open.bind(disk)
+  disk.open = (name, ...rest) => {
+    const file = open(name, ...rest)
+    const readNow = file.readNow.bind(file)
+    file.readNow = (into, at) => {
+      if (name.startsWith('log/') && at === 0) buffers.add(into.buffer)
+      return readNow(into, at)
+    }
+    return file
+  }
+  const { segments, damage } = verifyStore(readOffline(simulation))
+  expect(damage).toEqual([])
+  expect(buffers.size).toBeGreaterThan(0)
+  expect(buffers.size).toBeLessThan(segments.length / 2)
+})
+
 for (let seed = 0; seed < caseCount(5, 15); seed++)
   test(`after any crash, it returns what a start would find (seed ${seed})`, { tags: ['full'] }, () => {
     live(new OfflineReadSimulation(seed, { ...options(seed), collectBytesPerSecond: 1e6 }), 4)

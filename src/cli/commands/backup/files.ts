@@ -10,8 +10,9 @@ import { withProgress } from '../../support/progress.ts'
 import { bytesText } from '../../support/text.ts'
 import type { BackupFile, Manifest } from './manifest.ts'
 
-/** Each piece is synced, so that a sync of the broker on the same disk never waits for a whole file. */
-const pieceBytes = 4 * 1024 * 1024
+const pieceBytes = 1024 * 1024
+/** A copy is synced in parts, so that a sync of the broker on the same disk never waits for a whole file. */
+const syncBytes = 4 * pieceBytes
 
 /** Computes checksums of files, and copies them. */
 export class FileCopier {
@@ -68,10 +69,11 @@ export class FileCopier {
       const piece = this.#buffer.subarray(0, count)
       hash.update(piece)
       await copy?.writeFile(piece)
-      await copy?.datasync()
       at += count
       this.bytesRead += count
+      if (at % syncBytes === 0) await copy?.datasync()
     }
+    await copy?.datasync()
     return { name, bytes: at, sha256: hash.digest('hex') }
   }
 }
