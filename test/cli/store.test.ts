@@ -122,7 +122,7 @@ describe('ls', () => {
     expect(out.split('\n')[1]).toBe('4 sessions, 8 messages queued (47.9 KiB), 3 retained (1.0 KiB)')
     expect(out).toMatch(/^CLIENT +EPOCH +CONNECTED +ENDS +QUEUED +BYTES +QOS 2 +WILL +SUBSCRIPTIONS$/m)
     expect(out).toMatch(/^sensor-ü +1 +no +never +2 +23.7 KiB +0 +- +orders\/\+$/m)
-    expect(out).toMatch(/^present +1 +yes +\S+Z +0 +0 B +0 +will\/present +present\/only$/m)
+    expect(out).toMatch(/^present +1 +yes +never +0 +0 B +0 +will\/present +present\/only$/m)
   })
 
   test('prints a session as JSON', async () => {
@@ -131,7 +131,7 @@ describe('ls', () => {
     for (const session of sessions) {
       const { subscriptions, queue, incoming = [], expirySeconds, username } = golden.sessions[session.clientId]!
       expect(session).toMatchObject({
-        expirySeconds: expirySeconds === Infinity ? null : expirySeconds,
+        expirySeconds: expirySeconds >= 0xffff_ffff ? null : expirySeconds,
         ...(username !== undefined && { username }),
         subscriptions: Object.entries(subscriptions).map(([filter, grant]) => ({ filter, ...grant })),
         queued: { messages: queue.length, released: queue.filter(({ released }) => released).length },
