@@ -13,7 +13,7 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
 import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
-import { fullStore, type Lsn } from '../store/port.ts'
+import { fullStore, type Lsn, skipsWaiting } from '../store/port.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import type { Client } from '../connections/mqtt-client.ts'
 import {
@@ -75,6 +75,8 @@ interface SubscribeAnswer {
 export class SubscribeHandler {
   readonly #parts: SubscribeParts
   readonly #consuming: ConsumerRegistry
+  /** The last record of a session's subscriptions, until a SUBACK has confirmed it. */
+  readonly #unconfirmed = new WeakMap<Session, Lsn>()
 
   constructor(parts: SubscribeParts, consuming: ConsumerRegistry) {
     this.#consuming = consuming
@@ -115,12 +117,14 @@ export class SubscribeHandler {
     // Replaces what earlier subscriptions to these filters have not sent yet.
     session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
+    if (answer.lsn > 0) this.#unconfirmed.set(session, answer.lsn)
     const confirmation = this.#sendEndMarker(from, packet)
     if (confirmation) answer.userProperties = { ...answer.userProperties, ...confirmation }
     // A waiting SUBACK must not keep the whole packet in memory.
     const { packetId } = packet
     const suback = (client: Client) => {
       client.suback(packetId, answer.codes, answer.why, answer.userProperties)
+      if (this.#unconfirmed.get(session) === answer.lsn) this.#unconfirmed.delete(session)
       session.releaseRetained()
       for (const start of answer.starts) start()
     }
@@ -145,8 +149,14 @@ export class SubscribeHandler {
   #grantOne(from: Client, request: RequestedFilter, subscriptionId: number, answer: SubscribeAnswer): void {
     const session = from.session!
     const { entry, filter, parsed, destination } = request
+    const { tree, sessions, observer, store, retained, cluster } = this.#parts
+    const grant = grantOf(entry, subscriptionId)
+    const lacksStore = session.persistent && store.full
+    // Devices subscribe again each time they connect, which needs no space on the disk.
+    const skipsRecord = lacksStore && skipsWaiting(store) && isRepetition(session, request, grant)
     const denied =
       request.denied ??
+      (lacksStore && !skipsRecord ? errorOf(fullStore(store), 'MQTT-3.9.3') : undefined) ??
       this.#limitRefusal(session, request) ??
       (destination && this.#consuming.port.memoryRefusal(from, filter, request.conditions?.partition))
     if (denied || !parsed) {
@@ -154,17 +164,17 @@ export class SubscribeHandler {
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
     }
     const existed = session.subscriptions.has(filter)
-    const grant = grantOf(entry, subscriptionId)
-    const { tree, sessions, observer, store, retained, cluster } = this.#parts
     session.subscribe(filter, packGrant(grant), request.conditions)
     tree.subscribe(session, parsed, grant)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
     const asksRetained = entry.retainHandling === 0 || (entry.retainHandling === 1 && !existed)
     const getsRetained = asksRetained && destination === undefined && parsed.group === undefined
     if (getsRetained || entry.retainHandling === 2) cluster.retained.subscribed(session, filter, getsRetained)
-    answer.lsn = store.atomically(() =>
-      Math.max(sessions.recordSubscription(session, filter), getsRetained ? session.sendRetained(filter, retained) : 0),
-    )
+    const sendRetained = (): Lsn => (getsRetained ? session.sendRetained(filter, retained) : 0)
+    if (skipsRecord) {
+      sendRetained()
+      answer.lsn = this.#unconfirmed.get(session) ?? 0
+    } else answer.lsn = store.atomically(() => Math.max(sessions.recordSubscription(session, filter), sendRetained()))
     observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (destination) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
@@ -229,7 +239,6 @@ export class SubscribeHandler {
   }
 
   #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {
-    if (session.persistent && this.#parts.store.full) return errorOf(fullStore(this.#parts.store), 'MQTT-3.9.3')
     const noSpace = (): MqttError | undefined => {
       const why = this.#parts.sessions.charges.refuseSubscription(session, filter, conditions)
       return why === undefined ? undefined : tooMany(why)
@@ -259,6 +268,13 @@ const groupTooLong = new MqttError(
 
 function grantOf({ qos, noLocal, retainAsPublished }: SubscribeEntry, subscriptionId: number): Grant {
   return { qos, noLocal, retainAsPublished, subscriptionId }
+}
+
+/** Whether the session has this subscription already, and nothing of it must be stored. Retained messages with QoS 2 would be. */
+function isRepetition(session: Session, { filter, destination, conditions }: RequestedFilter, grant: Grant): boolean {
+  if (grant.qos === 2 || destination !== undefined) return false
+  const hasConditions = (conditions ?? session.propertyFilters?.conditions.get(filter)) !== undefined
+  return !hasConditions && session.subscriptions.get(filter) === packGrant(grant)
 }
 
 function tooMany(why: string, remedy?: string): MqttError {

@@ -21,6 +21,9 @@ export interface LimitWarningParts {
   readonly memory: Pick<MemoryGuard, 'refusesNew'>
 }
 
+/** A message that fits all other limits is not retained if less than this is free on the disk. */
+const diskLimit = 'store.reserveBytes'
+
 /**
  * Logs refusals because of a limit, with the limit's key in the configuration. For each kind of refusal there is at most one line a
  * minute for each client, and lines for 50 clients a minute, so that clients cannot fill the log.
@@ -108,7 +111,8 @@ export class LimitWarnings {
     this.#retained.log(publisher?.clientId ?? '', (more) => {
       const client = publisher && clientIdOf(publisher.clientId)
       const fields = { client, topic: message.topic.shown, limit: this.#retainedLimit(message, publisher?.tenant) }
-      this.#warn({ ...fields, ...more }, 'a message is not retained: there are too many')
+      const why = fields.limit === diskLimit ? 'the disk is full' : 'there are too many'
+      this.#warn({ ...fields, ...more }, `a message is not retained: ${why}`)
     })
   }
 
@@ -120,7 +124,9 @@ export class LimitWarnings {
   #retainedLimit(message: Message, tenant: Tenant | undefined): string {
     const { retained, tenants, memory } = this.#parts
     if (memory.refusesNew) return 'memory.limitBytes'
-    const { limit, isQuota } = retained.refusal(message, tenant?.limits.retained)!
+    const refusal = retained.refusal(message, tenant?.limits.retained)
+    if (refusal === undefined) return diskLimit
+    const { limit, isQuota } = refusal
     return `${isQuota ? tenants.keyOf(tenant!.name) : 'limits'}.${limit}`
   }
 }

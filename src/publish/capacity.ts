@@ -10,7 +10,7 @@ import { noCapacity, remedies } from '../message/remedies.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
-import { type Durability, fullStore, takesDeletions } from '../store/port.ts'
+import { type Durability, fullStore, skipsWaiting, takesDeletions } from '../store/port.ts'
 
 export interface CapacityParts extends Pick<
   BrokerServices,
@@ -85,7 +85,9 @@ export class Capacity {
     if (why !== undefined) return this.#clusterRefusal(why, remedies.nodeQueueFull)
     if (!store.full && limits.overflow !== 'reject') return undefined
     const needsDisk = store.full && durability !== 'memory'
-    if (needsDisk && (message.retain || (message.qos === 2 && publisher?.persistent))) {
+    // A client does not learn of a refusal with QoS 0, so the router delivers its retained message without the disk.
+    const mustRetain = message.retain && (message.qos > 0 || publisher === undefined || !skipsWaiting(store))
+    if (needsDisk && (mustRetain || (message.qos === 2 && publisher?.persistent))) {
       const deletes = message.retain && message.payloadLength === 0 && retained.get(message.topic.name) !== undefined
       if (!deletes || !takesDeletions(store)) return fullStore(store)
     }

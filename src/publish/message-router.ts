@@ -151,7 +151,11 @@ export class MessageRouter {
     const copiesBefore = ledger.copies
 
     // Retain.
-    const retains = message.retain && this.#retain(message, publisher)
+    const retains =
+      message.retain &&
+      (message.qos === 0 && isPersistent && publisher !== undefined && parts.store.full
+        ? this.#retainOnFullDisk(message, publisher)
+        : this.#retain(message, publisher))
 
     // Deliver.
     let match = tree.match(message.topic)
@@ -300,7 +304,7 @@ export class MessageRouter {
 
   /** False: not retained, because a limit is reached or another node has a newer message for the topic. */
   #retain(message: Message, publisher: PeerSession | undefined): boolean {
-    const { retained, ledger, cluster } = this.#parts
+    const { retained, cluster } = this.#parts
     if (this.#clustered && !cluster.retained.retains(message)) return false
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
     if (message.payloadLength === 0) return retained.clear(message.topic, message.stamp)
@@ -308,11 +312,31 @@ export class MessageRouter {
     const tenant = (message.publisher as PeerSession | undefined)?.tenant
     if (retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
+    this.#reportUnretained(message, publisher)
+    return false
+  }
+
+  /**
+   * For the QoS 0 message of a client. As at the limit of retained messages, a new topic is not retained, but an existing message is
+   * replaced, because it would be outdated. A replacement gets no record: records would use up the reserve, and then the memory.
+   * @returns true if the change needs a record, which is the case only for a deletion
+   */
+  #retainOnFullDisk(message: Message, publisher: PeerSession): boolean {
+    const { retained, store } = this.#parts
+    const { name } = message.topic
+    const isKnown = retained.peek(name) !== undefined
+    if (message.payloadLength === 0) return isKnown && this.#retain(message, publisher)
+    if (!isKnown) this.#reportUnretained(message, publisher)
+    else if (this.#retain(message, publisher)) store.retainedChanged(name)
+    return false
+  }
+
+  #reportUnretained(message: Message, publisher: PeerSession | undefined): void {
+    const { ledger } = this.#parts
     message.stamp = undefined
     if (this.#parts.publisherOrigins.areNeeded) message.origin = { ...message.origin, isUnretained: true }
     ledger.notRetained++
     ledger.listener?.('retained-full', publisher?.clientId ?? '', message)
-    return false
   }
 
   /** Completes the store's record of the message, if a queue, a retained message or a QoS 2 packet id needs one. */

@@ -5,7 +5,7 @@ import type { WillPacket } from '../mqtt/packets.ts'
 import { Reason } from '../message/reason.ts'
 import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
-import type { Lsn, RecoveredSession, StateSource, Store } from '../store/port.ts'
+import { type Lsn, type RecoveredSession, skipsWaiting, type StateSource, type Store } from '../store/port.ts'
 import { type Quota, Quotas } from '../store/quotas.ts'
 import { Backpressure } from './backpressure.ts'
 import type { Ledger } from './ledger.ts'
@@ -70,6 +70,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly scheduler: QueueScheduler
   readonly #byId = new Map<string, Session>()
   readonly #byNumber = new PagedArray<Session>()
+  /** Sessions that are not persistent, and whose will is only in memory because the disk is full. */
+  readonly #unrecorded = new Set<Session>()
   readonly wheel: TimingWheel
   /** The session whose messages are being reported as lost, after it was removed. */
   #ending: Session | undefined = undefined
@@ -100,6 +102,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.effects = effects
     this.conditions = new StoredConditions(store)
     this.feeds = new StoredFeeds(store)
+    store.onProgress(() => {
+      // The record of a message may be open now.
+      if (this.#unrecorded.size > 0 && !store.full) clock.endOfTurn(this.#recordWills.bind(this))
+    })
   }
 
   changed(session: Session): void {
@@ -143,11 +149,21 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   record(session: Session): Lsn {
     if (session.number === 0) {
       if (!session.persistent && session.will === undefined) return 0
+      if (!session.persistent && skipsWaiting(this.store)) {
+        this.#unrecorded.add(session)
+        return 0
+      }
       session.number = this.store.newSessionNumber()
       if (session.number === 0) return 0
       this.#byNumber.set(session.number, session)
     }
     return this.store.session(session)
+  }
+
+  #recordWills(): void {
+    const sessions = [...this.#unrecorded]
+    this.#unrecorded.clear()
+    for (const session of sessions) this.record(session)
   }
 
   /** Registers a session that was read from the store. Wills and ends that are overdue follow at the next tick. */
@@ -378,6 +394,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   #remove(session: Session): void {
     this.#byId.delete(session.clientId)
+    this.#unrecorded.delete(session)
     this.charges.release(session)
     this.changed(session)
     this.wheel.cancel(session)

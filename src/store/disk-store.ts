@@ -335,6 +335,11 @@ export class DiskStore implements Store {
     return this.message(message, false, 0, 0, durability)
   }
 
+  retainedChanged(topic: string): void {
+    this.dirtySessions.dirtyTopics.add(topic)
+    this.dirtySessions.unloggedChangeAt = this.log.next
+  }
+
   pubrel(session: number, packetId: number): Lsn {
     const writer = this.log.begin(RecordType.pubrel)
     writer.varint(session)

@@ -71,7 +71,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
   #replayFrom: Lsn
   /** The next checkpoint starts when the log has reached this lsn. */
   #checkpointAt: Lsn
-  /** Checkpoints that only free space wait until this time. */
+  /** Checkpoints that the growth of the log does not require wait until this time. */
   #reclaimAtMs = 0
   #shrunkMs = -Infinity
   #failed = false
@@ -240,10 +240,22 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
 
   #tick(): void {
     this.#checkSpace()
+    this.#writeUnloggedChanges()
     this.#reclaim()
     if (this.#time.wasSet) this.log.commitSoon()
     this.#aliveRecords.tick(this.clock.now(), this.dirtySessions.online)
     this.#events.tick()
+  }
+
+  get #mayStartCheckpoint(): boolean {
+    if (this.#closed || this.#failed || this.log.full || this.source === noState) return false
+    return !this.#checkpoint.running && this.clock.now() >= this.#reclaimAtMs
+  }
+
+  #writeUnloggedChanges(): void {
+    const { unloggedChangeAt } = this.dirtySessions
+    const isPending = unloggedChangeAt !== undefined && unloggedChangeAt >= this.#replayFrom
+    if (isPending && !this.space.isLow && this.#mayStartCheckpoint) this.#checkpoint.start()
   }
 
   /**
@@ -251,8 +263,7 @@ export class StoreMaintenance implements CheckpointContext, CompactionContext {
    * little log for the next regular checkpoint; on a full disk nothing at all is written.
    */
   #reclaim(): void {
-    if (this.#closed || this.#failed || this.log.full || this.source === noState) return
-    if (this.#checkpoint.running || this.clock.now() < this.#reclaimAtMs) return
+    if (!this.#mayStartCheckpoint) return
     const segments = this.log.segments()
     const last = segments.at(-1)!
     // On a small volume the whole log may be in one segment, and the last one can be neither removed nor compacted.

@@ -80,6 +80,8 @@ export class MemoryStore implements Store {
     return 0
   }
 
+  retainedChanged(): void {}
+
   pubrel(): Lsn {
     return 0
   }

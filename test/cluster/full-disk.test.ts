@@ -1,5 +1,5 @@
 // @run slow
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { variants } from '../bridges/reconnects.ts'
 import { both, SimulatedPair } from '../bridges/simulated-pair.ts'
 import { TestCluster } from './support/test-cluster.ts'
@@ -30,6 +30,112 @@ function visit(cluster: TestCluster, node: string, id: string): string[] {
   client.disconnect()
   return client.texts
 }
+
+/** The retained messages that a new subscriber gets, in the order of their topics. */
+function retainedOn(cluster: TestCluster, node: string): string[] {
+  const client = cluster.client(node, 'reader')
+  cluster.subscribe(client, 't/#', 1)
+  cluster.run(100)
+  client.disconnect()
+  return client.texts
+}
+
+function fillToReserve(cluster: TestCluster, node: string): void {
+  const { disk, store } = cluster.machine(node)
+  cluster.run(500)
+  disk.capacity = 0
+  disk.capacity = 100_000 - disk.freeBytes()
+  cluster.until(() => store.full)
+}
+
+function freeThenRestart(cluster: TestCluster, node: string): void {
+  cluster.machine(node).disk.capacity = Infinity
+  cluster.run(5000)
+  restartWithSpace(cluster, node)
+}
+
+describe.each([
+  ['no space', fill],
+  ['only the reserve', fillToReserve],
+])('live traffic with %s', (_, fillDisk) => {
+  const options = { keeps: { reserveBytes: 400_000, segmentBytes: 100_000, checkpointBytes: 1e6, cacheBytes: 65_536 } }
+  const will = { topic: 't/will', payload: 'offline', retain: true }
+
+  test.each([{ clean: true }, persistent])('a device with a will reconnects: %j', (session) => {
+    const cluster = new TestCluster(['a'], options)
+    const watcher = cluster.client('a', 'watcher')
+    cluster.subscribe(watcher, 't/#', 1)
+    cluster.client('a', 'device', { ...session, will })
+    fillDisk(cluster, 'a')
+    cluster.client('a', 'device', { ...session, will }).drop()
+    const last = cluster.client('a', 'device', { ...session, will: { ...will, payload: 'last' } })
+    cluster.run(100)
+    expect([last.state, watcher.texts]).toEqual(['connected', ['offline', 'offline']])
+    freeThenRestart(cluster, 'a')
+    expect(retainedOn(cluster, 'a')).toEqual(['last'])
+  })
+
+  test('a persistent session can repeat a subscription, but cannot add or change one', () => {
+    const cluster = new TestCluster(['a'], options)
+    cluster.persistentSubscriber('a', 'device', 't/set', 0).drop()
+    fillDisk(cluster, 'a')
+    const device = cluster.client('a', 'device', persistent)
+    const codeFor = (filter: string, qos: 0 | 1): number | undefined => {
+      cluster.subscribe(device, filter, qos)
+      return device.granted
+    }
+    expect([codeFor('t/set', 1), codeFor('t/set', 0), codeFor('t/new', 0)]).toEqual([0x97, 0, 0x97])
+  })
+
+  test.each([[['a']], [['a', 'b']]])('retained QoS 0 messages arrive, and leave no outdated value: %j', (nodes) => {
+    const cluster = new TestCluster(nodes, options)
+    const watcher = cluster.client(nodes.at(-1)!, 'watcher')
+    const device = cluster.client('a', 'device')
+    const retain = (topic: string, text: string, qos: 0 | 1 = 0) => device.publish(topic, text, qos, { retain: true })
+    for (const topic of ['t/state', 't/deleted']) retain(topic, 'old')
+    cluster.run(6000)
+    cluster.subscribe(watcher, 't/#', 0)
+    fillDisk(cluster, 'a')
+    retain('t/state', 'current')
+    retain('t/new', 'not retained')
+    retain('t/deleted', '')
+    retain('t/state', 'refused', 1)
+    cluster.run(1000)
+    expect(watcher.texts).toEqual(['old', 'old', 'current', 'not retained', ''])
+    expect(device.acked.map(({ reason }) => reason)).toEqual([0x97])
+    expect(cluster.machine('a').broker.parts.ledger.notRetained).toBe(1)
+    for (const node of nodes) expect(retainedOn(cluster, node)).toEqual(['current'])
+    freeThenRestart(cluster, 'a')
+    expect(retainedOn(cluster, 'a')).toEqual(['current'])
+  })
+
+  test('clean sessions and their retained QoS 0 messages add nothing to the log', () => {
+    const cluster = new TestCluster(['a'], options)
+    const { store } = cluster.machine('a')
+    cluster.client('a', 'first').publish('t/state', 'old', 0, { retain: true })
+    fillDisk(cluster, 'a')
+    const { next } = store
+    const device = cluster.client('a', 'device', { will })
+    device.publish('t/state', 'current', 0, { retain: true })
+    device.disconnect()
+    expect([retainedOn(cluster, 'a'), store.next]).toEqual([['current'], next])
+  })
+})
+
+test('a repeated subscription is not confirmed before its first record is written', () => {
+  const cluster = new TestCluster(['a'])
+  const first = cluster.client('a', 'device', persistent)
+  cluster.machine('a').disk.capacity = 0
+  first.subscribe('t/set', 0)
+  cluster.run(100)
+  const second = cluster.client('a', 'device', persistent)
+  second.subscribe('t/set', 0)
+  cluster.run(3000)
+  expect([first.granted, second.granted]).toEqual([undefined, undefined])
+  cluster.machine('a').disk.capacity = Infinity
+  cluster.run(3000)
+  expect(second.granted).toBe(0)
+})
 
 test.each([true, false])('a bridge sends QoS 2 once from a full disk; restart: %s', (restarts) => {
   const pair = new SimulatedPair({ ...both(2), in: [], ...variants['plain MQTT 3.1.1'] })
@@ -73,10 +179,10 @@ test('a shared subscription gets QoS 2 once if a member tries to leave a full di
 test.each([
   ['a', persistent, 0],
   ['a', { ...persistent, expirySeconds: 20_000 }, 0x97],
-  ['a', { ...persistent, will: { topic: 'w', payload: '' } }, 0x97],
+  ['a', { ...persistent, will: { topic: 'w', payload: '' } }, 0],
   ['a', { clean: true }, 0x97],
   ['b', { clean: true }, 0x88],
-])('CONNACK confirms no change of a session that is not written: %s %j', (node, options, reason) => {
+])('CONNACK confirms no unwritten end or expiry of a session: %s %j', (node, options, reason) => {
   const cluster = new TestCluster(['a', 'b'])
   cluster.persistentSubscriber('a', 's', 't').disconnect()
   cluster.publish(cluster.client('a', 'p'), 't', texts)

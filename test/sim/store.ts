@@ -163,6 +163,10 @@ export class RecordingStore implements Store {
     return this.#noteMessage(message, this.#store.endMessage(message, durability))
   }
 
+  retainedChanged(topic: string): void {
+    this.#store.retainedChanged(topic)
+  }
+
   pubrel(session: number, packetId: number): Lsn {
     return this.#note('released', session, packetId, this.#store.pubrel(session, packetId))
   }

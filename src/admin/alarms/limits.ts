@@ -1,3 +1,4 @@
+import { remedies } from '../../message/remedies.ts'
 import { ownerText, type Quota } from '../../store/quotas.ts'
 import { counted, type AlarmCause, shortened } from './alarm.ts'
 import { Increases, RecentEvents } from './recent.ts'
@@ -28,6 +29,7 @@ export class LimitAlarms {
 
   *problems(nowMs: number): Generator<AlarmCause> {
     const { sessions, ledger, retained, cluster } = this.#services
+    const { store } = sessions
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
       const { key, used, limit } = quota
@@ -40,7 +42,9 @@ export class LimitAlarms {
       alarm: 'limit',
       reason: 'retained-full',
       text: `${counted(count, 'message')} not retained, because a limit was reached`,
-      remedy: 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
+      remedy: store.full
+        ? remedies.diskFull
+        : 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
     }))
     const dropped = this.#increases.of(retained, retained.droppedTombstones)
     this.#refusals.add('tombstones', cluster.retained.hasAllOf(0) ? 0 : dropped, (count) => ({

@@ -145,7 +145,7 @@ export class ConnectHandshake {
     const expirySeconds = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds)
     const isNew = packet.clean || !known
     const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
-    if ((store.stalled && mustRecord) || (store.full && isNew && (expirySeconds > 0 || packet.will)))
+    if ((store.stalled && mustRecord) || (store.full && isNew && expirySeconds > 0))
       return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
     const noSpace = sessions.refuseSession(sessionId, client.username, packet.will)
     if (noSpace !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noSpace))
@@ -289,12 +289,13 @@ class TakeoverLoops {
 }
 
 /**
- * Must the record of this connection survive a restart? It must if it changes the session, and for QoS 2: the record says that messages
- * may have been sent, and follows those of PUBREC, without which no PUBREL may be repeated.
+ * Must the record of this connection survive a restart? It must if it ends the session or changes its expiry, and for QoS 2: the
+ * record says that messages may have been sent, and follows those of PUBREC, without which no PUBREL may be repeated. A will needs no
+ * record as long as the broker runs.
  */
-function needsRecord(session: Session | undefined, { clean, will }: ConnectPacket, expirySeconds: number): boolean {
+function needsRecord(session: Session | undefined, { clean }: ConnectPacket, expirySeconds: number): boolean {
   if (session === undefined) return false
-  if (will || session.will || expirySeconds !== session.expirySeconds) return true
+  if (expirySeconds !== session.expirySeconds) return true
   if (!session.persistent || clean) return session.persistent
   const { outbox } = session
   for (let seq = outbox?.head ?? 0; outbox && seq < outbox.next; seq++)

@@ -1,5 +1,5 @@
 import { PagedArray } from '../paged-array.ts'
-import type { SessionHead } from '../port.ts'
+import type { Lsn, SessionHead } from '../port.ts'
 
 /** Entries of a queue that the index stores as one record. */
 export const chunkSeqs = 1024
@@ -58,6 +58,8 @@ export class DirtySessions {
   dirty: TrackedSession[] = []
   /** Topics whose retained message has changed since the last checkpoint. */
   dirtyTopics = new Set<string>()
+  /** The end of the log at the last change that has no record, and that only a checkpoint writes. */
+  unloggedChangeAt: Lsn | undefined = undefined
   /** Sessions with messages that were settled since the last commit. */
   unloggedSettled: TrackedSession[] = []
   readonly #byClient = new Map<string, TrackedSession>()
