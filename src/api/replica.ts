@@ -36,6 +36,9 @@ export const copyAdvice = z.object({
     .enum(['current', 'leased', 'outdated', 'behind', 'unconfirmed', 'unknown'])
     .describe('Only a `current` copy is taken over. `unknown`: the database has not answered.'),
   bytes: int.optional(),
+  missingSpaceBytes: int
+    .optional()
+    .describe('The disk space that the answering node lacks to take a current copy over.'),
   unwrittenSince: z.iso.datetime().optional().describe('Known when its lease has ended.'),
   text: z.string(),
   remedy: z.string(),

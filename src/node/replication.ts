@@ -1,5 +1,6 @@
 import { AbsentCopies, type AbsentCopy } from '../cluster/failover/absent-copies.ts'
 import { Failover, type StandInRequest } from '../cluster/failover/failover.ts'
+import { missingSpaceOn } from '../cluster/failover/stand-in-space.ts'
 import type { Config } from '../config/config.ts'
 import { hostPortText } from '../config/host-port.ts'
 import type { Disk, Host } from '../host.ts'
@@ -100,8 +101,9 @@ export class Replication {
       return stop
     }
     const { database, replicator } = this
-    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database, replicator })
-    this.#absentCopies = new AbsentCopies(cluster, database, host.clock)
+    const missingSpace = missingSpaceOn(replicator.disk, this.#config.store)
+    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database, replicator, missingSpace })
+    this.#absentCopies = new AbsentCopies(cluster, database, host.clock, missingSpace)
   }
 
   async reload(next: Config): Promise<void> {

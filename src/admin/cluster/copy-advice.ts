@@ -19,11 +19,17 @@ export function copyAdvice(node: string, copy: AbsentCopy): CopyAdvice {
   const { condition } = copy
   if (condition === 'unknown')
     return { node, condition, text: `the replica may have a copy of node ${node}, but has not answered`, remedy }
-  const { bytes, standIn, unwrittenSinceMs } = copy
+  const { bytes, standIn, unwrittenSinceMs, missingSpaceBytes } = copy
   const unwrittenSince = unwrittenSinceMs === undefined ? undefined : new Date(unwrittenSinceMs).toISOString()
   const age = unwrittenSince === undefined ? '' : `, not written since ${unwrittenSince}`
+  const found = `the replica has a copy of node ${node} (${bytesText(bytes)}${age})`
+  if (missingSpaceBytes !== undefined) {
+    const missing = bytesText(missingSpaceBytes)
+    const text = `${found}; it is current, but this node lacks ${missing} of disk space to take it over`
+    const freeSpace = `free ${missing} on the volume of this node's data directory, and the takeover begins by itself`
+    return { node, condition, bytes, missingSpaceBytes, unwrittenSince, text, remedy: `${freeSpace}; or ${remedy}` }
+  }
   const isClaimed = condition === 'leased' && standIn !== undefined
   const why = isClaimed ? `node ${standIn} is taking it over` : conditionTexts[condition]
-  const text = `the replica has a copy of node ${node} (${bytesText(bytes)}${age}); ${why}`
-  return { node, condition, bytes, unwrittenSince, text, remedy }
+  return { node, condition, bytes, unwrittenSince, text: `${found}; ${why}`, remedy }
 }

@@ -1,9 +1,10 @@
 import type { Clock } from '../../host.ts'
-import type { Copy, ReplicaDatabase } from '../../replica/database.ts'
+import { bytesOf, type Copy, type ReplicaDatabase } from '../../replica/database.ts'
 import { leaseMs } from '../../replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { conditionOf, type CopyCondition } from './copy-condition.ts'
+import type { MissingSpace } from './stand-in-space.ts'
 
 /** What the replica has of an unreachable node. */
 export type AbsentCopy =
@@ -12,6 +13,8 @@ export type AbsentCopy =
   | {
       readonly condition: CopyCondition
       readonly bytes: number
+      /** The disk space that this node lacks for a takeover. Undefined: it lacks none, or the copy is not current. */
+      readonly missingSpaceBytes: number | undefined
       /** It has not been written since this time of the database. Known only when its lease has ended. */
       readonly unwrittenSinceMs: number | undefined
       /** The node that has claimed it for a stand-in. */
@@ -27,14 +30,16 @@ export class AbsentCopies {
   readonly #cluster: ClusterNode
   readonly #database: Pick<ReplicaDatabase, 'read'>
   readonly #clock: Clock
+  readonly #missingSpace: MissingSpace
   /** The last answers. Undefined: the node has no copy, or an empty one. */
   readonly #found = new Map<NodeId, AbsentCopy | undefined>()
   readonly #reading = new Set<NodeId>()
 
-  constructor(cluster: ClusterNode, database: Pick<ReplicaDatabase, 'read'>, clock: Clock) {
+  constructor(cluster: ClusterNode, database: Pick<ReplicaDatabase, 'read'>, clock: Clock, missingSpace: MissingSpace) {
     this.#cluster = cluster
     this.#database = database
     this.#clock = clock
+    this.#missingSpace = missingSpace
     this.stop = clock.every(readMs, () => this.#tick())
   }
 
@@ -61,9 +66,12 @@ export class AbsentCopies {
 
   #describe(copy: Copy | undefined): AbsentCopy | undefined {
     if (copy === undefined || copy.files.length === 0) return undefined
+    const condition = conditionOf(copy, this.#cluster, this.#clock.now())
+    const missingSpaceBytes = condition === 'current' ? this.#missingSpace(copy) : 0
     return {
-      condition: conditionOf(copy, this.#cluster, this.#clock.now()),
-      bytes: copy.files.reduce((sum, { size }) => sum + size, 0),
+      condition,
+      bytes: bytesOf(copy.files),
+      missingSpaceBytes: missingSpaceBytes > 0 ? missingSpaceBytes : undefined,
       unwrittenSinceMs: copy.leaseLeftMs > 0 ? undefined : copy.readMs + copy.leaseLeftMs - leaseMs.serving,
       standIn: copy.standIn,
     }

@@ -1,9 +1,10 @@
 import type { Host, Net } from '../../host.ts'
-import type { CopyState, ReplicaDatabase } from '../../replica/database.ts'
+import type { Copy, CopyState, ReplicaDatabase } from '../../replica/database.ts'
 import { leaseMs, type Replicator } from '../../replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { conditionOf } from './copy-condition.ts'
+import type { MissingSpace } from './stand-in-space.ts'
 import type { Tunnels } from './tunnels.ts'
 
 /** What is needed to run a failed node inside this process. */
@@ -27,6 +28,7 @@ export interface FailoverParts {
   readonly database: ReplicaDatabase
   /** Of this node. */
   readonly replicator: Pick<Replicator, 'renewLease'>
+  readonly missingSpace: MissingSpace
   /** Claims the copy, restores it, and starts a broker without listeners on it. @returns a function that stops it */
   readonly startStandIn: (request: StandInRequest) => () => void
 }
@@ -46,8 +48,8 @@ const tickMs = 250
 const startMs = 30_000
 /** Pause after a stand-in has ended. */
 const retryMs = 2000
-/** Pause after a copy was found not to be current. */
-const notCurrentMs = 2000
+/** Pause after a copy was found not to be current, or not to fit. */
+const declinedMs = 2000
 /** All leases end during an outage of the database. The other nodes get this time to renew theirs afterwards. */
 const renewalMs = 5000
 /** An empty stand-in stays for this time, so that a node that only restarts does not leave the cluster. */
@@ -67,7 +69,7 @@ export class Failover {
   /** When each node may be taken over; for others `#unseenMs`. */
   readonly #earliestMs = new Map<NodeId, number>()
   readonly #unseenMs: number
-  /** The epoch of each copy that was logged as not current. */
+  /** The epoch of each copy that was logged as not taken over. */
   readonly #declined = new Map<NodeId, number>()
   readonly #stopTicking: () => void
   /** An ended lease means nothing before this time. */
@@ -143,17 +145,29 @@ export class Failover {
   }
 
   #checkCopy(node: NodeId): void {
-    const { cluster, database, host } = this.#parts
+    const { cluster, database, host, missingSpace } = this.#parts
     database.read(node, (_fault, copy) => {
       if (copy === undefined || !this.#failed().includes(node)) return
       const condition = conditionOf(copy, cluster, host.clock.now())
       if (condition === 'leased') return
-      if (condition === 'current') return this.#takeOver(copy)
-      this.#earliestMs.set(node, host.clock.now() + notCurrentMs)
-      if (this.#declined.get(node) === copy.epoch) return
-      this.#declined.set(node, copy.epoch)
-      host.log.warn({ node, copy: condition }, 'a failed node is not taken over, because its replica may lack messages')
+      if (condition !== 'current')
+        return this.#decline(
+          copy,
+          { copy: condition },
+          'a failed node is not taken over, because its replica may lack messages',
+        )
+      const missingSpaceBytes = missingSpace(copy)
+      if (missingSpaceBytes === 0) return this.#takeOver(copy)
+      this.#decline(copy, { missingSpaceBytes }, 'this node has too little disk space to take over a failed node')
     })
+  }
+
+  #decline({ node, epoch }: Copy, fields: object, why: string): void {
+    const { clock, log } = this.#parts.host
+    this.#earliestMs.set(node, clock.now() + declinedMs)
+    if (this.#declined.get(node) === epoch) return
+    this.#declined.set(node, epoch)
+    log.warn({ node, ...fields }, why)
   }
 
   #failed(): NodeId[] {

@@ -16,7 +16,7 @@ function continuing(timeoutSeconds = 2) {
   const store = (text: string) => site.publish(site.client('b', 'p'), 'u', [text])
   store('copied')
   const { cluster, process } = site.machine('a')
-  const copies = new AbsentCopies(cluster, site.database.connect('a', process), process)
+  const copies = new AbsentCopies(cluster, site.database.connect('a', process), process, () => 0)
   return {
     site,
     store,

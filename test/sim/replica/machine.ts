@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { alone } from '../../../src/cluster/alone.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { Failover, type StandInRequest } from '../../../src/cluster/failover/failover.ts'
+import { missingSpaceOn } from '../../../src/cluster/failover/stand-in-space.ts'
 import { Tunnels } from '../../../src/cluster/failover/tunnels.ts'
 import type { Disk, Host, Net } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
@@ -97,7 +98,8 @@ export class ReplicatedMachine extends Machine {
       Object.assign(this, { broker, store, cluster, replicator, isUp: true })
       const database = deployment.database.connect(this.name, process)
       const startStandIn = (request: StandInRequest) => this.#startStandIn(request)
-      const parts = { host, address, database, replicator, startStandIn, tunnels: tunnels! }
+      const missingSpace = missingSpaceOn(replicator.disk, deployment.options.keeps)
+      const parts = { host, address, database, replicator, startStandIn, missingSpace, tunnels: tunnels! }
       cluster?.whenReady(() => new Failover({ ...parts, cluster }))
     })
   }

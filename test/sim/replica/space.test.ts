@@ -1,5 +1,8 @@
 // @run slow
 import { expect, test } from 'vitest'
+import { copyAdvice } from '../../../src/admin/cluster/copy-advice.ts'
+import { AbsentCopies } from '../../../src/cluster/failover/absent-copies.ts'
+import { missingSpaceOn } from '../../../src/cluster/failover/stand-in-space.ts'
 import { bytesOf } from '../../../src/replica/database.ts'
 import { WatchedDisk } from '../../../src/replica/watched-disk.ts'
 import { DurabilityRules } from '../../../src/sessions/durability.ts'
@@ -71,4 +74,23 @@ test('a disk that fills during the restore is reported in the same way', () => {
   a.disk.capacity = storeBytes / 2
   site.until(() => !a.isRunning)
   expect(a.exits).toEqual([expect.stringContaining('does not fit into the data directory')])
+})
+
+test('no node takes over a copy that does not fit, until one has the space that its advice names', () => {
+  const { site, storeBytes } = filled(['a', 'b', 'c'])
+  for (const name of ['b', 'c']) site.machine(name).disk.capacity = storeBytes
+  const { cluster, process, replicator, disk } = site.machine('b')
+  const missingSpace = missingSpaceOn(replicator.disk, site.options.keeps)
+  const copies = new AbsentCopies(cluster, site.database.connect('b', process), process, missingSpace)
+  const standIn = () => site.database.rows.get('a')!.standIn
+  site.destroy('a')
+  site.run(15_000)
+  expect(standIn()).toBeUndefined()
+  const { condition, text, missingSpaceBytes = 0 } = copyAdvice('a', copies.of('a')!)
+  expect([condition, text]).toEqual(['current', expect.stringMatching(/this node lacks \d.* of disk space/)])
+  // The store of the node grows a little in the meantime.
+  disk.capacity += missingSpaceBytes + 500
+  site.until(() => standIn() === 'b', 3000)
+  site.machine('c').disk.capacity = Infinity
+  expect(receivedCount(site, 'c')).toBe(50)
 })
