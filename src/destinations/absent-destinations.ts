@@ -12,7 +12,7 @@ import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
 import { destinationKey, filtersOf, partitionIndex, publicFilters } from './address.ts'
-import { unwrap, wrappedFor } from './partitions/envelope.ts'
+import { hasOwnCopy, unwrap, wrappedFor } from './partitions/envelope.ts'
 import { Backlog } from './backlog.ts'
 import type { Definition } from './definition.ts'
 
@@ -33,8 +33,6 @@ interface Absence {
   readonly why: string | undefined
   /** A node has it, but is getting the backlog or lacks a filter. */
   readonly exists: boolean
-  /** Its node still has a deleted one, with which it would delete the messages. */
-  readonly awaitsDeletion?: true
   /** Only these messages of its filters are refused. */
   readonly isMissed?: (message: Message) => boolean
 }
@@ -47,11 +45,13 @@ const runBytes = 256 * 1024
 const retryMs = 5000
 
 /**
- * Configured queues and streams that no known node has: their node has not started, is not known here, or was removed. Nothing
- * subscribes for them, so their messages would be acknowledged and dropped.
+ * Configured and pending destinations that no known node has: they are new, or their node has not started, is not known here, or
+ * was removed. Nothing subscribes for them, so their messages would be acknowledged and dropped.
  *
- *   PUBLISH ─▶ refused; for a pending one it is kept
- *   will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
+ *   PUBLISH for a configured destination that the cluster cannot create ─▶ refused
+ *   any other PUBLISH, will, dead letter, what waited for a removed node ─▶ `Backlog` ─▶ the destination alone, once it exists
+ *
+ * New messages join a backlog until it is empty, so that they do not overtake the kept ones.
  */
 export class AbsentDestinations implements DestinationBacklog {
   readonly #broker: { readonly destinations: Destinations }
@@ -96,9 +96,10 @@ export class AbsentDestinations implements DestinationBacklog {
     return this.#backlogs.has(address)
   }
 
-  /** Whether the messages of a partition must be kept here, although a node subscribes to them. */
-  awaitsDeletion(address: string): boolean {
-    for (const absence of this.#current()) if (absence.awaitsDeletion && absence.address === address) return true
+  /** Whether the copy of a message for a partition must go to `keepPublished` alone, even if a node subscribes to it. */
+  mustKeep(address: string, copy: Message, mayBeRefused: boolean): boolean {
+    if (this.#current().length === 0 || copy.qos === 0) return false
+    for (const absence of this.#byAddress.get(address) ?? []) if (this.#keeps(absence, copy, mayBeRefused)) return true
     return false
   }
 
@@ -127,7 +128,8 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   /**
-   * Keeps a message that is published here: one for a pending destination, or one that cannot be refused.
+   * Keeps a message that is published here: one that was not refused, or one that cannot be refused.
+   * Call it before the message goes to its other recipients.
    * @returns true when the message was added to the store's record, which must not have begun before
    */
   keepPublished(message: Message, mayBeRefused: boolean): boolean {
@@ -137,12 +139,18 @@ export class AbsentDestinations implements DestinationBacklog {
 
   #keepForAll(absences: readonly Absence[], message: Message, mayBeRefused: boolean): boolean {
     const backlogs: Backlog[] = []
-    for (const { address, filters, why, exists } of absences) {
-      if (exists || (mayBeRefused && why !== undefined) || !takes(filters, message.topic)) continue
-      const backlog = this.#backlogOf(address)
+    for (const absence of absences) {
+      if (!this.#keeps(absence, message, mayBeRefused)) continue
+      const { address, filters, why } = absence
+      const backlog = this.#backlogOf(address, why === undefined ? 'info' : 'warn')
       backlog.filters = filters
       if (mayBeRefused || backlog.size < maxKept) backlogs.push(backlog)
       else this.#context.queues.ledger.loseUncounted('queue-full', { clientId: destinationKey(address) }, message)
+    }
+    // The message may also reach the node of the destination for another subscriber, and would overtake the backlog there.
+    if (backlogs.length > 0 && wrappedFor(message) === undefined) {
+      const partitioned = [...message.origin.partitioned, ...backlogs.map(({ address }) => address)]
+      message.origin = { ...message.origin, partitioned }
     }
     this.#context.queues.ledger.copiesElsewhere += backlogs.length
     let isRecorded = false
@@ -151,6 +159,13 @@ export class AbsentDestinations implements DestinationBacklog {
       backlog.orderedEnd = backlog.next
     }
     return isRecorded
+  }
+
+  #keeps({ address, filters, why, exists }: Absence, message: Message, mayBeRefused: boolean): boolean {
+    if (!takes(filters, message.topic) || hasOwnCopy(address, message)) return false
+    if (mayBeRefused) return why === undefined
+    // A message that does not fit into the backlog overtakes it, rather than being lost.
+    return !exists || (why === undefined && !this.#isFull(address))
   }
 
   /**
@@ -170,13 +185,15 @@ export class AbsentDestinations implements DestinationBacklog {
     const { self, earlyMessages } = this.#broker.destinations
     return absences
       .filter(({ filters, node, exists }) => !exists && node === self && takes(filters, message.topic))
+      .filter(({ address }) => !hasOwnCopy(address, message))
       .filter(({ address }) => !earlyMessages.keepersOf(address).includes(message.firstNode!))
-      .map(({ address }) => this.#backlogOf(address))
+      .map(({ address }) => this.#backlogOf(address, 'info'))
       .map((backlog) => backlog.add(message))
       .includes(true)
   }
 
   keep(key: string, message: Message): Lsn {
+    if (hasOwnCopy(clientIdOf(key), message)) return 0
     const backlog = this.#backlogOf(clientIdOf(key))
     const lsn = this.#record(backlog, message)
     backlog.orderedEnd = backlog.next
@@ -273,19 +290,22 @@ export class AbsentDestinations implements DestinationBacklog {
     const wanted = definition ? filtersOf(address, definition) : pendingFilters
     if (backlog && wanted) backlog.filters = wanted
     if (!directory.takesMessages(address)) {
-      const why = definition && whyAbsent(address, definition)
+      const isRefused = definition !== undefined && !this.#broker.destinations.isExpected(address, definition)
+      const why = isRefused ? whyAbsent(address, definition) : undefined
       return wanted ? [{ address, filters: wanted, node: definition?.node, why, exists: false }] : []
     }
     const filters = wanted ?? backlog?.filters
     if (filters === undefined) return []
+    // That node would delete the messages with its partition.
     if (this.#isDeletedOnHost(address)) {
       const node = directory.nodesOf(address)[0]!
-      const why = `${address} does not exist yet: node ${node} still has a deleted one of this name`
-      return [{ address, filters, node, why, exists: false, awaitsDeletion: true }]
+      const why = this.#broker.destinations.moves.reaches(node)
+        ? undefined
+        : `${address} does not exist yet: node ${node} still has a deleted one of this name`
+      return [{ address, filters, node, why, exists: false }]
     }
     if (backlog === undefined || backlog.head >= backlog.orderedEnd) return this.#outdated(address)
-    const why = `${address} must first get the messages that were kept for it`
-    return [{ address, filters, node: undefined, why, exists: true }]
+    return [{ address, filters, node: undefined, why: undefined, exists: true }]
   }
 
   #isDeletedOnHost(address: string): boolean {
@@ -320,8 +340,11 @@ export class AbsentDestinations implements DestinationBacklog {
   #whyNoSpace(address: string): string | undefined {
     const { store } = this.#context.queues
     if (store.full) return whyFull(store)
-    const isFull = (this.#backlogs.get(address)?.size ?? 0) >= maxKept
-    return isFull ? `${address} waits for a majority of the nodes, and ${maxKept} messages are kept for it` : undefined
+    return this.#isFull(address) ? `${address} takes no messages yet, and ${maxKept} are kept for it` : undefined
+  }
+
+  #isFull(address: string): boolean {
+    return (this.#backlogs.get(address)?.size ?? 0) >= maxKept
   }
 
   #logRefusal(address: string, why: string): void {
@@ -336,20 +359,20 @@ export class AbsentDestinations implements DestinationBacklog {
     return backlog.add(message) ? store.endMessage(message) : 0
   }
 
-  #backlogOf(address: string, recovered?: RecoveredSession): Backlog {
+  #backlogOf(address: string, level: 'info' | 'warn' = 'warn', recovered?: RecoveredSession): Backlog {
     let backlog = this.#backlogs.get(address)
     if (backlog === undefined) {
       this.#backlogs.set(address, (backlog = new Backlog(address, this.#context)))
       if (recovered) backlog.resume(recovered)
       else if (this.#context.queues.store.hasDisk) backlog.save()
-      this.#context.log.warn({ address }, 'messages are kept until their queue or stream exists')
+      this.#context.log[level]({ address }, 'messages are kept until their queue or stream exists')
     }
     return backlog
   }
 
   #restore(sessions: readonly RecoveredSession[]): void {
     for (const session of sessions)
-      this.#backlogOf(session.clientId.slice(internalQueues.backlog.prefix.length), session)
+      this.#backlogOf(session.clientId.slice(internalQueues.backlog.prefix.length), 'warn', session)
   }
 
   #send(): void {
@@ -407,8 +430,7 @@ function takes(filters: readonly string[], { name }: Topic): boolean {
 }
 
 function whyAbsent(address: string, { node }: Definition): string {
-  const majority = ', or too few nodes are reachable to create it'
   return node === undefined
-    ? `${address} does not exist yet: no node has created it, or its node has been down since this one joined${majority}`
-    : `${address} does not exist yet: its node ${node} has not joined the cluster, was removed, or has another configuration${majority}`
+    ? `${address} does not exist yet: too few nodes are reachable to create it, or its node was removed a moment ago`
+    : `${address} does not exist yet: its node ${node} has not joined the cluster, or was removed`
 }

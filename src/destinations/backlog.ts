@@ -1,14 +1,17 @@
 import { Message } from '../message/message.ts'
+import { noOrigin } from '../message/origin.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { RecoveredSession } from '../store/port.ts'
+import { hasOwnCopy } from './partitions/envelope.ts'
 
 /** U+0000 is not allowed in filters. */
 const separator = '\0'
 
 /** Accepted messages that wait on this node until a node has their queue or stream. */
 export class Backlog extends StoredMessages {
-  /** New messages are refused while one before this number waits, so that they do not overtake it. */
+  readonly address: string
+  /** New messages are added while one before this number waits, so that they do not overtake it. */
   orderedEnd = 0
   /** The filters of its destination, as last known. They are needed after a stream has ceased to be pending, so each message has them as its annotation. */
   filters: readonly string[] = []
@@ -17,6 +20,7 @@ export class Backlog extends StoredMessages {
 
   constructor(address: string, context: StoredContext) {
     super(internalQueues.backlog.prefix + address, context)
+    this.address = address
   }
 
   /** @returns true when the message was added to the store's record, which the caller must then complete */
@@ -39,6 +43,8 @@ export class Backlog extends StoredMessages {
     // The retained message was set when it was published.
     const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
     copy.origin = message.retain ? { ...message.origin, wasRetained: true } : message.origin
+    // This is the copy for which the destination has ignored the message itself.
+    if (hasOwnCopy(this.address, message)) copy.origin = { ...copy.origin, partitioned: noOrigin.partitioned }
     copy.firstNode = message.firstNode
     copy.serial = message.serial
     return copy

@@ -280,6 +280,12 @@ export class Destinations {
     return this.formerHosts.of(address)[0] ?? named ?? this.#candidates(address)[0]!
   }
 
+  /** Whether the cluster has the nodes to create a configured destination, and has not lost it a moment ago. */
+  isExpected(address: string, { node }: Definition): boolean {
+    if (this.#missing.wasSeenElsewhere(address)) return false
+    return node === undefined ? this.#votes.reachesMajority() : node === this.self || this.#parts.cluster.isMember(node)
+  }
+
   /** The node that has a destination, or else the one that is known to create it next. */
   holderOf(address: string): string | undefined {
     return this.directory.nodesOf(address)[0] ?? this.formerHosts.of(address)[0] ?? this.#votes.claimantOf(address)

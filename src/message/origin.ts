@@ -18,7 +18,7 @@ interface RoutingFacts {
   readonly output: string
   /** What its Sparkplug birth says about the message, as JSON. */
   readonly birth: string | undefined
-  /** The queues and streams whose partition gets a copy of its own, so that they ignore the message itself. */
+  /** The destinations that get a copy of their own, for a partition or from a backlog, so that they ignore the message itself. */
   readonly partitioned: readonly string[]
   /** For the dead letter of an output, and for its replay. */
   readonly firstArrival: FirstArrival | undefined

@@ -39,6 +39,7 @@ export class PartitionCopies {
     const { cluster, store, tree, ledger, absentDestinations } = this.#parts
     let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
     let lsn = typeof awaited === 'number' ? awaited : 0
+    const mayBeRefused = repeatedBy === 'publisher'
     for (const target of targets) {
       const { address, topic } = target
       const local = this.#subscriptionOf(address, topic)
@@ -48,18 +49,18 @@ export class PartitionCopies {
       }
       const copy = wrap(message, target)
       cluster.forwarding.assignSerial(copy)
-      if (repeatedBy !== 'publisher' && copy.qos > 0 && absentDestinations.awaitsDeletion(address)) {
-        if (absentDestinations.keepPublished(copy, false)) lsn = Math.max(lsn, store.endMessage(copy, durability))
+      if (absentDestinations.mustKeep(address, copy, mayBeRefused)) {
+        if (absentDestinations.keepPublished(copy, mayBeRefused))
+          lsn = Math.max(lsn, store.endMessage(copy, durability))
         continue
       }
       if (local !== undefined)
         lsn = Math.max(lsn, this.#delivery.inOwnRecord(unwrap(copy, this.#parts.topics), local, durability))
-      const isKept = absentDestinations.keepPublished(copy, repeatedBy === 'publisher')
       // A receipt waits for one counter, so further copies are stored here.
       const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
       ledger.copiesElsewhere += sent.nodes
       wait ??= sent.wait
-      if (isKept || sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))
+      if (sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))
     }
     return wait?.including(lsn) ?? lsn
   }

@@ -142,10 +142,10 @@ describe('during a partition', () => {
     expect([cluster.hostsOf(stream), cluster.machine('c').broker.destinations.pending.filters]).toEqual([['d'], []])
     cluster.powerCycle('c')
     cluster.run(8000)
-    expect(cluster.send('c', ['early'])).toEqual([0x97])
+    expect(cluster.send('c', ['early'])).toEqual([0])
     heal(cluster)
     cluster.send('c', ['after'])
-    expect(read(cluster, 'a')).toEqual(['0 kept', '1 after'])
+    expect(read(cluster, 'a')).toEqual(['0 kept', '1 early', '2 after'])
   })
 
   test.each([

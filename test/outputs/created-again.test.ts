@@ -68,19 +68,19 @@ test.each([
 )
 
 test(
-  'while its former node lacks the output, another node refuses messages for it until all know of the deletion',
+  'while its former node lacks the output, another node keeps messages for it until all know of the deletion',
   slow,
   () => {
     const { cluster, table, hosts, send, configure } = deletedWithoutC('reload')
     configure('b', 'b')
     const client = cluster.client('b', 'p')
-    client.publish('t/a', 'refused', 1)
+    client.publish('t/a', 'kept', 1)
     cluster.run(500)
-    expect(client.acked[0]!.reason).toBe(0x97)
+    expect(client.acked[0]!.reason).toBe(0)
     cluster.heal()
     cluster.run(15_000)
     send('b', 'after')
     cluster.run(1000)
-    expect([hosts(), table.texts]).toEqual([['b'], ['old', 'after']])
+    expect([hosts(), table.texts]).toEqual([['b'], ['old', 'kept', 'after']])
   },
 )

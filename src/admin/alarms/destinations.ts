@@ -97,13 +97,14 @@ export class DestinationAlarms {
     for (const source of this.#withoutNode.of(missing, nowMs)) {
       const [host] = directory.nodesOf(source)
       const node = host ?? configured.get(source)!.node
+      const fate = this.#destinations.isExpected(source, configured.get(source)!) ? 'are kept for it' : 'are refused'
       const where = node === undefined ? 'has no node' : `is configured for node ${node}, which has not created it`
       yield {
         alarm: 'no-node',
         names: { source, ...(node !== undefined && { node }) },
         text:
           host === undefined
-            ? `${source} ${where}: its QoS 1 and 2 messages are refused`
+            ? `${source} ${where}: its QoS 1 and 2 messages ${fate}`
             : `${source} is on node ${host}, which is not reachable: its consumers get no messages`,
         remedy: 'start that node with the same definition, or correct the key node in the configuration and reload',
       }

@@ -122,6 +122,11 @@ export class StreamVotes {
     if (!known.includes(node)) this.#creators.set(address, [...known, node])
   }
 
+  /** Whether this node reaches enough nodes to create a stream without the setting `node`. */
+  reachesMajority(): boolean {
+    return this.#voters.whyNoMajority(this.#reached()) === undefined
+  }
+
   /** Why this node cannot begin a vote now. @param isNamed the configuration names this node for the stream */
   obstacle(address: string, isNamed: boolean): string | undefined {
     const { channel } = this

@@ -33,6 +33,11 @@ export function wrappedFor({ topic, origin }: Message): string | undefined {
   return address !== undefined && origin.partitioned.includes(baseAddress(address)) ? address : undefined
 }
 
+/** Whether a destination must ignore a message, because it gets another copy: a wrapped one, or one from a backlog. */
+export function hasOwnCopy(address: string, message: Message): boolean {
+  return message.origin.partitioned.includes(address) && wrappedFor(message) === undefined
+}
+
 export function stampOf({ properties }: Message): string {
   return asBuffer(properties!).toString('latin1', nameAt + 2, endOfText(properties!, nameAt))
 }

@@ -310,7 +310,7 @@ export class Partitions {
     if (layout !== undefined) return new PartitionRoute(base, layout.definition, layout.active, topics, stamp)
     const definition = this.inFile.get(base)
     if (definition?.partitions === undefined) return undefined
-    // Its messages are refused until it exists.
+    // Its messages are kept or refused until it exists.
     const route = new PartitionRoute(base, definition, definition.partitions, topics, stamp)
     route.applies = () => !this.#destinations.directory.takesMessages(base)
     return route
