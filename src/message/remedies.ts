@@ -64,6 +64,8 @@ export const remedies = {
   nodeUnreachable: 'start the node that godwit cluster status shows as missing, or remove it with godwit cluster evict',
   nodeQueueFull:
     'check the nodes with godwit cluster status, or raise cluster.handoffMessages and cluster.handoffBytes',
+  destinationAbsent:
+    'check with godwit cluster status that all nodes run, and give each node the same definition of the queue, stream or output',
   noDestination: 'create it with godwit queues add or godwit streams add',
   destinationFilter: 'correct the filter in the client; godwit queues show and godwit streams show give the stored one',
   storedOffsets: 'remove unused groups, which godwit streams show lists, or raise limits.sessionBytes',

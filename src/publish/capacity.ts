@@ -73,7 +73,7 @@ export class Capacity {
       if (lack !== undefined) return noCapacity(lack, remedies.destinationFull)
     }
     const absence = this.#clustered ? this.#parts.absentDestinations.refusal(message, isPublished) : undefined
-    if (absence !== undefined) return this.#clusterRefusal(absence, remedies.nodeUnreachable)
+    if (absence !== undefined) return this.#clusterRefusal(absence, remedies.destinationAbsent)
     const share =
       message.retain && message.qos > 0
         ? retained.shareRefusal(message, publisher?.owner, isPublished, publisher?.tenant?.limits.retained)
