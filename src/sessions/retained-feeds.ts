@@ -222,7 +222,7 @@ export class RetainedFeeds {
   pump(output: Output, nowMs: number): void {
     const session = this.#session
     let steps = 0
-    while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && output.waitingBytes * 4 < output.limitBytes) {
+    while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && !output.holdsAtLeast(output.limitBytes / 4)) {
       const feed = this.#feeds[0]
       if (feed === undefined) return this.#sendMarkers()
       // Each session gets a record of its own, which is in memory until it is written.

@@ -91,6 +91,17 @@ test('counts reserved free memory up to a tenth, and all of it at the last level
   server.advance(100)
 })
 
+test('a new subscription with QoS 0 gets all retained messages at the first step', () => {
+  const { at, server } = setup()
+  const device = server.client('device')
+  for (let number = 0; number < 1000; number++) device.publish(`config/${number}`, 'x'.repeat(500), { retain: true })
+  const controller = server.client('controller')
+  controller.takePackets()
+  at(0.76)
+  const packets = controller.subscribe('config/#').takePackets()
+  expect(packets.filter(({ cmd }) => cmd === 'publish')).toHaveLength(1000)
+})
+
 test('the heap limit of V8 applies, too', () => {
   const { gauge, at, steps } = setup()
   gauge.heapShare = 0.81
