@@ -43,7 +43,7 @@ export function readFaultText(error: unknown): string {
   if (code === 'EISDIR') return directoryInPlaceOfFile
   const owner = code === 'EACCES' ? processOwner() : undefined
   if (owner === undefined) return faultText(error)
-  return `permission denied. This process runs as ${owner}: run it as the owner of the file, or give it access with chown or chgrp; for a container, on the host`
+  return `permission denied. This process runs as ${owner}: run it with sudo or as the owner of the file, or give it access with chown or chgrp; for a container, on the host`
 }
 
 /** Why a file could not be opened, in words. */

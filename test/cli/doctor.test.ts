@@ -93,6 +93,11 @@ describe('without a running node', () => {
     expect([broken.code, broken.problems[0]?.message]).toEqual([1, expect.stringContaining('logLevle: unknown key')])
   })
 
+  test('says nothing about the default directory if the file cannot be loaded', async () => {
+    const { findings } = await findingsOf(['-c', join(temporaryFolder(), 'missing.yaml'), '--data', 'no-such-folder'])
+    expect(findings.filter(({ subject }) => subject === 'disk' || subject === 'node')).toEqual([])
+  })
+
   test('reports a data directory that cannot be read, and accepts a dangling link in one', async () => {
     const folder = temporaryFolder()
     writeFileSync(join(folder, 'file'), '')

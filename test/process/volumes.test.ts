@@ -51,6 +51,18 @@ describe.skipIf(!canSwitchUser)('as a user of a container', () => {
     expect(err).not.toContain('chown')
   })
 
+  test('a start as root on the store of a service warns, and its command lets the service start again', async () => {
+    const data = volume(0o700)
+    chownSync(data, uid, 0)
+    await startAndStop(data)
+    const broker = new Program(process.execPath, [main, ...start, '--data', data], { cwd: '/' })
+    await readListeners(broker)
+    broker.signal('SIGTERM')
+    const { err } = await broker.ended()
+    expect(spawnSync('sh', ['-c', /run (chown .*)/.exec(err)?.[1] ?? 'false']).status).toBe(0)
+    await startAndStop(data)
+  })
+
   test('volumes of a group, with the entries of a NAS, take a start, a restart, a backup and a restore', async () => {
     const [data, backups, restored] = [volume(0o2770, fsGroup), volume(0o2770, fsGroup), volume(0o2770, fsGroup)]
     const addEntries = (folder: string): void => {

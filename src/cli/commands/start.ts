@@ -23,6 +23,7 @@ import { startLine, type StartWith } from './start/command-line.ts'
 import { startFault } from './start/errors.ts'
 import { startScreen } from './start/screen.ts'
 import { escapeControls } from '../support/terminal.ts'
+import { rootWarning } from '../../platform/files/remedy.ts'
 
 type StartFlags = Flags & { readonly importDamaged?: boolean }
 
@@ -104,6 +105,8 @@ async function openNode(
   // The other user may not be allowed to read the program's files.
   if (config.user !== undefined) await loadAdminRoutes()
   continueAs(config.user)
+  const asRoot = config.store && rootWarning(config.data)
+  if (asRoot) note(io, `warning: ${escapeControls(asRoot)}`)
   const destinations = await openLog(config.logTo ?? ['stderr'], io)
   const log = createLog(config.logLevel, destinations)
   const logLevels = createLogLevels(log, config.logLevel)

@@ -1,5 +1,5 @@
 import { existsSync, statSync } from 'node:fs'
-import { dirname, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { attempt } from '../../util/attempt.ts'
 
 // What to do about files and volumes that a process cannot use. Users are numbers, because a container often has no names for them.
@@ -23,6 +23,19 @@ export function withRemedy(directory: string, error: Error): string {
   return remedy === undefined ? error.message : `${error.message}. ${remedy}`
 }
 
+/** The warning for root, before it opens a store that another user has created. That user could not open the new files. */
+export function rootWarning(directory: string): string | undefined {
+  const owner = process.geteuid?.() === 0 ? attempt(() => statSync(join(directory, 'log'))) : undefined
+  if (owner === undefined || owner.uid === 0) return undefined
+  const { uid, gid } = owner
+  const repair = `chown -R ${uid}:${gid} ${shellWord(resolve(directory))}`
+  return `this broker runs as root, so user ${uid} cannot use the files that it adds to the store. Before that user starts it again, run ${repair}`
+}
+
+function shellWord(text: string): string {
+  return /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
+}
+
 function remedyFor(directory: string, { code = '', syscall, path }: NodeJS.ErrnoException): string | undefined {
   if (code === 'EROFS') return `Mount a volume at ${directory}, without :ro or readOnly, or name another directory`
   if (syscall === 'listen' && ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EIO'].includes(code))
@@ -38,7 +51,7 @@ function ownerRemedy(directory: string, refused: string): string | undefined {
   if (owner === undefined || stats === undefined) return undefined
   const { uid, gid, mode } = stats
   const facts = `This process runs as ${owner}, and ${existing} belongs to ${uid}:${gid} with mode ${(mode & 0o7777).toString(8)}`
-  const word = /^[\w./-]+$/.test(directory) ? directory : `'${directory.replaceAll("'", "'\\''")}'`
+  const word = shellWord(directory)
   if (uid === process.geteuid?.())
     return `${facts}. Run chmod -R u+rwX ${word}; if SELinux refuses a mount of a container, add the option :Z to it`
   // A directory of another user may be that of a service, which would lose it by chown.

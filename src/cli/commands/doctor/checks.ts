@@ -125,7 +125,8 @@ export async function machineFindings(
   data: string,
   isRunning: boolean,
 ): Promise<readonly Finding[]> {
-  const isStored = config === undefined || config.store !== undefined
+  // Without the configuration, a missing directory is probably not the one that the broker uses.
+  const isStored = config === undefined ? existsSync(data) : config.store !== undefined
   return [
     openFiles(maxSockets()),
     memory(config?.memory?.limitBytes),
@@ -154,6 +155,7 @@ export function memory(limitBytes: number | undefined, available = availableMemo
 
 function disk(data: string): readonly Finding[] {
   const subject = 'disk'
+  const freeSpace = 'free some space, or use a larger volume'
   if (!existsSync(data)) return [ok(subject, `${data} does not exist yet; the first start creates it`)]
   const findings: Finding[] = []
   const readable = `other users of this machine can open ${data}, which contains messages`
@@ -161,12 +163,14 @@ function disk(data: string): readonly Finding[] {
   const freeBytes = new Volume(data).freeBytes()
   const free = `${bytesText(freeBytes)} are free`
   if (freeBytes >= minFreeBytes) findings.push(ok(subject, free))
-  else findings.push(warning(subject, `only ${free}`, 'free some space, or use a larger volume'))
+  else findings.push(warning(subject, `only ${free}`, freeSpace))
   try {
     findings.push(syncing(syncMs(data)))
   } catch (error) {
-    const advice = `run this command as the user of the broker, or make ${data} writable for it`
-    findings.push(failure(subject, `cannot write to it: ${(error as Error).message}`, advice))
+    const { code, message } = error as NodeJS.ErrnoException
+    const isFull = code === 'ENOSPC' || code === 'EDQUOT'
+    const advice = isFull ? freeSpace : `run this command as the user of the broker, or make ${data} writable for it`
+    findings.push(failure(subject, `cannot write to it: ${message}`, advice))
   }
   return findings
 }
