@@ -1,7 +1,7 @@
 import type { Scope } from '../api/scopes.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile } from './files.ts'
-import { type HostPort, hostPortText } from './host-port.ts'
+import { type HostPort, hostPortText } from '../util/host-port.ts'
 import { isLoopback } from './listener.ts'
 import type { Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'

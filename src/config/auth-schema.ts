@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { certificateNames } from '../access/login/certificate.ts'
 import { isName } from '../access/identity.ts'
 import { duration, wholeNumber } from '../api/fields.ts'
-import { withoutBrackets } from './host-port.ts'
+import { withoutBrackets } from '../util/host-port.ts'
 import { isLoopback } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 

@@ -1,7 +1,7 @@
 import { type ClusterSettings, defaultClusterSettings } from '../cluster/options.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile } from './files.ts'
-import { type HostPort, hostPortText } from './host-port.ts'
+import { type HostPort, hostPortText } from '../util/host-port.ts'
 import { flagKeys, flagOf, variableOf, type Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 import type { ClusterKey } from './schema.ts'

@@ -1,6 +1,6 @@
 import type { PemFile, TlsSettings } from '../platform/tls/contexts.ts'
 import type { Durability } from '../store/port.ts'
-import { hostPortText, parseHostPort, type HostPort } from './host-port.ts'
+import { hostPortText, parseHostPort, type HostPort } from '../util/host-port.ts'
 
 /** How clients reach a listener. */
 export type Transport = 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'

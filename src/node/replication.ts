@@ -2,7 +2,7 @@ import { AbsentCopies, type AbsentCopy } from '../cluster/failover/absent-copies
 import { Failover, type StandInRequest } from '../cluster/failover/failover.ts'
 import { missingSpaceOn } from '../cluster/failover/stand-in-space.ts'
 import type { Config } from '../config/config.ts'
-import { hostPortText } from '../config/host-port.ts'
+import { hostPortText } from '../util/host-port.ts'
 import type { Disk, Host } from '../host.ts'
 import type { DataFolder } from '../platform/files/data-folder.ts'
 import { keepStandInFolder, MarkedFolder, removeFolder, standInFolder } from '../platform/files/replicated-folder.ts'

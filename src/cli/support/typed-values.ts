@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { parseHostPort } from '../../config/host-port.ts'
+import { parseHostPort } from '../../util/host-port.ts'
 import { expandHome } from '../../platform/files/home.ts'
 import { parseEndpoint } from './client/endpoint.ts'
 import { checkUsage } from './flags.ts'

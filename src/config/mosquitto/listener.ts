@@ -1,5 +1,5 @@
 import { machine } from '../../platform/machine.ts'
-import { hostPortText } from '../host-port.ts'
+import { hostPortText } from '../../util/host-port.ts'
 import type { ConfLine } from './lines.ts'
 import type { Section } from './sections.ts'
 

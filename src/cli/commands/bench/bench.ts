@@ -1,4 +1,4 @@
-import type { HostPort } from '../../../config/host-port.ts'
+import type { HostPort } from '../../../util/host-port.ts'
 import type { ClientRole } from './client.ts'
 import { Fleet } from './fleet.ts'
 import { connectFrame } from './frames.ts'

@@ -1,4 +1,4 @@
-import type { HostPort } from '../../../config/host-port.ts'
+import type { HostPort } from '../../../util/host-port.ts'
 import type { QoS } from '../../../message/topic.ts'
 import type { BenchVersion } from './frames.ts'
 import { type ShowFlags } from '../../support/output.ts'

@@ -1,5 +1,5 @@
 import { Argument, Command, Option } from 'commander'
-import { hostPortText, parseHostPort } from '../../../config/host-port.ts'
+import { hostPortText, parseHostPort } from '../../../util/host-port.ts'
 import { openDataFolder } from '../../../platform/files/data-folder.ts'
 import { ClusterDirectory, initCluster } from '../../../platform/identity/cluster-directory.ts'
 import { isNodeName } from '../../../platform/identity/cluster-names.ts'

@@ -1,7 +1,7 @@
 import { dataOf } from '../../../config/config.ts'
 import { type ParsedFile, parseFile } from '../../../config/file.ts'
 import { besideFile } from '../../../config/files.ts'
-import { hostPortText } from '../../../config/host-port.ts'
+import { hostPortText } from '../../../util/host-port.ts'
 import { ConfigError, type Problem } from '../../../config/problem.ts'
 import { definedOnly } from '../../../util/defined-only.ts'
 import { readText } from '../../../platform/files/read-file.ts'

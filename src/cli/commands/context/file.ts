@@ -1,7 +1,7 @@
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { hostPortText, parseHostPort } from '../../../config/host-port.ts'
+import { hostPortText, parseHostPort } from '../../../util/host-port.ts'
 import { parseJson } from '../../../util/attempt.ts'
 import { ifPresent } from '../../../platform/files/file-system.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'

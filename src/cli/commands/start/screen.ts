@@ -1,6 +1,6 @@
 import { dashboardUrl } from '../../../admin/dashboard/link.ts'
 import type { Config } from '../../../config/config.ts'
-import { hostPortText } from '../../../config/host-port.ts'
+import { hostPortText } from '../../../util/host-port.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../../../config/listener.ts'
 import type { RunningNode } from '../../../node.ts'
 import { version } from '../../../version.ts'

@@ -1,7 +1,7 @@
 import { type IncomingMessage, request } from 'node:http'
 import { Command } from 'commander'
 import { type ApiRoute, httpRequestOf } from '../../../api/index.ts'
-import { withoutBrackets } from '../../../config/host-port.ts'
+import { withoutBrackets } from '../../../util/host-port.ts'
 import { parseJson } from '../../../util/attempt.ts'
 import { readAdminUrl, readToken, tokenFileOf } from '../../../platform/files/admin-files.ts'
 import { readWhole } from '../../../platform/files/read-whole.ts'

@@ -1,4 +1,4 @@
-import { hostPortText, withoutBrackets, type HostPort } from '../../../config/host-port.ts'
+import { hostPortText, withoutBrackets, type HostPort } from '../../../util/host-port.ts'
 import { attempt } from '../../../util/attempt.ts'
 
 /** A parsed broker URL. */

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { IClientOptions } from 'mqtt'
-import { withoutBrackets } from '../../../config/host-port.ts'
+import { withoutBrackets } from '../../../util/host-port.ts'
 import { definedOnly } from '../../../util/defined-only.ts'
 import { checkUsage, topicName } from '../flags.ts'
 import { CliError, Exit, silenced, usageError, type Io } from '../io.ts'
