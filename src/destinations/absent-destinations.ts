@@ -340,11 +340,14 @@ export class AbsentDestinations implements DestinationBacklog {
   #whyNoSpace(address: string): string | undefined {
     const { store } = this.#context.queues
     if (store.full) return whyFull(store)
-    return this.#isFull(address) ? `${address} takes no messages yet, and ${maxKept} are kept for it` : undefined
+    return this.#isFull(address) ? `${address} takes no messages yet, and no more can be kept for it` : undefined
   }
 
+  /** A backlog leaves as much space as it takes, because a node with a full disk could not send it. */
   #isFull(address: string): boolean {
-    return (this.#backlogs.get(address)?.size ?? 0) >= maxKept
+    const backlog = this.#backlogs.get(address)
+    const { spareBytes = Infinity } = this.#context.queues.store
+    return backlog !== undefined && (backlog.size >= maxKept || backlog.bytes >= spareBytes)
   }
 
   #logRefusal(address: string, why: string): void {

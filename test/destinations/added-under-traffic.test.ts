@@ -107,3 +107,16 @@ test.each(['a', 'c'])('kept messages reach a new queue once although node %s los
   expect(cluster.send('a', ['2'])).toEqual([0])
   expect(cluster.consume('b', queue).texts).toEqual(['0', '1', '2'])
 })
+
+test('kept messages leave the disk space that their node needs to send them', () => {
+  const cluster = new DestinationCluster('abc')
+  const { broker, process, disk } = cluster.machine('a')
+  disk.capacity = 3_000_000
+  const definition = { ...queueDefaults, filter: 't/#', node: 'c' }
+  process.enter(() => broker.destinations.configure(new Map([[queue, definition]])))
+  cluster.run(1000)
+  const reasons = Array.from({ length: 40 }, () => cluster.send('a', ['x'.repeat(100_000)])).flat()
+  expect([new Set(reasons), broker.parts.store.full]).toEqual([new Set([0, 0x97]), false])
+  cluster.configure(queue, { node: 'c' }, 0).run(10_000)
+  expect(cluster.destination(queue).messages).toBe(reasons.filter((reason) => reason === 0).length)
+})
