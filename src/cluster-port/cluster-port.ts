@@ -279,8 +279,11 @@ export interface Cluster {
     ): string | undefined
     /** Whether another node has members of this shared subscription (`$share/group/filter`). */
     sharesWith(group: string): boolean
-    /** Whether a reachable node has members of this shared subscription that are not known to be full. */
-    hasCapacityIn(group: string, durability: Durability): boolean
+    /**
+     * Whether a reachable node has members of this shared subscription that are not known to be full.
+     * @param mustBeOnline members that are known to be offline do not count
+     */
+    hasCapacityIn(group: string, durability: Durability, mustBeOnline: boolean): boolean
     /**
      * Moves a message of a shared subscription to another node. False: no other node has a member.
      * @param group may be a `destinationKey`: only that queue or stream gets the message. False: its node is not reachable

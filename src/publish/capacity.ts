@@ -120,7 +120,7 @@ export class Capacity {
   }
 }
 
-/** Leaves out the shared subscriptions whose member here is full while that of another node is not, so that they are forwarded. */
+/** Leaves out the shared subscriptions whose member here is full or offline while that of another node is not, so that they are forwarded. */
 export function withoutFullGroups(
   { cluster, limits, store }: Pick<BrokerServices, 'cluster' | 'limits' | 'store'>,
   match: Match<LocalSubscriber>,
@@ -129,15 +129,17 @@ export function withoutFullGroups(
 ): Match<LocalSubscriber> {
   const isPersistent = store.hasDisk && durability !== 'memory'
   let { groups } = match
-  for (let i = groups.length - 1; i >= 0 && message.qos > 0; i--) {
+  for (let i = groups.length - 1; i >= 0; i--) {
     const group = groups[i]!
     const member = cluster.forwarding.sharesWith(group.name) ? group.peek(message.topic) : undefined
-    if (member === undefined || member.qos === 0) continue
+    if (member === undefined) continue
     const { online, outbox } = member.subscriber as Session
     // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
     if (online && limits.overflow !== 'reject') continue
-    const isFull = outbox?.isFullFor(Math.min(message.qos, member.qos), isPersistent) === true
-    if (isFull && cluster.forwarding.hasCapacityIn(group.name, durability)) groups = groups.toSpliced(i, 1)
+    const qos = Math.min(message.qos, member.qos)
+    const isFull = qos > 0 && outbox?.isFullFor(qos, isPersistent) === true
+    if ((isFull || !online) && cluster.forwarding.hasCapacityIn(group.name, durability, !isFull))
+      groups = groups.toSpliced(i, 1)
   }
   return groups === match.groups ? match : { ...match, groups }
 }

@@ -131,6 +131,11 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     return removed
   }
 
+  /** The groups of all shared subscriptions. */
+  *groups(): Generator<SharedGroup<S>, void> {
+    for (const group of this.#groups) if (group !== undefined) yield group
+  }
+
   /** The group of a shared subscription; undefined when it has no members. */
   group({ filter, group }: ParsedFilter): SharedGroup<S> | undefined {
     if (group === undefined) return undefined

@@ -335,10 +335,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** See `Cluster.forwarding.hasCapacityIn`. */
-  hasCapacityIn(group: string, durability: Durability): boolean {
+  hasCapacityIn(group: string, durability: Durability, mustBeOnline: boolean): boolean {
     const code = encodeDurability(durability, this.store)
     const queue = this.#pickMember(group, code, noNodes, true)
-    return queue?.reachable === true && !queue.full && !this.subscriptions.full.isFull(queue, group, kindOf(code))
+    const { full } = this.subscriptions
+    if (queue?.reachable !== true || queue.full || full.isFull(queue, group, kindOf(code))) return false
+    return !mustBeOnline || !full.isOffline(queue, group)
   }
 
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
@@ -403,8 +405,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   #pickMember(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
     const group = this.subscriptions.group(name)
     const { full } = this.subscriptions
-    const isFull = full.any ? (queue: NodeQueue) => full.isFull(queue, name, kindOf(durabilityCode)) : undefined
-    return group && pickMember(group, tried, peek, isFull)
+    const states = full.any ? full.statesOf(name, kindOf(durabilityCode)) : undefined
+    return group && pickMember(group, tried, peek, states)
   }
 
   /** Sends a message for a shared subscription to another member, here or on another node. False if no member is known. */

@@ -14,7 +14,8 @@ import { FrameType } from '../transport/wire.ts'
 
 // With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
 // Messages that they have accepted before are queued above the limit. With the other policies, it tells them only of shared
-// subscriptions whose members are offline and full, so that they prefer another node.
+// subscriptions whose members are offline and full, so that they prefer another node. With each policy, it tells them of shared
+// subscriptions that have no connected member, so that they prefer a node that has one.
 //
 //   a `fullSubscriptions` frame:   filter text · `Rejects` u8 · filter text · …      0: it has space again
 //
@@ -30,6 +31,8 @@ export const Rejects = {
   /** As `memory` and `stored`, but the queue drops messages, and nobody is refused. */
   dropsMemory: 8,
   dropsStored: 16,
+  /** All members of the shared subscription are offline. Nobody is refused. */
+  offline: 32,
 } as const
 const dropBits = Rejects.dropsMemory | Rejects.dropsStored
 const allBits = Object.values(Rejects)
@@ -52,6 +55,8 @@ export class LocalFullSubscriptions {
   readonly #counts = new Map<string, number[]>()
   /** The filters in `#counts` that are shared subscriptions. They also depend on the members that have space. */
   readonly #groups = new Set<string>()
+  /** The shared subscriptions without a connected member. */
+  #offlineGroups = new Set<string>()
   readonly #announced = new Map<string, number>()
   /** Sessions to look at when the turn ends. */
   readonly #changed = new Set<string>()
@@ -62,7 +67,8 @@ export class LocalFullSubscriptions {
     this.#soon = soon
     const { sessions } = broker
     sessions.listeners.onChange((key) => {
-      if (sessions.limits.overflow === 'reject' || this.#sessions.has(key)) this.#updateSoon(key)
+      const mayChangeGroup = this.#offlineGroups.size > 0 || sessions.get(key)?.online !== true
+      if (mayChangeGroup || sessions.limits.overflow === 'reject' || this.#sessions.has(key)) this.#updateSoon(key)
     })
     sessions.listeners.queueChanged = (session) => {
       if (this.#rejectsOf(session) !== (this.#sessions.get(session.clientId)?.rejects ?? 0))
@@ -78,7 +84,7 @@ export class LocalFullSubscriptions {
   tick(): void {
     for (const [key, { rejects }] of this.#sessions)
       if (this.#rejectsOf(this.#broker.sessions.get(key)) !== rejects) this.#changed.add(key)
-    if (this.#changed.size + this.#groups.size > 0) this.#update()
+    this.#update()
   }
 
   #updateSoon(key: string): void {
@@ -87,7 +93,9 @@ export class LocalFullSubscriptions {
   }
 
   #update(): void {
-    const filters = new Set(this.#groups)
+    const offlineBefore = this.#offlineGroups
+    this.#offlineGroups = this.#findOfflineGroups()
+    const filters = new Set([...this.#groups, ...offlineBefore, ...this.#offlineGroups])
     for (const key of this.#changed) {
       const session = this.#broker.sessions.get(key)
       const rejects = this.#rejectsOf(session)
@@ -103,7 +111,7 @@ export class LocalFullSubscriptions {
     }
     this.#changed.clear()
     const changes = [...filters]
-      .map((filter) => [filter, this.#rejectsFor(filter)] as const)
+      .map((filter) => [filter, this.#bitsFor(filter)] as const)
       .filter(([filter, rejects]) => rejects !== (this.#announced.get(filter) ?? 0))
     for (const [filter, rejects] of changes)
       if (rejects === 0) this.#announced.delete(filter)
@@ -124,6 +132,17 @@ export class LocalFullSubscriptions {
         this.#groups.delete(filter)
       }
     }
+  }
+
+  #findOfflineGroups(): Set<string> {
+    const names = new Set<string>()
+    for (const { name, deliveries } of this.#broker.tree.groups())
+      if (!deliveries.some(({ subscriber }) => subscriber.online)) names.add(name)
+    return names
+  }
+
+  #bitsFor(filter: string): number {
+    return this.#rejectsFor(filter) | (this.#offlineGroups.has(filter) ? Rejects.offline : 0)
   }
 
   /** A shared subscription rejects what all members reject that could be picked. */
@@ -186,6 +205,12 @@ export interface RemoteNode extends Subscriber {
   readonly reachable: boolean
 }
 
+/** What is known of the members of one shared subscription on each node. */
+export interface MemberStates<P> {
+  readonly isFull: (node: P) => boolean
+  readonly isOffline: (node: P) => boolean
+}
+
 /** What the other nodes have announced. */
 export class RemoteFullSubscriptions<P extends RemoteNode> {
   readonly #tree: SubscriptionTree<P, FullMatch<P>>
@@ -195,7 +220,7 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
     this.#tree = new SubscriptionTree({ hashKey, newDelivery: (node: P) => new FullMatch(node) })
   }
 
-  /** False: no subscription is full. */
+  /** False: no subscription is full or offline. */
   get any(): boolean {
     return this.#byNode.size > 0
   }
@@ -215,6 +240,15 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
   /** Like `rejectsFor`, but also true if they drop messages. */
   isFull(node: P, group: string, kind: number): boolean {
     return this.rejectsFor(node, group, kind | (kind === Rejects.memory ? Rejects.dropsMemory : Rejects.dropsStored))
+  }
+
+  /** Whether all members of a shared subscription on a node are known to be offline. */
+  isOffline(node: P, group: string): boolean {
+    return this.rejectsFor(node, group, Rejects.offline)
+  }
+
+  statesOf(group: string, kind: number): MemberStates<P> {
+    return { isFull: (node) => this.isFull(node, group, kind), isOffline: (node) => this.isOffline(node, group) }
   }
 
   /** Reads a `fullSubscriptions` frame. @throws CorruptRecordError */

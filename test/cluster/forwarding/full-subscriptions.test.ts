@@ -148,6 +148,7 @@ test.each(['reject', 'drop-oldest', 'drop-newest'] as const)(
     const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
     const { cluster, offline, send, receive } = setUp(undefined, { keeping })
     offline('a', 'near', '$share/g/t/+')
+    send(cluster.client('a', 'earlier'), numbers(limit))
     const online = [
       ['b', 'g'],
       ['a', 'h'],
@@ -161,9 +162,35 @@ test.each(['reject', 'drop-oldest', 'drop-newest'] as const)(
     expect(send(cluster.client('a', 'publisher'), numbers(10))).toEqual(numbers(10))
     expect(receive('a', 'near')).toEqual(numbers(limit))
     const texts = online.map(({ received }) => received.map(({ text }) => text))
-    expect(texts).toEqual([numbers(10 - limit, limit), numbers(10), []])
+    expect(texts).toEqual([numbers(10), numbers(10), []])
   },
 )
+
+test.each([
+  ['a', 0],
+  ['a', 2],
+  ['b', 1],
+  ['c', 0],
+  ['c', 1],
+] as const)('a connected member gets the messages before an offline one: from node %s with QoS %i', (node, qos) => {
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  const [away, worker] = [cluster.client('a', 'away', persistent), cluster.client('b', 'worker', persistent)]
+  for (const member of [away, worker]) cluster.subscribe(member, '$share/g/t', 2)
+  away.disconnect()
+  const publisher = cluster.client(node, 'publisher')
+  const send = (): void => {
+    cluster.run(50)
+    for (const text of numbers(10)) publisher.publish('t', text, qos)
+    cluster.run(500)
+  }
+  send()
+  expect(worker.received).toHaveLength(10)
+  worker.disconnect()
+  const returned = cluster.client('a', 'away', persistent)
+  send()
+  expect(returned.received).toHaveLength(10)
+  cluster.audit()
+})
 
 test.each(['drop-oldest', 'drop-newest'] as const)(
   'a node whose offline members would drop messages is selected last, and refuses nothing: %s',
