@@ -4,7 +4,7 @@ import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { Failover, type StandInRequest } from '../../../src/cluster/failover/failover.ts'
 import { missingSpaceOn } from '../../../src/cluster/failover/stand-in-space.ts'
 import { Tunnels } from '../../../src/cluster/failover/tunnels.ts'
-import type { Disk, Host, Net } from '../../../src/host.ts'
+import type { Host, Net } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
 import { type LogBranch, ReplicaError } from '../../../src/replica/database.ts'
 import { openReplica, type ReplicatedFolder } from '../../../src/replica/open.ts'
@@ -27,7 +27,7 @@ class Folder implements ReplicatedFolder {
   kept: readonly string[] = []
 
   constructor(
-    public disk: Disk,
+    public disk: SimDisk,
     public storeId: number,
   ) {}
 
@@ -44,9 +44,9 @@ class Folder implements ReplicatedFolder {
   reset(storeId: number, kept: readonly string[]): void {
     const names = copiedFolders.flatMap((folder) => this.disk.list(folder).map((name) => `${folder}/${name}`))
     if (kept.length > 0) for (const name of this.disk.list('replaced')) this.disk.remove(`replaced/${name}`)
-    for (const name of names)
-      if (kept.includes(name)) this.disk.rename(name, `replaced/${name.replace('/', '-')}`)
-      else this.disk.remove(name)
+    // `MarkedFolder` syncs these moves. An unsynced rename could be repeated by a power cut, and remove a restored file.
+    for (const name of kept) this.disk.put(`replaced/${name.replace('/', '-')}`, this.disk.contentOf(name)!)
+    for (const name of names) this.disk.remove(name)
     this.storeId = storeId
     this.wasReplaced ||= names.length > 0
     this.kept = kept
