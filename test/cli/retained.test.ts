@@ -155,7 +155,11 @@ describe('rm', () => {
     expect(await rm([], { terminal: true, input: 'n\n' })).toMatchObject({ code: 5 })
     expect(node.broker.retained.size).toBe(3)
     const { code, err } = await rm([], { terminal: true, input: 'y\n' })
-    expect([code, err]).toEqual([0, 'Delete 2 retained messages? [y/N] 2 retained messages were deleted\n'])
+    // On a slow machine, a line of progress is between the question and the result.
+    expect([code, err]).toEqual([
+      0,
+      expect.stringMatching(/^Delete 2 retained messages\? \[y\/N\] .*2 retained messages were deleted\n$/),
+    ])
     expect(await client.expect('publish')).toMatchObject({ topic: 'lamp/10/state', payload: Buffer.alloc(0) })
     expect(Array.from(node.broker.retained.all(), ({ topic }) => topic.name)).toEqual(['lamp/1/image'])
   })
