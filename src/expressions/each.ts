@@ -7,7 +7,7 @@ import { type Expression, type Value, whyNoValue } from './expression.ts'
 import { keysIn, memberOf } from './large-object.ts'
 import { isList } from './json.ts'
 import { inTurns, largeSize } from './pausable.ts'
-import { NothingToSend, type OutputRecord, RecordError } from './record.ts'
+import { isDeletion, NothingToSend, type OutputRecord, RecordError } from './record.ts'
 
 export const maxElements = 10_000
 /** Each part may repeat the whole message. */
@@ -26,6 +26,8 @@ export interface Splitter {
 export interface ElementConversion<P> {
   /** Undefined: a message gives one part. */
   readonly each: Splitter | undefined
+  /** The target has no retained messages, so a deletion that cannot be converted is skipped. */
+  readonly skipsDeletions?: boolean
   /** @throws RecordError */
   part(record: OutputRecord): P
   /** In bytes or characters. */
@@ -66,10 +68,20 @@ export function elementLabel({ noun }: Splitter, key: bigint | string): string {
 /** Does the work of `Batch.add`. */
 export function convert<P>(record: OutputRecord, conversion: ElementConversion<P>): Iterator<void> | undefined {
   const { each } = conversion
-  if (each === undefined && !isLarge(record)) return void conversion.keep([conversion.part(record)], record)
+  if (each === undefined && !isLarge(record)) return void conversion.keep([onlyPart(record, conversion)], record)
   // The steps continue in later turns.
   record.message.keep()
   return each === undefined ? convertWhole(record, conversion) : convertElements(record, each, conversion)
+}
+
+function onlyPart<P>(record: OutputRecord, conversion: ElementConversion<P>): P {
+  try {
+    return conversion.part(record)
+  } catch (error) {
+    if (error instanceof RecordError && conversion.skipsDeletions && isDeletion(record.message))
+      throw new NothingToSend('it deletes a retained message')
+    throw error
+  }
 }
 
 /** Its expressions and its conversion need pauses. */

@@ -49,8 +49,3 @@ export class NothingToSend extends RecordError {}
 export function isDeletion(message: Message): boolean {
   return message.payloadLength === 0 && (deletesRetained(message) || isTombstone(message))
 }
-
-/** Whether a message whose conversion has failed is skipped. A deletion has no fields, so its replay would fail again. */
-export function isSkippedAfter(error: unknown, { message }: OutputRecord): boolean {
-  return error instanceof NothingToSend || (error instanceof RecordError && isDeletion(message))
-}

@@ -9,6 +9,7 @@ import { payloadOf } from '../../src/expressions/payload.ts'
 import { shapeOf } from '../../src/outputs/postgres/values.ts'
 import type { Batch } from '../../src/outputs/sink.ts'
 import { receiver, recordOf, send, sinkOf } from '../support/http-outputs.ts'
+import { convert } from '../../src/expressions/each.ts'
 
 test('a payload that `when` cannot decode becomes a dead letter', () => {
   const context = { when: compileExpression('payload.a > 0'), log: {} as Log, outcomes: undefined }
@@ -62,16 +63,14 @@ test.each([
 })
 
 test.each([
-  ['payload.temp', true, { skipped: 1, rejections: [] }],
-  ['double(payload)', true, { skipped: 1, rejections: [] }],
-  ['topic', true, { count: 1 }],
-  ['payload.temp', false, { rejections: [{ why: expect.stringContaining('payload is empty') as string }] }],
-])('only the deletion of a retained message is skipped if %s fails; retain: %s', (source, retain, expected) => {
+  ['payload.temp', true, true, 'it deletes a retained message'],
+  ['double(payload)', true, true, 'it deletes a retained message'],
+  ['payload.temp', false, true, 'payload is empty'],
+  ['payload.temp', true, false, 'payload is empty'],
+])('%s of an empty payload, retain: %s, skips deletions: %s', (source, retain, skipsDeletions, why) => {
   const expression = compileExpression(source)
-  const batch = { add: (record) => void expression.evaluate(record) } as Batch
-  const context = { when: undefined, log: {} as Log, outcomes: undefined }
-  const draft = new Draft(batch, { stream: 's', generation: 0, offset: 0, atMs: 0 }, context)
   const record = recordOf('')
-  draft.add({ ...record, message: Object.assign(record.message, { retain }) }, false, 0)
-  expect(draft).toMatchObject(expected)
+  Object.assign(record.message, { retain })
+  const part = () => expression.evaluate(record)
+  expect(() => convert(record, { each: undefined, skipsDeletions, part, sizeOf: () => 0, keep() {} })).toThrow(why)
 })

@@ -10,7 +10,7 @@ import { isUnreadable, judge } from '../../outputs/reader/draft.ts'
 import { whyNoValue } from '../../expressions/expression.ts'
 import { FieldCounts } from '../../expressions/fields.ts'
 import { acrossTurns, isPause, mapList } from '../../expressions/pausable.ts'
-import { isSkippedAfter, type OutputRecord } from '../../expressions/record.ts'
+import { NothingToSend, type OutputRecord } from '../../expressions/record.ts'
 import type { Batch, Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../limits/limits.ts'
 import { inSlices, type SliceClock } from '../../util/steps.ts'
@@ -121,7 +121,7 @@ export class Preview {
       const steps = batch.add(record)
       if (steps) await inSlices(steps, this.#clock)
     } catch (error) {
-      return { result: isSkippedAfter(error, record) ? 'skipped' : 'dead-letter', why: (error as Error).message }
+      return { result: error instanceof NothingToSend ? 'skipped' : 'dead-letter', why: (error as Error).message }
     }
     if (isNew) this.#batches.push(batch)
     this.#lastSize = isNew ? 1 : this.#lastSize + 1

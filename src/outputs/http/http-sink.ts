@@ -110,6 +110,7 @@ export class HttpSink<P extends Part> implements Sink {
     const parts: PlacedPart<P>[] = []
     let bytes = 0
     const conversion: ElementConversion<PlacedPart<P>> = {
+      skipsDeletions: true,
       each,
       part(record) {
         const { offset, atMs, message, element } = record

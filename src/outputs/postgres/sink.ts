@@ -197,6 +197,7 @@ export class PostgresSink implements Sink {
     let keptCharacters = 0
     const addRow = (line: string): void => rows.add(line)
     const conversion: ElementConversion<string> = {
+      skipsDeletions: true,
       each,
       part(record) {
         const row = shape.row(record, types)

@@ -4,7 +4,7 @@ import type { Expression } from '../../expressions/expression.ts'
 import { notParsed } from '../../expressions/json-reader.ts'
 import type { RecentOutcomes } from './outcomes.ts'
 import { inTurns, isPause } from '../../expressions/pausable.ts'
-import { isSkippedAfter, type OutputRecord, RecordError } from '../../expressions/record.ts'
+import { NothingToSend, type OutputRecord, RecordError } from '../../expressions/record.ts'
 import type { Batch, FailureReason, Position, Rejection } from '../sink.ts'
 
 /** Dead letters are written in one step, which must be short. */
@@ -150,10 +150,9 @@ export class Draft {
       // Otherwise one message would stop the broker at each start.
       if (!(err instanceof RecordError) && this.rejections.length === 0)
         log.error({ err, offset }, 'a message could not be converted')
-      const isSkipped = isSkippedAfter(err, record)
-      if (isSkipped) this.skipped++
+      if (err instanceof NothingToSend) this.skipped++
       else this.rejections.push({ offset, why })
-      outcomes?.judged(record, isSkipped ? 'empty' : 'rejected', why, summary)
+      outcomes?.judged(record, err instanceof NothingToSend ? 'empty' : 'rejected', why, summary)
     }
     this.#unfinished = undefined
   }
