@@ -4,7 +4,7 @@ import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import type { MessageLoss } from './ledger.ts'
 import type { DeliveryOptions, MoveMessage, OutboxContext, OutboxOwner } from './outbox-context.ts'
-import { automatic, memoryLimits, type QueueLimit, smallQueueBytes } from './queue-limits.ts'
+import { automatic, longQueueMessages, memoryLimits, type QueueLimit, smallQueueBytes } from './queue-limits.ts'
 import { Ring } from './ring.ts'
 import type { LentIds } from './lent-ids.ts'
 
@@ -185,15 +185,20 @@ export abstract class DeliveryQueue extends Ring {
     const { queueMessages, queueBytes } = this.context.limits
     if (this.bytes >= queueBytes) return 'queueBytes'
     if (this.waitingCount >= queueMessages) return 'queueMessages'
-    return isStored ? undefined : this.#memoryLimit(1)
+    return !isStored && this.#fillsMemory(1) ? 'queueBytes' : undefined
   }
 
-  /** The automatic limit of which the messages in memory have reached this part. */
-  #memoryLimit(part: number): QueueLimit | undefined {
-    const { queueMessages, queueBytes } = this.context.limits
-    if (queueBytes === automatic && this.bytes - this.storedBytes >= memoryLimits.queueBytes * part) return 'queueBytes'
+  /** Whether the messages in memory have reached this part of the automatic `queueBytes`. */
+  #fillsMemory(part: number): boolean {
+    return (
+      this.context.limits.queueBytes === automatic && this.bytes - this.storedBytes >= memoryLimits.queueBytes * part
+    )
+  }
+
+  /** Whether the waiting messages in memory have reached this part of `longQueueMessages`. */
+  protected isLong(part: number): boolean {
     const messages = Math.min(this.waitingCount, this.memoryMessages)
-    return queueMessages === automatic && messages >= memoryLimits.queueMessages * part ? 'queueMessages' : undefined
+    return messages >= longQueueMessages * part && this.context.limits.queueMessages === automatic
   }
 
   /** Whether the queue is at most half full, so that paused publishers can continue. */
@@ -201,8 +206,8 @@ export abstract class DeliveryQueue extends Ring {
     const { limits } = this.context
     if (this.waitingCount * 2 > limits.queueMessages || this.bytes * 2 > limits.queueBytes) return false
     // A short queue cannot free space in a share that others have used up.
-    const isShort = this.waitingCount * 2 < memoryLimits.queueMessages && this.bytes * 2 < smallQueueBytes
-    return isShort || (this.#memoryLimit(0.5) === undefined && this.shares?.exhausted(this, true) === undefined)
+    const isShort = this.waitingCount * 2 < longQueueMessages && this.bytes * 2 < smallQueueBytes
+    return isShort || (!this.#fillsMemory(0.5) && !this.isLong(0.5) && this.shares?.exhausted(this, true) === undefined)
   }
 
   /** Whether the copy at `lsn` can be read. Also true when it is no longer the next message. */

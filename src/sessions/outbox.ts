@@ -92,6 +92,18 @@ export class Outbox extends DeliveryQueue {
     return this.limitFor(this.#isStored(qos, isPersistent)) !== undefined
   }
 
+  /** `isFullFor`, after abandoned sessions have given way to a message that does not fit. */
+  lacksRoomFor(qos: number, isPersistent: boolean): boolean {
+    if (!this.isFullFor(qos, isPersistent)) return false
+    this.shares?.makeRoom(this, this.#isStored(qos, isPersistent))
+    return this.isFullFor(qos, isPersistent)
+  }
+
+  /** Whether the publisher of another waiting message should pause, although the message may fit. */
+  isLongFor(qos: number, isPersistent: boolean): boolean {
+    return this.isLong(1) && !this.#isStored(qos, isPersistent)
+  }
+
   /**
    * Sends a message, or queues it if others are before it or the window is full. A full queue drops a message according
    * to the overflow policy, and counts the loss.

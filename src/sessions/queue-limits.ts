@@ -1,5 +1,5 @@
 import type { Store } from '../store/port.ts'
-import type { Quota, Quotas, Share } from '../store/quotas.ts'
+import { cleanReservePart, type Quota, type Quotas, type Share } from '../store/quotas.ts'
 import type { OutboxLimits } from './outbox-context.ts'
 
 /**
@@ -9,7 +9,10 @@ import type { OutboxLimits } from './outbox-context.ts'
 export const automatic = Number.MAX_SAFE_INTEGER
 
 /** What the automatic limits allow in memory. The total applies where the memory limit of the process is not known. */
-export const memoryLimits = { queueMessages: 1000, queueBytes: 2 ** 29, queueBytesTotal: 2 ** 30 } as const
+export const memoryLimits = { queueBytes: 2 ** 29, queueBytesTotal: 2 ** 30 } as const
+
+/** With so many waiting messages in memory, a queue pauses its publishers, unless `queueMessages` is configured. */
+export const longQueueMessages = 1000
 
 /** A queue with less is not the cause of a full share. */
 export const smallQueueBytes = 2 ** 24
@@ -17,10 +20,10 @@ export const smallQueueBytes = 2 ** 24
 /** Memory for a message on disk: a slot with its state, lsn and expiry, in a ring that may be half empty. */
 export const entryBytes = 32
 
-const automaticDiskPercent = 90
+/** Memory for a message in memory, beyond `Message.bytes`: its entry, the rest of its object, and the spare space of the heap. */
+export const memoryEntryBytes = 200
 
-/** A queue may take nine tenths of what the other queues of its owner leave, so that one forgotten session does not stop them. */
-const queueShareRatio = 9
+const automaticDiskPercent = 90
 
 export type QueueLimit = 'queueMessages' | 'queueBytes' | 'queueBytesTotal' | 'queueDiskPercent'
 
@@ -35,10 +38,10 @@ export interface QueueTotals {
  * @param isOnDisk the session is persistent, and the broker has a disk
  */
 export function limitsOfQueue({ queueMessages, queueBytes }: OwnLimits, isOnDisk: boolean): OwnLimits {
-  const defaults = isOnDisk ? { queueMessages: 1e9, queueBytes: 2 ** 40 } : memoryLimits
+  const automaticBytes = isOnDisk ? 2 ** 40 : memoryLimits.queueBytes
   return {
-    queueMessages: queueMessages === automatic ? defaults.queueMessages : queueMessages,
-    queueBytes: queueBytes === automatic ? defaults.queueBytes : queueBytes,
+    queueMessages: queueMessages === automatic ? 1e9 : queueMessages,
+    queueBytes: queueBytes === automatic ? automaticBytes : queueBytes,
   }
 }
 
@@ -50,6 +53,16 @@ export interface QueueContents {
   readonly bytes: number
   readonly storedBytes: number
   readonly storedMessages: number
+  readonly memoryMessages: number
+}
+
+/** What a queue uses of `QueueQuotas.memory`. */
+export function memoryOfQueue({ bytes, storedBytes, storedMessages, memoryMessages }: QueueContents): number {
+  return memoryOf(bytes, storedBytes, storedMessages, memoryMessages)
+}
+
+function memoryOf(bytes: number, storedBytes: number, storedMessages: number, memoryMessages: number): number {
+  return bytes - storedBytes + storedMessages * entryBytes + memoryMessages * memoryEntryBytes
 }
 
 /** The totals for the queues of all clients. */
@@ -59,7 +72,10 @@ export class QueueQuotas {
   /** Messages in memory and the entries of those on disk, for the automatic `queueBytesTotal`. */
   readonly memory: Quota
   readonly disk: Quota
+  /** The memory of the queues of clean sessions, which may use it also when the total is full. */
+  readonly cleanReserve: Quota
   readonly #shares = new Map<string, QueueShares>()
+  readonly #cleanShares = new Map<string, QueueShares>()
   readonly #memoryLimitBytes: () => number
 
   /** @param memoryLimitBytes of the process; Infinity: it is not known */
@@ -74,6 +90,7 @@ export class QueueQuotas {
     this.memory = quotas.create('limits.queueBytesTotal', () =>
       limits.queueBytesTotal === automatic ? this.totalBytes : automatic,
     )
+    this.cleanReserve = quotas.unlisted('limits.queueBytesTotal', () => Math.floor(this.totalBytes * cleanReservePart))
     // It follows the free space, so queues stop before the disk is full, whatever else is on it.
     this.disk = quotas.create('limits.queueDiskPercent', () => {
       const { diskPercent } = this
@@ -97,56 +114,76 @@ export class QueueQuotas {
   }
 
   /** Counts a queue for an owner. */
-  take(owner: string, queue: QueueContents): QueueShares {
-    let shares = this.#shares.get(owner)
-    if (shares === undefined) this.#shares.set(owner, (shares = new QueueShares(this, owner)))
+  take(owner: string, isClean: boolean, queue: QueueContents): QueueShares {
+    const byOwner = isClean ? this.#cleanShares : this.#shares
+    let shares = byOwner.get(owner)
+    if (shares === undefined) byOwner.set(owner, (shares = new QueueShares(this, owner, isClean)))
     shares.queues++
-    shares.add(queue.bytes, queue.storedBytes, queue.storedMessages)
+    shares.add(queue.bytes, queue.storedBytes, queue.storedMessages, queue.memoryMessages)
     return shares
   }
 
   /** Undoes `take`. */
   release(shares: QueueShares, queue: QueueContents): void {
     // Not -0, which would make V8 keep the counters as floating-point numbers.
-    shares.add(0 - queue.bytes, 0 - queue.storedBytes, 0 - queue.storedMessages)
+    shares.add(0 - queue.bytes, 0 - queue.storedBytes, 0 - queue.storedMessages, 0 - queue.memoryMessages)
     if (--shares.queues > 0) return
-    this.#shares.delete(shares.owner)
-    for (const quota of [this.size, this.memory, this.disk]) quota.release(shares.owner, 0)
+    const { owner, isClean } = shares
+    ;(isClean ? this.#cleanShares : this.#shares).delete(owner)
+    for (const quota of [this.size, this.memory, this.disk]) quota.release(owner, 0)
+    if (isClean) this.cleanReserve.release(owner, 0)
   }
 }
 
-/** What the queues of one owner use of the totals. */
+/** What the queues of one owner's clean sessions, or those of its persistent sessions, use of the totals. */
 export class QueueShares {
   queues = 0
   readonly #quotas: QueueQuotas
   readonly #size: Share
   readonly #memory: Share
   readonly #disk: Share
+  readonly #cleanReserve: Share | undefined
 
   constructor(
     quotas: QueueQuotas,
     readonly owner: string,
+    readonly isClean: boolean,
   ) {
     this.#quotas = quotas
     this.#size = quotas.size.take(owner, 0)
     this.#memory = quotas.memory.take(owner, 0)
     this.#disk = quotas.disk.take(owner, 0)
+    this.#cleanReserve = isClean ? quotas.cleanReserve.take(owner, 0) : undefined
   }
 
   /** The arguments are changes of a `QueueContents`. */
-  add(bytes: number, storedBytes: number, storedMessages: number): void {
+  add(bytes: number, storedBytes: number, storedMessages: number, memoryMessages: number): void {
+    const memoryBytes = memoryOf(bytes, storedBytes, storedMessages, memoryMessages)
     this.#size.add(bytes)
-    this.#memory.add(bytes - storedBytes + storedMessages * entryBytes)
-    this.#disk.add(storedBytes)
+    this.#memory.add(memoryBytes)
+    if (storedBytes !== 0) this.#disk.add(storedBytes)
+    this.#cleanReserve?.add(memoryBytes)
   }
 
   /** The share that another message of a queue would exceed. @param isStored the message would be on disk */
   exhausted(queue: QueueContents, isStored: boolean): Share | undefined {
-    const memoryBytes = queue.bytes - queue.storedBytes + queue.storedMessages * entryBytes
-    if (this.#quotas.limits.queueBytesTotal !== automatic) {
-      if (this.#size.isFull) return this.#size
-    } else if (isUsedUp(this.#memory, memoryBytes)) return this.#memory
+    const total = this.#quotas.limits.queueBytesTotal === automatic ? this.#memory : this.#size
+    if (total.isFullFor(this.#useOf(queue, total)) && this.#cleanReserve?.isFullFor(memoryOfQueue(queue)) !== false)
+      return total
     return isStored && this.#lacksDiskSpace(queue) ? this.#disk : undefined
+  }
+
+  /** Calls `Quota.makeRoom` until another message of the queue fits into the shares, or nothing more can be freed. */
+  makeRoom(queue: QueueContents, isStored: boolean): void {
+    for (;;) {
+      const share = this.exhausted(queue, isStored)
+      if (share?.quota.makeRoom(this.owner, this.#useOf(queue, share)) !== true) return
+    }
+  }
+
+  #useOf(queue: QueueContents, share: Share): number {
+    if (share === this.#memory) return memoryOfQueue(queue)
+    return share === this.#size ? queue.bytes : queue.storedBytes
   }
 
   limitOf(share: Share): QueueLimit {
@@ -170,12 +207,6 @@ export class QueueShares {
     // A configured size of a queue is granted too, as far as the total would allow it in memory.
     const isGranted = limits.queueBytes !== automatic && disk.used < Math.min(limits.queueBytes, totalBytes)
     if (isGranted && limits.queueDiskPercent === automatic) return false
-    return isUsedUp(disk, queue.storedBytes) && !store.full
+    return disk.isFullFor(queue.storedBytes) && !store.full
   }
-}
-
-/** @param ofQueue the part of the share that one queue uses */
-function isUsedUp(share: Share, ofQueue: number): boolean {
-  const left = share.limit - share.used
-  return left > 0 ? ofQueue >= left * queueShareRatio : share.isFull
 }

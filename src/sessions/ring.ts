@@ -1,9 +1,9 @@
-import type { Message } from '../message/message.ts'
+import { type Message, Slab } from '../message/message.ts'
 import { noPage, type QueueEntryPage, slotsFor } from '../store/queue-entry-pages.ts'
 import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import type { OutboxContext, DeliveryOptions } from './outbox-context.ts'
 import { PlainCopies } from './plain-copies.ts'
-import type { QueueQuotas, QueueShares, QueueContents } from './queue-limits.ts'
+import { longQueueMessages, type QueueContents, type QueueQuotas, type QueueShares } from './queue-limits.ts'
 import { emptySlots, unrolled } from './slots.ts'
 
 const { stateBits, gone, bytesShift, maxBytes } = Entry
@@ -50,6 +50,8 @@ export abstract class Ring implements QueueView, QueueContents {
   #options: (DeliveryOptions | undefined)[] | undefined = undefined
   /** Holds some of these messages instead of `#messages`. */
   #plainCopies: PlainCopies | undefined = undefined
+  /** For the payloads of a long queue. In the slab of all queues, each of them could keep a whole page in memory. */
+  #ownSlab: Slab | undefined = undefined
 
   constructor(context: OutboxContext) {
     this.context = context
@@ -105,15 +107,16 @@ export abstract class Ring implements QueueView, QueueContents {
     return this.#storedMessages
   }
 
-  protected get memoryMessages(): number {
+  get memoryMessages(): number {
     return this.#memoryMessages
   }
 
   /** Counts the messages in the shares of an owner from now on. @param owner undefined: in none */
-  chargeTo(quotas: QueueQuotas, owner: string | undefined): void {
-    if (owner === this.shares?.owner) return
-    if (this.shares !== undefined) quotas.release(this.shares, this)
-    this.shares = owner === undefined ? undefined : quotas.take(owner, this)
+  chargeTo(quotas: QueueQuotas, owner: string | undefined, isClean = false): void {
+    const { shares } = this
+    if (shares !== undefined && shares.owner === owner && shares.isClean === isClean) return
+    if (shares !== undefined) quotas.release(shares, this)
+    this.shares = owner === undefined ? undefined : quotas.take(owner, isClean, this)
   }
 
   /** Message `seq`, if it is in memory. */
@@ -196,7 +199,8 @@ export abstract class Ring implements QueueView, QueueContents {
   protected setInMemory(slot: number, message: Message, options: DeliveryOptions): void {
     const size = this.#mask + 1
     const at = slot - this.#base
-    ;(this.#messages ??= emptySlots(size))[at] = message.keep(this.context.slab)
+    const slab = this.#memoryMessages < longQueueMessages ? this.context.slab : (this.#ownSlab ??= new Slab())
+    ;(this.#messages ??= emptySlots(size))[at] = message.keep(slab)
     ;(this.#options ??= emptySlots(size))[at] = options
     this.addBytes(slot, message.bytes)
   }
@@ -227,17 +231,17 @@ export abstract class Ring implements QueueView, QueueContents {
   }
 
   #count(slot: number, bytes: number, messages: 1 | -1): void {
-    if (this.page.lsn(slot) !== 0) return this.#add(bytes, bytes, messages)
-    this.#memoryMessages += messages
-    this.#add(bytes, 0, 0)
+    if (this.page.lsn(slot) !== 0) this.#add(bytes, bytes, messages, 0)
+    else this.#add(bytes, 0, 0, messages)
   }
 
-  #add(bytes: number, storedBytes: number, storedMessages: number): void {
+  #add(bytes: number, storedBytes: number, storedMessages: number, memoryMessages: number): void {
     this.#bytes += bytes
     this.#storedBytes += storedBytes
     this.#storedMessages += storedMessages
+    this.#memoryMessages += memoryMessages
     this.context.queued.bytes += bytes
-    this.shares?.add(bytes, storedBytes, storedMessages)
+    this.shares?.add(bytes, storedBytes, storedMessages, memoryMessages)
   }
 
   /** Releases the memory and the lsn of an entry's message. */
@@ -270,8 +274,8 @@ export abstract class Ring implements QueueView, QueueContents {
   /** Removes all entries and returns the slots to the page. */
   protected clear(): void {
     // Not `-this.#bytes`: after one -0, V8 keeps the counters as floating-point numbers and discards the code of all deliveries.
-    this.#add(0 - this.#bytes, 0 - this.#storedBytes, 0 - this.#storedMessages)
-    this.#length = this.#memoryMessages = 0
+    this.#add(0 - this.#bytes, 0 - this.#storedBytes, 0 - this.#storedMessages, 0 - this.#memoryMessages)
+    this.#length = 0
     this.#releaseSlots()
   }
 
@@ -291,7 +295,7 @@ export abstract class Ring implements QueueView, QueueContents {
   }
 
   #releaseSlots(): void {
-    this.#messages = this.#options = this.#plainCopies = undefined
+    this.#messages = this.#options = this.#plainCopies = this.#ownSlab = undefined
     if (this.#mask >= 0) this.page.release(this.#base)
     this.#useSlots(noPage, 0, -1)
   }

@@ -143,7 +143,7 @@ export class SessionCharges {
       session.owner = share.owner
       session.keptBytes = bytes
     }
-    session.outbox?.chargeTo(this.#queueQuotas, session.owner)
+    session.outbox?.chargeTo(this.#queueQuotas, session.owner, !session.persistent)
   }
 
   #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {

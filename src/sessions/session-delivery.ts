@@ -9,7 +9,7 @@ import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { type Outbox, PushResult } from './outbox.ts'
 import type { PropertyFilters } from './property-filters.ts'
-import { automatic, memoryLimits } from './queue-limits.ts'
+import { automatic, longQueueMessages } from './queue-limits.ts'
 import type { RetainedFeeds } from './retained-feeds.ts'
 import { SessionRights } from './session-rights.ts'
 import type { Session } from './session.ts'
@@ -71,10 +71,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    */
   get freeSlots(): number {
     const { limits } = this.context
-    const base = limits.queueMessages === automatic ? memoryLimits.queueMessages : limits.queueMessages
+    const base = limits.queueMessages === automatic ? longQueueMessages : limits.queueMessages
     const outbox = this.outbox
     if (outbox === undefined) return base + limits.inflightMessages
-    // A queue on disk that is longer than the base still takes messages, so it ranks before one that is full.
+    // A queue that is longer than the base still takes messages, so it ranks before one that is full.
     if (outbox.waiting >= base && base !== limits.queueMessages && outbox.full) return fullRank
     return base + (outbox.isWindowFull ? 0 : limits.inflightMessages) - outbox.scaledUnacked - outbox.waiting
   }
@@ -173,11 +173,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     retain: boolean,
     isLimited: boolean,
   ): number {
-    const full =
-      isLimited &&
-      outbox.isFullFor(qos, message.persistent) &&
-      !this.#holdPublisher(message) &&
-      !this.#exceeds(outbox, message)
+    const lacksRoom = isLimited && outbox.lacksRoomFor(qos, message.persistent)
+    const isHeld =
+      (lacksRoom || (isLimited && outbox.isLongFor(qos, message.persistent))) && this.#holdPublisher(message)
+    const full = lacksRoom && !isHeld && !this.#exceeds(outbox, message)
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)

@@ -42,6 +42,8 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   /** Whose quotas it uses, and its size in `limits.sessionBytes`: 0 unless it is registered in `Sessions`. */
   owner = anonymous
   keptBytes = 0
+  /** Whether `keptBytes` also count in the reserve for clean sessions. */
+  usesCleanReserve = false
   /** The sum of `filterSize` for its subscriptions. */
   filterBytes = 0
   /** When the will is published and the session ends, while the client is offline; monotonic milliseconds. */

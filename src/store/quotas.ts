@@ -11,6 +11,10 @@ export function userOfOwner(owner: string): string {
   return owner.startsWith('$') ? '' : (namesOf(owner)[1] ?? '')
 }
 
+export function tenantOfOwner(owner: string): string | undefined {
+  return owner.startsWith('["') ? namesOf(owner)[0]! : undefined
+}
+
 function namesOf(owner: string): readonly [tenant: string | null, user: string | null] {
   return JSON.parse(owner) as [string | null, string | null]
 }
@@ -32,6 +36,25 @@ export function shareUsedUp(owner: string, key: string): string {
 function shareOf(limit: number, used: number, own: number, percent: number): number {
   return Math.ceil(((limit - used + own) * percent) / 100)
 }
+
+/**
+ * How much one session may take of what the other sessions of its owner leave. It does not follow `sharePercent`, because a low
+ * value would apply twice to a user with one client.
+ */
+const sessionPercent = 90
+
+/** The most that a session may have of a limit. Its owner has `used`, of which the session has `own`. */
+export function sessionShareOf(limit: number, used: number, own: number): number {
+  return shareOf(limit, used, own, sessionPercent)
+}
+
+/** The reason for a refusal by `sessionShareOf`. @param key names the total limit */
+export function sessionShareUsedUp(key: string): string {
+  return `the share of this client in ${key} is used up`
+}
+
+/** The part of a total that clean sessions can always use, because sessions that are offline may have filled the total. */
+export const cleanReservePart = 1 / 4
 
 /** The quotas of a node. */
 export class Quotas {
@@ -74,7 +97,8 @@ export class Quotas {
 
 /**
  * A resource with a total limit, and its use by each owner. An owner may use `sharePercent` of what the others leave, and the
- * users of a tenant divide its share in the same way. So the number of owners need not be known, and space is left for the next one.
+ * users of a tenant divide its share in the same way, as do the sessions of a user. So the number of owners need not be known, and
+ * space is left for the next one.
  *
  *   limit 1000, 90%      ann takes all she can: 900      then bob: 90      then eve: 9
  */
@@ -84,6 +108,8 @@ export class Quota {
   refused = 0
   /** The owner of the last of them. */
   lastRefused: string | undefined = undefined
+  /** Frees a part of the quota for an owner whose request does not fit. False: nothing can be freed. */
+  makeRoom: (owner: string, ofSession: number) => boolean = () => false
   readonly #limit: () => number
   /** By owner; the share of a tenant is under its name, which is never the text of an owner. */
   readonly #shares = new Map<string, Share>()
@@ -113,6 +139,11 @@ export class Quota {
     return this.#shares.get(owner)?.used ?? 0
   }
 
+  /** The use of the owner's tenant, or of the owner if it has no tenant. */
+  ofTenant(owner: string): number {
+    return this.of(tenantOfOwner(owner) ?? owner)
+  }
+
   /**
    * Counts one item, also above the limit: what was acknowledged or restored is kept.
    * @returns its share, for `release`
@@ -134,24 +165,33 @@ export class Quota {
     if (share.tenant !== undefined) this.release(share.tenant.owner, 0)
   }
 
-  /** Why the owner may not take so much more. Undefined: it may. */
-  refusal(owner: string, amount = 1): string | undefined {
+  /**
+   * Why the owner may not take so much more. Undefined: it may.
+   * @param ofSession what the session that asks has already; undefined: the item belongs to no session
+   */
+  refusal(owner: string, amount = 1, ofSession?: number): string | undefined {
     const { limit } = this
     if (limit === Infinity) return undefined
     if (this.used + amount > limit) return `${this.key} is reached`
-    const isAllowed = this.#shares.get(owner)?.hasSpace(amount) ?? this.#newOwnerHasSpace(owner, amount)
-    return isAllowed ? undefined : shareUsedUp(owner, this.key)
+    const share = this.#shares.get(owner)
+    const most = share?.limit ?? this.#limitOfNewOwner(owner)
+    const used = share?.used ?? 0
+    if (used + amount > most) return shareUsedUp(owner, this.key)
+    // The first item of a session may take the rest, or the last place in a share would stay empty.
+    const isAllowed = !ofSession || ofSession + amount <= sessionShareOf(most, used, ofSession)
+    return isAllowed ? undefined : sessionShareUsedUp(this.key)
   }
 
-  #newOwnerHasSpace(owner: string, amount: number): boolean {
-    const hasSpace = this.take(owner, 0).hasSpace(amount)
+  #limitOfNewOwner(owner: string): number {
+    const { limit } = this.take(owner, 0)
     this.release(owner, 0)
-    return hasSpace
+    return limit
   }
 
-  /** `refusal` for a request that is then refused, which is counted. */
-  refuse(owner: string, amount = 1): string | undefined {
-    const why = this.refusal(owner, amount)
+  /** `refusal` for a real request. Room is made for it if possible, and a refusal is counted. */
+  refuse(owner: string, amount = 1, ofSession?: number): string | undefined {
+    let why = this.refusal(owner, amount, ofSession)
+    while (why !== undefined && this.makeRoom(owner, ofSession ?? 0)) why = this.refusal(owner, amount, ofSession)
     if (why !== undefined) this.countRefusal(owner)
     return why
   }
@@ -175,8 +215,8 @@ export class Quota {
   }
 
   #create(owner: string): Share {
-    const tenant = owner.startsWith('["') ? this.take(namesOf(owner)[0]!, 0) : undefined
-    const share = new Share(this, owner, tenant)
+    const tenant = tenantOfOwner(owner)
+    const share = new Share(this, owner, tenant === undefined ? undefined : this.take(tenant, 0))
     this.#shares.set(owner, share)
     return share
   }
@@ -208,6 +248,12 @@ export class Share {
     const { quota } = this
     const percent = quota.percentOf(this.owner)
     return this.used >= Math.floor((quota.limit * Math.min(percent, 100 - percent)) / 100 / quota.owners)
+  }
+
+  /** `isFull` for a session that has `ofSession` of the share. */
+  isFullFor(ofSession: number): boolean {
+    const { limit, used } = this
+    return used < limit ? ofSession >= sessionShareOf(limit, used, ofSession) : this.isFull
   }
 
   hasSpace(amount: number): boolean {

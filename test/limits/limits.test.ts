@@ -54,7 +54,7 @@ test('defaults', () => {
     sharePercent: 90,
     sysSeconds: 10,
   })
-  expect(memoryLimits).toEqual({ queueMessages: 1000, queueBytes: 512 * mebibyte, queueBytesTotal: 1024 * mebibyte })
+  expect(memoryLimits).toEqual({ queueBytes: 512 * mebibyte, queueBytesTotal: 1024 * mebibyte })
   expect(maxLevels).toBe(100)
   expect(defaultConnectionRates).toEqual({
     atOnce: Infinity,

@@ -2,12 +2,12 @@ import { describe, expect, test } from 'vitest'
 import { parseFilter } from '../../src/message/topic.ts'
 import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
-import { entryBytes, memoryLimits } from '../../src/sessions/queue-limits.ts'
+import { entryBytes, longQueueMessages } from '../../src/sessions/queue-limits.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 
 const mebibyte = 2 ** 20
 const persistent = { clean: false, expirySeconds: 10_000 }
-const aboveMemory = memoryLimits.queueMessages + 50
+const aboveMemory = longQueueMessages + 50
 const numbers = (count: number, from = 0): string[] => Array.from({ length: count }, (_, at) => String(from + at))
 
 /** Topics below `fast` have the class `memory`. */
@@ -45,7 +45,7 @@ function setUp(options: TestClusterOptions = {}, nodes = ['a']) {
   }
 }
 
-describe('with the default limits, a queue on disk is longer than one in memory', () => {
+describe('with the default limits, a long queue on disk loses nothing', () => {
   test('after a restart', () => {
     const { cluster, offline, send, receive } = setUp()
     offline('backend', 't')
@@ -68,10 +68,10 @@ describe('with the default limits, a queue on disk is longer than one in memory'
 })
 
 describe('the messages of a queue that are kept', () => {
-  const limit = memoryLimits.queueMessages
+  const limit = longQueueMessages
   for (const [name, options, topic, kept] of [
-    ['without a disk', { stores: 'memory' }, 't', limit],
-    ['in the class memory', {}, 'fast/t', limit],
+    ['without a disk', { stores: 'memory' }, 't', aboveMemory],
+    ['in the class memory', {}, 'fast/t', aboveMemory],
     ['on disk with a configured limit', { limits: { queueMessages: limit } }, 't', limit],
     ['in memory with a higher limit', { limits: { queueMessages: limit + 7 } }, 'fast/t', limit + 7],
   ] as const)
@@ -86,11 +86,14 @@ describe('the messages of a queue that are kept', () => {
     })
 
   test('drop-oldest removes no message on disk for one in memory', () => {
-    const { offline, send, receive } = setUp({ keeping: keeping('drop-oldest') })
+    const { offline, send, receive, parts } = setUp({ keeping: keeping('drop-oldest') })
+    parts().memory.setLimit(4 * 10_000)
     offline('backend', '#')
     send('t', ['stored'])
-    send('fast/t', numbers(aboveMemory))
-    expect(receive('backend')).toEqual(['stored', ...numbers(limit)])
+    send('fast/t', numbers(100))
+    const [first, ...others] = receive('backend')
+    expect([first, others.length > 10 && others.length < 100]).toEqual(['stored', true])
+    expect(others).toEqual(numbers(others.length))
   })
 })
 
