@@ -24,6 +24,9 @@ export const nodeAccount = z.object({
   queued: int.describe('Queued, or sent and not acknowledged yet.'),
   deadLetters,
   dropped,
+  abandonedSessions: int
+    .optional()
+    .describe('Sessions that were offline for over seven days, and were removed because a limit was reached.'),
 })
 export type NodeAccount = z.infer<typeof nodeAccount>
 

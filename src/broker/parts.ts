@@ -138,6 +138,7 @@ export function createParts(
   sessions.messageMemory.onReleased = (bytes) => memory.countGarbage(bytes)
   sessions.quotas.verifiesUsers = () => requiresLogIn(access) || hooks.authenticate !== undefined
   retained.share(sessions.quotas, limits)
+  sessions.queueQuotas.usedByOthers = () => sessions.sessionQuota.used + retained.bytes
   const activity = new TopicActivity(clock)
   if (options.memory) activity.fitInto(options.memory.limitBytes)
   retained.onCleared = (name) => activity.forget(name)

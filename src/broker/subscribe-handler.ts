@@ -252,7 +252,7 @@ export class SubscribeHandler {
       warnings.subscriptionLimit(session, filter, 'subscriptionsPerSession')
       return tooMany(`a session may have ${most} subscriptions`, remedies.subscriptions)
     }
-    const why = this.#parts.sessions.charges.tenantShares.subscriptionRefusal(session)
+    const why = this.#parts.sessions.charges.tenantShares.subscriptionRefusal(session, session.subscriptions.size)
     if (why === undefined) return noSpace()
     return tooMany(why, raiseLimit(warnings.subscriptionLimit(session, filter, 'subscriptions')))
   }

@@ -1,11 +1,14 @@
 import { size } from '../api/fields.ts'
 import type { Limits } from '../limits/limits.ts'
+import { memoryForClients, memoryForQueues } from '../sessions/memory-for-clients.ts'
 import { object } from './schema-parts.ts'
 
 /** The program itself needs most of this. */
 export const minMemoryBytes = 128 * 2 ** 20
 
 const messageIdBytes = 180
+/** The discovery messages and the device list of a large home, with the room that their publisher must leave. */
+const minRetainedBytes = 14 * 2 ** 20
 /** A stream or partition, with the entries of the messages that are not packed yet. */
 const destinationBytes = 64 * 1024
 
@@ -32,7 +35,10 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
   return Math.floor(bytes * (isGroupLimit ? 0.85 : 0.5))
 }
 
-/** Default limits that depend on the memory limit: at most a quarter of it for each kind of message, and half for sessions. */
+/**
+ * Default limits that depend on the memory limit. Any client fills sessions, queues and retained messages, so these totals fit into
+ * `memoryForClients` together. Each of the others fits into it alone.
+ */
 export function limitsWithin(
   limitBytes: number,
   { packetBytes, deduplicationIds, clientQueues }: Limits,
@@ -41,15 +47,17 @@ export function limitsWithin(
   const quarter = Math.floor(limitBytes / 4)
   // Message ids, destinations and small retained messages are in the heap.
   const inHeap = Math.min(quarter, Math.floor(heapBytes / 3))
+  const forClients = Math.floor(memoryForClients(limitBytes))
+  const forRetained = Math.floor(Math.min(Math.max(forClients / 4, minRetainedBytes), forClients / 2))
   return {
     transactionBytesTotal: Math.floor(limitBytes / 8),
     // A message is copied several times on its way to the disk. Outputs and the admin API turn payloads into strings.
     packetBytes: Math.min(packetBytes, Math.floor(Math.min(limitBytes, heapBytes) / 16)),
-    retainedBytes: inHeap,
+    retainedBytes: Math.min(forRetained, inHeap),
     deduplicationIds: Math.min(deduplicationIds, Math.floor(inHeap / messageIdBytes)),
     clientQueues: Math.min(clientQueues, Math.floor(inHeap / destinationBytes)),
     delayedBytes: Math.floor(limitBytes / 8),
     deadLetterBytes: quarter,
-    sessionBytes: Math.min(2 * quarter, Math.floor(heapBytes / 2)),
+    sessionBytes: Math.min(forClients - forRetained - memoryForQueues(limitBytes), Math.floor(heapBytes / 2)),
   }
 }

@@ -14,8 +14,8 @@ import type { Tenants } from './tenants.ts'
 export interface LimitWarningParts {
   readonly log: Log
   readonly clock: Pick<Clock, 'now'>
-  readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning'>
-  readonly sessions: Pick<Sessions, 'get'>
+  readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning' | 'sessionRemoved'>
+  readonly sessions: Pick<Sessions, 'get' | 'listeners' | 'seconds'>
   readonly retained: Pick<RetainedStore, 'refusal'>
   readonly tenants: Pick<Tenants, 'keyOf'>
   readonly memory: Pick<MemoryGuard, 'refusesNew'>
@@ -34,6 +34,7 @@ export class LimitWarnings {
   readonly #subscriptions: LogThrottle
   readonly #retained: LogThrottle
   readonly #consumers: LogThrottle
+  readonly #abandoned: LogThrottle
 
   constructor(parts: LimitWarningParts) {
     this.#parts = parts
@@ -41,6 +42,19 @@ export class LimitWarnings {
     this.#subscriptions = new LogThrottle(parts.clock)
     this.#retained = new LogThrottle(parts.clock)
     this.#consumers = new LogThrottle(parts.clock)
+    this.#abandoned = new LogThrottle(parts.clock)
+    parts.sessions.listeners.onAbandoned = (session, limit) => this.#abandonedRemoved(session, limit)
+  }
+
+  #abandonedRemoved({ clientId, username, sinceSeconds, pending }: Session, limit: string): void {
+    const days = Math.floor((this.#parts.sessions.seconds - sinceSeconds) / 86_400)
+    const detail = `the session was offline for ${days} days, and gives way in ${limit}; queued messages: ${pending}`
+    const remedy = `to keep such sessions, raise ${limit}, or set overflow: reject`
+    this.#parts.events.sessionRemoved(clientId, username, limit, detail, remedy)
+    this.#abandoned.log('', (more) => {
+      const fields = { client: clientIdOf(clientId), limit, offlineDays: days, messages: pending, remedy, ...more }
+      this.#parts.log.warn(fields, 'an abandoned session is removed, because a limit is reached')
+    })
   }
 
   /** A message is dropped, refused or kept as a dead letter, as the queue of a client is full. @param message undefined: it is not in memory */

@@ -2,6 +2,7 @@ import type { Log, MemoryGauge } from '../host.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import type { OutputTurn } from '../mqtt/output-turn.ts'
 import type { Ledger } from '../sessions/ledger.ts'
+import { guardedPart } from '../sessions/memory-for-clients.ts'
 import type { Peer } from '../connections/peer.ts'
 import type { EventLog } from '../monitoring/events.ts'
 import { remedies } from '../message/remedies.ts'
@@ -34,7 +35,7 @@ export interface MemoryParts {
 type MemoryUse = ReturnType<MemoryGauge['read']>
 
 /** Shares of the limit at which each step begins. A step ends `hysteresis` below. */
-export const stepShares = [0, 0.75, 0.8, 0.85, 0.9] as const
+export const stepShares = [0, guardedPart, 0.8, 0.85, 0.9] as const
 const hysteresis = 0.05
 /** Free memory that the allocator keeps counts up to `slackShare` of the limit, and completely from `criticalShare` on. */
 const slackShare = 0.1

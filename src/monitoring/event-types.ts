@@ -8,6 +8,7 @@ export const eventTypes = [
   'dropped',
   'dead-letter',
   'limit',
+  'session-removed',
   'warning',
 ] as const
 export type EventType = (typeof eventTypes)[number]

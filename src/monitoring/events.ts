@@ -179,6 +179,13 @@ export class EventLog {
     this.#add({ type: 'limit', client, topic, reason: limit })
   }
 
+  /** An abandoned session gives way. @param key session key @param limit what has no space */
+  sessionRemoved(key: string, user: string | undefined, limit: string, detail: string, remedy: string): void {
+    if (this.#isRepeated('session-removed', key, limit, undefined)) return
+    const common = { client: clientIdOf(key), tenant: tenantOf(key), user, reason: limit, detail, remedy }
+    this.#addFirst(key, undefined, { type: 'session-removed', ...common })
+  }
+
   /** Records the repetitions of the last second. */
   tick(): void {
     if (this.#windowEvents === 0 || this.#clock.now() < this.#windowEndMs) return

@@ -4,12 +4,19 @@ import { hiddenPrefixLength } from '../message/tenant-name.ts'
 import type { TopicFilter } from '../message/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from './ordered.ts'
-import { MessagePacker, type PackedRetained } from '../store/records/packed-message.ts'
-import { anonymous, type Quota, type Quotas, shareUsedUp } from '../store/quotas.ts'
+import { MessagePacker, type PackedRetained, stampBytes } from '../store/records/packed-message.ts'
+import { publisherOf } from '../store/records/records.ts'
+import { anonymous, type Quotas } from '../store/quotas.ts'
 import { defaultOwner, publishingOwner, relayedOwner, tenantNameOf } from './owners.ts'
-import { RetainedReserve } from './reserve.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
+import {
+  noVolume,
+  type RetainedDemand,
+  type RetainedShareRefusal,
+  RetainedShares,
+  type RetainedVolume,
+} from './shares.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
 import { ownText } from '../message/own-text.ts'
 
@@ -19,19 +26,12 @@ export interface RetainedLimits {
   readonly tombstoneBytes?: number
 }
 
-export interface RetainedVolume {
-  messages: number
-  bytes: number
-}
-
 /** The limit that prevents a message from being retained. */
 export interface RetainedRefusal {
   readonly limit: 'retainedMessages' | 'retainedBytes'
   /** Whether it is a limit of the tenant. */
   readonly isQuota: boolean
 }
-
-const empty: Readonly<RetainedVolume> = { messages: 0, bytes: 0 }
 
 /** Is notified of changes to messages and tombstones that have a stamp. `tombstone` is undefined for a message. */
 export interface RetainedWatcher {
@@ -76,12 +76,10 @@ export class RetainedStore {
   /** Volume of each tenant that has retained messages, by topic prefix. */
   readonly #volumes = new Map<string, RetainedVolume>()
   /** Volume of the broker's `$SYS` topics, which do not count for the limits. */
-  readonly #sysVolume: RetainedVolume = { ...empty }
-  readonly #reserve = new RetainedReserve()
+  readonly #sysVolume: RetainedVolume = { ...noVolume }
   readonly #setTimes = new SetTimes()
-  #quotas: { readonly messages: Quota; readonly bytes: Quota } | undefined = undefined
-  #verifiesUsers = (): boolean => false
-  #shareInTenant: Quotas['shareInTenant'] = (limit) => limit
+  #shares: RetainedShares | undefined = undefined
+  readonly #verifiesUsers = (): boolean => this.#shares?.quotas.verifiesUsers() === true
   #bytes = 0
   #lastSerial = 0
 
@@ -92,21 +90,16 @@ export class RetainedStore {
 
   /** Gives each owner a share of the limits. Call it before the first message. */
   share(quotas: Quotas, limits: { readonly retainedMessages: number; readonly retainedBytes: number }): void {
-    this.#verifiesUsers = () => quotas.verifiesUsers()
-    this.#shareInTenant = (limit, used, own) => quotas.shareInTenant(limit, used, own)
-    this.#quotas = {
-      messages: quotas.create('limits.retainedMessages', () => this.#reserve.addedTo(limits.retainedMessages)),
-      bytes: quotas.create('limits.retainedBytes', () => this.#reserve.addedTo(limits.retainedBytes)),
-    }
+    this.#shares = new RetainedShares(quotas, limits)
   }
 
   /** See `RetainedReserve`. */
   openReserve(): void {
-    if (this.#quotas !== undefined) this.#reserve.open(this.#quotas.messages)
+    this.#shares?.reserve.open(this.#shares.retainedMessages)
   }
 
   /**
-   * Why the share of an owner has no space for a message, although the limits have. Undefined: it has.
+   * Why the share of an owner or a client has no space for a message, although the limits have. Undefined: it has.
    * @param ofTenant limits of the tenant
    */
   shareRefusal(
@@ -115,58 +108,27 @@ export class RetainedStore {
     isCounted = true,
     ofTenant?: RetainedLimits,
   ): string | undefined {
-    const quotas = this.#quotas
-    if (quotas === undefined || owner === undefined || message.payloadLength === 0) return undefined
-    // Most messages need not be packed and looked up for this.
-    const mostBytes = 2 * message.bytes + maxPackingBytes
+    const shares = this.#shares
+    if (shares === undefined || owner === undefined || message.payloadLength === 0) return undefined
     const { name } = message.topic
-    const mayExceed =
-      quotas.messages.refusal(owner) ??
-      quotas.bytes.refusal(owner, mostBytes) ??
-      this.#exceededInTenant(name, owner, true, mostBytes, ofTenant)
-    if (mayExceed === undefined) return undefined
+    // Most messages need not be packed and looked up for this.
+    const most = { owner, publisher: publisherOf(message), isNew: true, moreBytes: 2 * message.bytes + maxPackingBytes }
+    if ((shares.refusal(most) ?? this.#refusalInTenant(name, most, ofTenant)) === undefined) return undefined
     const packed = this.#packer.pack(message)
-    const kept = this.#messages.find(packed.name)
+    const kept = this.#messages.find(name)
     if (this.#refusal(packed, kept) !== undefined) return undefined
-    const refusal = this.#shareRefusal(packed, kept, owner)
-    if (refusal === undefined) {
-      if (this.#refusal(packed, kept, ofTenant) !== undefined) return undefined
-      const limit = this.#refusal(packed, kept, ofTenant, owner)?.limit
-      return limit && shareUsedUp(owner, `tenants.${tenantNameOf(name)}.${limit}`)
-    }
-    const [quota, amount] = refusal
-    return isCounted ? quota.refuse(owner, amount) : quota.refusal(owner, amount)
+    // In a cluster, the message gets its stamp only when it is routed.
+    const lacksStamp = this.#watcher !== undefined && packed.stamp === undefined
+    const demand = demandOf(packed, kept, owner, lacksStamp ? stampBytes : 0)
+    const refusal = shares.refusal(demand)
+    if (refusal !== undefined && isCounted) shares[refusal.limit].countRefusal(owner)
+    if (refusal !== undefined || this.#refusal(packed, kept, ofTenant) !== undefined) return refusal?.why
+    return this.#refusalInTenant(name, demand, ofTenant)?.why
   }
 
-  #shareRefusal(
-    message: PackedRetained,
-    kept: PackedRetained | undefined,
-    owner: string | undefined,
-  ): readonly [Quota, number] | undefined {
-    if (this.#quotas === undefined || owner === undefined) return undefined
-    const { messages, bytes } = this.#quotas
-    if (kept === undefined && messages.refusal(owner) !== undefined) return [messages, 1]
-    const more = message.bytes - (kept?.bytes ?? 0)
-    return more > 0 && bytes.refusal(owner, more) !== undefined ? [bytes, more] : undefined
-  }
-
-  /** The limit of a tenant in which the share of an owner has no space. */
-  #exceededInTenant(
-    name: string,
-    owner: string | undefined,
-    isNew: boolean,
-    more: number,
-    limits: RetainedLimits | undefined,
-  ): RetainedRefusal['limit'] | undefined {
-    if (this.#quotas === undefined || owner === undefined || limits === undefined) return undefined
-    if (limits.messages === Infinity && limits.bytes === Infinity) return undefined
-    const volume = this.volume(tenantPrefixOf(name))
-    const messages = this.#quotas.messages.of(owner)
-    const bytes = this.#quotas.bytes.of(owner)
-    return exceeded(messages, bytes, isNew, more, {
-      messages: this.#shareInTenant(limits.messages, volume.messages, messages),
-      bytes: this.#shareInTenant(limits.bytes, volume.bytes, bytes),
-    })
+  #refusalInTenant(name: string, demand: RetainedDemand, limits?: RetainedLimits): RetainedShareRefusal | undefined {
+    if (limits === undefined || (limits.messages === Infinity && limits.bytes === Infinity)) return undefined
+    return this.#shares?.refusalInTenant(demand, tenantNameOf(name) ?? '', limits, this.volume(tenantPrefixOf(name)))
   }
 
   /** Notifies `watcher` of everything that has a stamp, and then of all changes. */
@@ -186,9 +148,9 @@ export class RetainedStore {
     for (const kept of this.#messages.all()) {
       if (kept.stamp !== undefined || !isShared(kept.name)) continue
       const { bytes } = kept
-      this.#release(kept)
+      this.#shares?.release(kept)
       kept.stamp = stamp
-      this.#charge(kept)
+      this.#shares?.charge(kept)
       this.#count(kept.name, 0, kept.bytes - bytes)
     }
   }
@@ -228,7 +190,7 @@ export class RetainedStore {
 
   /** Volume of the tenant with this topic prefix. */
   volume(tenantPrefix: string): Readonly<RetainedVolume> {
-    return this.#volumes.get(tenantPrefix) ?? empty
+    return this.#volumes.get(tenantPrefix) ?? noVolume
   }
 
   /** Topic prefixes of all tenants that have retained messages. */
@@ -254,8 +216,7 @@ export class RetainedStore {
       packed.owner = message.origin.retainedOwner
       if (kept !== undefined) this.#packer.recycle(kept.packed)
       this.#store(packed, kept)
-    } else if (!refusal.isQuota && owner !== undefined)
-      this.#quotas?.[refusal.limit === 'retainedBytes' ? 'bytes' : 'messages'].countRefusal(owner)
+    } else if (!refusal.isQuota && owner !== undefined) this.#shares?.[refusal.limit].countRefusal(owner)
     return refusal === undefined
   }
 
@@ -290,35 +251,38 @@ export class RetainedStore {
     const { messages, bytes } = this.#sysVolume
     const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
     if (limit !== undefined && !this.#fitsReserve(message, kept, owner)) return { limit, isQuota: false }
-    const [share] = this.#shareRefusal(message, kept, owner) ?? []
-    if (share) return { limit: share === this.#quotas!.bytes ? 'retainedBytes' : 'retainedMessages', isQuota: false }
+    const demand = owner === undefined ? undefined : demandOf(message, kept, owner)
+    const ofShare = demand && this.#shares?.refusal(demand)
+    if (ofShare !== undefined) return { limit: ofShare.limit, isQuota: false }
     if (quota === undefined) return undefined
     const volume = this.volume(tenantPrefixOf(name))
     const ofQuota =
       exceeded(volume.messages, volume.bytes, isNew, more, quota) ??
-      this.#exceededInTenant(name, owner, isNew, more, quota)
+      (demand && this.#refusalInTenant(name, demand, quota)?.limit)
     return ofQuota && { limit: ofQuota, isQuota: true }
   }
 
-  /** The quotas include the reserve. In it, shares also apply to the messages of other nodes. */
+  /** The quotas include the reserve. In it, the shares of owners also apply to the messages of other nodes. */
   #fitsReserve(message: PackedRetained, kept: PackedRetained | undefined, owner = message.owner): boolean {
     const { messages } = this.#limits
-    if (this.#reserve.addedTo(messages) === messages) return false
-    return this.#shareRefusal(message, kept, owner ?? defaultOwner(message.name)) === undefined
+    if (this.#shares === undefined || this.#shares.reserve.addedTo(messages) === messages) return false
+    const demand = demandOf(message, kept, owner ?? defaultOwner(message.name))
+    return this.#shares.refusal({ ...demand, publisher: undefined }) === undefined
   }
 
   /** Restores a message or tombstone that was read from the store, whatever the limits are now. */
   restore(message: PackedRetained): void {
-    if (message.isEmpty) this.clear(message, message.stamp, anonymous)
-    else this.#store(message, this.#messages.find(message.name))
+    if (message.isEmpty) return void this.clear(message, message.stamp, anonymous)
+    message.publisher = this.#packer.publisherIn(message.packed)
+    this.#store(message, this.#messages.find(message.name))
   }
 
   /** @param kept the topic's current message */
   #store(message: PackedRetained, kept: PackedRetained | undefined): void {
     const { name, stamp, expiresAtMs } = message
-    message.owner = this.#quotas === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
-    this.#charge(message)
-    if (kept !== undefined) this.#release(kept)
+    message.owner = this.#shares === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
+    this.#shares?.charge(message)
+    if (kept !== undefined) this.#shares?.release(kept)
     this.#count(name, kept === undefined ? 1 : 0, message.bytes - (kept?.bytes ?? 0))
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (kept === undefined) this.#messages.insert(message)
@@ -329,6 +293,7 @@ export class RetainedStore {
       kept.expiresAtMs = expiresAtMs
       kept.stamp = stamp
       kept.owner = message.owner
+      kept.publisher = message.publisher
     }
     const current = kept ?? message
     current.serial = ++this.#lastSerial
@@ -448,7 +413,7 @@ export class RetainedStore {
   tick(nowMs: number): void {
     this.#setTimes.note(this.#lastSerial, nowMs)
     this.removeExpired(nowMs)
-    if (this.#quotas !== undefined) this.#reserve.closeIfUnneeded(Object.values(this.#quotas))
+    this.#shares?.tick()
   }
 
   /**
@@ -524,21 +489,8 @@ export class RetainedStore {
     this.#notifyRemoved(kept.name, kept.stamp)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)
-    this.#release(kept)
+    this.#shares?.release(kept)
     this.#count(kept.name, -1, -kept.bytes)
-  }
-
-  #charge(message: PackedRetained): void {
-    if (message.owner === undefined) return
-    this.#quotas!.messages.take(message.owner, 1)
-    // All messages of an owner refer to one text.
-    message.owner = this.#quotas!.bytes.take(message.owner, message.bytes).owner
-  }
-
-  #release({ owner, bytes }: PackedRetained): void {
-    if (owner === undefined) return
-    this.#quotas!.messages.release(owner, 1)
-    this.#quotas!.bytes.release(owner, bytes)
   }
 
   #count(name: string, messages: number, bytes: number): void {
@@ -550,11 +502,20 @@ export class RetainedStore {
     const tenantPrefix = tenantPrefixOf(name)
     if (tenantPrefix === '') return
     let volume = this.#volumes.get(tenantPrefix)
-    if (volume === undefined) this.#volumes.set(ownText(tenantPrefix), (volume = { ...empty }))
+    if (volume === undefined) this.#volumes.set(ownText(tenantPrefix), (volume = { ...noVolume }))
     volume.messages += messages
     volume.bytes += bytes
     if (volume.messages === 0) this.#volumes.delete(tenantPrefix)
   }
+}
+
+function demandOf(
+  { publisher, bytes }: PackedRetained,
+  kept: PackedRetained | undefined,
+  owner: string,
+  addedBytes = 0,
+): RetainedDemand {
+  return { owner, publisher, isNew: kept === undefined, moreBytes: bytes + addedBytes - (kept?.bytes ?? 0) }
 }
 
 function tenantPrefixOf(topicName: string): string {

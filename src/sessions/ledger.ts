@@ -62,6 +62,8 @@ export class Ledger {
   slowed = 0
   /** Published messages that were not retained because a limit of retained messages was reached. */
   notRetained = 0
+  /** Abandoned sessions that were removed to make room. Their messages count as `session-ended`. */
+  abandonedSessions = 0
   /** Copies for subscribers, including retained messages. */
   copies = 0
   /** Copies for other nodes, and for destinations that no node has. They are not in `copies`. */

@@ -1,5 +1,6 @@
 import type { Store } from '../store/port.ts'
 import { cleanReservePart, type Quota, type Quotas, type Share } from '../store/quotas.ts'
+import { memoryForClients, memoryForQueues } from './memory-for-clients.ts'
 import type { OutboxLimits } from './outbox-context.ts'
 
 /**
@@ -74,6 +75,8 @@ export class QueueQuotas {
   readonly disk: Quota
   /** The memory of the queues of clean sessions, which may use it also when the total is full. */
   readonly cleanReserve: Quota
+  /** The memory that sessions and retained messages use. */
+  usedByOthers: () => number = () => 0
   readonly #shares = new Map<string, QueueShares>()
   readonly #cleanShares = new Map<string, QueueShares>()
   readonly #memoryLimitBytes: () => number
@@ -88,9 +91,11 @@ export class QueueQuotas {
     this.#memoryLimitBytes = memoryLimitBytes
     this.size = quotas.create('limits.queueBytesTotal', () => limits.queueBytesTotal)
     this.memory = quotas.create('limits.queueBytesTotal', () =>
-      limits.queueBytesTotal === automatic ? this.totalBytes : automatic,
+      limits.queueBytesTotal === automatic ? this.#availableBytes : automatic,
     )
-    this.cleanReserve = quotas.unlisted('limits.queueBytesTotal', () => Math.floor(this.totalBytes * cleanReservePart))
+    this.cleanReserve = quotas.unlisted('limits.queueBytesTotal', () =>
+      Math.floor(this.#availableBytes * cleanReservePart),
+    )
     // It follows the free space, so queues stop before the disk is full, whatever else is on it.
     this.disk = quotas.create('limits.queueDiskPercent', () => {
       const { diskPercent } = this
@@ -111,6 +116,15 @@ export class QueueQuotas {
     if (this.limits.queueBytesTotal !== automatic) return this.limits.queueBytesTotal
     const limitBytes = this.#memoryLimitBytes()
     return limitBytes === Infinity ? memoryLimits.queueBytesTotal : Math.floor(limitBytes / 4)
+  }
+
+  /** `totalBytes`, or less if it is automatic and sessions and retained messages need the memory. */
+  get #availableBytes(): number {
+    const { totalBytes } = this
+    if (this.limits.queueBytesTotal !== automatic) return totalBytes
+    const limitBytes = this.#memoryLimitBytes()
+    const leftBytes = Math.floor(memoryForClients(limitBytes)) - this.usedByOthers()
+    return Math.min(totalBytes, Math.max(leftBytes, memoryForQueues(limitBytes)))
   }
 
   /** Counts a queue for an owner. */

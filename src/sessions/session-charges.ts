@@ -1,9 +1,11 @@
 import type { WillPacket } from '../mqtt/packets.ts'
-import { ownerOf, type Quota, type Quotas } from '../store/quotas.ts'
+import { ownerOf, type Quotas } from '../store/quotas.ts'
+import type { AbandonedSessions } from './abandoned-sessions.ts'
 import { tenantOf } from './client-key.ts'
 import type { Conditions } from './property-filters.ts'
 import type { QueueQuotas } from './queue-limits.ts'
 import type { Session } from './session.ts'
+import type { SessionMemory } from './session-memory.ts'
 import {
   conditionsSize,
   filterSize,
@@ -17,7 +19,10 @@ import { TenantShares } from './tenant-shares.ts'
 
 interface ChargedQuotas {
   readonly quotas: Quotas
-  readonly sessionQuota: Quota
+  readonly sessionMemory: SessionMemory
+  readonly abandoned: AbandonedSessions
+  due(session: Session, nowMs: number): void
+  now(): number
   readonly queueQuotas: QueueQuotas
 }
 
@@ -36,14 +41,20 @@ export class SessionCharges {
   /** Of the sessions of clients. The subscription tree also has those of queues and streams, and lacks their consumers. */
   subscriptions = 0
   readonly #quotas: Quotas
-  readonly #sessionQuota: Quota
+  readonly #memory: SessionMemory
   readonly #queueQuotas: QueueQuotas
   readonly #isClustered: boolean
 
-  constructor({ quotas, sessionQuota, queueQuotas }: ChargedQuotas, isClustered: boolean) {
-    this.tenantShares = new TenantShares(quotas)
+  constructor(parts: ChargedQuotas, isClustered: boolean) {
+    const { quotas, sessionMemory, queueQuotas, abandoned } = parts
+    this.tenantShares = new TenantShares(quotas, (total, demand) => {
+      const removed = abandoned.removeOne(total, demand)
+      // A tenant counts a session until it has ended.
+      if (removed !== undefined) parts.due(removed, parts.now())
+      return removed !== undefined
+    })
     this.#quotas = quotas
-    this.#sessionQuota = sessionQuota
+    this.#memory = sessionMemory
     this.#queueQuotas = queueQuotas
     this.#isClustered = isClustered
   }
@@ -53,6 +64,7 @@ export class SessionCharges {
     key: string,
     username: string | undefined,
     will: WillPacket | undefined,
+    isClean: boolean,
     known: Session | undefined,
   ): string | undefined {
     const owner = this.#ownerOf(key, username)
@@ -60,7 +72,14 @@ export class SessionCharges {
     if (ofTenant !== undefined) return ofTenant
     const more = sessionSize(key, will) - (known === undefined ? 0 : sessionSize(key, known.will))
     // The will of a client that reconnects was published when it left, and other sessions may have taken its bytes since.
-    return more <= (known === undefined ? 0 : smallWillBytes) ? undefined : this.#sessionQuota.refuse(owner, more)
+    if (more <= (known === undefined ? 0 : smallWillBytes)) return undefined
+    return this.#memory.refuse(owner, isClean, more, 0)
+  }
+
+  /** Lets abandoned sessions give way to a new session in the tenant's limit. */
+  makeRoomInTenant(tenant: Tenant, username: string | undefined): void {
+    const owner = ownerOf(tenant.name, this.#quotas.verifiesUsers() ? username : undefined)
+    this.tenantShares.makeRoom(tenant, owner, 'sessions')
   }
 
   /** Why a session cannot have a further subscription, larger conditions, or a further search for retained messages. */
@@ -79,12 +98,12 @@ export class SessionCharges {
         hasMatrix || conditions !== undefined,
       ) + conditionsSize(conditions)
     const more = after - before + (session.retainedFeedBytes < smallFeedBytes ? 0 : retainedFeedSize)
-    return more > 0 ? this.#sessionQuota.refuse(session.owner, more) : undefined
+    return more > 0 ? this.#refuse(session, more) : undefined
   }
 
-  /** Whether these bytes fit into the share of the session's owner in `limits.sessionBytes`. A refusal is counted. */
-  mayGrow({ owner }: Session, bytes: number): boolean {
-    return this.#sessionQuota.refuse(owner, bytes) === undefined
+  /** Whether these bytes fit into the session's share of `limits.sessionBytes`. A refusal is counted. */
+  mayGrow(session: Session, bytes: number): boolean {
+    return this.#refuse(session, bytes) === undefined
   }
 
   /** Charges a session that is new, or whose user may have changed. */
@@ -115,11 +134,15 @@ export class SessionCharges {
   release(session: Session): void {
     if (session.keptBytes !== 0) {
       this.subscriptions -= session.subscriptions.size
-      this.#sessionQuota.release(session.owner, session.keptBytes)
+      this.#memory.release(session.owner, session.usesCleanReserve, session.keptBytes)
       this.#countInTenant(session, session.owner, -1)
     }
     session.keptBytes = 0
     session.outbox?.chargeTo(this.#queueQuotas, undefined)
+  }
+
+  #refuse({ owner, usesCleanReserve, keptBytes }: Session, bytes: number): string | undefined {
+    return this.#memory.refuse(owner, usesCleanReserve, bytes, keptBytes)
   }
 
   #ownerOf(key: string, username: string | undefined): string {
@@ -137,13 +160,15 @@ export class SessionCharges {
       this.#countInTenant(session, session.owner, -1)
       this.#countInTenant(session, owner, 1)
     }
-    if (bytes !== session.keptBytes || owner !== session.owner) {
-      const share = this.#sessionQuota.take(owner, bytes)
-      if (session.keptBytes !== 0) this.#sessionQuota.release(session.owner, session.keptBytes)
-      session.owner = share.owner
+    const isClean = !session.persistent
+    if (bytes !== session.keptBytes || owner !== session.owner || isClean !== session.usesCleanReserve) {
+      const ownerText = this.#memory.take(owner, isClean, bytes)
+      if (session.keptBytes !== 0) this.#memory.release(session.owner, session.usesCleanReserve, session.keptBytes)
+      session.owner = ownerText
+      session.usesCleanReserve = isClean
       session.keptBytes = bytes
     }
-    session.outbox?.chargeTo(this.#queueQuotas, session.owner, !session.persistent)
+    session.outbox?.chargeTo(this.#queueQuotas, session.owner, isClean)
   }
 
   #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {

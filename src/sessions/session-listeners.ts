@@ -10,6 +10,8 @@ export class SessionListeners {
   queueChanged = (_session: LocalSubscriber): void => {}
   /** A session ends, and still has its subscriptions. Not called when it moves to another node. */
   onEnd = (_session: Session): void => {}
+  /** An abandoned session is removed to make room in the limit with this key. */
+  onAbandoned = (_session: Session, _key: string): void => {}
   /** Another session of its client was merged into this one. */
   onMerge = (_session: Session): void => {}
   readonly #changeListeners: ((key: string) => void)[] = []

@@ -124,6 +124,10 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.expirySeconds > 0
   }
 
+  get offlineSinceMs(): number | undefined {
+    return this.online ? undefined : this.sinceSeconds * 1000
+  }
+
   get queue(): QueueView | undefined {
     return this.outbox
   }

@@ -7,14 +7,16 @@ import { PagedArray } from '../store/paged-array.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting, type StateSource, type Store } from '../store/port.ts'
 import { type Quota, Quotas } from '../store/quotas.ts'
+import { AbandonedSessions } from './abandoned-sessions.ts'
 import { Backpressure } from './backpressure.ts'
 import type { Ledger } from './ledger.ts'
 import { QueueScheduler } from './queue-scheduler.ts'
-import { QueueQuotas } from './queue-limits.ts'
+import { memoryOfQueue, QueueQuotas } from './queue-limits.ts'
 import { Session } from './session.ts'
 import { type RetainedSource, type SessionContext, type SessionEffects, type SessionLimits } from './session-context.ts'
 import { SessionCharges } from './session-charges.ts'
 import { SessionListeners } from './session-listeners.ts'
+import { SessionMemory } from './session-memory.ts'
 import { StoredConditions } from './stored-conditions.ts'
 import { StoredFeeds } from './stored-feeds.ts'
 import type { TimingWheel } from './wheel.ts'
@@ -53,10 +55,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly queued = { bytes: 0 }
   readonly quotas: Quotas
   /** Sessions with their subscriptions and wills, and the offsets in streams. */
-  readonly sessionQuota: Quota
+  readonly sessionMemory: SessionMemory
   /** The queues of clients. */
   readonly queueQuotas: QueueQuotas
   readonly charges: SessionCharges
+  readonly abandoned = new AbandonedSessions(this)
   readsLost = false
   readonly listeners = new SessionListeners()
   readonly limits: SessionLimits
@@ -72,6 +75,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly #byNumber = new PagedArray<Session>()
   /** Sessions that are not persistent, and whose will is only in memory because the disk is full. */
   readonly #unrecorded = new Set<Session>()
+  /** Sessions between `pauseTimers` and `resumeTimers`. */
+  readonly #paused = new WeakSet<Session>()
   readonly wheel: TimingWheel
   /** The session whose messages are being reported as lost, after it was removed. */
   #ending: Session | undefined = undefined
@@ -89,9 +94,14 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.store = store
     this.limits = limits
     this.quotas = new Quotas(limits)
-    this.sessionQuota = this.quotas.create('limits.sessionBytes', () => limits.sessionBytes)
+    this.sessionMemory = new SessionMemory(this.quotas, limits)
     this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes ?? (() => Infinity))
     this.charges = new SessionCharges(this, options.isClustered === true)
+    const { memory, size, disk } = this.queueQuotas
+    this.#countSessionsIn(this.sessionQuota, ({ keptBytes }) => keptBytes)
+    this.#countSessionsIn(memory, ({ outbox }) => (outbox === undefined ? 0 : memoryOfQueue(outbox)))
+    this.#countSessionsIn(size, ({ outbox }) => outbox?.bytes ?? 0)
+    this.#countSessionsIn(disk, ({ outbox }) => outbox?.storedBytes ?? 0)
     this.now = () => clock.now()
     this.seconds = Math.floor(clock.now() / 1000)
     this.scheduler = new QueueScheduler(clock, wheel, store)
@@ -108,6 +118,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     })
   }
 
+  #countSessionsIn(quota: Quota, useOf: (session: Session) => number): void {
+    quota.visitClients = (visit) => this.#byId.forEach((session, key) => visit(key, useOf(session)))
+    this.abandoned.giveWayIn(quota, useOf)
+  }
+
+  /** The total of `sessionMemory`. */
+  get sessionQuota(): Quota {
+    return this.sessionMemory.total
+  }
+
   changed(session: Session): void {
     this.charges.resized(session)
     this.listeners.changed(session.clientId)
@@ -119,8 +139,13 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   }
 
   /** Why a client cannot have its session and will. A session that does not grow is always accepted. */
-  refuseSession(key: string, username: string | undefined, will: WillPacket | undefined): string | undefined {
-    return this.charges.refuseSession(key, username, will, this.#byId.get(key))
+  refuseSession(
+    key: string,
+    username: string | undefined,
+    will: WillPacket | undefined,
+    isClean: boolean,
+  ): string | undefined {
+    return this.charges.refuseSession(key, username, will, isClean, this.#byId.get(key))
   }
 
   /** Writes that a subscription was added, replaced or removed, atomically with its conditions. */
@@ -177,8 +202,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.will = will
     session.endDueMs = endDueMs
     session.willDueMs = willDueMs
-    // A session that never expires may have been offline for longer.
-    session.sinceSeconds = wholeSeconds(expirySeconds === Infinity ? this.now() : endDueMs - expirySeconds * 1000)
+    session.sinceSeconds = wholeSeconds(Math.min(this.now(), recovered.offlineSinceMs ?? Infinity))
     this.#add(session)
     this.#byNumber.set(number, session)
     session.restore(recovered, this.limits.inflightMessages)
@@ -273,12 +297,28 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   /** Neither the will nor the end of the session is due until `resumeTimers`. */
   pauseTimers(session: Session): void {
+    this.#paused.add(session)
     this.wheel.cancel(session)
   }
 
   /** Starts the timers again. What is overdue follows at the next tick. */
   resumeTimers(session: Session): void {
+    this.#paused.delete(session)
     this.#schedule(session)
+  }
+
+  /** For `AbandonedSessions`. */
+  isRemovable(session: Session): boolean {
+    return session.keptBytes !== 0 && !this.#paused.has(session)
+  }
+
+  /** For `AbandonedSessions`. A message may be on its way to the session now, so the session ends at the next tick. */
+  remove(session: Session, key: string): void {
+    this.charges.release(session)
+    session.endDueMs = this.now()
+    this.#schedule(session)
+    this.ledger.abandonedSessions++
+    this.listeners.onAbandoned(session, key)
   }
 
   /** Registers a session that another node has handed over. It is offline until its client is accepted. */
@@ -343,7 +383,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   due(session: Session, nowMs: number): void {
     if (session.connection) return
     if (session.endDueMs <= nowMs) {
-      this.counts.expired++
+      // An abandoned session that was removed is no longer charged.
+      if (session.keptBytes !== 0) this.counts.expired++
       return void this.end(session)
     }
     if (session.willDueMs <= nowMs) {

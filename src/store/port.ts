@@ -96,6 +96,8 @@ export interface SessionHead {
   readonly endDueMs: number
   readonly willDueMs: number
   readonly online: boolean
+  /** Monotonic time at which its client has disconnected. Undefined: it is online, or it belongs to no client. */
+  readonly offlineSinceMs?: number | undefined
   /**
    * Messages from this number on were never sent. Valid while the session is offline. Undefined: any may have been
    * sent.

@@ -110,6 +110,8 @@ export class Quota {
   lastRefused: string | undefined = undefined
   /** Frees a part of the quota for an owner whose request does not fit. False: nothing can be freed. */
   makeRoom: (owner: string, ofSession: number) => boolean = () => false
+  /** Tells how much each client uses, by session key. It tells nothing for a quota that does not know its clients. */
+  visitClients: (visit: (key: string, amount: number) => void) => void = () => {}
   readonly #limit: () => number
   /** By owner; the share of a tenant is under its name, which is never the text of an owner. */
   readonly #shares = new Map<string, Share>()

@@ -46,8 +46,11 @@ describe('abuse 24: very many retained messages', () => {
     const server = new InProcessBroker({ limits: { retainedMessages: 10, retainedBytes: 2000 } })
     const client = server.client('from')
     for (let i = 0; i < 20; i++) client.publish(`t/${i}`, 'x', { retain: true })
-    expect([server.broker.retained.size, server.broker.ledger.notRetained]).toEqual([10, 10])
+    // One client leaves a tenth for the others.
+    expect([server.broker.retained.size, server.broker.ledger.notRetained]).toEqual([9, 11])
+    for (const topic of ['u/1', 'u/2']) server.client(topic).publish(topic, 'x', { retain: true })
+    expect([server.broker.retained.size, server.broker.ledger.notRetained]).toEqual([10, 12])
     client.publish('t/1', Buffer.alloc(5000), { retain: true })
-    expect(server.broker.ledger.notRetained).toBe(11)
+    expect(server.broker.ledger.notRetained).toBe(13)
   })
 })

@@ -284,9 +284,7 @@ describe('a full queue', () => {
     expect(pending).toBeGreaterThan(5)
     expect(pending).toBeLessThan(12)
     expect(ledger.lost['queue-full']).toBe(40 - pending)
-    const left = pending / 2
-    await waiting(broker, 'a', left)
-    await waiting(broker, 'b', left)
+    for (const id of ['a', 'b']) await waiting(broker, id, sessions.get(id)!.pending)
     expect(sessions.queued.bytes).toBe(0)
   })
 })

@@ -158,7 +158,7 @@ describe('rm', () => {
     // On a slow machine, a line of progress is between the question and the result.
     expect([code, err]).toEqual([
       0,
-      expect.stringMatching(/^Delete 2 retained messages\? \[y\/N\] .*2 retained messages were deleted\n$/),
+      expect.stringMatching(/^Delete 2 retained messages\? \[y\/N\] .*2 retained messages were deleted\n$/s),
     ])
     expect(await client.expect('publish')).toMatchObject({ topic: 'lamp/10/state', payload: Buffer.alloc(0) })
     expect(Array.from(node.broker.retained.all(), ({ topic }) => topic.name)).toEqual(['lamp/1/image'])

@@ -53,11 +53,11 @@ test('memory: limited by the file, the control group or the machine; the limits 
     return [memory?.limitBytes, limits.deadLetterBytes, limits.retainedBytes].map((bytes) => bytes && bytes / mebibyte)
   }
   expect(of({})).toEqual([undefined, 1024, 256])
-  expect(of({ memory: { bytes: 1000 * mebibyte, isGroupLimit: true } })).toEqual([850, 212.5, 212.5])
-  expect(of({ memory: { bytes: 24_000 * mebibyte, isGroupLimit: false } })).toEqual([12_000, 3000, 3000])
+  expect(of({ memory: { bytes: 1000 * mebibyte, isGroupLimit: true } })).toEqual([850, 212.5, 147.375])
+  expect(of({ memory: { bytes: 24_000 * mebibyte, isGroupLimit: false } })).toEqual([12_000, 3000, 2238])
   const file = 'memory: { limitBytes: 268435456 }'
-  expect(of({ file, memory: { bytes: 2 ** 40, isGroupLimit: false } })).toEqual([256, 64, 64])
-  expect(of({ file: `${file}\nlimits: { deadLetterBytes: 1048576 }` })).toEqual([256, 1, 64])
+  expect(of({ file, memory: { bytes: 2 ** 40, isGroupLimit: false } })).toEqual([256, 64, 36])
+  expect(of({ file: `${file}\nlimits: { deadLetterBytes: 1048576 }` })).toEqual([256, 1, 36])
   for (const [bad, why] of [
     [
       '{ limitBytes: 1000 }',

@@ -72,11 +72,11 @@ test('defaults', () => {
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
     packetBytes: 32 * mebibyte,
     transactionBytesTotal: 64 * mebibyte,
-    retainedBytes: 128 * mebibyte,
+    retainedBytes: 84 * mebibyte,
     deduplicationIds: 745_654,
     clientQueues: 2048,
     delayedBytes: 64 * mebibyte,
     deadLetterBytes: 128 * mebibyte,
-    sessionBytes: 256 * mebibyte,
+    sessionBytes: 168 * mebibyte,
   })
 })

@@ -42,7 +42,7 @@ const resources: [limit: string, take: Take, takenByFirstClient: number][] = [
   ['subscriptions: 8', async (_, client, __, name) => (await client.subscribe(name, 1)) !== 0x97, 0],
   ['queues: 8', async (_, client, __, name) => (await client.subscribe(`$queue/${name}/${name}`, 1)) !== 0x97, 0],
   ['retainedMessages: 8', (_, client, __, name) => retain(client, name, 'x'), 0],
-  ['retainedBytes: 89000', (_, client, __, name) => retain(client, name, 'x'.repeat(10_000)), 0],
+  ['retainedBytes: 92000', (_, client, __, name) => retain(client, name, 'x'.repeat(10_000)), 0],
 ]
 
 describe.each(resources)('%s', (limit, take, takenByFirstClient) => {

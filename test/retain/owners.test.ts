@@ -77,7 +77,7 @@ test.for([
   cluster.run(500)
   if (kind.endsWith('down')) cluster.crash('b')
   cluster.run(kind.endsWith('down') ? 10_000 : 0)
-  expect(retain(cluster, 'a', 'eve', 'first')).toBe(10)
+  expect([retain(cluster, 'a', 'eve', 'first'), retain(cluster, 'a', 'eve', 'rest')]).toEqual([9, 1])
   if (kind.endsWith('down')) cluster.restart('b')
   cluster.run(5000)
   expect(retain(cluster, 'b', 'eve', 'second')).toBe(0)

@@ -101,6 +101,7 @@ test('a message on disk counts with its entry in the memory total, and one queue
   const { offline, send, receive, parts } = setUp()
   // Memory is not measured here, so this changes only the total.
   parts().memory.setLimit(4 * 100 * entryBytes)
+  parts().sessions.queueQuotas.usedByOthers = () => 0
   offline('forgotten', 'x')
   offline('backend', 'y')
   send('x', numbers(200))

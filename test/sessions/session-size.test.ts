@@ -26,7 +26,7 @@ test('searches for retained messages and their markers count until they are sent
   for (const name of numbers(0, 3)) broker.publisher.publish(`r/${name}`, 'x', { qos: 1, messageId: 1, retain: true })
   for (let count = 0; count < 20; count++) reader.subscribe('r/#', 1, { 'retained-end': 'end' })
   expect(reader.suback.properties?.userProperties).toBeUndefined()
-  expect(reader.drain().filter((text) => text === 'end')).toHaveLength(7)
+  expect(reader.drain().filter((text) => text === 'end')).toHaveLength(6)
   expect(sessionQuota.used).toBe(before)
 })
 

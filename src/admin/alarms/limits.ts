@@ -1,6 +1,7 @@
 import { remedies } from '../../message/remedies.ts'
 import { ownerText, type Quota } from '../../store/quotas.ts'
 import { counted, type AlarmCause, shortened } from './alarm.ts'
+import { largestClients } from './largest-clients.ts'
 import { Increases, RecentEvents } from './recent.ts'
 import type { AdminServices } from '../services.ts'
 
@@ -11,12 +12,15 @@ const nearlyFull = 0.75
 const diskKey = 'limits.sourceDiskPercent'
 /** Earlier than for other limits, because more disk space takes longer to get. */
 const diskFilling = 0.5
+/** Finding the largest clients of a quota visits all of them, so the result is used for this time. */
+const clientsMs = 30_000
 const limitRemedy = 'raise the limit in the configuration and reload, or remove what its users no longer need'
 
 /** Alarms for the limits that clients share. */
 export class LimitAlarms {
   readonly #services: LimitServices
   readonly #increases = new Increases()
+  readonly #clients = new Map<Quota, { readonly text: string; readonly untilMs: number }>()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
     text: `other users reached limits ${counted(count, 'time')}, so requests were refused`,
@@ -30,12 +34,13 @@ export class LimitAlarms {
   *problems(nowMs: number): Generator<AlarmCause> {
     const { sessions, ledger, retained, cluster } = this.#services
     const { store } = sessions
+    for (const [quota, { untilMs }] of this.#clients) if (nowMs >= untilMs) this.#clients.delete(quota)
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
       const { key, used, limit } = quota
       if (used === 0 || used < limit * (key === diskKey ? diskFilling : nearlyFull)) continue
       const percent = limit > 0 ? Math.floor((100 * used) / limit) : 100
-      yield key === diskKey ? this.#diskFilling(percent) : nearlyReached(quota, percent)
+      yield key === diskKey ? this.#diskFilling(percent) : nearlyReached(quota, percent, this.#clientsText(quota))
     }
     // A refusal replaces the alarm for the same limit and owner that is only nearly reached.
     this.#refusals.add('retained', this.#increases.of(ledger, ledger.notRetained), (count) => ({
@@ -66,8 +71,19 @@ export class LimitAlarms {
       reason: key,
       names: { owner },
       remedy: limitRemedy,
-      text: `${owner} reached ${key} or a share of it ${counted(count, 'time')}, so requests were refused`,
+      text: `${owner} reached ${key} or a share of it ${counted(count, 'time')}, so requests were refused${this.#clientsText(quota)}`,
     }))
+  }
+
+  /** The end of an alarm's text, which names the largest clients if there are any. */
+  #clientsText(quota: Quota): string {
+    let known = this.#clients.get(quota)
+    if (known === undefined) {
+      const clients = largestClients(quota)
+      known = { text: clients === undefined ? '' : `; ${clients}`, untilMs: this.#services.sessions.now() + clientsMs }
+      this.#clients.set(quota, known)
+    }
+    return known.text
   }
 
   #diskFilling(percent: number): AlarmCause {
@@ -86,7 +102,7 @@ export class LimitAlarms {
   }
 }
 
-function nearlyReached(quota: Quota, percent: number): AlarmCause {
+function nearlyReached(quota: Quota, percent: number, clients: string): AlarmCause {
   const largest = quota.largest()
   const owner = largest && shortened(ownerText(largest.owner))
   return {
@@ -94,6 +110,6 @@ function nearlyReached(quota: Quota, percent: number): AlarmCause {
     reason: quota.key,
     remedy: limitRemedy,
     ...(owner !== undefined && { names: { owner } }),
-    text: `${quota.key} is ${percent}% used${owner === undefined ? '' : `, most of it by ${owner}`}`,
+    text: `${quota.key} is ${percent}% used${owner === undefined ? '' : `, most of it by ${owner}`}${clients}`,
   }
 }

@@ -9,7 +9,7 @@ import type { PrefixAccount } from '../../sessions/topic-accounts.ts'
 import { selectPage, shortKey } from '../pages.ts'
 
 export function accountOfNode(ledger: Ledger): NodeAccount {
-  const { published, refused, unmatched, matched, copies, delivered, lost, pending: queued } = ledger
+  const { published, refused, unmatched, matched, copies, delivered, lost, pending: queued, abandonedSessions } = ledger
   const deadLetters = letterField(totalOf(ledger.deadLetters))
   return {
     published,
@@ -21,6 +21,7 @@ export function accountOfNode(ledger: Ledger): NodeAccount {
     queued,
     ...deadLetters,
     dropped: withoutZeros(lost),
+    ...(abandonedSessions > 0 && { abandonedSessions }),
   }
 }
 

@@ -84,6 +84,11 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
     (f) => f.ledger.notRetained,
   ),
   counter(
+    'godwit_abandoned_sessions_removed_total',
+    'Sessions that were offline for over seven days, and were removed because a limit was reached.',
+    (f) => f.ledger.abandonedSessions,
+  ),
+  counter(
     'godwit_slowed_publishers_total',
     'How often a publisher was paused because it exceeded its rate.',
     (f) => f.broker.publishSlowed,

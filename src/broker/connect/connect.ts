@@ -147,7 +147,7 @@ export class ConnectHandshake {
     const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
     if ((store.stalled && mustRecord) || (store.full && isNew && expirySeconds > 0))
       return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
-    const noSpace = sessions.refuseSession(sessionId, client.username, packet.will)
+    const noSpace = sessions.refuseSession(sessionId, client.username, packet.will, expirySeconds === 0)
     if (noSpace !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noSpace))
     if (holder) {
       this.#parts.events.takenOver(holder, client.remote)

@@ -153,6 +153,7 @@ export class ConnectedPeers {
     const tenant = tenants.get(name)
     const session = this.#takenSession(peer, sessionId)
     const { limits } = tenant
+    if (session === undefined) this.#parts.sessions.charges.makeRoomInTenant(tenant, peer.username)
     let key: 'connections' | 'sessions'
     if (tenant.connections >= limits.connections && session?.connection === undefined) key = 'connections'
     else if (tenant.sessions >= limits.sessions && session === undefined) key = 'sessions'

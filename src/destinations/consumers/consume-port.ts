@@ -74,12 +74,12 @@ export class ConsumePort {
   #overLimit(peer: Peer, filter: string): MqttError | undefined {
     const { limits, sessions } = this.#parts
     const { feeds } = this.feedsOf(peer)
+    if (feeds.has(filter)) return undefined
     const why =
       feeds.size < limits.subscriptionsPerSession
-        ? (sessions.charges.tenantShares.subscriptionRefusal(peer.session!) ??
-          sessions.sessionQuota.refusal(peer.session!.owner, feedSize))
+        ? (sessions.charges.tenantShares.subscriptionRefusal(peer.session!, feeds.size) ?? this.#refuseFeeds(peer, 1))
         : 'limits.subscriptionsPerSession is reached'
-    return why === undefined || feeds.has(filter) ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
+    return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
   }
 
   /** A replaced feed stays in memory for a while. Without space, a peer can still repeat each subscription once, as after a reconnect. */
@@ -88,8 +88,13 @@ export class ConsumePort {
     const count = partition === undefined ? this.#destinations.partitions.countOf(destinationOf(filter)!.address) : 1
     const isCounted = count <= (own?.feeds.get(filter)?.size ?? 1)
     if (isCounted && (own === undefined || own.cancelled.size < Math.max(1, own.feeds.size))) return undefined
-    const why = this.#parts.sessions.sessionQuota.refuse(peer.session!.owner, feedSize * count)
+    const why = this.#refuseFeeds(peer, count)
     return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'godwit', why)
+  }
+
+  #refuseFeeds(peer: Peer, count: number): string | undefined {
+    const ofSession = feedSize * (this.#peers.get(peer)?.feeds.size ?? 0)
+    return this.#parts.sessions.sessionMemory.refuse(peer.session!.owner, true, feedSize * count, ofSession)
   }
 
   /** For a subscription that has passed `authorizeFilters`, perhaps on an earlier connection. @param filter with the tenant's prefix */
@@ -112,7 +117,7 @@ export class ConsumePort {
     this.unsubscribe(peer, filter)
     own.feeds.set(filter, feed)
     peer.session?.countFeeds?.(1)
-    this.#parts.sessions.sessionQuota.take(owner, feedSize)
+    this.#parts.sessions.sessionMemory.take(owner, true, feedSize)
     // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
     feed.open(opened, options.start === undefined ? before : undefined)
     this.#countGrowth(feed, 1)
@@ -155,11 +160,11 @@ export class ConsumePort {
   }
 
   #countGrowth({ request, size }: Feed, sizeBefore: number): void {
-    if (size > sizeBefore) this.#parts.sessions.sessionQuota.take(request.owner!, feedSize * (size - sizeBefore))
+    if (size > sizeBefore) this.#parts.sessions.sessionMemory.take(request.owner!, true, feedSize * (size - sizeBefore))
   }
 
   #uncount({ request, size }: Feed): void {
-    this.#parts.sessions.sessionQuota.release(request.owner!, feedSize * size)
+    this.#parts.sessions.sessionMemory.release(request.owner!, true, feedSize * size)
   }
 
   /** Waiting tasks and SUBACKs refer to feeds that have ended, so these count until both are done. */

@@ -32,7 +32,7 @@ const fixedBytes = 128
 const arrayBytes = 176
 /** The time, and the entry in the heap of expiries. */
 const expiryBytes = 40
-const stampBytes = 64
+export const stampBytes = 64
 
 /** A retained message in a form that takes little memory. `MessagePacker` converts it. */
 export class PackedRetained {
@@ -42,6 +42,8 @@ export class PackedRetained {
   serial = 0
   /** Whose quotas it uses in the retained store. Undefined: it is not counted. */
   owner: string | undefined = undefined
+  /** The session key of its publisher, for the quotas. The retained store sets it for a message that it restores. */
+  publisher: string | undefined = undefined
 
   constructor(
     /** Topic name. */
@@ -93,7 +95,9 @@ export class MessagePacker {
     if (properties !== undefined) writer.block(properties, 0, properties.length)
     if (publisher !== undefined) writer.text(publisher)
     const packed = this.end(source, payloadStart, payloadEnd)
-    return new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
+    const retained = new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
+    retained.publisher = publisher
+    return retained
   }
 
   /**
@@ -159,6 +163,18 @@ export class MessagePacker {
     if (owner !== undefined && owner !== anonymous) message.origin = { ...noOrigin, retainedOwner: owner }
     message.persistent = (flags & Flags.persistent) !== 0
     return message
+  }
+
+  /** Reads the session key of the publisher of a message that is not empty. */
+  publisherIn(packed: PackedMessage): string | undefined {
+    const isString = typeof packed === 'string'
+    if (isString) this.#makeSpace(packed.length)
+    const start = isString ? this.#used : 0
+    if (isString) this.#page.write(packed, start, 'latin1')
+    const reader = this.#reader.over(isString ? this.#page : packed, start, start + packed.length)
+    const flags = reader.u8()
+    if (flags & Flags.properties) reader.block()
+    return flags & Flags.publisher ? reader.text() : undefined
   }
 
   #makeSpace(bytes: number): void {

@@ -40,23 +40,25 @@ export const RecordType = {
   row: 13,
 } as const
 
-/** `SessionHead` on disk: its times are those of the store. Format 6 added `authName`, and format 7 `account`. */
-export interface HeadRecord extends Omit<SessionHead, 'endDueMs' | 'willDueMs'> {
+/** `SessionHead` on disk: its times are those of the store. Format 6 added `authName`, 7 `account`, and 11 the offline time. */
+export interface HeadRecord extends Omit<SessionHead, 'endDueMs' | 'willDueMs' | 'offlineSinceMs'> {
   readonly endDueStoreMs: number
   readonly willDueStoreMs: number
+  readonly offlineSinceStoreMs?: number | undefined
 }
 
-const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16, account: 32 } as const
+const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16, account: 32, offlineSince: 64 } as const
 const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16, left: 32 } as const
 
 export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: number): void {
-  const { username, will, authName, account } = head
+  const { username, will, authName, account, offlineSinceMs } = head
   // While a session is online, sent messages are not recorded.
   const sentTo = head.online ? undefined : head.sentTo
   const state = (head.online ? Has.online : 0) | (sentTo === undefined ? 0 : Has.sentTo)
   writer.varint(head.number)
   const names = (username === undefined ? 0 : Has.username) | (authName === undefined ? 0 : Has.authName)
-  writer.u8(names | (account === undefined ? 0 : Has.account) | (will ? Has.will : 0) | state)
+  const since = offlineSinceMs === undefined ? 0 : Has.offlineSince
+  writer.u8(names | (account === undefined ? 0 : Has.account) | (will ? Has.will : 0) | state | since)
   writer.text(head.clientId)
   writer.varint(head.epoch)
   writer.f64(head.expirySeconds)
@@ -67,6 +69,7 @@ export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: num
   if (sentTo !== undefined) writer.varint(sentTo)
   if (authName !== undefined) writer.text(authName)
   if (account !== undefined) writer.text(account)
+  if (offlineSinceMs !== undefined) writer.f64(offlineSinceMs + offsetMs)
 }
 
 /** @throws CorruptRecordError */
@@ -86,6 +89,7 @@ export function readHead(reader: RecordReader): HeadRecord {
     sentTo: has & Has.sentTo ? reader.varint() : undefined,
     authName: has & Has.authName ? reader.text() : undefined,
     account: has & Has.account ? reader.text() : undefined,
+    offlineSinceStoreMs: has & Has.offlineSince ? reader.f64() : undefined,
   }
 }
 

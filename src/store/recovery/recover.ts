@@ -42,6 +42,8 @@ export function* recover(options: DiskStoreOptions): Steps<RecoveredStore> {
   const stoppedMs = replay.lastMs - offsetMs
   const dirtySessions = new DirtySessions()
   for (const restored of replay.sessions.values()) {
+    // The next checkpoint stores the time that `offlineSinceOf` assumes, or each start would assume a later one.
+    if (replay.indexFormat < offlineTimeFormat) restored.tracked.headChanged = true
     track(restored, dirtySessions)
     if (!restored.head.online) continue
     // Records that the session went offline with the old process, because later records have later times.
@@ -164,12 +166,23 @@ function sessionOf(restored: SessionBuilder, stoppedMs: number, offsetMs: number
         : Infinity
       : head.willDueStoreMs - offsetMs,
     online: false,
+    offlineSinceMs: online ? stoppedMs : offlineSinceOf(head, stoppedMs, offsetMs),
     // Any message of a session that was online may have been sent.
     sentTo: online ? queue.next : sentTo,
     subscriptions,
     incoming: [...incoming],
     queue,
   }
+}
+
+/** The first store format that records since when a session is offline. */
+const offlineTimeFormat = 11
+
+/** Without a recorded time or an end, a session is only known to have been offline since the last stop. */
+function offlineSinceOf(head: SessionBuilder['head'], stoppedMs: number, offsetMs: number): number {
+  const { offlineSinceStoreMs, endDueStoreMs, expirySeconds } = head
+  if (offlineSinceStoreMs !== undefined) return offlineSinceStoreMs - offsetMs
+  return expirySeconds === Infinity ? stoppedMs : endDueStoreMs - offsetMs - expirySeconds * 1000
 }
 
 function track({ tracked, head, queue }: SessionBuilder, dirtySessions: DirtySessions): void {

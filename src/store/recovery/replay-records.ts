@@ -76,6 +76,8 @@ export class RecordReplay implements WalVisitor {
   readonly losses: LogLosses
   /** Recipients that were written to each segment, by its first lsn. */
   readonly references = new Map<Lsn, number>()
+  /** The format in which the last checkpoint was written. */
+  indexFormat: number = format
   replayFrom: Lsn = 0
   /** The next record of the log needs at least this lsn, because the index refers to lower ones. */
   floor: Lsn = 0
@@ -174,6 +176,7 @@ export class RecordReplay implements WalVisitor {
   loadMeta(meta: Meta): void {
     if (meta.format > format)
       throw new StoreFormatError(`the store has format ${meta.format}, and this version reads up to ${format}`)
+    this.indexFormat = meta.format
     this.replayFrom = meta.replayFrom
     this.floor = Math.max(this.floor, meta.replayFrom)
     this.nextNumber = Math.max(this.nextNumber, meta.nextNumber)

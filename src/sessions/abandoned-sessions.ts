@@ -1,0 +1,121 @@
+import { type Quota, tenantOfOwner } from '../store/quotas.ts'
+import type { Overflow } from './outbox-context.ts'
+import type { Session } from './session.ts'
+import type { TimingWheel } from './wheel.ts'
+
+/** A session that has been offline for longer is abandoned. */
+export const abandonedSeconds = 7 * 24 * 3600
+/** A search visits all sessions, so its result is used for this time. */
+const searchSeconds = 60
+
+/** A limit in which sessions take space. */
+export interface SessionTotal {
+  /** Its key in the configuration. */
+  readonly key: string
+  useOf(session: Session): number
+}
+
+/** Who uses how much of a total that is too full for a request. Each figure includes the one before it. */
+export interface Demand {
+  readonly owner: string
+  readonly ofSession: number
+  readonly ofOwner: number
+  readonly ofTenant: number
+  readonly used: number
+  readonly limit: number
+}
+
+interface AbandonedParts {
+  readonly limits: { readonly overflow: Overflow }
+  readonly wheel: TimingWheel
+  /** Monotonic seconds. */
+  readonly seconds: number
+  values(): Iterable<Session>
+  /** False: the session has ended, is about to end, or is moving to another node. */
+  isRemovable(session: Session): boolean
+  /** Frees the shares of a session at once, and ends it at the next tick. @param key of the limit that it gives way in */
+  remove(session: Session, key: string): void
+}
+
+/** The scope of all sessions. Any other scope is an owner or the name of a tenant. */
+const everybody = ''
+
+/**
+ * Removes abandoned sessions when a total has no room for a request, the oldest first. Only sessions that use the total are
+ * removed, and only if the client that asks is not the cause (see `scopeOf`).
+ */
+export class AbandonedSessions {
+  readonly #parts: AbandonedParts
+  /** The result of the last search, the oldest last. Undefined: it is out of date. */
+  #found: Session[] | undefined = undefined
+  /** The parts of `#found` that are left for each total and scope. */
+  readonly #candidates = new Map<SessionTotal, Map<string, Session[]>>()
+
+  constructor(parts: AbandonedParts) {
+    this.#parts = parts
+  }
+
+  /** Lets abandoned sessions give way in a quota. */
+  giveWayIn(quota: Quota, useOf: SessionTotal['useOf']): void {
+    const total: SessionTotal = { key: quota.key, useOf }
+    quota.makeRoom = (owner, ofSession) => {
+      if (!this.#hasAny()) return false
+      const { used, limit } = quota
+      const demand = { owner, ofSession, ofOwner: quota.of(owner), ofTenant: quota.ofTenant(owner), used, limit }
+      return this.removeOne(total, demand) !== undefined
+    }
+  }
+
+  /** @returns the session that was removed; undefined: none may give way */
+  removeOne(total: SessionTotal, demand: Demand): Session | undefined {
+    const scope = this.#hasAny() ? scopeOf(demand) : undefined
+    if (scope === undefined) return undefined
+    const candidates = this.#candidatesOf(total, scope)
+    for (let session = candidates.pop(); session !== undefined; session = candidates.pop()) {
+      if (!this.#isAbandoned(session) || total.useOf(session) === 0) continue
+      this.#parts.remove(session, total.key)
+      return session
+    }
+    return undefined
+  }
+
+  #hasAny(): boolean {
+    return this.#parts.limits.overflow !== 'reject' && (this.#found ??= this.#search()).length > 0
+  }
+
+  #search(): Session[] {
+    const { wheel, seconds } = this.#parts
+    wheel.at((seconds + searchSeconds) * 1000, () => {
+      this.#found = undefined
+      this.#candidates.clear()
+    })
+    const found: Session[] = []
+    for (const session of this.#parts.values()) if (this.#isAbandoned(session)) found.push(session)
+    // Sessions of the same second stay in the order of their creation.
+    return found.sort((a, b) => a.sinceSeconds - b.sinceSeconds).reverse()
+  }
+
+  #candidatesOf(total: SessionTotal, scope: string): Session[] {
+    const byScope = this.#candidates.get(total) ?? new Map<string, Session[]>()
+    const isInScope = ({ owner, tenant }: Session): boolean =>
+      scope === everybody || scope === owner || scope === tenant?.name
+    const candidates = byScope.get(scope) ?? this.#found!.filter(isInScope)
+    this.#candidates.set(total, byScope.set(scope, candidates))
+    return candidates
+  }
+
+  #isAbandoned(session: Session): boolean {
+    const isOld = this.#parts.seconds - session.sinceSeconds > abandonedSeconds
+    return isOld && !session.online && this.#parts.isRemovable(session)
+  }
+}
+
+/**
+ * Whose sessions give way. A session, user or tenant that has filled the total itself must not cost the others their sessions, so
+ * each wider scope applies only if it uses more than the narrower one. Undefined: the session that asks is the cause.
+ */
+function scopeOf({ owner, ofSession, ofOwner, ofTenant, used, limit }: Demand): string | undefined {
+  if (used - ofTenant > limit / 2) return everybody
+  if (ofTenant - ofOwner > ofOwner) return tenantOfOwner(owner)
+  return ofOwner - ofSession > ofSession ? owner : undefined
+}

@@ -1,0 +1,29 @@
+import { createHash } from 'node:crypto'
+import { expect, test } from 'vitest'
+import { largestClients } from '../../../src/admin/alarms/largest-clients.ts'
+import { sessionKey } from '../../../src/sessions/client-key.ts'
+
+type Use = readonly [key: string, amount: number]
+
+const hex = (at: number): string => createHash('sha1').update(String(at)).digest('hex').slice(0, 12)
+const many = (count: number, idOf: (at: number) => string, amount = 1): Use[] =>
+  Array.from({ length: count }, (_, at) => [idOf(at), amount])
+const fleet = many(100, (at) => `meter-${at}`)
+
+test.each<[string, Use[], string | undefined]>([
+  ['one client', [...fleet, ['culprit', 900]], 'client "culprit" accounts for 90% of the use'],
+  ['one client of a fleet', [...fleet, ['meter-x', 900]], 'client "meter-x" accounts for 90% of the use'],
+  ['random ends', [...fleet, ...many(900, (at) => `app-${hex(at)}`)], 'the clients "app-*" account for 90% of the use'],
+  [
+    'more clients than the sample has',
+    [...many(5000, (at) => `meter-${at}`), ...many(15_000, (at) => `mqttjs_${hex(at)}`)],
+    'the clients "mqttjs_*" account for 75% of the use',
+  ],
+  ['a client of a tenant', [[sessionKey('north', undefined, 'pump'), 5]], 'client "pump" accounts for 100% of the use'],
+  ['an id with quotes', [['a"\nb', 5]], 'client "a\\"\\nb" accounts for 100% of the use'],
+  ['wholly random ids', many(1000, hex), undefined],
+  ['no clients', [], undefined],
+])('%s', (_, uses, text) => {
+  const used = uses.reduce((sum, [, amount]) => sum + amount, 0)
+  expect(largestClients({ used, visitClients: (visit) => uses.forEach((use) => visit(...use)) })).toBe(text)
+})
