@@ -1,9 +1,11 @@
+import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import type { Limits } from '../../src/limits/limits.ts'
 import { abandonedSeconds } from '../../src/sessions/abandoned-sessions.ts'
 import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { SessionOptions } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
+import { machinesOf, startAll } from '../store/golden/whole-state.ts'
 
 const dayMs = 86_400_000
 const endless = { clean: false, version: 4 } as const
@@ -141,4 +143,29 @@ test('full queues of offline sessions leave room for the queue of a clean sessio
   cluster.publish(publisher, 'meter/1', names('', 25))
   const { pending, losses } = cluster.machine('a').broker.sessions.get('backend')!
   expect([pending, losses]).toEqual([25, undefined])
+})
+
+describe('in a golden store', () => {
+  function open(format: number) {
+    const folder = fileURLToPath(new URL(`../store/golden/format-${format}`, import.meta.url))
+    const cluster = machinesOf([folder], { keeps: { checkpointBytes: 1 } })
+    const offlineSeconds = (): number => {
+      const { sessions } = cluster.machine('a').broker
+      return sessions.seconds - sessions.get('sensor-ü')!.sinceSeconds
+    }
+    return { cluster, offlineSeconds }
+  }
+
+  test.each([10, 11])('the offline time of an endless session of format %i grows across restarts', (format) => {
+    const { cluster, offlineSeconds } = open(format)
+    startAll(cluster)
+    const before = offlineSeconds()
+    for (let day = 0; day < 3; day++) {
+      cluster.run(6000)
+      cluster.crash('a')
+      cluster.time.setMs += dayMs
+      startAll(cluster)
+    }
+    expect((offlineSeconds() - before) / 86_400).toBeCloseTo(3, 2)
+  })
 })

@@ -51,6 +51,13 @@ export class LimitAlarms {
         ? remedies.diskFull
         : 'raise the limit that godwit events --type limit names, or delete retained messages (godwit retained rm)',
     }))
+    this.#refusals.add('abandoned', this.#increases.of(sessions.abandoned, ledger.abandonedSessions), (count) => ({
+      alarm: 'limit',
+      reason: 'sessions-removed',
+      text: `${counted(count, 'abandoned session')} removed, because a limit was reached`,
+      remedy:
+        'raise the limit that godwit events --type session-removed names, or correct the clients that leave sessions',
+    }))
     const dropped = this.#increases.of(retained, retained.droppedTombstones)
     this.#refusals.add('tombstones', cluster.retained.hasAllOf(0) ? 0 : dropped, (count) => ({
       alarm: 'limit',

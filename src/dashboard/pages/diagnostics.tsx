@@ -61,9 +61,10 @@ export function Diagnostics({ query }: PageProps): VNode {
               'dropped',
               'dead-letter',
               'limit',
+              'session-removed',
               'warning',
             ]}
-            labels={{ 'taken-over': 'taken over' }}
+            labels={{ 'taken-over': 'taken over', 'session-removed': 'session removed' }}
           />
           <Field label="Client id" name="client" />
         </Form>
