@@ -21,7 +21,7 @@ export interface Consumer {
   /** It can take a message now. When that becomes true again, it calls `Attachment.wake`. */
   readonly ready: boolean
   /** Whether there is memory for a message of `largeMessageBytes` or more. After false, it is not `ready` until there is. */
-  admitsLarge?(): boolean
+  admitsLarge?(bytes: number): boolean
   /** The message is valid during the call. The call must not settle it, except by its result. */
   take(message: Message, ticket: Ticket): Outcome | undefined
   /** It reads alone, and needs no acknowledgements and no changes of the packets. */

@@ -25,8 +25,8 @@ export class AnswerMemory {
   /** Set while a Fetch is open. */
   #onReserved: (() => void) | undefined = undefined
   #reservedBytes = 0
-  /** What is reserved when its turn comes. */
-  #wantedBytes = 0
+  /** Where `#reservedBytes` count. */
+  #reservedLine: MemoryAccount['line']
   #answeredMs = 0
   #progress = 0
   #progressMs: number
@@ -35,16 +35,17 @@ export class AnswerMemory {
     this.#peer = peer
     this.#now = now
     this.#progressMs = now()
-    this.#account = new MemoryAccount(sessions.messageMemory, owner, () => {
-      this.#grant(this.#wantedBytes)
+    this.#account = new MemoryAccount(sessions.messageMemory, owner, (bytes) => {
+      this.#grant(bytes)
       this.#onReserved?.()
     })
+    this.#reservedLine = this.#account.line
   }
 
   /** Whether it has memory that other consumers wait for. */
   get delaysOthers(): boolean {
-    const { memory, owner, isHolding } = this.#account
-    return (isHolding || this.#reservedBytes > 0) && memory.isContendedBy(owner)
+    const { memory, line, heldBytes } = this.#account
+    return heldBytes + this.#reservedBytes > 0 && memory.isContendedBy(line)
   }
 
   /** @param onReserved called when a `reserve` that has failed would succeed */
@@ -52,9 +53,7 @@ export class AnswerMemory {
     this.#onReserved = onReserved
   }
 
-  /** @param bytes of its records. A consumer that gets a large answer has had its turn */
-  endFetch(bytes: number): void {
-    if (bytes >= largeMessageBytes) this.#leaveLine()
+  endFetch(): void {
     this.#onReserved = undefined
     this.#answeredMs = this.#now()
   }
@@ -62,9 +61,8 @@ export class AnswerMemory {
   /** Whether the next answer may have this size. After false, the consumer waits in line. */
   reserve(bytes: number): boolean {
     if (bytes < largeMessageBytes || bytes <= this.#reservedBytes) return true
-    const isAdmitted = this.#account.admits()
+    const isAdmitted = this.#account.admits(bytes)
     if (isAdmitted) this.#grant(bytes)
-    else this.#wantedBytes = Math.max(this.#wantedBytes, bytes)
     return isAdmitted
   }
 
@@ -90,7 +88,7 @@ export class AnswerMemory {
   tick(nowMs: number): void {
     const peer = this.#peer
     if (this.#onReserved === undefined && nowMs >= this.#answeredMs + nextFetchMs) {
-      this.#leaveLine()
+      this.#account.stopWaiting()
       this.keepOnly(0)
     }
     const progress = progressOf(peer)
@@ -104,23 +102,21 @@ export class AnswerMemory {
   }
 
   close(): void {
-    this.#leaveLine()
-    this.keepOnly(0)
     this.#account.close()
+    this.keepOnly(0)
   }
 
   #grant(bytes: number): void {
-    this.#leaveLine()
-    this.#setReserved(Math.max(bytes, this.#reservedBytes))
-  }
-
-  #leaveLine(): void {
-    this.#account.memory.stopWaiting(this.#account)
-    this.#wantedBytes = 0
+    if (bytes > this.#reservedBytes) this.#setReserved(bytes)
+    // A larger reservation stays in its own line.
+    else this.#account.line = this.#reservedLine
   }
 
   #setReserved(bytes: number): void {
-    this.#account.memory.count(this.#account.owner, bytes - this.#reservedBytes)
+    const { memory, line } = this.#account
+    memory.count(this.#reservedLine, -this.#reservedBytes)
+    memory.count(line, bytes)
+    this.#reservedLine = line
     this.#reservedBytes = bytes
   }
 }

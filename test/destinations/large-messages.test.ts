@@ -16,7 +16,7 @@ test('an owner leaves half of the room to others, and its recipients take turns'
     accounts[at]!.holdCopy(1, 1)
   }
   const accounts = ['a', 'a', 'a', 'a', 'a', 'b'].map((owner, at) => new MemoryAccount(room, owner, () => send(at)))
-  for (const [at, account] of accounts.entries()) if (account.admits()) send(at)
+  for (const [at, account] of accounts.entries()) if (account.admits(1)) send(at)
   expect(served).toEqual([0, 1, 5])
   accounts[2]!.close()
   accounts[0]!.reached(1)
@@ -128,8 +128,9 @@ test('the buffers of sent messages are collected only near the memory limit', ()
   const use = { residentBytes: 2 ** 26, usefulBytes: 0, heapShare: 0 }
   const gauge = { read: () => use, collect: vi.fn<() => void>() }
   const { messageMemory } = new InProcessBroker({ memory: { limitBytes: 2 ** 28, gauge } }).broker.sessions
+  const { line } = new MemoryAccount(messageMemory, 'a', () => {})
   for (const collections of [0, 2]) {
-    for (const _ of numbers(0, 64)) messageMemory.release(messageMemory.take('a', 2 ** 20))
+    for (const _ of numbers(0, 64)) messageMemory.release(messageMemory.take(line, 2 ** 20))
     expect(gauge.collect).toHaveBeenCalledTimes(collections)
     use.residentBytes *= 2
   }

@@ -79,7 +79,7 @@ test('a consumer keeps its turn from one fetch to the next, and reads small reco
   const [later] = stall(1, 60_000)
   resume(holder!)
   cluster.run(100)
-  expect([first(), isAnswered(later!)]).toEqual([[0, 16], false])
+  expect([first(), isAnswered(later!)]).toEqual([[0, 100], false])
   const second = ask(client, ['large', 'small'])
   cluster.run(100)
   expect([second()?.[0], isAnswered(later!)]).toEqual([1, true])

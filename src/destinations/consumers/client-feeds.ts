@@ -24,8 +24,8 @@ export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate'
 export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   /** SUBACK was sent. */
   isStarted = false
-  /** A large message has found no space, and none was sent since. */
-  #needsSpace = false
+  /** The size of a large message that has found no space, if none was sent since; else 0. */
+  #neededBytes = 0
   selects: ((message: Message) => boolean) | undefined = undefined
   /** Gives the message as the client gets it, or undefined if it must not get it. */
   adapt: ((message: Message) => Message | undefined) | undefined = undefined
@@ -39,12 +39,14 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   ) {}
 
   get ready(): boolean {
-    return this.isStarted && this.feeds.canSend(this) && (!this.#needsSpace || this.admitsLarge())
+    return (
+      this.isStarted && this.feeds.canSend(this) && (this.#neededBytes === 0 || this.admitsLarge(this.#neededBytes))
+    )
   }
 
-  admitsLarge(): boolean {
-    const hasSpace = this.feeds.admitsLarge()
-    this.#needsSpace ||= !hasSpace
+  admitsLarge(bytes: number): boolean {
+    const hasSpace = this.feeds.admitsLarge(bytes)
+    if (!hasSpace) this.#neededBytes = bytes
     return hasSpace
   }
 
@@ -57,7 +59,7 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
   }
 
   send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
-    this.#needsSpace = false
+    this.#neededBytes = 0
     return this.feeds.send(message, this, ticket, link)
   }
 
@@ -106,8 +108,8 @@ export class ClientFeeds {
     return hasSpace && !this.#client.sender.congested && !this.#isClosing
   }
 
-  admitsLarge(): boolean {
-    return this.#session.admitsLarge(() => {
+  admitsLarge(bytes: number): boolean {
+    return this.#session.admitsLarge(bytes, () => {
       this.#session.pump()
       this.wake()
     })

@@ -364,8 +364,8 @@ export class FeedLink implements Consumer {
     return undefined
   }
 
-  admitsLarge(): boolean {
-    if (this.target.admitsLarge?.() !== false) return true
+  admitsLarge(bytes: number): boolean {
+    if (this.target.admitsLarge?.(bytes) !== false) return true
     this.turns.wait(this)
     return false
   }

@@ -85,8 +85,8 @@ export class CheckedTarget implements FeedTarget {
     return result === 'settled' ? Outcome.acknowledged : undefined
   }
 
-  admitsLarge(): boolean {
-    if (this.consumer.admitsLarge?.() !== false) return true
+  admitsLarge(bytes: number): boolean {
+    if (this.consumer.admitsLarge?.(bytes) !== false) return true
     this.feeds.isAwaited = true
     return false
   }

@@ -58,7 +58,7 @@ export class Member {
   }
 
   hasSpaceFor(bytes: number): boolean {
-    return bytes < largeMessageBytes || this.consumer.admitsLarge?.() !== false
+    return bytes < largeMessageBytes || this.consumer.admitsLarge?.(bytes) !== false
   }
 
   /** Its messages in flight, the oldest first. */

@@ -128,8 +128,8 @@ class RemoteConsumer implements Consumer {
   /** Among the consumers of a client, the one with the lowest turn gets free space first. */
   lastTurn = 0
   account: MemoryAccount | undefined = undefined
-  /** A large message has found no space, and none was sent since. */
-  #needsSpace = false
+  /** The size of a large message that has found no space, if none was sent since; else 0. */
+  #neededBytes = 0
   readonly #unsettled = new Map<number, { readonly ticket: Ticket; readonly bytes: number }>()
   #tag = 0
   #bytes = 0
@@ -149,13 +149,18 @@ class RemoteConsumer implements Consumer {
     const { node, isFull, isReduced } = this.client
     if (isFull) node.waiting.add(this.client)
     const hasSpace = size < this.request.prefetch && this.#bytes < consumerBytes && !isReduced
-    return this.#isAttached && !isFull && (size === 0 || hasSpace) && (!this.#needsSpace || this.admitsLarge())
+    return (
+      this.#isAttached &&
+      !isFull &&
+      (size === 0 || hasSpace) &&
+      (this.#neededBytes === 0 || this.admitsLarge(this.#neededBytes))
+    )
   }
 
-  admitsLarge(): boolean {
+  admitsLarge(bytes: number): boolean {
     this.account ??= new MemoryAccount(this.client.node.memory, this.client.owner, () => this.attachment?.wake())
-    const hasSpace = this.account.admits()
-    this.#needsSpace ||= !hasSpace
+    const hasSpace = this.account.admits(bytes)
+    if (!hasSpace) this.#neededBytes = bytes
     return hasSpace
   }
 
@@ -179,7 +184,7 @@ class RemoteConsumer implements Consumer {
     const bytes = message.bytes + deliveryBytes
     this.#unsettled.set(tag, { ticket, bytes })
     this.#count(bytes)
-    this.#needsSpace = false
+    this.#neededBytes = 0
     if (message.bytes >= largeMessageBytes) this.account?.holdCopy(bytes, tag)
     this.lastTurn = ++this.client.turns
     this.send(Frame.deliver, (writer) => {

@@ -171,7 +171,9 @@ class RemoteAttachment implements Attachment {
 
   #isReady({ bytes }: Message): boolean {
     const { consumer } = this.options
-    return this.#isCancelled || (consumer.ready && (bytes < largeMessageBytes || consumer.admitsLarge?.() !== false))
+    return (
+      this.#isCancelled || (consumer.ready && (bytes < largeMessageBytes || consumer.admitsLarge?.(bytes) !== false))
+    )
   }
 
   #passToConsumer(ticket: RemoteTicket, message: Message): void {

@@ -336,7 +336,7 @@ class OpenFetch implements PositionHolder {
 
   #close(): void {
     this.#open.delete(this)
-    this.#memory.endFetch(this.#bytes)
+    this.#memory.endFetch()
     for (const { stream } of this.#cursors) stream.outputs.readers.delete(this)
   }
 }

@@ -17,9 +17,10 @@ export class HookMemory {
   admit(peer: Peer, then: () => void): void {
     if (!this.#parts.hooks.authorizePublish) return then()
     const wait = (done: () => void): void => {
-      const account = new MemoryAccount(this.#space, peer.session!.owner, done)
+      const account = new MemoryAccount(this.#space, peer.session!.owner, () => done())
       this.#accounts.set(peer, account)
-      if (account.admits()) done()
+      // The size is known only when the batch is decoded.
+      if (account.admits(0)) done()
     }
     holdWhileConnected<void>(peer, wait, then)
   }
