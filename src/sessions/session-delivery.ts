@@ -230,11 +230,17 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     else this.#pumpIfBehind()
   }
 
-  /** Whether there is memory for a large message from the disk. @param onAvailable replaces `pump` as what follows false */
-  admitsLarge(onAvailable?: () => void): boolean {
+  /**
+   * Whether there is memory for a large message from the disk.
+   * @param bytes by default, those of the next message in the queue
+   * @param onAvailable replaces `pump` as what follows false
+   */
+  admitsLarge(bytes?: number, onAvailable?: () => void): boolean {
     this.#memoryAccount ??= new MemoryAccount(this.context.messageMemory, this.owner, () => this.pump())
     if (onAvailable !== undefined) this.#memoryAccount.onAvailable = onAvailable
-    return this.#memoryAccount.admits()
+    if (bytes !== undefined) return this.#memoryAccount.admits(bytes)
+    const { nextBytes, bytes: queuedBytes } = this.outbox!
+    return this.#memoryAccount.admits(nextBytes, queuedBytes - nextBytes)
   }
 
   /** Counts a message that was admitted, until the socket has taken it. */
@@ -295,7 +301,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.#fetchingLsn !== 0) return
     this.#fetchingLsn = lsn
     const { store, messageMemory } = this.context
-    const reserved = outbox.nextBytes < largeMessageBytes ? undefined : messageMemory.take(this.owner, outbox.nextBytes)
+    const line = outbox.nextBytes < largeMessageBytes ? undefined : this.#memoryAccount?.line
+    const reserved = line && messageMemory.take(line, outbox.nextBytes)
     store.fetch(lsn, (found) => {
       if (reserved) messageMemory.release(reserved)
       this.#fetchingLsn = 0
