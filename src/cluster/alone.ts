@@ -28,6 +28,7 @@ export const alone: Cluster = {
   handover: {
     began() {},
     ended() {},
+    isHidden: () => false,
     awaitsMerge: () => false,
     creationIdOf: () => undefined,
     sessionsElsewhere: () => ({ creationIds: [], known: 'all' }),
