@@ -43,6 +43,10 @@ import { MqttHandler } from './mqtt-handler.ts'
 import { remedies } from '../message/remedies.ts'
 import { finish, type Steps } from '../util/steps.ts'
 
+/** An ended session with more subscriptions leaves the tree over several turns. */
+const maxRemovedAtOnce = 10_000
+const removedPerTurn = 1024
+
 /** A message that the host program publishes. */
 export interface OwnMessage {
   readonly topic: string
@@ -83,6 +87,7 @@ export class Broker implements BrokerSide {
   readonly #startedMs: number
   #lastTickMs: number
   #sysDueMs: number
+  #isStopped = false
 
   constructor(options: BrokerCoreOptions) {
     this.#options = options
@@ -183,9 +188,31 @@ export class Broker implements BrokerSide {
 
   /** A session has ended: removes its subscriptions. */
   #ended(session: Session): void {
-    for (const filter of session.subscriptions.keys()) this.tree.unsubscribe(session, parseFilter(filter))
+    const { subscriptions } = session
+    const { handover } = this.parts.cluster
+    // The cluster must still know that a session is hidden when its subscriptions are removed.
+    if (subscriptions.size <= maxRemovedAtOnce || handover.isHidden(session)) {
+      for (const filter of subscriptions.keys()) this.tree.unsubscribe(session, parseFilter(filter))
+    } else {
+      // A group would select the session for its messages, so it leaves its groups at once.
+      for (const group of this.tree.groups())
+        if (group.has(session)) this.tree.unsubscribe(session, parseFilter(group.name))
+      this.tree.retire(session)
+      this.#unsubscribeGradually(session, subscriptions.keys())
+    }
     session.unsubscribeAll()
-    this.parts.cluster.handover.ended(session)
+    handover.ended(session)
+  }
+
+  #unsubscribeGradually(session: Session, filters: Iterator<string>): void {
+    this.parts.clock.endOfTurn(() => {
+      for (let count = 0; count < removedPerTurn; count++) {
+        const next = filters.next()
+        if (next.done === true || this.#isStopped) return
+        this.tree.unsubscribe(session, parseFilter(next.value))
+      }
+      this.#unsubscribeGradually(session, filters)
+    })
   }
 
   // ── messages of the host program and of other nodes ────────────────────────────────────────────────────────────
@@ -366,6 +393,7 @@ export class Broker implements BrokerSide {
   /** Stops the ticks. The caller closes the streams. */
   stop(): void {
     this.peers.stop()
+    this.#isStopped = true
     this.#stopTicking()
     this.destinations.stop()
     this.parts.absentDestinations.stop()

@@ -237,6 +237,8 @@ export interface Cluster {
     /** A session has begun on this node, or was restored. */
     began(session: Session): void
     ended(session: Session): void
+    /** The other nodes are not told of its subscriptions. False after `ended`. */
+    isHidden(session: Session): boolean
     /** Another node has a different persistent session of this client. */
     awaitsMerge(session: Session): boolean
     /** Tells a session from others with its client id, and stays when it moves. Undefined without a cluster. */

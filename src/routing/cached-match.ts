@@ -66,6 +66,11 @@ export class SubscriptionChanges {
     this.#stamps[hasWildcard ? bucket : wholeBucket(whole)] = ++this.version
   }
 
+  /** Makes all matches outdated. */
+  addAll(): void {
+    this.#stamps[anyTopicBucket] = ++this.version
+  }
+
   /** Whether a filter that matches the topic in `path` may have changed after `version`. */
   changedSince(version: number, path: TopicPath): boolean {
     if (this.#stamps[anyTopicBucket]! > version) return true

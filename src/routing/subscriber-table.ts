@@ -3,6 +3,8 @@ import { isPlain, type Merger, type Subscriber, plainGrantCount } from './delive
 /** A subscriber with at least one subscription. */
 export class SubscriberSlot<S extends Subscriber, D extends Merger> {
   subscriptions = 0
+  /** See `SubscriptionTree.retire`. */
+  isRetired = false
   // Used while a match is computed: the last match that included the subscriber, the index of its delivery there,
   // its first grant, and whether further grants were merged into the delivery.
   lastMatch = 0

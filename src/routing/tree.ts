@@ -131,6 +131,15 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     return removed
   }
 
+  /** No later match has the subscriber, except in its groups. So the caller can take its time to unsubscribe it. */
+  retire(subscriber: S): void {
+    const slot = this.#subscribers.find(subscriber)
+    if (slot === undefined) return
+    slot.isRetired = true
+    this.#lastMerged = undefined
+    this.#changes.addAll()
+  }
+
   /** The groups of all shared subscriptions. */
   *groups(): Generator<SharedGroup<S>, void> {
     for (const group of this.#groups) if (group !== undefined) yield group
@@ -249,6 +258,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** Merges a matching subscription into the subscriber's delivery. */
   #merge(deliveries: (D & Merger)[], slot: SubscriberSlot<S, D & Merger>, grant: number, match: number): void {
+    if (slot.isRetired) return
     if (slot.lastMatch !== match) {
       slot.lastMatch = match
       slot.deliveryIndex = deliveries.length

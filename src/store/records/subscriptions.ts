@@ -76,7 +76,12 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
     this.#size = 0
   }
 
-  *keys(): Generator<string, void, void> {
+  /** With more than `maxPacked` subscriptions, `clear` does not affect the iterator. */
+  keys(): IterableIterator<string> {
+    return this.#many?.keys() ?? this.#packedKeys()
+  }
+
+  *#packedKeys(): Generator<string, void, void> {
     for (const [filter] of this) yield filter
   }
 
