@@ -39,6 +39,10 @@ const summary = z.object({
   queued: counted.describe('Messages that were not sent yet.'),
   inflight: counted.describe('Messages that were sent and not acknowledged.'),
   bytes: counted.describe('Bytes of all these messages.'),
+  // Nodes of earlier releases do not send these.
+  unsentBytes: counted.optional().describe('Data that waits for the socket, including messages with QoS 0.'),
+  sessionBytes: counted.optional().describe('Memory of the session itself, with its subscriptions and will.'),
+  totalBytes: counted.optional().describe('The sum of `bytes`, `unsentBytes` and `sessionBytes`.'),
 })
 
 const qos = z.union([z.literal(0), z.literal(1), z.literal(2)])
@@ -54,6 +58,11 @@ export const subscriptionFields = {
     .describe('The user properties that a property filter asks for.'),
 }
 
+export const omittedFilters = z
+  .object({ filters: counted, listedBy: z.string().describe('The route that lists all subscriptions.') })
+  .exactOptional()
+  .describe('Present if `filters` is incomplete.')
+
 const details = summary.extend({
   expirySeconds: z.number().nullable().describe('Time that the session is kept after a disconnect; null: forever.'),
   connection: z
@@ -66,7 +75,8 @@ const details = summary.extend({
     })
     .exactOptional(),
   will: z.object({ topic: z.string(), qos, retain: z.boolean(), delaySeconds: z.number() }).exactOptional(),
-  filters: z.array(z.object(subscriptionFields)),
+  filters: z.array(z.object(subscriptionFields)).describe('The oldest subscriptions: up to 10,000, or about 1 MiB.'),
+  omitted: omittedFilters,
   limits: z.object({
     queueMessages: z.number(),
     queueBytes: z.number(),
@@ -122,7 +132,7 @@ export const sessionContract = contractOf(paths.sessions, () => ({
     scope: 'read',
     query: {
       ...filterFields(z.coerce.number().int().min(0)),
-      sort: z.enum(sessionOrders).default('client'),
+      sort: z.enum(sessionOrders).default('client').describe('`bytes` sorts by `totalBytes`.'),
       descending: z.stringbool().default(false),
       ...naturalQuery,
     },

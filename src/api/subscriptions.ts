@@ -3,7 +3,7 @@ import { int } from './fields.ts'
 import { listOf, naturalQuery, type PageRequest } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
-import { subscriptionFields } from './sessions.ts'
+import { omittedFilters, subscriptionFields } from './sessions.ts'
 
 const subscriber = { client: z.string().describe('Client id.'), node: z.string(), tenant: z.string().optional() }
 const tenant = z.string().optional()
@@ -30,7 +30,8 @@ export const subscriptionContract = contractOf(paths.subscriptions, () => ({
       qos: subscriptionFields.qos.describe('Highest QoS with which it gets messages.'),
       retainAsPublished: z.boolean(),
       subscriptionIds: z.array(int),
-      filters: z.array(z.string()).describe('The matching filters.'),
+      filters: z.array(z.string()).describe('The matching filters, up to 100.'),
+      omitted: omittedFilters,
       allowed: z.boolean().describe('Whether the permissions allow the delivery.'),
       next: z
         .boolean()

@@ -1,6 +1,6 @@
 import type { CredentialSource, Identity, IdentityReview } from '../access/identity.ts'
 import type { Holder } from '../access/rules/permissions.ts'
-import { itemsPerStep, type Steps } from '../util/steps.ts'
+import { itemsPerStep, type Steps, visitInSteps } from '../util/steps.ts'
 import type { AccessEffects } from '../access/stored-access.ts'
 import { attempt } from '../util/attempt.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
@@ -55,7 +55,7 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
     if (++steps % itemsPerStep === 0) yield
     // The cluster's own sessions begin with a zero character.
     if (session.clientId.startsWith('\0') || toDisconnect.has(session.connection as Peer)) continue
-    const refused = attempt(() => refusedSubscriptions(session, permissions)) ?? session.subscriptions.size
+    const refused = yield* refusedSubscriptions(session, permissions)
     subscriptions += refused
     if (refused > 0 && restricted.length < maxListedClients) restricted.push(clientIdOf(session.clientId))
   }
@@ -78,17 +78,20 @@ function nextIdentity(client: Peer, parts: ReloadEffectParts, next: NextAccess):
   return tenant === undefined || named.has(tenant) || others !== undefined ? identity : false
 }
 
-function refusedSubscriptions(session: Session, permissions: SessionPermissions): number {
-  const current = session.rights
-  const afterReload = permissions.renewed(session, current)
+/** A subscription whose check fails counts as refused. */
+function* refusedSubscriptions(session: Session, permissions: SessionPermissions): Steps<number> {
+  const { subscriptions } = session
+  const both = attempt(() => [session.rights, permissions.renewed(session, session.rights)] as const)
+  if (both === undefined) return subscriptions.size
+  const [current, afterReload] = both
   if (afterReload === undefined) return 0
   let refused = 0
-  for (const text of session.subscriptions.keys()) {
+  yield* visitInSteps(subscriptions.keys(), subscriptions.size, (text) => {
     const parsed = parseFilter(text)
     const asSent = { ...parsed, filter: clientFilter(parsed.filter) }
     const isAllowed = (rights: Rights | undefined): boolean =>
       subscribeDenial({ rights, hasTenant: session.tenant !== undefined }, asSent) === undefined
-    if (isAllowed(current) && !isAllowed(afterReload)) refused++
-  }
+    if (attempt(() => isAllowed(current) && !isAllowed(afterReload)) ?? true) refused++
+  })
   return refused
 }

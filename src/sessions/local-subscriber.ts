@@ -8,7 +8,7 @@ import type { Tenant } from './tenant.ts'
 export interface LocalSubscriber extends Subscriber, LosingSubscriber {
   /** Other nodes store its messages while this node is down. */
   readonly persistent: boolean
-  readonly subscriptions: { keys(): Iterable<string> }
+  readonly subscriptions: { readonly size: number; keys(): Iterable<string> }
   readonly tenant?: Tenant | undefined
   readonly outbox?: Outbox | undefined
   /** @returns true when the copy was added to the store's record, which the caller must then complete */

@@ -21,6 +21,16 @@ export function* linesOf(pieces: Iterable<string>): Generator<string, void, void
   yield line
 }
 
+/** Visits a collection that may change between the steps. It ends after `size` items, even if the collection keeps growing. */
+export function* visitInSteps<T>(items: Iterable<T>, size: number, visit: (item: T) => void): Steps<void> {
+  let left = size
+  for (const item of items) {
+    if (left-- === 0) return
+    visit(item)
+    if (left > 0 && left % itemsPerStep === 0) yield
+  }
+}
+
 /** Runs all steps at once. */
 export function finish<T>(steps: Steps<T>): T {
   for (;;) {

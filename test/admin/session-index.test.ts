@@ -25,7 +25,13 @@ const filters: readonly (readonly [SessionFilter, (session: Session) => boolean]
   [{ queuedAbove: 0 }, ({ outbox }) => outbox !== undefined && outbox.waiting > 0],
 ]
 
-function valuesOf({ sinceSeconds, subscriptions, outbox }: Session): Record<SessionOrder, number> {
+function valuesOf({
+  sinceSeconds,
+  subscriptions,
+  outbox,
+  keptBytes,
+  connection,
+}: Session): Record<SessionOrder, number> {
   const { waiting = 0, unacked = 0, bytes = 0 } = outbox ?? {}
   return {
     client: 0,
@@ -33,7 +39,7 @@ function valuesOf({ sinceSeconds, subscriptions, outbox }: Session): Record<Sess
     subscriptions: subscriptions.size,
     queued: waiting,
     inflight: unacked,
-    bytes,
+    bytes: bytes + keptBytes + (connection?.output.waitingBytes ?? 0),
   }
 }
 

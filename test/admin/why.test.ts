@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { explainDelivery, explainPublish, type PossibleMessage } from '../../src/admin/messages/why.ts'
+import { finish } from '../../src/util/steps.ts'
 import { compileRules, type Rule } from '../../src/access/rules/rules.ts'
 import { type Verdict, verdictOf } from '../../src/api/verdict.ts'
 import { DurabilityRules } from '../../src/sessions/durability.ts'
@@ -305,7 +306,7 @@ for (const { name, answer, text, limits, overflow, rules, message, prepare } of 
     const session = hand.broker.sessions.get('sub')!
     const about = { topic: 'plant/1', qos: 1, retain: false, size: 1, from: 'pub', ...message } as const
     const { checks } = explainPublish(hand.broker, undefined, about)
-    const verdict = verdictOf([...checks, ...explainDelivery(hand.broker, 'sub', undefined, about).checks])
+    const verdict = verdictOf([...checks, ...finish(explainDelivery(hand.broker, 'sub', undefined, about)).checks])
     expect(verdict).toEqual({ answer, text: expect.stringContaining(text) as string })
 
     const before = { copies: session.copies, waiting: session.outbox?.waiting ?? 0, lost: lostBy(session) }
@@ -327,7 +328,7 @@ test.each([
   const properties = seconds === undefined ? {} : { properties: { sessionExpiryInterval: seconds } }
   hand.client('sub', { clean: false, ...properties }, version).send({ cmd: 'disconnect' })
   const about = { topic: 'plant/1', qos: 1, retain: false, size: 1 } as const
-  const [session] = explainDelivery(hand.broker, 'sub', undefined, about).checks
+  const [session] = finish(explainDelivery(hand.broker, 'sub', undefined, about)).checks
   expect(session?.found).toBe(`offline, 0 subscriptions; ${text}`)
 })
 

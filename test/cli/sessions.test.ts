@@ -28,7 +28,7 @@ describe('godwit sessions ls', () => {
     expect([first![0], first![1], first![3]]).toEqual(['dev/\\u202e1', 'online', 'ann'])
     expect([second![0], second![1], second![3]]).toEqual(['keeper', 'offline', '-'])
     const table = await run(['ls', '--state', 'offline', '--no-headers'], { terminal: true })
-    expect(table.out).toMatch(/^keeper {2}offline {2}\d+ s .* 0 B\n$/)
+    expect(table.out).toMatch(/^keeper {2}offline {2}\d+ s .* 0 B +[1-9][\d.,]* \w*B\n$/)
     const json = await run(['ls', '--user', 'a*', '--json'])
     expect(JSON.parse(json.out)).toMatchObject({ schemaVersion: 1, client: 'dev/\u202e1', subscriptions: 1 })
   })

@@ -3,6 +3,7 @@ import { readAclFile } from '../../src/access/rules/acl-file.ts'
 import { compileRules } from '../../src/access/rules/rules.ts'
 import { shownFilter } from '../../src/admin/sessions/sessions.ts'
 import { explainDelivery } from '../../src/admin/messages/why.ts'
+import { finish } from '../../src/util/steps.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, persistent, queue, stream } from './destination-cluster.ts'
 import { DestinationBroker, numbers } from './kit.ts'
@@ -197,7 +198,7 @@ test('why and the list of subscriptions know the form', () => {
   broker.consumer('c', { filter: worker })
   broker.broker.destinations.declare(queue, { ...queueDefaults, filter: '#' }, 'api')
   const resultFor = (topic: string) =>
-    explainDelivery(broker.broker, 'c', undefined, { topic, qos: 1, retain: false, size: 1 }).checks.find(
+    finish(explainDelivery(broker.broker, 'c', undefined, { topic, qos: 1, retain: false, size: 1 })).checks.find(
       ({ check }) => check === 'subscriptions',
     )?.result
   expect(['t/a', queue, 'u'].map(resultFor)).toEqual(['waits', 'waits', 'no'])

@@ -23,6 +23,7 @@ import { limitsOfQueue, type QueueLimit } from '../../sessions/queue-limits.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry } from '../../store/port.ts'
 import { anonymous, ownerText } from '../../store/quotas.ts'
+import { type Steps, visitInSteps } from '../../util/steps.ts'
 import { counted } from '../alarms/alarm.ts'
 import { missing, parseField } from '../http/problem.ts'
 import { subscriptionOptions } from '../sessions/sessions.ts'
@@ -50,12 +51,12 @@ export interface PossibleMessage {
  *
  * @throws AdminProblem 404 when the client has no session on this node
  */
-export function explainDelivery(
+export function* explainDelivery(
   broker: Broker,
   clientId: string,
   tenant: string | undefined,
   possible: PossibleMessage,
-) {
+): Steps<{ checks: Check[]; recent: RecentMessageRecord[] }> {
   const session = findSession(broker, clientId, tenant)
   const banned = banChecks(broker, clientId, tenant, session)
   if (session === undefined && banned.length > 0) return { checks: banned, recent: [] }
@@ -66,7 +67,8 @@ export function explainDelivery(
   // The client gets a delayed or half message under its final topic.
   const address = broker.admission.address('publish', sent.topic)
   const message = address instanceof MqttError ? sent : addressed(sent, address)
-  const checks = [...banned, ...deliveryChecks(broker, session, message, possible.from === clientId)]
+  const matching = yield* matchingSubscriptions(broker, session, message)
+  const checks = [...banned, ...deliveryChecks(broker, session, message, matching, possible.from === clientId)]
   return { checks, recent: recentMessages(broker, session, message.topic.shown) }
 }
 
@@ -222,20 +224,47 @@ function notPermitted({ clientId }: Session, action: string, topic: string, why:
 
 // ── the subscriber ───────────────────────────────────────────────────────────────────────────────────────────────
 
+/** Most subscriptions that an explanation names. */
+const maxNamedSubscriptions = 100
+
+/** The first subscriptions of a session that match a topic. */
+interface MatchingSubscriptions {
+  readonly filters: (readonly [filter: string, grant: number])[]
+  /** Matching filters that are not in `filters`. */
+  omitted: number
+  /** For the queues and streams that it reads. */
+  readonly consumed: Check[]
+}
+
+function* matchingSubscriptions(broker: Broker, session: Session, { topic }: Message): Steps<MatchingSubscriptions> {
+  const matching: MatchingSubscriptions = { filters: [], omitted: 0, consumed: [] }
+  const { filters, consumed } = matching
+  yield* visitInSteps(session.subscriptions, session.subscriptions.size, (subscription) => {
+    const [text] = subscription
+    const parsed = parseFilter(text)
+    if (parseDestinationFilter(parsed) !== undefined) {
+      const check = consumerCheck(broker.destinations, text, topic.name)
+      if (check && consumed.length < maxNamedSubscriptions) consumed.push(check)
+    } else if (topicMatches(parsed.filter, topic.name)) {
+      if (filters.length < maxNamedSubscriptions) filters.push(subscription)
+      else matching.omitted++
+    }
+  })
+  return matching
+}
+
 function* deliveryChecks(
   broker: Broker,
   session: Session,
   message: Message,
+  { filters, omitted, consumed }: MatchingSubscriptions,
   isOwn: boolean,
 ): Generator<Check, void, void> {
   const { topic } = message
   yield sessionCheck(broker, session)
-  const filters = [...session.subscriptions].filter(([text]) => {
-    const parsed = parseFilter(text)
-    return topicMatches(parsed.filter, topic.name) && parseDestinationFilter(parsed) === undefined
-  })
-  if (filters.length === 0) return yield* unsubscribedChecks(broker, session, message)
-  const found = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
+  if (filters.length === 0) return yield* unsubscribedChecks(session, message, consumed)
+  const named = filters.map(([filter, packed]) => subscriptionText(session, filter, packed)).join(', ')
+  const found = omitted === 0 ? named : `${named}, and ${omitted} more, which "godwit subs ls --client ID" lists`
   yield { check: 'subscriptions', result: 'ok', found }
   const conditions = filters.flatMap(([filter]) => session.propertyFilters?.conditions.get(filter)?.properties ?? [])
   if (session.excludes(message)) {
@@ -250,8 +279,8 @@ function* deliveryChecks(
   const plain = match.deliveries.find(({ subscriber }) => subscriber === session)
   const delivery = isOwn ? plain?.own : plain
   const groups = match.groups.filter((group) => group.has(session))
-  const picked = groups.map((group) => ({ group, next: group.peek(topic) }))
-  const own = picked.find(({ next }) => next?.subscriber === session)?.next
+  const picked = groups.slice(0, maxNamedSubscriptions).map((group) => ({ group, next: group.peek(topic) }))
+  const own = groups.find((group) => group.peek(topic)?.subscriber === session)?.peek(topic)
   if (plain !== undefined && delivery === undefined && own === undefined)
     yield { check: 'subscriptions', result: 'no', found: 'it is its own message, and the subscription has No Local' }
   yield receivePermission(session, message)
@@ -266,12 +295,9 @@ function* deliveryChecks(
 }
 
 /** No filter matches, but the client may get the message through a queue or stream. */
-function unsubscribedChecks(broker: Broker, session: Session, message: Message): Check[] {
+function unsubscribedChecks(session: Session, message: Message, consumed: readonly Check[]): Check[] {
   const { topic } = message
   const { subscriptions } = session
-  const consumed = [...subscriptions.keys()].flatMap(
-    (filter) => consumerCheck(broker.destinations, filter, topic.name) ?? [],
-  )
   if (consumed.length > 0)
     return [...consumed, receivePermission(session, message), ...sizeChecks(session, message, message.qos)]
   const count = subscriptions.size

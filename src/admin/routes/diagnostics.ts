@@ -7,6 +7,7 @@ import type { TraceTarget, Tracing } from '../../monitoring/trace.ts'
 import { accountOfNode, accountsOfClients, accountsOfTopics } from '../messages/accounting.ts'
 import type { BusiestSampler } from '../sessions/busiest.ts'
 import { AdminProblem, parseField } from '../http/problem.ts'
+import { inSlices } from '../../util/steps.ts'
 import { bind, type Route } from '../http/route.ts'
 import { slowClients } from '../sessions/slow.ts'
 import { overviewOf, type OverviewParts } from '../status.ts'
@@ -17,7 +18,10 @@ export function messageRoutes(parts: OverviewParts, sampler: BusiestSampler, nod
   const { broker } = parts
   const { sessions, ledger } = broker
   return bind(diagnosticsContract, {
-    why: ({ query }) => ({ node, ...explainDelivery(broker, query.client, query.tenant, query as PossibleMessage) }),
+    why: async ({ query }) => {
+      const steps = explainDelivery(broker, query.client, query.tenant, query as PossibleMessage)
+      return { node, ...(await inSlices(steps, broker.parts.clock)) }
+    },
     whyPublisher: ({ query }) => ({
       node,
       ...explainPublish(broker, query.tenant, { ...query, qos: query.qos as QoS }),

@@ -38,8 +38,11 @@ function textColumn(textOf: (session: ListedSession) => string | undefined): Ses
   }
 }
 
-export function preloadTexts(values: readonly (string | undefined)[]): number {
+export function preloadTexts(values: readonly unknown[]): number {
   let sum = 0
-  for (let at = 0; at < values.length; at++) sum += values[at]?.length ?? 0
+  for (let at = 0; at < values.length; at++) {
+    const value = values[at]
+    if (typeof value === 'string') sum += value.length
+  }
   return sum
 }

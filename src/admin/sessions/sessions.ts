@@ -1,5 +1,6 @@
 import { inSlices, Slices } from '../../util/steps.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
+import { paths } from '../../api/paths.ts'
 import type {
   DisconnectOptions,
   SelectedSessions,
@@ -29,7 +30,7 @@ import { columns } from './session-columns.ts'
 import { sessionConditions, sessionTest } from './session-filter.ts'
 import { positionOf, SessionIndex, type SessionQuery } from './session-index.ts'
 import { PageSelection } from '../page-selection.ts'
-import { offerAll, showPage } from '../pages.ts'
+import { offerAll, pageBytes, showPage, textBytes } from '../pages.ts'
 import { refuseStalled } from '../full-disk.ts'
 import { remedies } from '../../message/remedies.ts'
 import type { AdminServices } from '../services.ts'
@@ -68,7 +69,8 @@ export class SessionAdmin {
       : this.index
     await index.offerTo(selection, { where: sessionConditions(request, clock.now()), sortBy: sortBy[sort] })
     const transientOrder = {
-      value: ({ sinceSeconds }: TransientSession) => (sort === 'since' ? sinceSeconds : 0),
+      value: (session: TransientSession) =>
+        sort === 'since' ? session.sinceSeconds : sort === 'bytes' ? totalBytes(session) : 0,
       // Many connections can have one client id.
       id: ({ clientId, connection }: TransientSession) =>
         `${positionOf(clientId)}\0${this.#node} ${connection?.remote}`,
@@ -111,7 +113,7 @@ export class SessionAdmin {
           delaySeconds: will.delaySeconds,
         },
       }),
-      filters: Array.from(session.subscriptions, ([filter, grant]) => subscriptionOptions(session, filter, grant)),
+      ...firstFilters(session),
       limits: {
         queueMessages,
         queueBytes,
@@ -272,6 +274,9 @@ export class SessionAdmin {
       queued: outbox?.waiting ?? 0,
       inflight: outbox?.unacked ?? 0,
       bytes: outbox?.bytes ?? 0,
+      unsentBytes: unsentBytes(session),
+      sessionBytes: sessionBytes(session),
+      totalBytes: totalBytes(session),
     }
   }
 }
@@ -284,7 +289,39 @@ const sortBy: Record<SessionOrder, SessionQuery['sortBy']> = {
   subscriptions: (block) => block.values(columns.subscriptions),
   queued: (block) => block.values(columns.outbox).map((outbox) => outbox?.waiting ?? 0),
   inflight: (block) => block.values(columns.outbox).map((outbox) => outbox?.unacked ?? 0),
-  bytes: (block) => block.values(columns.outbox).map((outbox) => outbox?.bytes ?? 0),
+  bytes: (block) => block.sessions.map(totalBytes),
+}
+
+function unsentBytes(session: ListedSession): number {
+  if (session instanceof TransientSession) return session.connection?.output.unsentBytes ?? 0
+  return session.connection?.output.waitingBytes ?? 0
+}
+
+function sessionBytes(session: ListedSession): number {
+  return session instanceof TransientSession ? 0 : session.keptBytes
+}
+
+function totalBytes(session: ListedSession): number {
+  return (session.outbox?.bytes ?? 0) + unsentBytes(session) + sessionBytes(session)
+}
+
+/** Twice what the controller of a large home has. */
+const maxShownFilters = 10_000
+
+function firstFilters(session: Session): Pick<SessionDetails, 'filters' | 'omitted'> {
+  const filters: SubscriptionOptions[] = []
+  let bytes = 0
+  for (const [filter, grant] of session.subscriptions) {
+    if (filters.length === maxShownFilters || bytes >= pageBytes) break
+    filters.push(subscriptionOptions(session, filter, grant))
+    bytes += textBytes(filters.at(-1))
+  }
+  return { filters, ...omission(session.subscriptions.size - filters.length) }
+}
+
+/** The field of an answer that lacks so many filters. */
+export function omission(filters: number): Pick<SessionDetails, 'omitted'> {
+  return filters > 0 ? { omitted: { filters, listedBy: `GET ${paths.subscriptions.list.path}?client=ID` } } : {}
 }
 
 function disconnect(

@@ -1,24 +1,31 @@
 import { hasTextAt } from '../../message/text.ts'
+import type { Session } from '../../sessions/session.ts'
 import { type SessionColumn, type BlockExpression, expression } from './session-block.ts'
 import { columns, preloadTexts } from './session-columns.ts'
 
 export interface SubscriptionSearch {
-  /** The number of matching subscriptions of a session. */
-  readonly count: BlockExpression<number>
+  /** The number of matching subscriptions of a session, or the session if it has too many to count them at once. */
+  readonly count: BlockExpression<number | Session>
   /** @param subscribed as a session has it: `$share/group/$tenant/north/a/b` */
   matches(subscribed: string): boolean
 }
 
 const shared = '$share/'
 
+/** A block of sessions is copied in one step, and a session again after each of its changes. */
+const maxCopiedSubscriptions = 128
+
 /** One part of each subscription of a session, in one text:  length (one character) · part · length · part … */
 function partsColumn(
   partOf: (subscribed: string) => string,
-): SessionColumn<string> & { readonly partOf: typeof partOf } {
+): SessionColumn<string | Session> & { readonly partOf: typeof partOf } {
   return {
     partOf,
     preload: preloadTexts,
-    of({ subscriptions }) {
+    of(session) {
+      const { subscriptions } = session
+      // A transient session has no subscriptions.
+      if (subscriptions.size > maxCopiedSubscriptions) return session as Session
       const pieces: string[] = []
       for (const [subscribed] of subscriptions) {
         const part = partOf(subscribed).slice(0, 0xffff)
@@ -41,7 +48,7 @@ export function subscriptionSearch(filter: string, group: string | undefined): S
     count:
       prefix === ''
         ? expression(columns.subscriptions, (all) => all)
-        : expression(column, (parts) => countParts(parts, prefix)),
+        : expression(column, (parts) => (typeof parts === 'string' ? countParts(parts, prefix) : parts)),
     matches: (subscribed) => column.partOf(subscribed).startsWith(prefix),
   }
 }

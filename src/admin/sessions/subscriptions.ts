@@ -1,4 +1,4 @@
-import type { Page, PageRequest, SortKey } from '../../api/pages.ts'
+import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Recipient, SubscriberSummary, SubscriptionFilter, SubscriptionSummary } from '../../api/subscriptions.ts'
 import { isTenantName, tenantNameRule } from '../../message/tenant-name.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
@@ -9,18 +9,19 @@ import { clientIdOf } from '../../sessions/client-key.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import { PageSelection } from '../page-selection.ts'
-import { pageSteps, shortKey, showPage } from '../pages.ts'
+import { offerAll, shortKey, showPage } from '../pages.ts'
 import { malformed, parseField } from '../http/problem.ts'
 import { sessionConditions } from './session-filter.ts'
 import { positionOf, type SessionIndex } from './session-index.ts'
-import { shownFilter, subscriptionOptions } from './sessions.ts'
+import { omission, shownFilter, subscriptionOptions } from './sessions.ts'
 import { subscriptionSearch, type SubscriptionSearch } from './subscription-search.ts'
-import { inSlices } from '../../util/steps.ts'
+import { inSlices, type Steps, visitInSteps } from '../../util/steps.ts'
 import type { AdminServices } from '../services.ts'
 
 type SubscriptionServices = Pick<AdminServices, 'tree' | 'topics' | 'destinations' | 'clock'>
 
 const shared = '$share/'
+const maxMatchingFilters = 100
 
 /** Lists the subscriptions of this node. */
 export class SubscriptionAdmin {
@@ -40,27 +41,26 @@ export class SubscriptionAdmin {
     const prefix = tenant === undefined ? '' : new TenantTopicPrefix(tenant).text
     const search = subscriptionSearch(request.filter ? prefix + request.filter : '', request.group)
     let total = 0
+    const uncounted: Session[] = []
     const evaluate = (value: unknown): boolean => {
       const count = search.count.evaluate(value)
-      total += count
-      return count > 0
+      if (typeof count === 'number') total += count
+      else uncounted.push(count)
+      return typeof count === 'number' && count > 0
     }
     const where = [...sessionConditions({ client, tenant }, 0), { column: search.count.column, evaluate }]
     const after = cursor && ([0, String(cursor[0])] as const)
     // The session of the cursor may have no subscription behind it, so there is one session more.
     const sessions = new PageSelection<Session>({ cursor: after, inclusive: true, limit: limit + 1 })
     await this.#index.offerTo(sessions, { where })
-    const found = await inSlices(sessions.page(), this.#services.clock)
-    const items: SubscriptionSummary[] = []
-    const keys: SortKey[] = []
-    for (const session of found.items)
-      for (const { key, filter, grant } of subscriptionsOf(session, search)) {
-        if (items.length === limit) break
-        if (cursor !== undefined && key[0] === cursor[0] && key[1] <= cursor[1]) continue
-        keys.push(key)
-        items.push({ ...this.#subscriber(session), ...subscriptionOptions(session, filter, grant) })
-      }
-    return showPage({ items, keys, total, descending: false }, (item) => item)
+    const { clock } = this.#services
+    total += await inSlices(countAndOffer(sessions, uncounted, search), clock)
+    const found = await inSlices(sessions.page(), clock)
+    const page = await inSlices(subscriptionPage(found.items, search, { limit, cursor }), clock)
+    return showPage({ ...page, total }, ({ session, filter, grant }) => ({
+      ...this.#subscriber(session),
+      ...subscriptionOptions(session, filter, grant),
+    }))
   }
 
   /**
@@ -86,16 +86,38 @@ export class SubscriptionAdmin {
       id: ({ subscriber, group }: Delivery<LocalSubscriber>) =>
         shortKey(`${subscriber.clientId}\0${group?.name ?? ''}`),
     }
-    const show = (delivery: Delivery<LocalSubscriber>): Recipient => this.#recipient(delivery, topic)
-    return inSlices(pageSteps([...deliveriesOf(match), ...routed], request, order, show), this.#services.clock)
+    const { clock } = this.#services
+    const selection = new PageSelection<Delivery<LocalSubscriber>>(request)
+    await inSlices(offerAll(selection, [...deliveriesOf(match), ...routed], order), clock)
+    return inSlices(this.#recipients(selection, topic), clock)
   }
 
-  #recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Recipient {
+  *#recipients(selection: PageSelection<Delivery<LocalSubscriber>>, topic: Topic): Steps<Page<Recipient>> {
+    const page = yield* selection.page()
+    const items: Recipient[] = []
+    for (const delivery of page.items) {
+      items.push(yield* this.#recipient(delivery, topic))
+      yield
+    }
+    return showPage({ ...page, items }, (item) => item)
+  }
+
+  *#recipient(delivery: Delivery<LocalSubscriber>, topic: Topic): Steps<Recipient> {
     const { subscriber, qos, retainAsPublished, subscriptionIds = [], group } = delivery
     const address = clientIdOf(subscriber.clientId)
     const routed = isDestinationKey(subscriber.clientId) && this.#services.destinations.partitions.definitionOf(address)
-    const all = routed ? publicFilters(address, routed) : [...subscriber.subscriptions.keys()]
-    const filters = group ? [group.name] : all.filter((one) => matches(one, topic))
+    const filters = group ? [group.name] : []
+    let omitted = 0
+    const visit = (filter: string): void => {
+      if (!matches(filter, topic)) return
+      if (filters.length < maxMatchingFilters) filters.push(filter)
+      else omitted++
+    }
+    const { subscriptions } = subscriber
+    if (group === undefined) {
+      if (routed) publicFilters(address, routed).forEach(visit)
+      else yield* visitInSteps(subscriptions.keys(), subscriptions.size, visit)
+    }
     return {
       ...this.#subscriber(subscriber),
       state: subscriber.online || isDestinationKey(subscriber.clientId) ? 'online' : 'offline',
@@ -103,6 +125,7 @@ export class SubscriptionAdmin {
       retainAsPublished,
       subscriptionIds: [...subscriptionIds],
       filters: filters.map((filter) => shownFilter(filter)),
+      ...omission(omitted),
       allowed: subscriber.mayReceive(topic),
       ...(group && { next: group.peek(topic) === delivery }),
     }
@@ -115,17 +138,49 @@ export class SubscriptionAdmin {
 
 const clientOf = ({ clientId }: LocalSubscriber): string => shortKey(clientIdOf(clientId))
 
-/** The matching subscriptions of a session in the order of the list. */
-function subscriptionsOf(session: Session, search: SubscriptionSearch) {
-  const position = positionOf(session.clientId)
-  return Array.from(session.subscriptions)
-    .filter(([filter]) => search.matches(filter))
-    .map(([filter, grant]) => ({
-      key: [position, shortKey(`${session.clientId}\0${filter}`)] as const,
-      filter,
-      grant,
-    }))
-    .sort((a, b) => (a.key[1] < b.key[1] ? -1 : 1))
+/** Offers the sessions that have matching subscriptions. @returns the number of these subscriptions */
+function* countAndOffer(
+  selection: PageSelection<Session>,
+  sessions: readonly Session[],
+  search: SubscriptionSearch,
+): Steps<number> {
+  let total = 0
+  for (const session of sessions) {
+    const before = total
+    yield* visitInSteps(session.subscriptions, session.subscriptions.size, ([filter]) => {
+      if (search.matches(filter)) total++
+    })
+    if (total > before) selection.offer(0, positionOf(session.clientId), session)
+  }
+  return total
+}
+
+interface ListedSubscription {
+  readonly session: Session
+  readonly filter: string
+  readonly grant: number
+}
+
+/** One page of the matching subscriptions, without its total. @param sessions in the order of the list */
+function* subscriptionPage(
+  sessions: readonly Session[],
+  search: SubscriptionSearch,
+  range: PageRequest,
+): Steps<Page<ListedSubscription>> {
+  const selection = new PageSelection<ListedSubscription>(range)
+  for (const session of sessions) {
+    const position = positionOf(session.clientId)
+    if (!selection.mayInclude(position)) continue
+    const offers = visitInSteps(session.subscriptions, session.subscriptions.size, ([filter, grant]) => {
+      if (search.matches(filter))
+        selection.offer(position, shortKey(`${session.clientId}\0${filter}`), { session, filter, grant })
+    })
+    for (let isDone = false; !isDone; yield) {
+      isDone = offers.next().done === true
+      if (selection.isOverfull) yield* selection.trim()
+    }
+  }
+  return yield* selection.page()
 }
 
 function* deliveriesOf({ deliveries, groups }: Match<LocalSubscriber>): Generator<Delivery<LocalSubscriber>> {

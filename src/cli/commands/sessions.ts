@@ -73,10 +73,15 @@ interface SessionListFlags extends ListFlags, FilterFlags {
 export function listCommand(io: Io): Command {
   const command = adminCommand('ls', 'list sessions: of connected clients, and those kept for others')
   return listFlags(filterFlags(command))
-    .addOption(new Option('--sort <field>', 'order of the list').choices(sessionOrders).default('client'))
+    .addOption(
+      new Option('--sort <field>', 'order of the list; bytes: by TOTAL, the largest first')
+        .choices(sessionOrders)
+        .default('client'),
+    )
     .option('--descending', 'highest values first')
     .action((flags: SessionListFlags) => {
-      const { sort, descending } = flags
+      const { sort } = flags
+      const descending = sort === 'bytes' || flags.descending
       return showList(api.sessions.list, { ...filterOf(flags), sort, descending }, columns, flags, io)
     })
 }
@@ -97,6 +102,7 @@ const columns: readonly Column<SessionSummary>[] = [
   numbers('QUEUED', ({ queued }) => queued),
   numbers('IN FLIGHT', ({ inflight }) => inflight),
   numbers('BYTES', ({ bytes }) => bytes, bytesText),
+  numbers('TOTAL', ({ bytes, totalBytes }) => totalBytes ?? bytes, bytesText),
 ]
 
 /** `godwit sessions show CLIENT`. */
@@ -118,7 +124,7 @@ function showCommand(io: Io): Command {
 type FieldRow = readonly [field: string, value: string]
 
 function rowsOf(session: SessionDetails): readonly FieldRow[] {
-  const { connection, will, limits, expirySeconds } = session
+  const { connection, will, limits, expirySeconds, unsentBytes, sessionBytes, omitted } = session
   const { messagesPerSecond, bytesPerSecond } = limits
   const rates = [
     ...(messagesPerSecond === undefined ? [] : [`${countText(messagesPerSecond)} messages/s`]),
@@ -139,9 +145,12 @@ function rowsOf(session: SessionDetails): readonly FieldRow[] {
     ['queued', `${countText(session.queued)} of ${countText(limits.queueMessages)}`],
     ['in flight', `${countText(session.inflight)} of ${countText(limits.inflight)}`],
     ['bytes', `${bytesText(session.bytes)} of ${bytesText(limits.queueBytes)}`],
+    ['unsent', unsentBytes ? bytesText(unsentBytes) : undefined],
+    ['memory', sessionBytes ? bytesText(sessionBytes) : undefined],
     ['rate limit', rates.join(', ') || undefined],
     ['subscriptions', `${countText(session.subscriptions)} of ${countText(limits.subscriptions)}`],
     ...session.filters.map((one) => ['subscription', `${one.filter} (${optionsText(one)})`] as const),
+    ['not shown', omitted && `${countText(omitted.filters)} subscriptions; "godwit subs ls --client ID" lists all`],
     ...session.disconnects.map(({ at, address, reason }) => ['disconnect', `${at} ${address}: ${reason}`] as const),
   ]
   return fields.filter((field): field is FieldRow => field[1] !== undefined)

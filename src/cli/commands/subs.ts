@@ -63,5 +63,9 @@ const recipientColumns: readonly Column<Recipient>[] = [
   { head: 'ALLOWED', plain: ({ allowed }) => (allowed ? 'yes' : 'no') },
   { head: 'NEXT', plain: ({ next }) => (next === undefined ? '-' : next ? 'yes' : 'no') },
   'node',
-  { head: 'FILTERS', plain: ({ filters }) => filters.join(' ') },
+  {
+    head: 'FILTERS',
+    plain: ({ filters, omitted }) =>
+      filters.join(' ') + (omitted ? ` (and ${omitted.filters} more: see "godwit subs ls --client ID")` : ''),
+  },
 ]

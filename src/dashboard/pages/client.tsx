@@ -66,6 +66,12 @@ export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
                 <Table columns={filterColumns} rows={session.filters}>
                   The client gets no messages until it subscribes.
                 </Table>
+                {session.omitted && (
+                  <p>
+                    {number(session.omitted.filters)} more are not shown.{' '}
+                    <a href={linkTo('subscriptions', { client: id, tenant })}>List all subscriptions</a>
+                  </p>
+                )}
               </Card>
               <Card title="Last disconnects">
                 <Table columns={disconnectColumns} rows={session.disconnects}>

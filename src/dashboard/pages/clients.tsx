@@ -8,7 +8,7 @@ import { Bulk, secondsOf } from '../components/bulk.tsx'
 import { Badge, Card, ClientLink } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
-import { many, sum, time } from '../format.ts'
+import { bytes, many, sum, time } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
 
 const columns: Column<SessionSummary>[] = [
@@ -21,6 +21,7 @@ const columns: Column<SessionSummary>[] = [
   { head: 'Subscriptions', cell: (row) => row.subscriptions, sort: 'subscriptions', right: true, wide: true },
   { head: 'In flight', cell: (row) => row.inflight, sort: 'inflight', right: true, wide: true },
   { head: 'Queued', cell: (row) => row.queued, sort: 'queued', right: true },
+  { head: 'Size', cell: (row) => bytes(row.totalBytes ?? row.bytes), sort: 'bytes', right: true, wide: true },
   {
     head: 'Action',
     cell: (row) => (row.state === 'online' ? <Disconnect {...row} /> : <DeleteSession {...row} />),

@@ -27,7 +27,7 @@ import { linkTo, type PageProps } from '../router.ts'
 const subscriberColumns: Column<Recipient>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
-  { head: 'Filters', cell: (row) => <Code text={row.filters.join(', ')} /> },
+  { head: 'Filters', cell: (row) => <Code text={[...row.filters, ...(row.omitted ? ['…'] : [])].join(', ')} /> },
   { head: 'Permission', cell: (row) => <Badge state={row.allowed ? 'allowed' : 'denied'} /> },
   { head: 'Node', cell: (row) => row.node, wide: true },
   { head: 'QoS', cell: (row) => row.qos, right: true, wide: true },

@@ -4,6 +4,7 @@ import type { PublishRequest } from '../../../src/access/hooks.ts'
 import { publishAll } from '../../../src/admin/messages/publishing.ts'
 import { adminServices } from '../../../src/admin/services.ts'
 import { explainDelivery, explainPublish } from '../../../src/admin/messages/why.ts'
+import { finish } from '../../../src/util/steps.ts'
 import { answerOf } from '../../../src/publish/admission/rule-test.ts'
 import { policiesOf } from '../../../src/config/permissions.ts'
 import { temporaryFolder } from '../../support/broker.ts'
@@ -309,6 +310,6 @@ test('the log and why say that a message of a queue is too large for its consume
     reason: 'too-large',
   })
   const possible = { topic: 'door/a', qos: 1, retain: false, size: 200 } as const
-  const { checks } = explainDelivery(site.broker.node.broker, 'door', undefined, possible)
+  const { checks } = finish(explainDelivery(site.broker.node.broker, 'door', undefined, possible))
   expect(checks.at(-1)).toMatchObject({ check: 'size', result: 'no' })
 })
