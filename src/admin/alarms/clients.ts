@@ -66,7 +66,8 @@ export class ClientAlarms {
     if (session.connection === undefined) return false
     if (unacknowledgedSeconds(session, this.#parts.sessions.seconds) < stalledSeconds) return false
     // Queues and consumer groups have their own time limit, `ackSeconds`.
-    return ![...session.subscriptions.keys()].some(consumes)
+    for (const filter of session.subscriptions.keys()) if (consumes(filter)) return false
+    return true
   }
 
   /** Client ids that several clients use at the same time. */

@@ -74,14 +74,11 @@ export function listCommand(io: Io): Command {
   const command = adminCommand('ls', 'list sessions: of connected clients, and those kept for others')
   return listFlags(filterFlags(command))
     .addOption(
-      new Option('--sort <field>', 'order of the list; bytes: by TOTAL, the largest first')
-        .choices(sessionOrders)
-        .default('client'),
+      new Option('--sort <field>', 'order of the list; bytes sorts by TOTAL').choices(sessionOrders).default('client'),
     )
     .option('--descending', 'highest values first')
     .action((flags: SessionListFlags) => {
-      const { sort } = flags
-      const descending = sort === 'bytes' || flags.descending
+      const { sort, descending } = flags
       return showList(api.sessions.list, { ...filterOf(flags), sort, descending }, columns, flags, io)
     })
 }
