@@ -182,6 +182,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox.nextExpiry !== expiry) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
     if (this.context.limits.overflow === 'reject' || delivery.group !== undefined)
       this.context.listeners.queueChanged(this)
+    if (delivery.group !== undefined && !this.online)
+      this.context.listeners.sharedQueued(this.clientId, delivery.group.name)
     return seq
   }
 

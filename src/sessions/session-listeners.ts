@@ -8,6 +8,8 @@ export class SessionListeners {
    * subscription. Set by a cluster, whose other nodes must know which queues are full.
    */
   queueChanged = (_session: LocalSubscriber): void => {}
+  /** A message of a shared subscription (`$share/group/filter`) was queued for an offline session. Its record is still open. */
+  sharedQueued = (_key: string, _group: string): void => {}
   /** A session ends, and still has its subscriptions. Not called when it moves to another node. */
   onEnd = (_session: Session): void => {}
   /** An abandoned session is removed to make room in the limit with this key. */
