@@ -29,6 +29,7 @@ export const ChannelKind = {
   bufferShares: 31,
   wills: 33,
   smallTables: 34,
+  sharedBacklogs: 35,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

@@ -241,6 +241,8 @@ export interface Cluster {
     isHidden(session: Session): boolean
     /** Another node has a different persistent session of this client. */
     awaitsMerge(session: Session): boolean
+    /** No other node can have a copy of the session's queue, so messages may be taken out of it. */
+    isSettled(session: Session): boolean
     /** Tells a session from others with its client id, and stays when it moves. Undefined without a cluster. */
     creationIdOf(session: Session): number | undefined
     sessionsElsewhere(clientId: string): SessionsElsewhere
@@ -268,6 +270,14 @@ export interface Cluster {
     isCopying(): boolean
     /** Whether this node has received, and had space for, all that the other nodes had at this time of `Clock.now`. */
     hasAllOf(atMs: number): boolean
+  }
+  readonly sharedMembers: {
+    /** Reports a shared subscription (`$share/group/filter`) whose members on another node have changed, or have connected. */
+    onChange(listener: (group: string) => void): void
+    /** The other nodes with members that are not known to be offline. They may be unreachable. */
+    nodesOf(group: string): readonly string[]
+    /** Sends a message to a member on that node, in a record of its own. False: the node cannot take it now. */
+    move(node: string, message: Message, durability: Durability, group: string): boolean
   }
   readonly forwarding: {
     /** Gives a message that is published here an id that is unique in the cluster. */

@@ -30,6 +30,7 @@ export const alone: Cluster = {
     ended() {},
     isHidden: () => false,
     awaitsMerge: () => false,
+    isSettled: () => true,
     creationIdOf: () => undefined,
     sessionsElsewhere: () => ({ creationIds: [], known: 'all' }),
     heldIds: { received() {}, released() {} },
@@ -42,6 +43,7 @@ export const alone: Cluster = {
     isCopying: () => false,
     hasAllOf: () => true,
   },
+  sharedMembers: { onChange() {}, nodesOf: () => [], move: () => false },
   forwarding: {
     assignSerial() {},
     refusal: () => undefined,

@@ -27,6 +27,7 @@ import { convertClusterState } from '../older-formats/cluster-state.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import { LostRelays } from './forwarding/lost-relays.ts'
 import { PersistedTables } from './forwarding/persisted-tables.ts'
+import { sharedMembersOf } from './forwarding/shared-members.ts'
 import { isOfNode, LocalSubscriptions, RemoteSubscriptions } from './forwarding/subscriptions.ts'
 import { Gossip, type GossipOptions } from './gossip/gossip.ts'
 import { clientAddressKey, filterKey, KeyKind, NodeState, nodeStateKey, standInKey, StartState } from './gossip/keys.ts'
@@ -85,6 +86,7 @@ export class ClusterNode implements Cluster {
   readonly membership: Membership
   readonly gossip: Gossip
   readonly forwarding: Forwarding
+  readonly sharedMembers: Cluster['sharedMembers']
   readonly persistedTables: PersistedTables
   readonly lostRelays: LostRelays
   readonly nodes: KnownNodes
@@ -142,6 +144,7 @@ export class ClusterNode implements Cluster {
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
+    this.sharedMembers = sharedMembersOf(this.forwarding)
     this.persistedTables = new PersistedTables(tables, store.hasDisk)
     store.onCommit(() => this.persistedTables.storeVersions((other) => this.gossip.replica(other)))
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)

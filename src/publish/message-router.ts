@@ -385,6 +385,13 @@ export class MessageRouter {
     return this.#delivery.inOwnRecord(message, member, durability)
   }
 
+  /** Gives a member a message from the queue of an offline one. The limits do not apply, because the message must not be lost. */
+  deliverMoved(message: Message, member: Delivery<Session>, durability: Durability): void {
+    const retain = message.retain && member.retainAsPublished
+    if (member.subscriber.deliverUnfiltered(message, member, retain, false))
+      this.#parts.store.endMessage(message, durability)
+  }
+
   /** Moves a queued message of an ended session to another member of the shared subscription. False: there is none. */
   redeliver(
     message: Message,

@@ -22,6 +22,7 @@ import { MovableDeadLetters, MovableDelayed } from './movable-messages.ts'
 import { StateTransfer } from '../cluster-port/transfer/state-transfer.ts'
 import type { StoredPublisher } from '../access/authorization/stored-publisher.ts'
 import { type Ingress, ingresses } from './admission/ingresses.ts'
+import { SharedBacklogs } from './shared-backlogs/shared-backlogs.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import { noCapacity, remedies } from '../message/remedies.ts'
 
@@ -50,6 +51,7 @@ interface SubmitOptions {
  */
 export class PublishPort {
   readonly router: MessageRouter
+  readonly sharedBacklogs: SharedBacklogs
   readonly admission: Admission
   readonly capacity: Capacity
   readonly receipts: Receipts
@@ -68,6 +70,7 @@ export class PublishPort {
     this.#rules = rules
     const delivery = new LocalDelivery(parts)
     this.router = new MessageRouter(parts, delivery)
+    this.sharedBacklogs = new SharedBacklogs(parts, this.router)
     this.capacity = new Capacity(parts)
     this.#full = parts.store.full
     this.#clustered = !parts.cluster.alone

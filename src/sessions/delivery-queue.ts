@@ -248,10 +248,22 @@ export abstract class DeliveryQueue extends Ring {
   drop(seq: number, loss: MessageLoss): void {
     const offset = seq - this.head
     if (offset < 0 || offset >= this.length || this.state(offset) === gone) return
+    this.countLoss(loss, offset, this.messageIn(this.slot(offset)))
+    this.#remove(offset)
+  }
+
+  /** Removes message `seq`, which another member of its shared subscription has got. That member counts the copy from now on. */
+  takeOut(seq: number, { topic }: Message): void {
+    const { ledger } = this.context
+    ledger.copies--
+    if (seq < this.uncountedTo) ledger.topics.of(topic).copies++
+    this.#remove(seq - this.head)
+  }
+
+  #remove(offset: number): void {
     if (this.state(offset) === waiting) this.waitingCount--
     else if (offset < this.cursor) this.unackedCount--
-    const slot = this.slot(offset)
-    this.lose(loss, slot, offset, this.messageIn(slot))
+    this.#freeEntry(this.slot(offset), offset)
     this.trim()
   }
 

@@ -21,6 +21,17 @@ patch(
     },
 )
 
+patch(
+  MessageRouter.prototype,
+  'deliverMoved',
+  (deliverMoved) =>
+    function (this: MessageRouter, ...copy) {
+      isRedelivery = true
+      deliverMoved.apply(this, copy)
+      isRedelivery = false
+    },
+)
+
 /** A store that adds everything it receives to `StoreRecords`. */
 export class RecordingStore implements Store {
   readonly #store: Store

@@ -57,6 +57,8 @@ export class LocalFullSubscriptions {
   readonly #groups = new Set<string>()
   /** The shared subscriptions without a connected member. */
   #offlineGroups = new Set<string>()
+  /** A session has changed since `#offlineGroups` was computed. */
+  #areGroupsOutdated = true
   readonly #announced = new Map<string, number>()
   /** Sessions to look at when the turn ends. */
   readonly #changed = new Set<string>()
@@ -67,6 +69,7 @@ export class LocalFullSubscriptions {
     this.#soon = soon
     const { sessions } = broker
     sessions.listeners.onChange((key) => {
+      this.#areGroupsOutdated = true
       const mayChangeGroup = this.#offlineGroups.size > 0 || sessions.get(key)?.online !== true
       if (mayChangeGroup || sessions.limits.overflow === 'reject' || this.#sessions.has(key)) this.#updateSoon(key)
     })
@@ -93,9 +96,8 @@ export class LocalFullSubscriptions {
   }
 
   #update(): void {
-    const offlineBefore = this.#offlineGroups
-    this.#offlineGroups = this.#findOfflineGroups()
-    const filters = new Set([...this.#groups, ...offlineBefore, ...this.#offlineGroups])
+    const filters = new Set(this.#groups)
+    if (this.#areGroupsOutdated) this.#updateOfflineGroups(filters)
     for (const key of this.#changed) {
       const session = this.#broker.sessions.get(key)
       const rejects = this.#rejectsOf(session)
@@ -134,11 +136,15 @@ export class LocalFullSubscriptions {
     }
   }
 
-  #findOfflineGroups(): Set<string> {
+  #updateOfflineGroups(changed: Set<string>): void {
+    const before = this.#offlineGroups
     const names = new Set<string>()
     for (const { name, deliveries } of this.#broker.tree.groups())
       if (!deliveries.some(({ subscriber }) => subscriber.online)) names.add(name)
-    return names
+    for (const name of names) if (!before.delete(name)) changed.add(name)
+    for (const name of before) changed.add(name)
+    this.#offlineGroups = names
+    this.#areGroupsOutdated = false
   }
 
   #bitsFor(filter: string): number {
@@ -213,6 +219,8 @@ export interface MemberStates<P> {
 
 /** What the other nodes have announced. */
 export class RemoteFullSubscriptions<P extends RemoteNode> {
+  /** A node has announced another state of a shared subscription. */
+  onGroupChanged = (_name: string): void => {}
   readonly #tree: SubscriptionTree<P, FullMatch<P>>
   readonly #byNode = new Map<P, Map<string, number>>()
 
@@ -274,6 +282,7 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
     else filters.set(filter, rejects)
     if (filters.size === 0) this.#byNode.delete(node)
     else this.#byNode.set(node, filters)
+    if (isShared(filter)) this.onGroupChanged(filter)
   }
 
   #route(node: P, filter: string, rejects: number): void {

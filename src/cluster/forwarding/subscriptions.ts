@@ -150,6 +150,10 @@ export class RemoteGroup<P> {
     else this.#weights.delete(node)
   }
 
+  nodes(): Iterable<P> {
+    return this.#weights.keys()
+  }
+
   has(node: P): boolean {
     return this.#weights.has(node)
   }
@@ -213,6 +217,8 @@ export class NodeDelivery<P> implements Merger {
  */
 export class RemoteSubscriptions<P extends RemoteNode> {
   readonly full: RemoteFullSubscriptions<P>
+  /** The members of a shared subscription on a node have changed. */
+  onGroupChanged = (_name: string): void => {}
   readonly #tree: SubscriptionTree<P, NodeDelivery<P>>
   /** By `$share/<group>/<filter>`. */
   readonly #groups = new Map<string, RemoteGroup<P>>()
@@ -254,6 +260,7 @@ export class RemoteSubscriptions<P extends RemoteNode> {
     if (!before && group.has(node)) this.#tree.subscribe(node, filter, grant)
     if (before && !group.has(node)) this.#tree.unsubscribe(node, filter)
     if (group.empty) this.#groups.delete(full)
+    this.onGroupChanged(full)
   }
 }
 

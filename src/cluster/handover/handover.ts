@@ -221,6 +221,11 @@ export class Handover implements ClusterModule {
     return other?.persistent === true && !isLater(epoch, other.epoch)
   }
 
+  isSettled(session: Session): boolean {
+    const isCopied = this.#exporter.bySession(session) !== undefined || this.#exporter.wasExported(session)
+    return !isCopied && !this.#isBusy(session) && this.#context.claimsOf(session.clientId).length === 0
+  }
+
   creationIdOf({ epoch }: Session): number {
     return creationIdOf(epoch)
   }
