@@ -395,6 +395,7 @@ export class Broker implements BrokerSide {
     this.peers.stop()
     this.#isStopped = true
     this.#stopTicking()
+    this.publishing.sharedBacklogs.stop()
     this.destinations.stop()
     this.parts.absentDestinations.stop()
   }
