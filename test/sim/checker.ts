@@ -131,7 +131,7 @@ export class Checker {
   }
 
   /**
-   * The subscriptions that may have matched a message, including those of shared group members whose session has ended.
+   * The subscriptions that may have matched a message, including those that it has moved to from another group member.
    */
   #sources(session: SessionHistory, publication: Publication, seq: number): SubscriptionHistory[] {
     const live = possibleSubscriptions(session, publication, seq)

@@ -160,6 +160,7 @@ export class Client implements WireEvents {
   brokerCrashed(lost: ReadonlySet<string>, sinceMs: number): void {
     const { id } = this.options
     this.#offlineMs = Math.min(this.#offlineMs, sinceMs)
+    this.#beginAbsence()
     if (!lost.has(`session ${id}`) && !lost.has(`ended ${id}`)) return
     this.#hasEnded = false
     for (const publication of this.#parts.history.publications)
@@ -258,6 +259,8 @@ export class Client implements WireEvents {
     this.#endsSession = this.#hasEnded = false
     wire.aliasMaximum = (packet.properties?.topicAliasMaximum as number | undefined) ?? 0
     this.#offlineMs = Infinity
+    const absence = this.session.absences.at(-1)
+    if (absence?.toSeq === Infinity) Object.assign(absence, { toSeq: time.seq, toMs: time.now() })
     this.window = Math.min(20, (packet.properties?.receiveMaximum as number | undefined) ?? 20)
     if (present) this.outbound.resume(wire)
     this.#stopPings = this.#pings(wire)
@@ -301,7 +304,15 @@ export class Client implements WireEvents {
     this.receiver.drop()
   }
 
+  #beginAbsence(): void {
+    const { absences } = this.session
+    const { time } = this.#parts
+    if (absences.at(-1)?.toSeq !== Infinity)
+      absences.push({ fromSeq: time.seq, fromMs: time.now(), toSeq: Infinity, toMs: Infinity })
+  }
+
   #down(): void {
+    this.#beginAbsence()
     this.#stopPings?.()
     // Without DISCONNECT, the broker publishes the will when it detects the closed connection [MQTT-3.1.2-8].
     if (this.will && this.wire?.accepted && !this.#leaving && !this.#delaysWill) this.will.isDue = true

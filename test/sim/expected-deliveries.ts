@@ -1,5 +1,5 @@
 import { naiveMatches } from '../routing/naive.ts'
-import type { Delivery, SessionHistory, SubscriptionHistory } from './history.ts'
+import type { Absence, Delivery, SessionHistory, SubscriptionHistory } from './history.ts'
 import type { Publication } from './publication.ts'
 
 const matches = new Map<string, boolean>()
@@ -95,18 +95,25 @@ export function expectedRetained(
   )
 }
 
-/** The subscriptions that may have received the message after the session of another group member ended. */
+/** The subscriptions that may have received the message after the session of another group member ended or was offline. */
 export function redeliverySources(
   session: SessionHistory,
   publication: Publication,
   seq: number,
   sessions: readonly SessionHistory[],
 ): SubscriptionHistory[] {
-  const over = sessions.filter(({ alive }) => !alive).flatMap((ended) => possibleSubscriptions(ended, publication, seq))
+  const over = sessions
+    .filter((other) => !other.alive || (other !== session && absencesWith(other, publication, seq).length > 0))
+    .flatMap((other) => possibleSubscriptions(other, publication, seq))
   return session.subscriptions.filter(
     ({ name, maybeFrom, maybeTo }) =>
       maybeFrom <= seq && publication.sentSeq <= maybeTo && over.some((subscription) => subscription.name === name),
   )
+}
+
+/** The times up to event `seq` in which a session may have been offline with the message in its queue. */
+export function absencesWith({ absences }: SessionHistory, { sentSeq }: Publication, seq: number): Absence[] {
+  return absences.filter(({ fromSeq, toSeq }) => fromSeq <= seq && sentSeq <= toSeq)
 }
 
 /** Whether `later` certainly replaced or cleared the retained message. */

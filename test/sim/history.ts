@@ -18,6 +18,15 @@ export interface SessionHistory {
   /** All subscriptions that it ever had. */
   readonly subscriptions: SubscriptionHistory[]
   readonly deliveries: Delivery[]
+  readonly absences: Absence[]
+}
+
+/** A time in which the broker may have counted a session as offline. It ends with the next CONNACK; until then the ends are Infinity. */
+export interface Absence {
+  readonly fromSeq: number
+  readonly fromMs: number
+  toSeq: number
+  toMs: number
 }
 
 /** A subscription from SUBSCRIBE to UNSUBSCRIBE. Between a request and its answer, its state is uncertain. */
@@ -125,7 +134,15 @@ export class History {
   }
 
   newSession(client: Client, persistent: boolean): SessionHistory {
-    const session = { client, persistent, alive: true, endSeq: Infinity, subscriptions: [], deliveries: [] }
+    const session = {
+      client,
+      persistent,
+      alive: true,
+      endSeq: Infinity,
+      subscriptions: [],
+      deliveries: [],
+      absences: [],
+    }
     this.sessions.push(session)
     return session
   }
