@@ -138,7 +138,8 @@ test.each([1, 2] as const)('a full member on the node of the publisher is passed
   offline('a', 'near', '$share/g/t/+')
   offline('b', 'far', '$share/g/t/+')
   expect(send(cluster.client('a', 'publisher'), numbers(10), qos)).toEqual(numbers(2 * limit))
-  expect([receive('a', 'near'), receive('b', 'far')]).toEqual([numbers(limit), numbers(limit, limit)])
+  expect(['a', 'b'].map((node) => cluster.machine(node).broker.pending)).toEqual([limit, limit])
+  expect(receive('a', 'near')).toEqual(numbers(2 * limit))
   cluster.audit()
 })
 
@@ -147,6 +148,8 @@ test.each(['reject', 'drop-oldest', 'drop-newest'] as const)(
   (overflow) => {
     const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
     const { cluster, offline, send, receive } = setUp(undefined, { keeping })
+    // So the full queue stays full.
+    cluster.machine('a').broker.publishing.sharedBacklogs.stop()
     offline('a', 'near', '$share/g/t/+')
     send(cluster.client('a', 'earlier'), numbers(limit))
     const online = [
@@ -197,6 +200,8 @@ test.each(['drop-oldest', 'drop-newest'] as const)(
   (overflow) => {
     const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
     const { cluster, offline, send, receive } = setUp(['a', 'b', 'c'], { keeping })
+    // So the full queue stays full.
+    cluster.machine('b').broker.publishing.sharedBacklogs.stop()
     offline('b', 'full', '$share/g/t/+')
     const publisher = cluster.client('a', 'publisher')
     expect(send(publisher, numbers(2 * limit))).toEqual(numbers(2 * limit))
