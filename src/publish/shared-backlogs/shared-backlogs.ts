@@ -68,8 +68,8 @@ export class SharedBacklogs {
   readonly #ready = new Set<Group>()
   readonly #timer = new Timer(() => this.#run())
   #state: 'idle' | 'running' | 'stopped' = 'idle'
-  /** The backlog whose next record is to be read from the disk. */
-  #fetching: Backlog | undefined = undefined
+  /** The backlog whose next record is to be read from the disk, and the work that needs it. */
+  #fetching: { readonly backlog: Backlog; readonly resume: () => void } | undefined = undefined
   #movedBytes = 0
 
   constructor(parts: BacklogParts, router: MessageRouter) {
@@ -170,42 +170,51 @@ export class SharedBacklogs {
     else clock.endOfTurn(() => this.#run())
   }
 
-  #run(): void {
+  /** @param resume uses a record that has just been read. It comes first, because a large record does not stay in memory */
+  #run(resume?: () => void): void {
     if (this.#state === 'stopped') return
     const { store, clock, wheel } = this.#parts
     // A node that may have been replaced must leave its sessions as they are in its copy.
     if (store.full || store.replica?.mayFailOver === true) return wheel.schedule(this.#timer, clock.now() + busyMs)
     const lsn = store.atomically(() => {
-      this.#takeSteps()
+      this.#takeSteps(resume)
       // Otherwise the store would record the removals in a later frame.
       return this.#movedBytes > 0 ? store.sync() : 0
     })
     const fetching = this.#fetching
     this.#fetching = undefined
-    const runNext = (): void => store.whenDurable(lsn, () => clock.endOfTurn(() => this.#run()))
-    if (fetching !== undefined) fetching.fetch(runNext)
-    else if (this.#changed.size + this.#ready.size > 0) runNext()
-    else this.#state = 'idle'
+    if (this.#changed.size + this.#ready.size === 0) return void (this.#state = 'idle')
+    store.whenDurable(lsn, () => {
+      if (this.#state === 'stopped') return
+      if (fetching === undefined) clock.endOfTurn(() => this.#run())
+      else fetching.backlog.fetch(() => this.#run(fetching.resume))
+    })
   }
 
-  #takeSteps(): void {
+  #takeSteps(resume: (() => void) | undefined): void {
     const { clock } = this.#parts
     const untilMs = clock.now() + perTurn.ms
-    const isOver = (): boolean => this.#fetching !== undefined || clock.now() >= untilMs
+    const isOver = (): boolean =>
+      this.#fetching !== undefined || this.#movedBytes >= perTurn.bytes || clock.now() >= untilMs
     this.#movedBytes = 0
+    resume?.()
     for (const session of this.#changed) {
-      this.#changed.delete(session)
-      if (this.#parts.sessions.get(session.clientId) !== session) continue
-      if (session.online) this.#wakeGroupsOf(session)
-      else this.#examine(session)
       if (isOver()) return
+      this.#lookAt(session)
     }
     let steps = 0
     for (const group of this.#ready) {
-      this.#ready.delete(group)
+      if (isOver()) return
       this.#step(group)
-      if (isOver() || ++steps >= perTurn.steps || this.#movedBytes >= perTurn.bytes) return
+      if (++steps >= perTurn.steps) return
     }
+  }
+
+  #lookAt(session: Session): void {
+    this.#changed.delete(session)
+    if (this.#parts.sessions.get(session.clientId) !== session) return
+    if (session.online) this.#wakeGroupsOf(session)
+    else this.#examine(session)
   }
 
   #wakeGroupsOf({ subscriptions }: Session): void {
@@ -226,7 +235,7 @@ export class SharedBacklogs {
       for (const filter of subscriptions.keys()) if (filter.startsWith('$share/')) this.#add(source, filter)
     } else {
       this.#changed.add(session)
-      if (backlog.missingLsn !== 0) this.#fetching = backlog
+      if (backlog.missingLsn !== 0) this.#fetching = { backlog, resume: () => this.#lookAt(session) }
     }
   }
 
@@ -247,6 +256,7 @@ export class SharedBacklogs {
   /** Offers some messages of the group's next source to the connected members. */
   #step(group: Group): void {
     const { cluster, clock, wheel } = this.#parts
+    this.#ready.delete(group)
     const [source] = group.sources
     if (source === undefined || group.remote === 'asked') return
     const members = this.#members.of(group.name)
@@ -264,7 +274,7 @@ export class SharedBacklogs {
     const end = count === 0 && backlog.missingLsn !== 0 ? 'disk' : this.#offer(source, group, members, nodes, room)
     const hasAdvanced = backlog.nextOf(group.name).length < count
     if (hasAdvanced) group.retries = 0
-    if (end === 'disk') this.#fetching = backlog
+    if (end === 'disk') this.#fetching = { backlog, resume: () => this.#step(group) }
     else group.remote = undefined
     if (end === 'next' || (end === 'full' && hasAdvanced)) this.#rotate(source, group)
     if (end !== 'full' || hasAdvanced) this.#wake(group)
