@@ -272,6 +272,7 @@ export class Broker implements BrokerSide {
     this.#lastTickMs = nowMs
     this.sessions.seconds = Math.floor(nowMs / 1000)
     memory.tick()
+    if (memory.refusesNew) this.sessions.removeAbandonedAboveLimit()
     // The process was suspended. First read what clients have sent meanwhile, else their keep alive would seem to be over.
     if (sinceMs > 10 * wheel.resolutionMs) return
     permissions.tick()

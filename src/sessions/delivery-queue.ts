@@ -4,7 +4,14 @@ import { Entry, type Lsn, type QueueView } from '../store/port.ts'
 import { dropSeconds } from '../store/store-time.ts'
 import type { MessageLoss } from './ledger.ts'
 import type { DeliveryOptions, MoveMessage, OutboxContext, OutboxOwner } from './outbox-context.ts'
-import { automatic, longQueueMessages, memoryLimits, type QueueLimit, smallQueueBytes } from './queue-limits.ts'
+import {
+  automatic,
+  longQueueMessages,
+  memoryEntryBytes,
+  memoryLimits,
+  type QueueLimit,
+  smallQueueBytes,
+} from './queue-limits.ts'
 import { Ring } from './ring.ts'
 import type { LentIds } from './lent-ids.ts'
 
@@ -190,9 +197,8 @@ export abstract class DeliveryQueue extends Ring {
 
   /** Whether the messages in memory have reached this part of the automatic `queueBytes`. */
   #fillsMemory(part: number): boolean {
-    return (
-      this.context.limits.queueBytes === automatic && this.bytes - this.storedBytes >= memoryLimits.queueBytes * part
-    )
+    const bytes = this.bytes - this.storedBytes + this.memoryMessages * memoryEntryBytes
+    return this.context.limits.queueBytes === automatic && bytes >= memoryLimits.queueBytes * part
   }
 
   /** Whether the waiting messages in memory have reached this part of `longQueueMessages`. */

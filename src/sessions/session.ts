@@ -124,6 +124,11 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.expirySeconds > 0
   }
 
+  /** Sets `sinceSeconds`, between -2^31 and 2^31, which V8 stores without an object of its own. */
+  setSince(atMs: number): void {
+    this.sinceSeconds = (atMs / 1000) | 0
+  }
+
   get offlineSinceMs(): number | undefined {
     return this.online ? undefined : this.sinceSeconds * 1000
   }

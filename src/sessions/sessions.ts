@@ -35,6 +35,9 @@ export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' 
 
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
 const willRetryMs = 100
+const maxRemovedPerTick = 1000
+/** An owner that has no sessions, so those of all users give way to it. */
+const memoryGuardOwner = '$memory'
 
 /** Statistics since the start. */
 interface SessionCounts {
@@ -202,7 +205,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.will = will
     session.endDueMs = endDueMs
     session.willDueMs = willDueMs
-    session.sinceSeconds = wholeSeconds(Math.min(this.now(), recovered.offlineSinceMs ?? Infinity))
+    session.setSince(Math.min(this.now(), recovered.offlineSinceMs ?? Infinity))
     this.#add(session)
     this.#byNumber.set(number, session)
     session.restore(recovered, this.limits.inflightMessages)
@@ -275,7 +278,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.connection = connection
     this.charges.charge(session)
     this.listeners.changed(session.clientId)
-    session.sinceSeconds = wholeSeconds(this.now())
+    session.setSince(this.now())
     if (session.tenant === undefined) return
     session.tenant.connections++
     connection.output.traffic = session.tenant.traffic
@@ -307,6 +310,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#schedule(session)
   }
 
+  /**
+   * Call it while memory is short. The memory guard then refuses clients before a total is asked, which a store that was filled with a
+   * higher limit would cause for ever.
+   */
+  removeAbandonedAboveLimit(): void {
+    const quota = this.sessionQuota
+    for (let count = 0; count < maxRemovedPerTick && quota.used > quota.limit; count++)
+      if (!quota.makeRoom(memoryGuardOwner, 0)) return
+  }
+
   /** For `AbandonedSessions`. */
   isRemovable(session: Session): boolean {
     return session.keptBytes !== 0 && !this.#paused.has(session)
@@ -324,7 +337,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   /** Registers a session that another node has handed over. It is offline until its client is accepted. */
   importSession(session: Session): Lsn {
     this.#add(session)
-    session.sinceSeconds = wholeSeconds(this.now())
     if (session.number !== 0) this.#byNumber.set(session.number, session)
     this.resumeTimers(session)
     const expiry = session.outbox?.nextExpiry ?? 0
@@ -353,7 +365,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.closeMemoryAccount()
     if (!withWill) session.will = undefined
     this.changed(session)
-    session.sinceSeconds = wholeSeconds(this.now())
+    session.setSince(this.now())
     this.online--
     if (session.tenant !== undefined) session.tenant.connections--
     this.backpressure.release(session)
@@ -456,9 +468,4 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   #schedule(session: Session): void {
     this.wheel.schedule(session, Math.min(session.endDueMs, session.willDueMs))
   }
-}
-
-/** Between -2^31 and 2^31, which V8 stores without an object of its own. */
-function wholeSeconds(ms: number): number {
-  return (ms / 1000) | 0
 }

@@ -95,6 +95,17 @@ describe('when limits.sessionBytes is reached', () => {
     expect(sessions.sessionQuota.used).toBe([...sessions.values()].reduce((sum, { keptBytes }) => sum + keptBytes, 0))
   })
 
+  test('abandoned sessions above a lower limit give way while memory is short', () => {
+    const { cluster, parts, leave, wait, removed } = setUp({ sessionBytes: 20_000 })
+    leave(names('old-', 10))
+    wait(8 * dayMs)
+    Object.assign(parts().limits, { sessionBytes: 4100 })
+    expect(removed()).toEqual([])
+    parts().memory.step = 2
+    cluster.run(300)
+    expect(removed()).toEqual(['old-0', 'old-1'])
+  })
+
   test('a subscription loop does not cost sleeping devices their sessions', () => {
     const { cluster, connect, leave, wait, removed } = setUp({ sessionBytes: 20_000 })
     leave(names('meter-', 5))
@@ -143,6 +154,17 @@ test('full queues of offline sessions leave room for the queue of a clean sessio
   cluster.publish(publisher, 'meter/1', names('', 25))
   const { pending, losses } = cluster.machine('a').broker.sessions.get('backend')!
   expect([pending, losses]).toEqual([25, undefined])
+})
+
+test('a drain keeps the offline time of a session', () => {
+  const { cluster, leave, wait } = setUp({})
+  leave(['old'])
+  wait(8 * dayMs)
+  const { sessions } = cluster.add('b').broker
+  cluster.run(3000)
+  cluster.node('a').drain(1000, () => {})
+  cluster.until(() => sessions.get('old') !== undefined)
+  expect((sessions.seconds - sessions.get('old')!.sinceSeconds) / 86_400).toBeCloseTo(8, 2)
 })
 
 describe('in a golden store', () => {

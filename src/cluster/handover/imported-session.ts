@@ -215,6 +215,7 @@ function restoredSession(
   session.account = snapshot.account
   session.epoch = movedEpoch(snapshot.epoch)
   session.will = snapshot.will
+  session.setSince(context.now() - snapshot.offlineMs)
   session.endDueMs = context.now() + snapshot.endLeftMs
   session.willDueMs = context.now() + snapshot.willLeftMs
   return session

@@ -223,8 +223,8 @@ export class SessionMerger {
   /** A node that returns with old data can have the higher epoch, because a client id that was free begins with the lowest. */
   #mayBeFromBackup(session: Session, other: NodeId): boolean {
     const { gossip, incarnation } = this.#context.parts
-    const isUnused =
-      !session.online && session.sinceSeconds * 1000 <= this.#firstTickMs && !this.#reclaimed.has(session)
+    const isRestored = session.sinceSeconds * 1000 <= this.#firstTickMs && !this.#context.unused.has(session)
+    const isUnused = isRestored && !session.online && !this.#reclaimed.has(session)
     return isUnused && (gossip.replica(other)?.incarnation ?? 0) < incarnation
   }
 

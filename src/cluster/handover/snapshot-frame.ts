@@ -48,6 +48,8 @@ export interface SessionSnapshot
   /** Time until the session ends, and until its will is published; Infinity: never. */
   readonly endLeftMs: number
   readonly willLeftMs: number
+  /** For how long its client has been offline. 0 also from a node of 0.5.0, which does not send it. */
+  readonly offlineMs: number
   /** The session has received everything of these nodes up to these messages. */
   readonly receivedUpTo: readonly LastReceived[]
   /** After these messages, everything of these nodes came directly to the exporting node. */
@@ -89,6 +91,7 @@ export function writeSessionSnapshot(
   writer.varint(outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : 0)
   writeRuns(writer, received)
   writer.u8(received.recordsDirect === true ? 1 : 0)
+  writer.f64(nowMs - (session.offlineSinceMs ?? nowMs))
 }
 
 function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
@@ -200,5 +203,6 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     queueBytes: reader.varint(),
     ...readRuns(reader),
     recordsDirect: reader.u8() === 1,
+    offlineMs: reader.left > 0 ? reader.f64() : 0,
   }
 }
