@@ -14,7 +14,7 @@ import type { Tenants } from './tenants.ts'
 export interface LimitWarningParts {
   readonly log: Log
   readonly clock: Pick<Clock, 'now'>
-  readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning' | 'sessionRemoved'>
+  readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning' | 'deliveryWarning' | 'sessionRemoved'>
   readonly sessions: Pick<Sessions, 'get' | 'listeners' | 'seconds'>
   readonly retained: Pick<RetainedStore, 'refusal'>
   readonly tenants: Pick<Tenants, 'keyOf'>
@@ -101,6 +101,15 @@ export class LimitWarnings {
       const text = 'a consumer has subscribed with QoS 0: messages that it gets and does not handle are lost; use QoS 1'
       this.#parts.log.warn({ client: clientIdOf(clientId), address, ...more }, text)
     })
+  }
+
+  unacknowledged(clientId: string, messages: number): void {
+    const text = 'a client has left messages unacknowledged until their packet ids were needed again'
+    const remedy = remedies.unacknowledged
+    this.#parts.events.deliveryWarning(clientId, text, remedy)
+    this.#consumers.log(`unacknowledged ${clientId}`, (more) =>
+      this.#parts.log.warn({ client: clientIdOf(clientId), messages, remedy, ...more }, text),
+    )
   }
 
   destinationDeleted(clientId: string, address: string): void {

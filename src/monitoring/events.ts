@@ -159,6 +159,12 @@ export class EventLog {
     this.#addFirst(key, topic, { type: 'warning', packet: 'SUBSCRIBE', ...common })
   }
 
+  /** A client does not handle its messages correctly. @param key session key */
+  deliveryWarning(key: string, reason: string, remedy: string): void {
+    if (this.#isRepeated('warning', key, reason, undefined)) return
+    this.#addFirst(key, undefined, { type: 'warning', client: clientIdOf(key), tenant: tenantOf(key), reason, remedy })
+  }
+
   /** A message was refused, or did not reach a subscriber. @param key session key or client id @param isKept as a dead letter */
   lost(problem: MessageProblem, key: string, message: Message | undefined, isKept = false): void {
     if (this.#observer.lost) this.#notifyLost(problem, key, message, isKept)
