@@ -14,6 +14,7 @@ import {
 } from '../mqtt/packets.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import type { Session } from '../sessions/session.ts'
+import { StoredFingerprints } from '../sessions/stored-fingerprints.ts'
 import type { Durability } from '../store/port.ts'
 import type { Client } from '../connections/mqtt-client.ts'
 import { ConnectHandshake } from './connect/connect.ts'
@@ -47,6 +48,8 @@ export class MqttHandler implements ConnectionEvents<Session> {
   protected readonly parts: MqttParts
   readonly #handshake: ConnectHandshake
   readonly #subscribing: SubscribeHandler
+  /** Undefined in a cluster. */
+  readonly #fingerprints: StoredFingerprints | undefined
   // These are fields because every PUBLISH or PUBACK reads them.
   readonly #publishing: PublishPort
   readonly #packetTrace: Tracing
@@ -56,9 +59,11 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const { limits, topics, turn, pace, clock } = (this.parts = parts)
     this.#handshake = new ConnectHandshake(parts)
     this.#subscribing = new SubscribeHandler(parts, parts.consuming)
+    this.#fingerprints = parts.cluster.alone ? new StoredFingerprints(parts.store) : undefined
     this.#publishing = parts.publishing
     this.#packetTrace = parts.packetTrace
     this.#consuming = parts.consuming
+    parts.sessions.listeners.onUnacknowledged = (key, messages) => parts.warnings.unacknowledged(key, messages)
     this.context = {
       events: this,
       createSender,
@@ -118,8 +123,12 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   /** A duplicate QoS 2 message is acknowledged but not delivered again [MQTT-4.3.3-10]. False: it is new. */
   #answerDuplicate(from: Client, message: Message, packetId: number, isRepeated: boolean): boolean {
-    this.parts.cluster.handover.heldIds.received(from.session!, packetId, message, isRepeated)
-    const lsn = from.session!.incomingLsn(packetId)
+    const { cluster } = this.parts
+    const session = from.session!
+    // A cluster stores the checksums for persistent sessions, and hands them over with the session.
+    if (cluster.alone || !session.persistent) session.receivedQos2(packetId, message, this.#fingerprints)
+    else cluster.handover.heldIds.received(session, packetId, message, isRepeated)
+    const lsn = session.incomingLsn(packetId)
     if (lsn === undefined) return false
     from.allowance?.admits(message)
     this.parts.gate.sendWhenDurable(from, lsn, pubrecAgain, packetId)
@@ -133,6 +142,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     // Recorded even if the id is free already: that may not be on disk yet, and after a crash a new message with this id would be
     // taken for a duplicate.
     const lsn = session.persistent ? store.pubrel(session.number, packetId) : 0
+    this.#fingerprints?.delete(session.number, packetId)
     this.parts.cluster.handover.heldIds.released(session, packetId)
     gate.sendWhenDurable(from, lsn, pubcomp, packetId, reason)
   }
@@ -190,6 +200,8 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
     if (session?.connection !== from) return
+    session.resetWindow()
+    if (this.#fingerprints !== undefined) session.saveFingerprints(this.#fingerprints)
     this.parts.sessions.detach(session, error !== undefined)
     const reason = error?.message ?? 'disconnected'
     this.parts.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })

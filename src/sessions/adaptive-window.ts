@@ -1,73 +1,111 @@
 import type { Outbox } from './outbox.ts'
+import type { SessionContext } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
-import type { Timer, TimingWheel } from './wheel.ts'
+import type { Timed } from './wheel.ts'
 
-/** More than the initial window of TCP, which also doubles with each round trip. */
-export const slowStartBytes = 16_384
+/** The window of a client whose pace is not known, or is slow. Most clients are tested with this default of Mosquitto. */
+export const startWindow = 20
+/** More than the initial window of TCP. */
+const startBytes = 16_384
 /** The largest window that a client can reach by acknowledging quickly. */
 const maxGrownWindow = 8192
-const slowStartPeriodMs = 2000
-const slowStartPeriods = 5
-/** PINGRESP waits about so long behind a grown window. */
-const growthPeriodMs = 500
+const periodMs = 500
+/** PINGRESP waits behind the work of so many periods, and the window grows by this factor with each round trip or batch. */
+const periodsInFlight = 4
+const silenceMs = 10_000
+
+/** The first window of a resumed session, whose SUBACK must not wait long behind large messages. */
+export function backlogWindow(backlog: Outbox): number {
+  return backlog.bytes > startBytes ? Math.ceil((startBytes * backlog.pending) / backlog.bytes) : startWindow
+}
 
 /**
  * Fits the window of a connection to its acknowledgements, because SUBACK and PINGRESP wait behind all that is in flight. A session
- * has one only while its window differs from the normal one, or is too small for its messages.
+ * has one from the time that a message waits for the window, until the client is idle.
  *
- *   slow start   below the normal window   the first size plus the most acknowledgements of one period
- *   growth       above the normal window   the acknowledgements of this period or the previous one
+ * The window is four times the acknowledgements of this period or the previous one, up to the normal window. A client that has
+ * acknowledged more than the normal window gets twice that number. A period begins with an acknowledgement, so the pauses of a
+ * client that acknowledges in batches do not count.
+ *
+ *   acknowledgement ──▶ period of 500 ms ──▶ silence of 10 s ──┬── the window is full ──▶ it doubles, up to the normal window
+ *                                                              ├── no packet id is left ──▶ old ones are freed
+ *                                                              └── the client is idle ──▶ the window starts again
  */
-export class AdaptiveWindow {
+export class AdaptiveWindow implements Timed {
+  dueMs = Infinity
+  tick = -1
   readonly #session: SessionDelivery
-  readonly #wheel: TimingWheel
-  readonly #slowStart: { readonly first: number; window: number } | undefined
-  #timer: Timer
-  #periods = 1
-  #acksBefore: number
-  #previousAcks = 0
+  readonly #outbox: Outbox
+  readonly #context: Pick<SessionContext, 'wheel' | 'now'>
+  #isInPeriod = false
+  // With QoS 2, a client does its work before either PUBREC or PUBCOMP, and the other packet comes in bursts. So the fewer count.
+  #receipts = 0
+  #completions = 0
+  #previousReceipts = 0
+  #previousCompletions = 0
 
-  /** @param backlog of a resumed session, which starts slowly */
-  constructor(session: SessionDelivery, wheel: TimingWheel, nowMs: number, backlog?: Outbox) {
+  constructor(session: SessionDelivery, outbox: Outbox, context: Pick<SessionContext, 'wheel' | 'now'>) {
     this.#session = session
-    this.#wheel = wheel
-    this.#slowStart = backlog && { first: Math.ceil((slowStartBytes * backlog.pending) / backlog.bytes), window: 0 }
-    this.#acksBefore = session.acks
-    this.#timer = this.#schedule(nowMs)
+    this.#outbox = outbox
+    this.#context = context
+    context.wheel.schedule(this, context.now() + silenceMs)
   }
 
-  /** Sets the window of the outbox. */
-  apply(outbox: Outbox): void {
+  /** Counts PUBREC as a receipt, PUBCOMP as a completion, and PUBACK as both. */
+  count(receipts: 0 | 1, completions: 0 | 1): void {
+    this.#receipts += receipts
+    this.#completions += completions
+    if (!this.#isInPeriod) this.#beginPeriod()
+    const { unacked, window } = this.#outbox
+    // A large window that is hardly used can wait for the end of the period.
+    if (window < this.#session.window || unacked * 2 >= window) this.#resize()
+  }
+
+  /** The queue is full, so packet ids must be freed while its publishers are still paused. */
+  shortenSilence(): void {
+    this.#context.wheel.schedule(this, Math.min(this.dueMs, this.#context.now() + periodMs))
+  }
+
+  due(nowMs: number): void {
+    this.#context.wheel.schedule(this, nowMs + silenceMs)
+    const outbox = this.#outbox
+    if (outbox.isOutOfPacketIds && (!this.#isInPeriod || outbox.full)) this.#session.freePacketIds(outbox)
+    else if (this.#isInPeriod) this.#endPeriod()
+    else this.#endSilence()
+    this.#session.pumpAll()
+  }
+
+  #beginPeriod(): void {
+    this.#isInPeriod = true
+    this.#context.wheel.schedule(this, this.#context.now() + periodMs)
+  }
+
+  #endPeriod(): void {
+    this.#isInPeriod = false
+    if (this.#receipts > 0) this.#previousReceipts = this.#receipts
+    if (this.#completions > 0) this.#previousCompletions = this.#completions
+    this.#receipts = this.#completions = 0
+    this.#resize()
+  }
+
+  #endSilence(): void {
     const session = this.#session
-    const acks = session.acks - this.#acksBefore
-    const slowStart = this.#slowStart
-    if (slowStart === undefined) {
-      const growth = Math.min(Math.max(this.#previousAcks, acks), maxGrownWindow, session.windowLimit) - session.window
-      return outbox.setWindow(session.window, growth > 0 && outbox.hasRoomToGrow ? growth : 0)
-    }
-    outbox.window = slowStart.window = Math.max(slowStart.window, slowStart.first + acks)
-    // Messages that are held back must not take the place of new ones.
-    if (slowStart.window >= Math.min(session.window, outbox.pending) || !outbox.halfEmpty) session.resetWindow()
+    const outbox = this.#outbox
+    if (outbox.unacked >= outbox.window) {
+      // The client may wait for a whole batch, or may never acknowledge these messages.
+      const doubled = Math.max(2 * outbox.pacedWindow, session.leastWindow)
+      if (outbox.window < session.window) outbox.setWindow(session.window, Math.min(doubled, session.window))
+    } else if (outbox.unacked <= outbox.skipped && !outbox.hasUnsent) session.resetWindow()
   }
 
-  discard(): void {
-    this.#timer.discard()
-  }
-
-  #schedule(nowMs: number): Timer {
-    const periodMs = this.#slowStart === undefined ? growthPeriodMs : slowStartPeriodMs
-    return this.#wheel.at(nowMs + periodMs, (endMs) => this.#endPeriod(endMs))
-  }
-
-  #endPeriod(nowMs: number): void {
-    const session = this.#session
-    const acks = (this.#previousAcks = session.acks - this.#acksBefore)
-    this.#acksBefore = session.acks
-    // A client that acknowledges nothing during the slow start may wait for a whole batch.
-    const continues =
-      this.#slowStart === undefined ? acks > session.window : acks > 0 && this.#periods++ < slowStartPeriods
-    if (continues) this.#timer = this.#schedule(nowMs)
-    else session.resetWindow()
-    session.pump()
+  #resize(): void {
+    const { window, leastWindow, windowLimit } = this.#session
+    const receipts = Math.max(this.#receipts, this.#previousReceipts)
+    const acks = Math.min(receipts, Math.max(this.#completions, this.#previousCompletions))
+    const size =
+      acks > window && this.#outbox.hasRoomToGrow
+        ? Math.max(window, Math.min(2 * acks, maxGrownWindow, windowLimit))
+        : Math.max(leastWindow, Math.min(periodsInFlight * acks, window))
+    this.#outbox.setWindow(window, size)
   }
 }

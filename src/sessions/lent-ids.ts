@@ -6,6 +6,8 @@
  */
 export interface LentIds {
   isLent(packetId: number): boolean
+  /** The window has space again, although no acknowledgement has come. */
+  wake(): void
   /** The `Entry` bits of the messages that have left the ring, by packet id, the oldest first. */
   readonly aside: Map<number, number>
   /** The ring has no lent id before this sequence number. */

@@ -67,6 +67,7 @@ export interface OutboxOwner extends LosingSubscriber {
   /** The session's number in the store; 0 when it is not stored. */
   readonly number: number
   readonly rights?: Rights | undefined
+  readonly online?: boolean
   /** Whether a large message may be read from the store. If not, the owner pumps again later. */
   admitsLarge?(): boolean
   sentLarge?(message: Message): void

@@ -45,16 +45,48 @@ export class Outbox extends DeliveryQueue {
   keepUntilAcked = false
   /** Most messages in flight at present. */
   window = 0
-  /** The part of `window` that is above the normal window. */
-  #growth = 0
+  #normalWindow = 0
+  #pacedWindow = 0
+  /** The client has completed the message before this number, although older ones were in flight. */
+  #passedTo = 0
+  #skipped = 0
   /**
    * `pump` has stopped at a message that is not durable yet. The caller resets it and calls again when more is durable.
    */
   waitsForStore = false
 
-  setWindow(normal: number, growth: number): void {
-    this.window = normal + growth
-    this.#growth = growth
+  /**
+   * @param normal the smaller of the client's receive maximum and our own limit
+   * @param paced what the pace of the client allows, which may be fewer or more
+   */
+  setWindow(normal: number, paced: number): void {
+    this.#normalWindow = normal
+    this.#pacedWindow = paced
+    // The client has read the skipped messages, so no PINGRESP waits behind them.
+    this.window = Math.max(paced, Math.min(normal, paced + this.#skipped))
+  }
+
+  get pacedWindow(): number {
+    return this.#pacedWindow
+  }
+
+  /** Messages in flight that are older than one that the client has completed. */
+  get skipped(): number {
+    return this.#skipped
+  }
+
+  /** Whether the next message needs the packet id of a message that the client has skipped, or has got before it reconnected. */
+  get isOutOfPacketIds(): boolean {
+    if (this.cursor < maxSpan || this.lent?.isLent(packetIdOf(this.head)) === true) return false
+    return this.head < this.#passedTo || this.head < this.maybeSentTo
+  }
+
+  /** Messages that wait only because of the client's pace do not take the place of new ones. */
+  override limitFor(isStored: boolean): QueueLimit | undefined {
+    const limit = super.limitFor(isStored)
+    if (limit !== 'queueMessages' || this.owner.online !== true) return limit
+    const heldBack = this.#normalWindow - Math.max(this.window, this.unackedCount)
+    return this.waitingCount - heldBack < this.context.limits.queueMessages && heldBack > 0 ? undefined : limit
   }
 
   /** Whether the limits of queues leave room for more messages in flight than the normal window. */
@@ -74,7 +106,7 @@ export class Outbox extends DeliveryQueue {
   get scaledUnacked(): number {
     const { unackedCount, window } = this
     // Truncation keeps the result an integer for V8, and makes it 0 for a session that has no window yet.
-    return ((unackedCount * (window - this.#growth)) / window) | 0
+    return ((unackedCount * Math.min(window, this.#normalWindow)) / window) | 0
   }
 
   /** Whether the queue is too full for another waiting message, even if its durability allows to store it. */
@@ -240,7 +272,8 @@ export class Outbox extends DeliveryQueue {
 
   /** Starts on a new connection. All unacknowledged messages are sent again in order, before new ones [MQTT-4.4.0-1]. */
   resume(window: number, sender: OutboxSender): void {
-    this.setWindow(window, 0)
+    this.#passedTo = this.#skipped = 0
+    this.setWindow(window, window)
     this.maybeSentTo = this.sentTo
     this.cursor = 0
     this.unackedCount = 0
@@ -373,6 +406,57 @@ export class Outbox extends DeliveryQueue {
     return true
   }
 
+  /**
+   * Frees the older half of the packet ids, whose answers the client seems to have forgotten.
+   *
+   *   QoS 1, kept for the session or a shared subscription   moves to the end of the queue
+   *   QoS 1, not kept, or QoS 2 without PUBCOMP              is complete
+   *   QoS 2 without PUBREC                                   gets PUBREL, so that the client forgets the id
+   *
+   * @returns how many messages there were, and how many ids the client may still count as in use. Undefined: a persistent
+   *   session lacks a PUBREC, and only a new connection can repeat that message without a duplicate
+   */
+  freePacketIds(sender: OutboxSender): { readonly messages: number; readonly ids: number } | undefined {
+    let messages = 0
+    let ids = 0
+    for (let seq = this.head, end = seq + maxSpan / 2; seq < end; seq = Math.max(seq + 1, this.head)) {
+      const offset = seq - this.head
+      const entry = this.entry(offset)
+      // Queues and streams have deadlines of their own.
+      if ((entry & stateBits) === gone || this.lent?.isLent(packetIdOf(seq)) === true) continue
+      messages++
+      if ((entry & (stateBits | qos2)) === (sent | qos2)) {
+        if (this.keepUntilAcked) return undefined
+        this.pubrec(packetIdOf(seq), 0)
+        sender.pubrel(packetIdOf(seq))
+        continue
+      }
+      ids++
+      if ((entry & stateBits) === sent && this.#queueAgain(offset)) this.#remove(offset)
+      else this.#complete(offset, 0)
+    }
+    return { messages, ids }
+  }
+
+  /** Adds a QoS 1 message to the end of the queue, above its limits. False: the message was not kept. */
+  #queueAgain(offset: number): boolean {
+    const { store } = this.context
+    const { number } = this.owner
+    const slot = this.slot(offset)
+    const flags = this.entries[slot]! & Entry.flagBits
+    const lsn = this.page.lsn(slot)
+    const copy = lsn === 0 ? undefined : store.readNow(lsn, number, this.head + offset)
+    const message = copy?.message ?? this.messageIn(slot)
+    if (message === undefined) return false
+    const options = copy ?? this.optionsIn(slot)!
+    if (copy !== undefined) message.persistent = true
+    const seq = this.enqueue(message, 1, (flags & retainBit) !== 0, options, (flags & sharedBit) !== 0, false)
+    if (seq < 0) return true
+    store.recipient(message, number, seq, flags, options.subscriptionIds, options.shared)
+    store.endMessage(message)
+    return true
+  }
+
   /** Completes all messages up to `seq`, of either QoS. For nodes, which acknowledge messages in order. */
   acknowledgeUpTo(seq: number): void {
     while (this.length > 0 && this.head <= seq) {
@@ -384,7 +468,7 @@ export class Outbox extends DeliveryQueue {
   #isWindowFullFor(qos: number): boolean {
     // Everything is read first: V8 would discard the code of each caller when a window grows for the first time.
     const { unackedCount, window } = this
-    const normal = window - this.#growth
+    const normal = Math.min(window, this.#normalWindow)
     const isLarge = this.bytes - this.storedBytes >= maxGrownBytes
     // After a crash, only the QoS 2 messages within the normal window count as sent.
     return unackedCount >= (qos === 2 || isLarge ? normal : window)
@@ -404,18 +488,30 @@ export class Outbox extends DeliveryQueue {
 
   #complete(offset: number, reason: number): void {
     assert(this.state(offset) !== gone, 'a message is completed twice')
-    const slot = this.slot(offset)
     const { ledger } = this.context
-    const seq = this.head + offset
-    if (this.withheld?.delete(seq)) this.countLoss('not-allowed', offset, undefined)
+    if (this.withheld?.delete(this.head + offset)) this.countLoss('not-allowed', offset, undefined)
     else if (reason < 0x80) ledger.delivered++
-    else this.countLoss('refused-by-client', offset, this.messageIn(slot))
+    else this.countLoss('refused-by-client', offset, this.messageIn(this.slot(offset)))
+    this.#remove(offset)
+  }
+
+  #remove(offset: number): void {
+    const slot = this.slot(offset)
+    const seq = this.head + offset
     if (offset < this.cursor || this.state(offset) === released) this.unackedCount--
     const lsn = this.page.lsn(slot)
     this.releaseMessage(slot)
     this.entries[slot] = gone
     this.trim()
     if (lsn !== 0) this.context.store.settled(this.owner.number, this.head, seq, lsn)
+    if (offset > 0 || this.#skipped > 0) this.#countSkipped(seq)
+  }
+
+  #countSkipped(completedSeq: number): void {
+    this.#passedTo = Math.max(this.#passedTo, completedSeq + 1)
+    const sentLater = Math.max(0, this.head + this.cursor - Math.max(this.#passedTo, this.head))
+    this.#skipped = Math.max(0, this.unackedCount - sentLater)
+    this.setWindow(this.#normalWindow, this.#pacedWindow)
   }
 
   /**

@@ -1,16 +1,53 @@
+import type { Message } from '../message/message.ts'
+import { checksum } from '../platform/files/checksum.ts'
+
 /** A larger set is stored as bits. */
 const maxListed = 256
 const words = 65_536 / 32
+/** A set of bits has the fingerprints of so many consecutive ids, which is the default receive maximum of the broker. */
+const fingerprintSlots = 1024
+
+export const unknownFingerprint = 0
 
 /**
- * A set of packet ids: a list of up to 256 ids, else one bit for each possible id. A client that never sends PUBREL
- * thus uses 8 KiB at most, even if it ignores the receive maximum.
+ * 24 bits for the topic and the payload. A client may change the expiry or the topic alias when it repeats a message.
+ * Fingerprints are stored, so the function must not change.
+ */
+export function fingerprintOf({ topic: { bytes }, source, payloadStart, payloadEnd }: Message): number {
+  return Math.max(1, hash(source, payloadStart, payloadEnd, hash(bytes, 0, bytes.length, 0)) >>> 8)
+}
+
+/** For fewer bytes, the call of `checksum` takes longer than a loop. */
+const minChecksumBytes = 256
+
+function hash(bytes: Uint8Array, start: number, end: number, seed: number): number {
+  if (end - start >= minChecksumBytes) return checksum(bytes, start, end, seed >>> 0) | 0
+  let sum = mix(seed, end - start)
+  let at = start
+  for (; at + 4 <= end; at += 4)
+    sum = mix(sum, bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24))
+  for (; at < end; at++) sum = mix(sum, bytes[at]!)
+  return mix(sum, 0)
+}
+
+function mix(sum: number, word: number): number {
+  const product = Math.imul(sum ^ word, 0x9e37_79b1)
+  return product ^ (product >>> 15)
+}
+
+/**
+ * A set of packet ids with the fingerprints of their messages: a list of up to 256 ids, else one bit for each possible id. A client that never sends PUBREL
+ * thus uses 12 KiB at most, even if it ignores the receive maximum.
  */
 export class PacketIds {
   size = 0
   /** Clients release their ids in the order of use, and a `Set` would be rehashed all the time. */
   readonly #list: number[] = []
+  readonly #fingerprints: number[] = []
+  /** The bits, and then for each `id % fingerprintSlots` a fingerprint with the rest of its id. */
   #bits: Uint32Array | undefined = undefined
+  #expectedId = 0
+  #expectedFingerprint = 0
   /** No id in the set is higher. Most clients count upwards, so a new id needs no search. */
   #highest = 0
 
@@ -19,13 +56,29 @@ export class PacketIds {
     return this.#bits === undefined ? this.#list.includes(id) : (this.#bits[id >>> 5]! & (1 << (id & 31))) !== 0
   }
 
+  /** Gives an id its fingerprint for `add`, which follows only if the message is accepted. */
+  expect(id: number, fingerprint: number): void {
+    this.#expectedId = id
+    this.#expectedFingerprint = fingerprint
+  }
+
+  /** For an id that is in the set. */
+  fingerprintOf(id: number): number {
+    if (this.#bits === undefined) return this.#fingerprints[this.#list.indexOf(id)]!
+    const slot = this.#bits[words + (id % fingerprintSlots)]!
+    return (slot & 63) === id >>> 10 ? slot >>> 6 : unknownFingerprint
+  }
+
   add(id: number): void {
     if (this.has(id)) return
+    const fingerprint = id === this.#expectedId ? this.#expectedFingerprint : unknownFingerprint
+    this.#expectedId = 0
     this.#highest = this.size === 0 ? id : Math.max(this.#highest, id)
     this.size++
     if (this.#bits === undefined && this.size > maxListed) this.#switchToBits()
-    if (this.#bits === undefined) this.#list.push(id)
-    else this.#bits[id >>> 5]! |= 1 << (id & 31)
+    if (this.#bits !== undefined) return setBit(this.#bits, id, fingerprint)
+    this.#list.push(id)
+    this.#fingerprints.push(fingerprint)
   }
 
   /** False when the id was not in the set. */
@@ -49,13 +102,24 @@ export class PacketIds {
   }
 
   #unlist(id: number): void {
-    if (this.#list[0] === id) this.#list.shift()
-    else this.#list.splice(this.#list.indexOf(id), 1)
+    if (this.#list[0] === id) {
+      this.#list.shift()
+      this.#fingerprints.shift()
+    } else {
+      const at = this.#list.indexOf(id)
+      this.#list.splice(at, 1)
+      this.#fingerprints.splice(at, 1)
+    }
   }
 
   #switchToBits(): void {
-    this.#bits = new Uint32Array(words)
-    for (const id of this.#list) this.#bits[id >>> 5]! |= 1 << (id & 31)
-    this.#list.length = 0
+    const bits = (this.#bits = new Uint32Array(words + fingerprintSlots))
+    for (const [at, id] of this.#list.entries()) setBit(bits, id, this.#fingerprints[at]!)
+    this.#list.length = this.#fingerprints.length = 0
   }
+}
+
+function setBit(bits: Uint32Array, id: number, fingerprint: number): void {
+  bits[id >>> 5]! |= 1 << (id & 31)
+  bits[words + (id % fingerprintSlots)] = (fingerprint << 6) | (id >>> 10)
 }

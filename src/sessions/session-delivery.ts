@@ -1,9 +1,11 @@
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../message/message.ts'
 import { protocolError } from '../message/reader.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import { remedies } from '../message/remedies.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
-import { AdaptiveWindow, slowStartBytes } from './adaptive-window.ts'
+import { AdaptiveWindow, backlogWindow, startWindow } from './adaptive-window.ts'
 import type { HeldPublisher } from './backpressure.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
@@ -19,6 +21,8 @@ import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
 const fullRank = -1_000_000_000
 /** Messages in flight from which a client `isBusy`. */
 const busyMessages = 64
+/** The receive maximum of a client that states none (MQTT 5.0, 3.1.2.11.3). */
+const defaultReceiveMaximum = 65_535
 
 /** The part of a `Session` that sends or queues messages for the client, and handles its acknowledgements. */
 export abstract class SessionDelivery extends SessionRights implements LocalSubscriber {
@@ -42,6 +46,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   number = 0
   #fetchingLsn: Lsn = 0
   #window = 0
+  #leastWindow = 0
   #receiveMaximum = 0
   #adaptiveWindow: AdaptiveWindow | undefined = undefined
   #memoryAccount: MemoryAccount | undefined = undefined
@@ -58,6 +63,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** The normal number of messages in flight to the client: the smaller of its receive maximum and our own limit. */
   get window(): number {
     return this.#window
+  }
+
+  /** The window does not shrink below this. */
+  get leastWindow(): number {
+    return this.#leastWindow
   }
 
   /** The window may not grow beyond this. */
@@ -177,6 +187,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const isHeld =
       (lacksRoom || (isLimited && outbox.isLongFor(qos, message.persistent))) && this.#holdPublisher(message)
     const full = lacksRoom && !isHeld && !this.#exceeds(outbox, message)
+    this.adaptWindow(outbox)
+    if (lacksRoom && outbox.isOutOfPacketIds) this.#adaptiveWindow?.shortenSilence()
     const expiry = outbox.nextExpiry
     const seq = outbox.enqueue(message, qos, retain, delivery, delivery.group !== undefined, full)
     if (outbox.nextExpiry !== expiry) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
@@ -215,13 +227,15 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.connection = connection
     this.#receiveMaximum = receiveMaximum
     this.#window = Math.min(receiveMaximum, this.context.limits.inflightMessages)
+    // A client with a receive maximum has chosen its window.
+    const isPaced = receiveMaximum === defaultReceiveMaximum
+    this.#leastWindow = isPaced ? Math.min(startWindow, this.#window) : this.#window
     // The SUBACKs that `holdRetained` waited for were lost with the previous connection.
     if (this.retainedFeeds) this.retainedFeeds.holds = 0
     const { outbox } = this
     outbox?.resume(this.#window, connection.sender)
     this.resetWindow()
-    // A client with a receive maximum has chosen its window.
-    if (outbox !== undefined && outbox.bytes > slowStartBytes && receiveMaximum === 65_535) this.#adaptWindow(outbox)
+    if (isPaced) outbox?.setWindow(this.#window, Math.min(this.#leastWindow, backlogWindow(outbox)))
     this.pump()
   }
 
@@ -265,10 +279,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const outbox = this.outbox
     if (outbox !== undefined) {
       if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
-      this.#adaptiveWindow?.apply(outbox)
       const missing = outbox.pump(connection.sender, nowMs)
       if (missing > 0) this.#fetch(missing, outbox)
-      if (this.#adaptiveWindow === undefined && this.#needsLargerWindow(outbox)) this.#adaptWindow()
+      if (outbox.hasUnsent) this.adaptWindow(outbox)
       if (this.context.limits.overflow === 'reject') this.context.listeners.queueChanged(this)
       if (outbox.waitsForStore) {
         outbox.waitsForStore = false
@@ -281,21 +294,45 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
   }
 
-  #needsLargerWindow({ hasUnsent, unacked }: Outbox): boolean {
-    // A client that has stopped needs no timer.
-    const isActive = this.lastAckSeconds === this.context.seconds
-    return hasUnsent && unacked >= this.#window && this.#window < this.windowLimit && isActive
+  /** `pump`, also for the queues and streams that the client reads. */
+  pumpAll(): void {
+    this.pump()
+    this.outbox?.lent?.wake()
   }
 
-  #adaptWindow(backlog?: Outbox): void {
-    this.#adaptiveWindow = new AdaptiveWindow(this, this.context.wheel, this.context.now(), backlog)
+  /** A message waits. If the window or a packet id is the reason, the acknowledgements are watched from now on. */
+  adaptWindow(outbox: Outbox): void {
+    if (this.#adaptiveWindow !== undefined || this.#connected() === undefined) return
+    if ((outbox.unacked >= outbox.window && outbox.window < this.windowLimit) || outbox.isOutOfPacketIds)
+      this.#adaptiveWindow = new AdaptiveWindow(this, outbox, this.context)
   }
 
-  /** Returns to the normal window. */
+  /** Forgets the pace of the client. */
   resetWindow(): void {
-    this.#adaptiveWindow?.discard()
+    if (this.#adaptiveWindow !== undefined) this.context.wheel.cancel(this.#adaptiveWindow)
     this.#adaptiveWindow = undefined
-    this.outbox?.setWindow(this.#window, 0)
+    this.outbox?.setWindow(this.#window, this.#leastWindow)
+  }
+
+  /** For a consumer whose prefetch limits its messages. It may hold many of them for long, and must still get others. */
+  useNormalWindow(): void {
+    this.#leastWindow = this.#window
+    this.outbox?.setWindow(this.#window, Math.max(this.#window, this.outbox.pacedWindow))
+  }
+
+  /** Continues although the client has not acknowledged a message whose packet id is needed; see `Outbox.freePacketIds`. */
+  freePacketIds(outbox: Outbox): void {
+    const connection = this.#connected()
+    if (connection === undefined) return
+    const freed = outbox.freePacketIds(connection.sender)
+    if (freed === undefined) return connection.fail(missingPubrec())
+    this.context.listeners.onUnacknowledged(this.clientId, freed.messages)
+    // For the client, these messages still count against its receive maximum [MQTT-3.3.4-9].
+    this.#receiveMaximum = Math.max(1, this.#receiveMaximum - freed.ids)
+    this.#window = Math.min(this.#window, this.#receiveMaximum)
+    this.#leastWindow = Math.min(this.#leastWindow, this.#window)
+    this.resetWindow()
+    if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
   }
 
   /** Reads the next message of the queue from the disk, then continues. */
@@ -318,15 +355,20 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   puback(packetId: number, reason: number): boolean {
     const known = this.outbox?.puback(packetId, reason) ?? false
     this.lastAckSeconds = this.context.seconds
-    if (known) this.acks++
-    else this.#rejectWrongAck('PUBACK', packetId)
+    if (known) {
+      this.acks++
+      this.#adaptiveWindow?.count(1, 1)
+    } else this.#rejectWrongAck('PUBACK', packetId)
     this.#pumpIfBehind()
     return known
   }
 
   /** @returns the lsn that must be durable before PUBREL is sent; -1 when no such message is in flight */
   pubrec(packetId: number, reason: number): Lsn {
-    if (this.outbox?.awaitsReceipt(packetId) === true) this.acks++
+    if (this.outbox?.awaitsReceipt(packetId) === true) {
+      this.acks++
+      this.#adaptiveWindow?.count(1, reason >= 0x80 ? 1 : 0)
+    }
     const lsn = this.outbox?.pubrec(packetId, reason) ?? -1
     this.lastAckSeconds = this.context.seconds
     if (lsn < 0) this.#rejectWrongAck('PUBREC', packetId)
@@ -337,7 +379,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   pubcomp(packetId: number): boolean {
     const known = this.outbox?.pubcomp(packetId) ?? false
     this.lastAckSeconds = this.context.seconds
-    if (!known) this.#rejectWrongAck('PUBCOMP', packetId)
+    if (known) this.#adaptiveWindow?.count(0, 1)
+    else this.#rejectWrongAck('PUBCOMP', packetId)
     this.#pumpIfBehind()
     return known
   }
@@ -369,4 +412,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   #pumpIfBehind(): void {
     if (this.retainedFeeds !== undefined || this.outbox?.hasUnsent === true) this.pump()
   }
+}
+
+function missingPubrec(): MqttError {
+  const why = 'the client has not answered a QoS 2 message with PUBREC, and its packet id is needed again'
+  return new MqttError(Reason.quotaExceeded, 'MQTT-4.3.3-8', why, { remedy: remedies.unacknowledged })
 }

@@ -16,6 +16,8 @@ export class SessionListeners {
   onAbandoned = (_session: Session, _key: string): void => {}
   /** Another session of its client was merged into this one. */
   onMerge = (_session: Session): void => {}
+  /** A client has left messages unacknowledged until their packet ids were needed again. */
+  onUnacknowledged = (_clientId: string, _messages: number): void => {}
   readonly #changeListeners: ((key: string) => void)[] = []
 
   /**

@@ -4,7 +4,7 @@ import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionSta
 import { anonymous } from '../store/quotas.ts'
 import { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import { Outbox } from './outbox.ts'
-import { PacketIds } from './packet-ids.ts'
+import { fingerprintOf, PacketIds, unknownFingerprint } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
 import { type Conditions, PropertyFilters } from './property-filters.ts'
 import { type EndMarker, RetainedFeeds } from './retained-feeds.ts'
@@ -14,6 +14,7 @@ import type { RetainedSource, SessionContext, SessionSubscriptions } from './ses
 import { SessionDelivery } from './session-delivery.ts'
 import { filterSize } from './session-size.ts'
 import type { FeedProgress } from './stored-feeds.ts'
+import type { StoredFingerprints } from './stored-fingerprints.ts'
 import type { Tenant } from './tenant.ts'
 import type { Timed } from './wheel.ts'
 
@@ -226,6 +227,30 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.#incomingIds?.has(packetId) === true ? this.#incomingLsn : undefined
   }
 
+  /**
+   * A QoS 2 message has come from the client. If it is not the message for which its packet id is open, the id is released: a
+   * device that restarts before PUBREL forgets the id. DUP cannot decide this, because mqtt.js repeats messages without it.
+   */
+  receivedQos2(packetId: number, message: Message, stored: StoredFingerprints | undefined): void {
+    const ids = (this.#incomingIds ??= new PacketIds())
+    const fingerprint = fingerprintOf(message)
+    if (ids.has(packetId)) {
+      const held = ids.fingerprintOf(packetId) || (stored?.get(this.number, packetId) ?? unknownFingerprint)
+      if (held === fingerprint || held === unknownFingerprint) return
+      ids.delete(packetId)
+      if (this.persistent) this.context.store.pubrel(this.number, packetId)
+    }
+    // Before the message is recorded: after a crash, its repeat must not be compared with an older message.
+    stored?.delete(this.number, packetId)
+    ids.expect(packetId, fingerprint)
+  }
+
+  /** The connection has ended. */
+  saveFingerprints(stored: StoredFingerprints): void {
+    if (this.#incomingIds !== undefined && this.persistent && this.number !== 0)
+      stored.save(this.number, this.#incomingIds)
+  }
+
   /** Stores the packet id of a QoS 2 message from the client until PUBREL. */
   addIncoming(packetId: number, lsn: Lsn): void {
     ;(this.#incomingIds ??= new PacketIds()).add(packetId)
@@ -279,7 +304,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   openOutbox(): Outbox {
     if (this.outbox) return this.outbox
     const outbox = new Outbox(this, this.context)
-    outbox.window = this.window
+    outbox.setWindow(this.window, this.leastWindow)
     outbox.keepUntilAcked = this.persistent
     // During a network partition, a client may have been connected to two nodes, and hold packet ids from both. Each
     // node began with a random epoch, so the two sessions use different ids. A single node counts its epochs from 1.

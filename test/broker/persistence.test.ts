@@ -50,6 +50,28 @@ async function waiting(broker: TestBroker, clientId: string, count: number): Pro
 }
 
 describe('after a restart, the broker', () => {
+  test.each([
+    ['a repeat without DUP', 't', 'first', []],
+    ['another payload', 't', 'other', ['other']],
+    ['another topic', 'u', 'first', ['first']],
+  ])('compares %s with the QoS 2 message of an open packet id', async (_, topic, payload, heard) => {
+    const { broker, again } = await kept()
+    const till = await joinKept(broker, 'till')
+    till.publish('t', 'first', { qos: 2, messageId: 3, properties: { topicAlias: 1, messageExpiryInterval: 60 } })
+    await till.expect('pubrec')
+    await again()
+    const next = await again()
+    const reader = await join(next, 'reader')
+    await reader.subscribe('#')
+    const rebooted = await joinKept(next, 'till')
+    rebooted.publish(topic, payload, { qos: 2, messageId: 3, properties: { topicAlias: 2, messageExpiryInterval: 50 } })
+    await rebooted.expect('pubrec')
+    rebooted.publish('', payload, { qos: 2, messageId: 3, properties: { topicAlias: 2 } })
+    await rebooted.expect('pubrec')
+    expect((await publishes(reader, heard.length)).map((packet) => String(packet.payload))).toEqual(heard)
+    await reader.expectQuiet()
+  })
+
   test('has subscriptions with options and ids, queues in order, retained messages and QoS 2 packet ids', async () => {
     const { broker, again } = await kept()
     const away = await joinKept(broker, 'away')

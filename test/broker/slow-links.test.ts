@@ -57,8 +57,8 @@ test.each([
 })
 
 /** A device that resumes a session with 900 messages of 1 kB. */
-function resumed(queueMessages = 2000) {
-  const server = new InProcessBroker({ limits: { queueMessages } })
+function resumed() {
+  const server = new InProcessBroker()
   const options = { clientId: 'device', clean: false }
   server.client('device', options, 4).subscribe('a', 1).send({ cmd: 'disconnect' })
   const publisher = server.client('publisher')
@@ -75,32 +75,15 @@ function resumed(queueMessages = 2000) {
     inFlight()
     for (const messageId of ids.splice(0, count)) device.send({ cmd: 'puback', messageId })
   }
-  return { server, inFlight, acknowledge }
+  return { inFlight, acknowledge }
 }
 
-test('on a fast link, the window for a backlog doubles with each round trip', () => {
+test('on a fast link, the window for a backlog grows with each round trip', () => {
   const { inFlight, acknowledge } = resumed()
-  for (const window of [15, 30, 60, 120, 240, 435, 0]) {
+  for (const window of [15, 60, 300, 525, 0]) {
     expect(inFlight()).toBe(window)
     acknowledge(window)
   }
-})
-
-test.each([
-  [10, 10, 35],
-  [0, 2, 15],
-])('with %i acknowledgements a second, the first %i seconds have %i messages in flight', (rate, seconds, most) => {
-  const { server, inFlight, acknowledge } = resumed()
-  for (let second = 0; second < seconds; second++) {
-    acknowledge(rate)
-    expect(inFlight()).toBeLessThanOrEqual(most)
-    server.advance(1100)
-  }
-  expect(inFlight()).toBe(900 - rate * seconds)
-})
-
-test('a nearly full queue gets the whole window, which makes room for new messages', () => {
-  expect(resumed(1000).inFlight()).toBe(900)
 })
 
 /** Backends, each of which acknowledges only when it is told to. */
@@ -135,13 +118,14 @@ function backends(filter: string, count: number, limits: Partial<Limits> = {}, p
 }
 
 test.each([
-  ['by default', {}, {}, 2000],
+  ['by default', {}, {}, 4000],
   ['within its receive maximum', {}, { receiveMaximum: 1500 }, 1500],
   ['within a configured limit', { inflightMessages: 1024 }, {}, 1024],
 ])('the window of a fast client grows %s', (_, limits, properties, window) => {
-  const { backend, publish, warmUp } = backends('a', 1, limits, properties)
+  const { server, backend, publish, warmUp } = backends('a', 1, limits, properties)
   warmUp()
-  publish(3000)
+  server.advance(600)
+  publish(4100)
   expect(backend.inFlight()).toBe(window)
 })
 
@@ -149,7 +133,7 @@ test('the window shrinks for a client that has become slow', () => {
   const { server, backend, publish, warmUp } = backends('a', 1)
   warmUp()
   publish(6000)
-  for (let second = 0; second < 8; second++) {
+  for (let second = 0; second < 10; second++) {
     server.advance(1000)
     backend.acknowledge(400)
   }
@@ -160,8 +144,9 @@ test.each([
   ['with QoS 2', '', 2],
   ['that take much memory', 'x'.repeat(4096), 1],
 ] as const)('messages %s do not use a grown window', (_, payload, qos) => {
-  const { backend, publish, warmUp } = backends('$share/g/a', 1)
+  const { server, backend, publish, warmUp } = backends('$share/g/a', 1)
   warmUp()
+  server.advance(600)
   publish(1500, payload, qos)
   expect(backend.inFlight()).toBe(1024)
 })
@@ -171,8 +156,9 @@ test('a member with a grown window is preferred to one that has stopped', () => 
   warmUp()
   warmUp()
   warmUp()
+  server.advance(600)
   const waiting = (): number => server.broker.parts.sessions.get('backend1')!.outbox!.waiting
   const before = waiting()
   publish(1500)
-  expect([backend.inFlight(), members[1]!.inFlight(), waiting()]).toEqual([1500, 1024, before])
+  expect([backend.inFlight(), members[1]!.inFlight(), waiting()]).toEqual([1500, 20, before])
 })

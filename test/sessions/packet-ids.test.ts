@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { PacketIds } from '../../src/sessions/packet-ids.ts'
+import { PacketIds, unknownFingerprint } from '../../src/sessions/packet-ids.ts'
 import { SeededRandom } from '../support/random.ts'
 
 test('behaves like a set, with few and many entries', { tags: ['slow'] }, () => {
@@ -25,12 +25,24 @@ test('behaves like a set, with few and many entries', { tags: ['slow'] }, () => 
       if (times % 500 === 0) expect([...ours].sort((a, b) => a - b)).toEqual([...model].sort((a, b) => a - b))
       most = Math.max(most, ours.bytes)
     }
-  expect([most, ours.size, ours.bytes]).toEqual([8192, 0, 0])
+  expect([most, ours.size, ours.bytes]).toEqual([12_288, 0, 0])
 })
 
-test('uses 8 KiB for all packet ids', () => {
+test.each([3, 1000])('knows the fingerprints of %i ids', (count) => {
+  const ids = new PacketIds()
+  for (let id = 65_535; id > 65_535 - count; id--) {
+    ids.expect(id, 0xff_0000 + id)
+    ids.add(id)
+  }
+  ids.delete(65_534)
+  ids.expect(7, 1)
+  ids.add(8)
+  expect([65_535, 65_533, 8].map((id) => ids.fingerprintOf(id))).toEqual([0xff_ffff, 0xff_fffd, unknownFingerprint])
+})
+
+test('uses 12 KiB for all packet ids', () => {
   const ids = new PacketIds()
   for (let id = 1; id <= 65_535; id++) ids.add(id)
-  expect([ids.size, ids.bytes, ids.has(65_535), ids.has(0)]).toEqual([65_535, 8192, true, false])
+  expect([ids.size, ids.bytes, ids.has(65_535), ids.has(0)]).toEqual([65_535, 12_288, true, false])
   expect([...ids]).toHaveLength(65_535)
 })

@@ -466,10 +466,10 @@ for (const version of versions) {
       const client = await RawClient.connect(broker, version)
       await client.subscribe('a', 2)
       const publisher = await RawClient.connect(broker, version, { clientId: 'publisher' })
-      for (let n = 1; n <= 50; n++) publisher.publish('a', String(n), { qos: n % 2 === 0 ? 1 : 2, messageId: n })
+      for (let n = 1; n <= 20; n++) publisher.publish('a', String(n), { qos: n % 2 === 0 ? 1 : 2, messageId: n })
       const ids = new Set<unknown>()
-      for (let n = 1; n <= 50; n++) ids.add((await client.expect('publish')).messageId)
-      expect(ids.size).toBe(50)
+      for (let n = 1; n <= 20; n++) ids.add((await client.expect('publish')).messageId)
+      expect(ids.size).toBe(20)
       expect(ids).not.toContain(0)
     },
   )

@@ -89,7 +89,7 @@ export class ClientFeeds {
     this.#session = client.session!
     this.#outbox = this.#session.openOutbox()
     const isLent = (packetId: number): boolean => this.#unsettled.linkOf(packetId) !== undefined
-    this.#outbox.lent = { isLent, aside: new Map(), searchedTo: 0 }
+    this.#outbox.lent = { isLent, wake: () => this.wake(), aside: new Map(), searchedTo: 0 }
     this.#feeds = feeds
     this.#parts = parts
     this.#pace = new Qos0Pace(parts.clock)
@@ -105,6 +105,7 @@ export class ClientFeeds {
     const { hasUnsent, unacked, window } = this.#outbox
     const hasSpace =
       qos === 0 ? !competes || this.#pace.allowsMore : unacked < window && !hasUnsent && this.#outbox.findPacketId()
+    if (!hasSpace && qos > 0) this.#session.adaptWindow(this.#outbox)
     return hasSpace && !this.#client.sender.congested && !this.#isClosing
   }
 

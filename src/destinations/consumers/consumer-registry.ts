@@ -52,6 +52,7 @@ export class ConsumerRegistry {
     const { qos, subscriptionId } = unpackGrant(session.subscriptions.get(filter)!)
     const ids = subscriptionId === 0 ? undefined : [subscriptionId]
     const target = new ClientTarget(feeds, grantedQos(session, filter, qos), ids, isShared(destination))
+    if (target.competes || options.fixedPrefetch !== undefined) session.useNormalWindow()
     target.selects = session.propertyFilters?.of(filter)
     if (destination.routesByFilter)
       target.adapt = this.#destinations.consumerFilters.adapterFor(session.clientId, destination)
