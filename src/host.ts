@@ -50,6 +50,8 @@ export interface ByteStream {
   readonly joinedBytes?: number
   /** CONNECT was received: ends the limits for pending connections. */
   identified?(): void
+  /** The client may be silent for 1.5 times so long, so the probes of TCP must not end the connection earlier. */
+  keepAliveAgreed?(seconds: number): void
   /**
    * Queues `bytes`. `written` is called when the kernel has them (or the stream is closed), so that the page can be reused. It is never
    * called before `write` returns, because it may write more while a message is half written.

@@ -88,6 +88,9 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
   keepAliveSeconds: duration(1, 65_535).describe(
     'Longest keep alive of MQTT 5 clients. A client that asks for none gets this one.',
   ),
+  probeSeconds: duration(1, 32_767).describe(
+    'Idle time after which TCP probes a connection. Set it below the time after which a load balancer forgets an idle connection. Probes never end a connection before its keep alive does. Changes need a restart.',
+  ),
   unsentBytes: size(1024, tebibyte).describe(
     'Most data that waits for the socket of one client. Above it, QoS 0 messages are dropped. Others stay in the queue from 1 MiB on. All clients together may use a quarter of `memory.limitBytes` beyond their first MiB.',
   ),

@@ -38,6 +38,8 @@ export interface Limits {
   readonly sessionExpirySeconds: number
   /** Longest keep alive of v5 clients: it replaces 0 and longer values. */
   readonly keepAliveSeconds: number
+  /** Idle time before TCP probes a connection, and between the probes. */
+  readonly probeSeconds: number
   /** If a client's socket has more unsent bytes, QoS 0 messages are dropped. Others wait in the queue from 1 MiB on. */
   readonly unsentBytes: number
   /** A client whose socket accepts no bytes for so long is disconnected. */
@@ -108,6 +110,8 @@ export const defaultLimits: Limits = {
   sessionBytes: 4096 * MiB,
   sessionExpirySeconds: 2 ** 32 - 1,
   keepAliveSeconds: 65_535,
+  // The most that Linux allows: a probe wakes a modem, or gets no answer.
+  probeSeconds: 32_767,
   unsentBytes: 512 * MiB,
   stallSeconds: 600,
   retainedMessages: 1_000_000_000,

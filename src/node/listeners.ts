@@ -165,6 +165,7 @@ export class ClientListeners {
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
     const { host, pending, kafka } = this.#options
+    const { probeSeconds } = this.#options.broker.parts.limits
     const settings = await settingsOf(listener, host)
     const scheme = schemeOf(listener)
     const clients: Clients = {
@@ -177,6 +178,7 @@ export class ClientListeners {
     this.#clients.push(clients)
     const server = await openListener({
       ...listener,
+      probeSeconds,
       settings,
       pending,
       endedSockets: this.#endedSockets,
@@ -184,6 +186,8 @@ export class ClientListeners {
       accept: (stream) => this.#accept(stream, listener, clients),
       closed: (stream) => this.#ended(stream, clients),
     })
+    if (server.probeSeconds !== probeSeconds && listener.transport !== 'unix')
+      host.log.warn({ url: listener.url }, 'limits.probeSeconds has no effect on this platform, or in a worker thread')
     const advertised = listener.advertise ?? listener
     if (listener.isKafka) kafka!.brokers.advertise(clients.name, advertised.host, advertised.port || server.port)
     return { server, settings, clients }

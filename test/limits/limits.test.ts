@@ -30,6 +30,7 @@ test('defaults', () => {
     queueDiskPercent: automatic,
     sessionExpirySeconds: 2 ** 32 - 1,
     keepAliveSeconds: 65_535,
+    probeSeconds: 32_767,
     unsentBytes: 512 * mebibyte,
     stallSeconds: 600,
     retainedMessages: 1_000_000_000,

@@ -27,6 +27,9 @@ config:
     #   tls: { cert: /secrets/tls.crt, key: /secrets/tls.key }
   auth:
     users: /secrets/users.yaml
+  limits:
+    # Load balancers forget a connection that is idle for four minutes. TCP probes keep it known.
+    probeSeconds: 120
   # replica: { url: 'postgres://godwit@db.example.com/mqtt', passwordFile: /secrets/replica-password }
   # admin:
   #   tokens: [{ file: /secrets/metrics-token, scope: metrics }]

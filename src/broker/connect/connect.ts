@@ -200,6 +200,7 @@ export class ConnectHandshake {
     // The connection is closed if CONNACK is larger than the client accepts.
     if (client.state !== 'connected') return
     watchdogs.get(client)?.connectAccepted(host.clock.now())
+    client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
     client.session!.attach(client, receiveMaximum)
     if (present) this.#parts.consuming.resume(client)
     if (client.state === 'connected') this.#parts.presence.connected(client)

@@ -5,6 +5,7 @@ import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import type { Bytes, PeerCertificate } from '../../host.ts'
 import type { PendingConnection } from './pending-connections.ts'
+import type { SocketProbes } from './probes.ts'
 
 /** What a stream needs of its pending connection. */
 export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'>
@@ -21,6 +22,8 @@ export const lingerMs = 2000
 /** The part of a `ByteStream` that is the same for TCP, TLS and WebSocket. */
 export abstract class BaseStream<S extends Socket | WebSocket> {
   readonly openedMs: number | undefined
+  /** Set by a listener of Node.js. */
+  probes: SocketProbes | undefined = undefined
   protected readonly socket: S
   protected readonly transport: Duplex
   readonly #pending: StreamOrigin | undefined
@@ -51,6 +54,10 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
 
   identified(): void {
     this.#pending?.identified()
+  }
+
+  keepAliveAgreed(seconds: number): void {
+    this.probes?.outlast(this.transport as Socket, seconds)
   }
 
   pause(paused: boolean): void {

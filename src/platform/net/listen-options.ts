@@ -5,12 +5,6 @@ import type { PendingConnections } from './pending-connections.ts'
 import type { IoThreads } from './threads/io-threads.ts'
 import type { TrustedProxies } from './trusted-proxies.ts'
 
-/**
- * Idle time before TCP checks whether a client is still there, which frees the sockets of clients without a keep alive. A modem
- * that sleeps within its keep alive answers no probes, so this is the most that Linux allows.
- */
-export const probeAfterSeconds = 32_767
-
 /** Settings that a reload can change. They apply to new connections. */
 export interface ListenSettings {
   /** For tls and wss. */
@@ -32,6 +26,8 @@ export interface ListenOptions {
   readonly path: string
   /** Permissions of a Unix socket. */
   readonly socketMode?: number
+  /** Idle time before TCP probes a connection. */
+  readonly probeSeconds: number
   readonly settings: ListenSettings
   readonly pending: PendingConnections
   readonly endedSockets: EndedSockets
@@ -55,6 +51,8 @@ export interface OpenListener {
   readonly engine: 'epoll' | 'node'
   /** The actual port. */
   readonly port: number
+  /** The idle time in use. It is longer than that of the options where the platform cannot apply it. */
+  readonly probeSeconds: number
   /** Open connections are kept. */
   change(settings: ListenSettings): void
   /** Stops listening. Open connections are kept. */

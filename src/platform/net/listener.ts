@@ -6,15 +6,9 @@ import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
 import { EpollListener } from './epoll/epoll-listener.ts'
 import { loadSystemCalls } from './epoll/system-calls.ts'
-import {
-  isHttp,
-  isSecure,
-  type ListenOptions,
-  type ListenSettings,
-  type OpenListener,
-  probeAfterSeconds,
-} from './listen-options.ts'
+import { isHttp, isSecure, type ListenOptions, type ListenSettings, type OpenListener } from './listen-options.ts'
 import { type PendingConnection, plainBytes, tlsBytes } from './pending-connections.ts'
+import { type SocketProbes, socketProbes } from './probes.ts'
 import { listening } from './sockets.ts'
 import { readProxyHeader } from './trusted-proxies.ts'
 import { SocketStream } from './socket-stream.ts'
@@ -47,22 +41,27 @@ function prefersNode(): boolean {
 
 async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
   const { host, port, transport, pending } = options
+  const probes = await socketProbes(options.probeSeconds, isMainThread)
   const acceptor = new ConnectionAcceptor(
     options,
+    probes,
     isHttp(options) ? (await import('./websocket-upgrade.ts')).upgradeServer : undefined,
   )
-  const keepAliveInitialDelay = probeAfterSeconds * 1000
-  const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay }, (socket) => {
+  const server = createServer({ noDelay: true, ...probes.serverOptions }, (socket) => {
     turns.accepted()
     acceptor.accept(socket)
   })
   if (transport === 'unix') await listenOnPath(server, options.path, options.socketMode, backlog)
-  else await listening(server, { host, port, backlog })
+  else {
+    await listening(server, { host, port, backlog })
+    probes.listening(server)
+  }
   // For example EMFILE: one connection is refused, and the listener continues.
   server.on('error', (error) => pending.notAccepted(error, transport))
   return {
     engine: 'node',
     port: transport === 'unix' ? 0 : (server.address() as AddressInfo).port,
+    probeSeconds: probes.seconds,
     change: (settings) => acceptor.change(settings),
     close: () => new Promise((resolve) => void server.close(() => resolve())),
   }
@@ -75,6 +74,7 @@ async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
  */
 class ConnectionAcceptor {
   readonly #options: ListenOptions
+  readonly #probes: SocketProbes
   readonly #isSecure: boolean
   readonly #isHttp: boolean
   /** Server for TLS, HTTP or both, which never listens itself; undefined for plain TCP. */
@@ -82,9 +82,10 @@ class ConnectionAcceptor {
   #settings: ListenSettings
 
   /** @param upgraded creates the HTTP server of WebSocket listeners */
-  constructor(options: ListenOptions, upgraded: typeof upgradeServer | undefined) {
+  constructor(options: ListenOptions, probes: SocketProbes, upgraded: typeof upgradeServer | undefined) {
     const { settings } = options
     this.#options = options
+    this.#probes = probes
     this.#settings = settings
     this.#isSecure = isSecure(options)
     this.#isHttp = upgraded !== undefined
@@ -129,7 +130,8 @@ class ConnectionAcceptor {
     this.#handOver(connection, carrier)
   }
 
-  #accepted(stream: ByteStream): StreamEvents {
+  #accepted(stream: SocketStream | WebSocketStream): StreamEvents {
+    stream.probes = this.#probes
     return new ClientEvents(stream, this.#options.accept(stream), this.#options.closed)
   }
 

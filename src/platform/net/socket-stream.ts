@@ -4,6 +4,7 @@ import { TLSSocket } from 'node:tls'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { BaseStream } from './base-stream.ts'
 import type { PendingConnection } from './pending-connections.ts'
+import { descriptorOf } from './sockets.ts'
 
 /** A TCP or TLS socket as a stream. */
 export class SocketStream extends BaseStream<Socket> implements ByteStream {
@@ -40,8 +41,7 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
   /** `socket.write` creates a request and a tick for each call, which costs more than handling a small message. */
   tryWrite(bytes: Bytes, length: number): number {
     const { socket } = this
-    // Node.js has no public way to the descriptor. It is -1 on Windows.
-    const fd = (socket as { _handle?: { fd?: number } | null })._handle?.fd ?? -1
+    const fd = descriptorOf(socket)
     if (fd < 0 || this.protocol !== 'tcp' || !socket.writable || socket.writableLength > 0) return 0
     try {
       return writeSync(fd, bytes, 0, length)

@@ -16,3 +16,8 @@ export function splitAddress(address: string): { host: string; port: number } {
   const colon = address.lastIndexOf(':')
   return { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) }
 }
+
+/** The descriptor of a socket or server, to which Node.js has no public way. It is -1 when that is closed, and on Windows. */
+export function descriptorOf(socket: object): number {
+  return (socket as { _handle?: { fd?: number } | null })._handle?.fd ?? -1
+}

@@ -95,6 +95,15 @@ test.for([
   expect([code, out + err]).toEqual([exit, expect.stringContaining(text)])
 })
 
+test.for([
+  ['replicaCount=3', true],
+  ['config.limits.packetBytes=2000', true],
+  ['config.limits=null', false],
+] as const)('with %s, the chart sets the time of probes: %s', async ([setting, isSet], context) => {
+  const { ConfigMap } = await render(tool('helm', context), '--set', setting)
+  expect(ConfigMap.data['godwit.yaml']!.includes('probeSeconds: 120')).toBe(isSet)
+})
+
 test('scaling changes no pod, and a change of the configuration does', async (context) => {
   const helm = tool('helm', context)
   const values = join(temporary(), 'values.yaml')

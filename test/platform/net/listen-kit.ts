@@ -3,6 +3,7 @@ import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { expect, onTestFinished } from 'vitest'
 import type { ByteStream } from '../../../src/host.ts'
+import { defaultLimits } from '../../../src/limits/limits.ts'
 import { clock } from '../../../src/platform/host.ts'
 import { EndedSockets } from '../../../src/platform/net/ended-sockets.ts'
 import type { ListenOptions, OpenListener } from '../../../src/platform/net/listen-options.ts'
@@ -41,6 +42,7 @@ export function listenOptions(setup: Setup = {}): Omit<ListenOptions, 'accept'> 
     host,
     port,
     path: '',
+    probeSeconds: defaultLimits.probeSeconds,
     closed() {},
     settings: { tls, proxies: new TrustedProxies(proxies), isOriginAllowed: () => true },
     pending: new PendingConnections({ clock, log, report, admission, limits, maxSockets: 10_000 }),

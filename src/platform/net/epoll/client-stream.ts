@@ -2,13 +2,15 @@ import { X509Certificate } from 'node:crypto'
 import type { Bytes, PeerCertificate, ByteStream, StreamEvents } from '../../../host.ts'
 import type { ListenOptions, ListenSettings } from '../listen-options.ts'
 import type { PendingConnection } from '../pending-connections.ts'
+import type { Probes } from '../probes.ts'
 import { checkUpgrade, type UpgradeAnswer, type UpgradeRequest } from '../upgrade-check.ts'
 import type { LayerSettings } from './layers.ts'
-import { type LayerEvents, noWire, type Wire } from './wire.ts'
+import { type LayerEvents, noSocket, type SocketWire, type Wire } from './wire.ts'
 
 /** What the streams of a listener share. */
 export interface StreamOwner {
   readonly options: ListenOptions
+  readonly probes: Probes
   /** Calls `run` with the other ends of connections. @param afterOutput not before the output of this turn is sent */
   whenEnding(run: () => void, afterOutput: boolean): void
   /** Called last. */
@@ -28,12 +30,13 @@ let accepted = 0
 /** A connection of the epoll engine as the broker gets it. It is in the core's thread, wherever its wire is. */
 export class ClientStream implements ByteStream, LayerEvents {
   /** The highest layer that has started. */
-  wire: Wire = noWire
+  wire: Wire = noSocket
   arrival: Arrival | undefined = undefined
   /** Set when the stream is open. */
   remote = ''
   readonly #owner: StreamOwner
   readonly #number = ++accepted
+  #socket: SocketWire = noSocket
   #hasEnded = false
   /** Undefined until the handshakes are complete. */
   #broker: StreamEvents | undefined = undefined
@@ -55,6 +58,15 @@ export class ClientStream implements ByteStream, LayerEvents {
 
   get certificate(): PeerCertificate | undefined {
     return this.#certificate && { ...new X509Certificate(this.#certificate).toLegacyObject(), authorized: true }
+  }
+
+  /** Sets the lowest layer, before any other has started. */
+  use(socket: SocketWire): void {
+    this.wire = this.#socket = socket
+  }
+
+  keepAliveAgreed(seconds: number): void {
+    this.#owner.probes.outlast(this.#socket.fd, seconds)
   }
 
   identified(): void {

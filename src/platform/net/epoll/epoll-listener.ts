@@ -4,6 +4,7 @@ import { nativeContexts } from '../../tls/native-contexts.ts'
 import type { OpenSsl } from '../../tls/openssl.ts'
 import { isHttp, type ListenOptions, type ListenSettings, type OpenListener } from '../listen-options.ts'
 import { plainBytes, tlsBytes } from '../pending-connections.ts'
+import { Probes } from '../probes.ts'
 import { proxyHeaderReader } from '../trusted-proxies.ts'
 import { type Arrival, ClientStream, type StreamOwner } from './client-stream.ts'
 import { EpollEngine, Ready, type Watched } from './engine.ts'
@@ -25,7 +26,9 @@ const expectedDescriptors = 16_384
 export class EpollListener implements OpenListener, Watched, StreamOwner {
   readonly engine = 'epoll'
   readonly port: number
+  readonly probeSeconds: number
   readonly options: ListenOptions
+  readonly probes: Probes
   readonly #socket: ListeningSocket
   readonly #epoll: EpollEngine
   readonly #openSsl: OpenSsl | undefined
@@ -48,9 +51,10 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   ): Promise<EpollListener> {
     const webSockets = isHttp(options) ? await loadWebSocketLayer() : undefined
     const { address } = await lookup(options.host)
-    const socket = new ListeningSocket(calls, address, options.port, backlog)
+    const probes = new Probes(calls, options.probeSeconds)
+    const socket = new ListeningSocket(calls, address, options.port, backlog, probes)
     try {
-      return new EpollListener(calls, socket, options, openSsl, webSockets)
+      return new EpollListener(calls, socket, probes, options, openSsl, webSockets)
     } catch (error) {
       calls.close(socket.fd)
       throw error
@@ -60,11 +64,14 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   private constructor(
     calls: SystemCalls,
     socket: ListeningSocket,
+    probes: Probes,
     options: ListenOptions,
     openSsl: OpenSsl | undefined,
     webSockets: WebSocketLayer | undefined,
   ) {
     this.options = options
+    this.probes = probes
+    this.probeSeconds = options.probeSeconds
     this.#openSsl = openSsl
     this.#current = this.#prepare(options.settings)
     this.#socket = socket
@@ -144,8 +151,9 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     if (connection.refused || (!isProxy && !pending.admit(connection))) return this.#drop(stream, fd)
     const thread = isProxy ? undefined : threads.next()
     if (isProxy || thread || layers.tls || layers.webSocketPath !== undefined) pending.startTimer(connection)
-    if (thread) return void (stream.wire = thread.open(fd, this.#socket.fd, layers, stream, undefined))
-    const socket = (stream.wire = new EpollSocket(this.#epoll, fd))
+    if (thread) return stream.use(thread.open(fd, this.#socket.fd, layers, stream, undefined))
+    const socket = new EpollSocket(this.#epoll, fd)
+    stream.use(socket)
     if (!this.#epoll.add(fd, socket)) {
       pending.notAccepted(systemError('epoll_ctl', this.#epoll.calls.errno()), this.options.transport)
       this.#drop(stream, fd)
@@ -163,7 +171,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     const data = proxyHeaderReader(isHttp(this.options), (result, rest: Bytes) => {
       if (!pending.admitProxied(connection, result)) return
       const thread = this.#isClosed ? undefined : threads.next()
-      if (thread) stream.wire = thread.open(socket.release(), this.#socket.fd, layers, stream, rest)
+      if (thread) stream.use(thread.open(socket.release(), this.#socket.fd, layers, stream, rest))
       else this.#layers.start(socket, layers, stream, rest)
     })
     socket.events = { data, ended: () => socket.destroy(), closed: () => stream.closed() }

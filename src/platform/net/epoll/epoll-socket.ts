@@ -4,7 +4,7 @@ import { lingerMs } from '../base-stream.ts'
 import { countReceived } from '../chunks.ts'
 import { type EpollEngine, Ready, type Watched } from './engine.ts'
 import { EAGAIN, EINTR, piecesPerWrite, systemError } from './system-calls.ts'
-import { noEvents, type Wire, type WireEvents } from './wire.ts'
+import { noEvents, type SocketWire, type WireEvents } from './wire.ts'
 
 /** Full reads of one socket before the next socket is served. */
 const readsPerTurn = 4
@@ -17,7 +17,7 @@ interface Unsent {
 }
 
 /** A TCP connection of the engine. It has buffers only while its socket is full. */
-export class EpollSocket implements Wire, Watched {
+export class EpollSocket implements SocketWire, Watched {
   events: WireEvents = noEvents
   readonly #engine: EpollEngine
   /** -1: closed. */
@@ -31,6 +31,10 @@ export class EpollSocket implements Wire, Watched {
   constructor(engine: EpollEngine, fd: number) {
     this.#engine = engine
     this.#fd = fd
+  }
+
+  get fd(): number {
+    return this.#fd
   }
 
   /** Ends without an event, and leaves the descriptor open for another thread. */

@@ -1,5 +1,5 @@
 import { isIPv6 } from 'node:net'
-import { probeAfterSeconds } from '../listen-options.ts'
+import type { Probes } from '../probes.ts'
 import type { PeerAddress } from '../proxy-header.ts'
 import { Flag, type SystemCalls, systemError } from './system-calls.ts'
 
@@ -12,11 +12,7 @@ const ipv6Only = [41, 26] as const
 /** Level, name and value. Accepted sockets inherit them, which saves system calls for each client. */
 const socketOptions = [
   [1, 2, 1], // SO_REUSEADDR
-  [1, 9, 1], // SO_KEEPALIVE
   [6, 1, 1], // TCP_NODELAY
-  [6, 4, probeAfterSeconds], // TCP_KEEPIDLE
-  [6, 5, 7200], // TCP_KEEPINTVL: the probes end after 1.5 times the longest keep alive of MQTT
-  [6, 6, 10], // TCP_KEEPCNT
 ] as const
 
 /** A TCP socket that listens and does not block. */
@@ -29,7 +25,7 @@ export class ListeningSocket {
   readonly #text = Buffer.alloc(46)
 
   /** @param ip an IPv4 address, or an IPv6 address without a zone @throws the system's error, with `code` */
-  constructor(calls: SystemCalls, ip: string, port: number, backlog: number) {
+  constructor(calls: SystemCalls, ip: string, port: number, backlog: number, probes: Probes) {
     this.#calls = calls
     const isV6 = isIPv6(ip)
     const family = isV6 ? Family.v6 : Family.v4
@@ -41,7 +37,8 @@ export class ListeningSocket {
       throw Object.assign(error, { address: ip, port })
     }
     check(fd)
-    for (const [level, name, value] of socketOptions) check(calls.setsockopt(fd, level, name, Int32Array.of(value), 4))
+    for (const [level, name, value] of [...socketOptions, ...probes.socketOptions])
+      check(calls.setsockopt(fd, level, name, Int32Array.of(value), 4))
     // `::` also accepts IPv4 clients, whatever the system's default is.
     if (isV6) check(calls.setsockopt(fd, ...ipv6Only, Int32Array.of(0), 4))
     const address = this.#address

@@ -13,6 +13,12 @@ export type Wire = Pick<
   'write' | 'writeAll' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified' | 'catchUp'
 >
 
+/** The lowest layer that the core's thread has. */
+export interface SocketWire extends Wire {
+  /** -1: closed. */
+  readonly fd: number
+}
+
 export interface WireEvents extends StreamEvents {
   /**
    * The peer sends nothing more. The wire stays open for the answers until `end` is called.
@@ -33,6 +39,7 @@ export interface LayerEvents extends WireEvents {
 }
 
 export const noWire: Wire = { write: nothing, pause: nothing, end: nothing, destroy: nothing }
+export const noSocket: SocketWire = { ...noWire, fd: -1 }
 export const noEvents: WireEvents = { data: nothing, ended: nothing, closed: nothing }
 
 export function nothing(): void {}

@@ -4,7 +4,7 @@ import { chunkOf, countReceived } from '../chunks.ts'
 import { MqttError, type Reason } from '../../../message/reason.ts'
 import type { EpollEngine } from '../epoll/engine.ts'
 import type { LayerSettings } from '../epoll/layers.ts'
-import type { LayerEvents, Wire } from '../epoll/wire.ts'
+import type { LayerEvents, SocketWire } from '../epoll/wire.ts'
 import type { UpgradeRequest } from '../upgrade-check.ts'
 import { RingChannel, type Direction, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
 import { ThreadWire } from './thread-wire.ts'
@@ -63,7 +63,7 @@ export class IoThread extends RingChannel {
   }
 
   /** Gives an accepted socket to the thread. @param first bytes that were read with a PROXY header */
-  open(fd: number, listener: number, layers: LayerSettings, events: LayerEvents, first: Bytes | undefined): Wire {
+  open(fd: number, listener: number, layers: LayerSettings, events: LayerEvents, first: Bytes | undefined): SocketWire {
     if (this.#layers.get(listener) !== layers) {
       this.#layers.set(listener, layers)
       this.worker.postMessage(layers)

@@ -1,5 +1,5 @@
 import type { Bytes } from '../../../host.ts'
-import type { LayerEvents, Wire } from '../epoll/wire.ts'
+import type { LayerEvents, SocketWire } from '../epoll/wire.ts'
 import { ToThread } from './channel.ts'
 import type { IoThread } from './io-thread.ts'
 
@@ -7,7 +7,7 @@ import type { IoThread } from './io-thread.ts'
 const unconfirmedBytes = 16 * 1024
 
 /** The core's side of a connection that an I/O thread serves. */
-export class ThreadWire implements Wire {
+export class ThreadWire implements SocketWire {
   readonly events: LayerEvents
   readonly #thread: IoThread
   /** -1: closed, or about to be. */
@@ -26,6 +26,10 @@ export class ThreadWire implements Wire {
     this.#fd = fd
     this.events = events
     this.#countsBytes = countsBytes
+  }
+
+  get fd(): number {
+    return this.#fd
   }
 
   /** False after `destroy`, while frames of the thread may still arrive. */
