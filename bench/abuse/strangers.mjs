@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Duplex } from 'node:stream'
 import { connect as connectTls } from 'node:tls'
 import { generate } from 'selfsigned'
 
@@ -22,6 +23,8 @@ async function start() {
     join(folder, 'godwit.yaml'),
     `listeners: [{ url: 'tcp://127.0.0.1:0' }, { url: 'tls://127.0.0.1:0', tls: { cert: cert.pem, key: key.pem } }]
 durability: memory
+# The memory for connections without CONNECT follows this limit, and is 64 MiB.
+memory: { limitBytes: ${448 * mebibyte} }
 admin: { listen: off }
 logLevel: error
 `,
@@ -45,9 +48,9 @@ logLevel: error
 }
 
 /** Milliseconds from the connection attempt to CONNACK; Infinity when it is refused. */
-async function connectMs(port) {
+async function connectMs(broker, isSecure) {
   const from = performance.now()
-  const socket = quiet(connect(port, '127.0.0.1'))
+  const socket = quiet(isSecure ? secured(broker) : connect(broker.tcp, '127.0.0.1'))
   socket.write(connectBytes)
   const welcome = await new Promise((resolve) => {
     socket.once('data', () => resolve(true)).once('close', () => resolve(false))
@@ -57,8 +60,8 @@ async function connectMs(port) {
   return ms
 }
 
-async function held(broker, count, open) {
-  for (let i = 0; i < 50; i++) await connectMs(broker.tcp)
+async function held(broker, count, open, isSecure) {
+  for (let i = 0; i < 50; i++) await connectMs(broker, isSecure)
   const before = broker.rss()
   let most = before
   const sockets = []
@@ -72,7 +75,7 @@ async function held(broker, count, open) {
   await new Promise((resolve) => setTimeout(resolve, 1000))
   const times = []
   for (let i = 0; i < 300; i++) {
-    times.push(await connectMs(broker.tcp))
+    times.push(await connectMs(broker, isSecure))
     if (i % 20 === 0) most = Math.max(most, broker.rss())
   }
   for (const socket of sockets) socket.destroy()
@@ -80,7 +83,8 @@ async function held(broker, count, open) {
   return { grownBytes: most - before, p99Ms: times[Math.floor(times.length * 0.99)] }
 }
 
-function figure(row, name, open) {
+/** @param isSecure the normal client uses TLS */
+function figure(row, name, open, isSecure = false) {
   return {
     row,
     name,
@@ -88,7 +92,7 @@ function figure(row, name, open) {
       const count = full ? 5000 : 500
       const broker = await start()
       try {
-        const { grownBytes, p99Ms } = await held(broker, count, open)
+        const { grownBytes, p99Ms } = await held(broker, count, open, isSecure)
         const grown = (grownBytes / mebibyte).toFixed(1)
         return {
           figure: grown,
@@ -104,13 +108,22 @@ function figure(row, name, open) {
 }
 
 const quiet = (socket) => socket.on('error', () => {})
+const secured = ({ tls }) => connectTls({ port: tls, host: '127.0.0.1', rejectUnauthorized: false })
+
+let clientHello
+/** Sends a ClientHello, and nothing after it. */
+function stalled({ tls }) {
+  const socket = quiet(connect(tls, '127.0.0.1'))
+  clientHello ??= new Promise((resolve) => quiet(connectTls({ socket: new Duplex({ read() {}, write: resolve }) })))
+  void clientHello.then((bytes) => socket.write(bytes))
+  return socket
+}
 
 export default [
   figure('half-open', 'half-open sockets', ({ tcp }) => quiet(connect(tcp, '127.0.0.1'))),
-  figure('half-open TLS', 'half-open sockets on the TLS port', ({ tls }) => quiet(connect(tls, '127.0.0.1'))),
-  figure('shaken TLS', 'TLS handshakes without a CONNECT', ({ tls }) =>
-    quiet(connectTls({ port: tls, host: '127.0.0.1', rejectUnauthorized: false })),
-  ),
+  figure('half-open TLS', 'half-open sockets on the TLS port', ({ tls }) => quiet(connect(tls, '127.0.0.1')), true),
+  figure('stalled TLS', 'TLS handshakes that stall after the ClientHello', stalled, true),
+  figure('shaken TLS', 'TLS handshakes without a CONNECT', (broker) => quiet(secured(broker)), true),
   figure('headers', 'packets that announce 256 MB, of which 1 KB is sent', ({ tcp }) => {
     const socket = quiet(connect(tcp, '127.0.0.1'))
     socket.write(claim)

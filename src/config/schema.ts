@@ -46,7 +46,7 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Largest payload of a message or will. A larger message is refused; its client stays connected, except with MQTT 3.x and QoS 1 or 2.',
   ),
   bytesBeforeConnectTotal: size(mebibyte, tebibyte).describe(
-    'Most memory that all connections together may take up before CONNECT. Log-ins that wait for their password check may use as much again.',
+    'Most memory that all connections together may take up before CONNECT. TLS handshakes that do not fit wait. The default is a sixth of what `memory.limitBytes` has beyond 64 MiB, and at most 256 MiB. Log-ins that wait for their password check may use as much again.',
   ),
   connectSeconds: duration(1, 3600).describe(
     'Time for the PROXY header, TLS, WebSocket and CONNECT together, without the wait for a password check.',

@@ -20,6 +20,10 @@ export class LinkedQueue<T> {
     return this.#first?.item
   }
 
+  get newest(): T | undefined {
+    return this.#last?.item
+  }
+
   /** @returns what `remove` needs */
   add(item: T): Link<T> {
     const link: Link<T> = { item, previous: this.#last, next: undefined }

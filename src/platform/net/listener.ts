@@ -6,8 +6,9 @@ import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
 import { EpollListener } from './epoll/epoll-listener.ts'
 import { loadSystemCalls } from './epoll/system-calls.ts'
+import { handshakeBytes } from './handshake-memory.ts'
 import { isHttp, isSecure, type ListenOptions, type ListenSettings, type OpenListener } from './listen-options.ts'
-import { type PendingConnection, plainBytes, tlsBytes } from './pending-connections.ts'
+import { type PendingConnection, plainBytes } from './pending-connections.ts'
 import { type SocketProbes, socketProbes } from './probes.ts'
 import { listening } from './sockets.ts'
 import { readProxyHeader } from './trusted-proxies.ts'
@@ -98,15 +99,14 @@ class ConnectionAcceptor {
   accept(socket: Socket): void {
     const { pending, transport } = this.#options
     const source = transport === 'unix' ? unixPeer : undefined
-    const connection = pending.add(socket, this.#isSecure ? tlsBytes : plainBytes, source)
+    const connection = pending.add(socket, plainBytes, source)
     if (!connection) return
     const { proxies } = this.#settings
     if (!proxies.has(connection.source.address)) return pending.admit(connection) ? this.#serve(connection) : undefined
     readProxyHeader(socket, this.#isHttp, (result) => {
       if (!pending.admitProxied(connection, result)) return
       this.#serve(connection)
-      // TLS reads from the file descriptor, not from the stream.
-      if (!this.#isSecure) socket.resume()
+      socket.resume()
     })
   }
 
@@ -119,8 +119,27 @@ class ConnectionAcceptor {
   }
 
   #serve(connection: PendingConnection<Socket>): void {
-    if (this.#protocolServer) this.#protocolServer.emit('connection', connection.socket)
+    if (this.#isSecure) this.#awaitHandshake(connection)
+    else if (this.#protocolServer) this.#protocolServer.emit('connection', connection.socket)
     else this.#openStream(connection, connection.socket)
+  }
+
+  #awaitHandshake(connection: PendingConnection<Socket>): void {
+    const { pending } = this.#options
+    const { socket } = connection
+    const hungUp = (): void => pending.failed(connection, 'bad-tls', 'socket hang up')
+    const take = pending.awaitHandshake(
+      connection,
+      (first) => handshakeBytes('node', first, this.#settings.tls!.requestCert),
+      (received) => {
+        if (socket.destroyed) return
+        // TLS takes what the stream has buffered, and then reads from the file descriptor.
+        socket.off('data', take).off('close', hungUp).off('end', close).pause().unshift(received)
+        this.#protocolServer!.emit('connection', socket)
+      },
+    )
+    const close = (): void => void socket.destroy()
+    socket.on('data', take).on('end', close).on('close', hungUp)
   }
 
   #openStream(connection: PendingConnection, carrier: Socket): void {

@@ -1,8 +1,9 @@
 import type { Socket } from 'node:net'
-import type { Clock, Log } from '../../host.ts'
+import type { Bytes, Clock, Log } from '../../host.ts'
 import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { handshakeRemedy } from '../tls/handshake-remedy.ts'
+import { type Handshake, HandshakeQueue, minWaitMs } from './handshake-queue.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
 import { remedies, raiseLimit } from '../../message/remedies.ts'
@@ -59,11 +60,16 @@ const causes: Record<ConnectionRefusalReason | Exclude<ConnectionFailure, 'not-a
   'bad-web-socket': { reason: Reason.protocolError, remedy: remedies.webSocket },
 }
 
-/** Memory of one connection without the received bytes: measured values, rounded up. */
+/** Memory of one connection without TLS and the received bytes: the measured value, rounded up. */
 export const plainBytes = 4096
-export const tlsBytes = 131_072
-/** After this time a pending connection may be closed to make space for new ones. */
-export const minWaitMs = 1000
+/** The part of the memory for running TLS handshakes. The rest is for connections that wait, or have no TLS. */
+const handshakeShare = 0.75
+/** A handshake that has received more gives way like any other connection, so that handshakes cannot fill the rest. */
+const protectedBytes = 8192
+/** Most bytes that may arrive before a handshake starts: a ClientHello is much shorter. They fit into a frame of an I/O thread. */
+const maxHelloBytes = 128 * 1024
+/** Memory of a kept chunk besides its bytes. */
+const chunkBytes = 256
 /** For WebSocket framing around the CONNECT packet. */
 const framingBytes = 1024
 
@@ -71,10 +77,11 @@ const framingBytes = 1024
  * Connections of all listeners that have not sent CONNECT. Each has a deadline that starts at accept, and all share one
  * memory limit.
  *
- *   accept ─ add ─▶ (PROXY) ─ admit ─▶ TLS, WebSocket ─ stopTimer ─▶ the broker's deadline ─ CONNECT ─▶ identified
+ *   accept ─ add ─▶ (PROXY) ─ admit ─▶ (awaitHandshake ─▶ TLS) ─▶ (WebSocket) ─ stopTimer ─▶ the broker's deadline ─ CONNECT ─▶ identified
  *
  * At the memory limit, the oldest connection is closed if it is older than a second, otherwise the one that needs more
  * memory. So idle connections cannot block new clients, and under load the accepted ones can still complete.
+ * A running TLS handshake is exempt: `HandshakeQueue` decides about it.
  * At the limit of open files, sockets that are closing give way first, and then the oldest pending connection.
  */
 export class PendingConnections {
@@ -96,7 +103,10 @@ export class PendingConnections {
   otherFiles = (): number => 0
   readonly #options: PendingConnectionOptions
   readonly #throttle: LogThrottle
+  /** Each connection is in one of these two: without and with a running handshake. */
   readonly #waiting = new LinkedQueue<PendingConnection>()
+  readonly #inHandshake = new LinkedQueue<PendingConnection>()
+  readonly #handshakes: HandshakeQueue
   readonly #bySocket = new WeakMap<Socket, PendingConnection<Socket>>()
   #bytes = 0
   #sockets = 0
@@ -105,6 +115,7 @@ export class PendingConnections {
     this.#options = options
     this.limits = options.limits
     this.#throttle = new LogThrottle(options.clock)
+    this.#handshakes = new HandshakeQueue(options.clock, () => this.limits.bytesBeforeConnectTotal * handshakeShare)
   }
 
   get clock(): Clock {
@@ -117,7 +128,7 @@ export class PendingConnections {
   }
 
   get waiting(): number {
-    return this.#waiting.size
+    return this.#waiting.size + this.#inHandshake.size
   }
 
   /**
@@ -144,13 +155,14 @@ export class PendingConnections {
     const connection = new PendingConnection(socket, source, bytes, this)
     if (++this.#sockets > maxSockets && !this.freeSocket()) {
       const why = `${maxSockets} connections are open, the most that the limit of open files allows`
-      const { oldest } = this.#waiting
       // A handshake needs round trips, but CONNECT follows it at once.
-      const givesWay = oldest && (oldest.timer === undefined || connection.openedMs - oldest.openedMs >= minWaitMs)
-      this.refuse(givesWay ? oldest : connection, 'too-many-connections', why)
+      const givesWay = [this.#waiting.oldest, this.#inHandshake.oldest].find(
+        (oldest) => oldest && (oldest.timer === undefined || connection.openedMs - oldest.openedMs >= minWaitMs),
+      )
+      this.refuse(givesWay ?? connection, 'too-many-connections', why)
       if (!givesWay) return connection
     }
-    connection.link = this.#waiting.add(connection)
+    this.#move(connection, this.#waiting)
     this.#bytes += bytes
     this.#makeSpace(connection)
     return connection
@@ -204,12 +216,42 @@ export class PendingConnections {
   /** Counts received bytes, which are buffered until the CONNECT is complete. */
   countBytes(connection: PendingConnection, bytes: number): void {
     if (connection.link === undefined) return
-    connection.bytes += bytes
     connection.sent += bytes
-    this.#bytes += bytes
     const maxBytes = this.limits.packetBytesBeforeConnect + framingBytes
     if (connection.sent > maxBytes) this.refuse(connection, 'too-much', `${connection.sent} bytes without a CONNECT`)
-    else this.#makeSpace(connection)
+    else this.#charge(connection, bytes)
+  }
+
+  /**
+   * Keeps the first bytes of a TLS client until its handshake may start. A socket that sends nothing takes no memory for TLS.
+   * @param bytesOf the memory of a handshake that begins with these bytes
+   * @param start gets all bytes so far. It is not called if the connection ends first
+   * @returns a function that takes each chunk until then
+   */
+  awaitHandshake(
+    connection: PendingConnection,
+    bytesOf: (first: Bytes) => number,
+    start: (received: Bytes) => void,
+  ): (chunk: Bytes) => void {
+    const chunks: Bytes[] = []
+    let length = 0
+    const begin = (bytes: number): void => {
+      this.#move(connection, this.#inHandshake)
+      this.#charge(connection, bytes - length - chunks.length * chunkBytes)
+      if (!connection.refused) start(Buffer.concat(chunks.splice(0)))
+    }
+    return (chunk) => {
+      if (connection.link === undefined || chunk.length === 0) return
+      length += chunk.length
+      if (length > maxHelloBytes) return this.refuse(connection, 'too-much', `${length} bytes before a TLS handshake`)
+      // A copy, because a small chunk keeps a whole pool of Node.js in memory.
+      chunks.push(new Uint8Array(chunk))
+      this.#charge(connection, chunk.length + chunkBytes)
+      if (connection.refused || connection.handshake) return
+      const bytes = bytesOf(chunk)
+      connection.handshake = { bytes, start: () => begin(bytes), displace: () => this.#refuseForMemory(connection) }
+      this.#handshakes.add(connection.handshake)
+    }
   }
 
   /** Closes the connection at once. */
@@ -249,12 +291,17 @@ export class PendingConnections {
 
   /** The client has sent CONNECT, or the connection is closed. */
   identified(connection: PendingConnection): void {
+    if (connection.handshake) this.#handshakes.remove(connection.handshake, true)
     this.#remove(connection)
   }
 
   /** Closes the connections that the broker does not have yet. */
   close(): void {
-    for (const { socket, timer } of this.#waiting.items()) if (timer) socket.destroy()
+    const connections = [...this.#waiting.items(), ...this.#inHandshake.items()]
+    for (const { socket, timer, handshake } of connections) {
+      if (handshake) this.#handshakes.remove(handshake, false)
+      if (timer) socket.destroy()
+    }
   }
 
   /** Starts the deadline of a connection that the broker does not get at once. */
@@ -273,20 +320,39 @@ export class PendingConnections {
   #remove(connection: PendingConnection): void {
     connection.stopTimer()
     if (connection.link === undefined) return
-    this.#waiting.remove(connection.link)
-    connection.link = undefined
+    this.#move(connection, undefined)
+    if (connection.handshake) this.#handshakes.remove(connection.handshake, false)
+    connection.handshake = undefined
     this.#bytes -= connection.bytes
     if (connection.admitted) this.#options.admission.identified(connection.source.address, connection.isProxied)
   }
 
+  #move(connection: PendingConnection, queue: LinkedQueue<PendingConnection> | undefined): void {
+    if (connection.link) connection.queue!.remove(connection.link)
+    connection.queue = queue
+    connection.link = queue?.add(connection)
+  }
+
+  #charge(connection: PendingConnection, bytes: number): void {
+    connection.bytes += bytes
+    this.#bytes += bytes
+    if (connection.sent > protectedBytes && connection.queue === this.#inHandshake)
+      this.#move(connection, this.#waiting)
+    this.#makeSpace(connection)
+  }
+
+  #refuseForMemory(connection: PendingConnection): void {
+    const maxBytes = this.limits.bytesBeforeConnectTotal
+    this.refuse(connection, 'no-room', `connections without a CONNECT use the permitted ${maxBytes} bytes`)
+  }
+
   /** Closes connections until the memory limit holds, or this one is closed. */
   #makeSpace(connection: PendingConnection): void {
-    const maxBytes = this.limits.bytesBeforeConnectTotal
-    while (this.#bytes > maxBytes) {
+    while (this.#bytes > this.limits.bytesBeforeConnectTotal) {
       const nowMs = this.#options.clock.now()
       const { oldest } = this.#waiting
       const closed = oldest && nowMs - oldest.openedMs >= minWaitMs ? oldest : connection
-      this.refuse(closed, 'no-room', `connections without a CONNECT use the permitted ${maxBytes} bytes`)
+      this.#refuseForMemory(closed)
       if (closed === connection) return
     }
   }
@@ -314,6 +380,9 @@ export class PendingConnection<S extends Closable = Closable> {
   timer: NodeJS.Timeout | undefined = undefined
   /** Its place in `PendingConnections`; undefined: it does not wait. */
   link: Link<PendingConnection> | undefined = undefined
+  queue: LinkedQueue<PendingConnection> | undefined = undefined
+  /** Set by the first bytes of a TLS client. */
+  handshake: Handshake | undefined = undefined
   readonly #pending: PendingConnections
 
   constructor(socket: S, source: PeerAddress, bytes: number, pending: PendingConnections) {

@@ -2,8 +2,9 @@ import { lookup } from 'node:dns/promises'
 import type { Bytes } from '../../../host.ts'
 import { nativeContexts } from '../../tls/native-contexts.ts'
 import type { OpenSsl } from '../../tls/openssl.ts'
+import { handshakeBytes } from '../handshake-memory.ts'
 import { isHttp, type ListenOptions, type ListenSettings, type OpenListener } from '../listen-options.ts'
-import { plainBytes, tlsBytes } from '../pending-connections.ts'
+import { plainBytes } from '../pending-connections.ts'
 import { Probes } from '../probes.ts'
 import { proxyHeaderReader } from '../trusted-proxies.ts'
 import { type Arrival, ClientStream, type StreamOwner } from './client-stream.ts'
@@ -145,12 +146,14 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     this.#open++
     threads.connections++
     const stream = new ClientStream(this)
-    const connection = pending.track(stream, this.#socket.peer(), layers.tls ? tlsBytes : plainBytes)
+    const connection = pending.track(stream, this.#socket.peer(), plainBytes)
     stream.arrival = { pending: connection, settings, layers }
     const isProxy = settings.proxies.has(connection.source.address)
     if (connection.refused || (!isProxy && !pending.admit(connection))) return this.#drop(stream, fd)
-    const thread = isProxy ? undefined : threads.next()
-    if (isProxy || thread || layers.tls || layers.webSocketPath !== undefined) pending.startTimer(connection)
+    // The core reads the PROXY header and the first bytes of TLS, because it decides whether the connection may go on.
+    const readsFirst = isProxy || layers.tls !== undefined
+    const thread = readsFirst ? undefined : threads.next()
+    if (readsFirst || thread || layers.webSocketPath !== undefined) pending.startTimer(connection)
     if (thread) return stream.use(thread.open(fd, this.#socket.fd, layers, stream, undefined))
     const socket = new EpollSocket(this.#epoll, fd)
     stream.use(socket)
@@ -158,6 +161,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
       pending.notAccepted(systemError('epoll_ctl', this.#epoll.calls.errno()), this.options.transport)
       this.#drop(stream, fd)
     } else if (isProxy) this.#readProxyHeader(stream, socket, stream.arrival)
+    else if (layers.tls) this.#awaitHandshake(stream, socket, stream.arrival)
     else this.#layers.start(socket, layers, stream)
   }
 
@@ -166,15 +170,36 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
     stream.closed()
   }
 
-  #readProxyHeader(stream: ClientStream, socket: EpollSocket, { pending: connection, layers }: Arrival): void {
-    const { pending, threads } = this.options
+  #readProxyHeader(stream: ClientStream, socket: EpollSocket, arrival: Arrival): void {
     const data = proxyHeaderReader(isHttp(this.options), (result, rest: Bytes) => {
-      if (!pending.admitProxied(connection, result)) return
-      const thread = this.#isClosed ? undefined : threads.next()
-      if (thread) stream.use(thread.open(socket.release(), this.#socket.fd, layers, stream, rest))
-      else this.#layers.start(socket, layers, stream, rest)
+      if (!this.options.pending.admitProxied(arrival.pending, result)) return
+      if (!arrival.layers.tls) return this.#startLayers(stream, socket, arrival.layers, rest)
+      this.#awaitHandshake(stream, socket, arrival)
+      socket.events.data(rest)
     })
     socket.events = { data, ended: () => socket.destroy(), closed: () => stream.closed() }
+  }
+
+  #awaitHandshake(stream: ClientStream, socket: EpollSocket, { pending, settings, layers }: Arrival): void {
+    const data = this.options.pending.awaitHandshake(
+      pending,
+      (first) => handshakeBytes('epoll', first, settings.tls!.requestCert),
+      (received) => this.#startLayers(stream, socket, layers, received),
+    )
+    const closed = (error?: Error): void => {
+      stream.failed('bad-tls', error?.message ?? 'socket hang up')
+      stream.closed()
+    }
+    socket.events = { data, ended: () => socket.destroy(), closed }
+  }
+
+  /** @param first bytes that the core has read */
+  #startLayers(stream: ClientStream, socket: EpollSocket, layers: LayerSettings, first: Bytes): void {
+    // The end of a socket is reported later than it happens.
+    if (socket.fd < 0) return
+    const thread = this.#isClosed ? undefined : this.options.threads.next()
+    if (thread) stream.use(thread.open(socket.release(), this.#socket.fd, layers, stream, first))
+    else this.#layers.start(socket, layers, stream, first)
   }
 
   whenEnding(run: () => void, afterOutput: boolean): void {

@@ -25,7 +25,7 @@ export class Layers {
     this.#webSockets = webSockets
   }
 
-  /** @param first bytes that were read with a PROXY header */
+  /** @param first bytes that the listener has read */
   start(socket: EpollSocket, { tls, webSocketPath }: LayerSettings, events: LayerEvents, first?: Bytes): void {
     const above = (wire: Wire, certificate?: Bytes): WireEvents => {
       if (webSocketPath !== undefined) return this.#webSockets!.start(wire, webSocketPath, certificate, events)

@@ -7,7 +7,7 @@ import { type FrameReceiver, RingReader, RingWriter } from './ring.ts'
 export const ToThread = {
   /** The next message of the port has the `LayerSettings` of listener `value`. */
   layers: 1,
-  /** Serve the descriptor for listener `value`. The bytes were read with a PROXY header. */
+  /** Serve the descriptor for listener `value`. The core has read the bytes from it. */
   open: 2,
   /** With `value` 1, `written` is the answer. */
   write: 3,

@@ -62,7 +62,7 @@ export class IoThread extends RingChannel {
     this.worker = new Worker(script, { workerData: data, execArgv: [], resourceLimits })
   }
 
-  /** Gives an accepted socket to the thread. @param first bytes that were read with a PROXY header */
+  /** Gives an accepted socket to the thread. @param first bytes that the core has read */
   open(fd: number, listener: number, layers: LayerSettings, events: LayerEvents, first: Bytes | undefined): SocketWire {
     if (this.#layers.get(listener) !== layers) {
       this.#layers.set(listener, layers)
