@@ -50,6 +50,8 @@ export function limitsWithin(
   const forClients = Math.floor(memoryForClients(limitBytes))
   const forRetained = Math.floor(Math.min(Math.max(forClients / 4, minRetainedBytes), forClients / 2))
   return {
+    // The program itself takes about 64 MiB.
+    bytesBeforeConnectTotal: Math.floor(Math.min(Math.max(limitBytes - 2 ** 26, 2 ** 24) / 6, 2 ** 28)),
     transactionBytesTotal: Math.floor(limitBytes / 8),
     // A message is copied several times on its way to the disk. Outputs and the admin API turn payloads into strings.
     packetBytes: Math.min(packetBytes, Math.floor(Math.min(limitBytes, heapBytes) / 16)),

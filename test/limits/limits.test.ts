@@ -72,6 +72,7 @@ test('defaults', () => {
   })
   expect(limitsWithin(512 * mebibyte, defaultLimits)).toEqual({
     packetBytes: 32 * mebibyte,
+    bytesBeforeConnectTotal: 78_293_674,
     transactionBytesTotal: 64 * mebibyte,
     retainedBytes: 84 * mebibyte,
     deduplicationIds: 745_654,
