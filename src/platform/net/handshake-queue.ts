@@ -5,7 +5,7 @@ import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 export const minWaitMs = 1000
 /** A client that has waited longer is behind many others, and gets a trial only if the running handshakes have stalled. */
 const newMs = 2000
-/** If no slow handshake has ended for so long, those that run have probably stalled. */
+/** If no slow handshake has succeeded for so long, or for twice the time that the last took, those that run have probably stalled. */
 const stallMs = 10_000
 /** Trials while slow handshakes make progress. Each closes at most one handshake a second. */
 const usualTrials = 16
@@ -46,8 +46,8 @@ export class HandshakeQueue {
   readonly #trials = new LinkedQueue<Place>()
   readonly #links = new Map<Handshake, Link<Place>>()
   #bytes = 0
-  /** When a slow handshake last succeeded. */
-  #progressMs = -Infinity
+  /** Until then, the last successes show that slow handshakes make progress. */
+  #progressEndMs = -Infinity
   #stopChecks: (() => void) | undefined = undefined
   #isScheduled = false
 
@@ -67,9 +67,27 @@ export class HandshakeQueue {
   remove(handshake: Handshake, hasSucceeded: boolean): void {
     const place = this.#leave(handshake)
     if (place === undefined || place.queue === this.#waiting) return
-    const nowMs = this.#clock.now()
-    if (hasSucceeded && nowMs - place.sinceMs >= minWaitMs) this.#progressMs = nowMs
+    const tookMs = this.#clock.now() - place.sinceMs
+    if (hasSucceeded && tookMs >= minWaitMs) this.#progressed(tookMs)
     this.#schedule()
+  }
+
+  #progressed(tookMs: number): void {
+    // Handshakes that start together end together, so the next success can be a whole handshake away.
+    this.#progressEndMs = Math.max(this.#progressEndMs, this.#clock.now() + Math.max(stallMs, 2 * tookMs))
+    while (this.#trials.size > Math.ceil(this.#usualTrials)) {
+      const { handshake } = this.#trials.oldest!
+      this.#leave(handshake)
+      this.#enter(this.#kept, handshake)
+    }
+  }
+
+  get #places(): number {
+    return this.#kept.size + this.#trials.size
+  }
+
+  get #usualTrials(): number {
+    return Math.min(usualTrials, this.#places / 8)
   }
 
   readonly #schedule = (): void => {
@@ -104,12 +122,11 @@ export class HandshakeQueue {
 
   #displacedBy(next: Place): Handshake | undefined {
     const nowMs = this.#clock.now()
-    const hasStalled = nowMs - Math.max(this.#progressMs, this.#kept.oldest?.sinceMs ?? -Infinity) >= stallMs
+    const hasStalled = nowMs >= Math.max(this.#progressEndMs, (this.#kept.oldest?.sinceMs ?? -Infinity) + stallMs)
     const isNew = nowMs - next.sinceMs <= newMs
     if (!isNew && !hasStalled) return undefined
-    const places = this.#kept.size + this.#trials.size
     // Those that wait already may be slow modems too, so they do not add trials.
-    const maxTrials = hasStalled && isNew ? places / 2 : Math.min(usualTrials, places / 8)
+    const maxTrials = hasStalled && isNew ? this.#places / 2 : this.#usualTrials
     // The newest kept handshake has the least to lose.
     const candidates = [this.#trials.size < maxTrials ? this.#kept.newest : undefined, this.#trials.oldest]
     return candidates.find((place) => place && nowMs - place.sinceMs >= minWaitMs)?.handshake

@@ -110,8 +110,10 @@ test.for([
   [5000, 20, 134, 120, 120],
   [5000, 8, 32, 30, 120],
   [1200, 8, 7.5, 120, 120],
+  [1200, 15, 7.5, 120, 210],
 ] as const)(
   '%i modems with handshakes of %i s, %f MiB and a timeout of %i s connect within %i s',
+  { tags: ['slow'] },
   ([count, seconds, mebibytes, timeout, limit]) => {
     const network = new Network(mebibytes * MiB)
     const fleet = network.arrive(count, 5000, { handshakeMs: seconds * 1000, timeoutMs: timeout * 1000, retries: true })
