@@ -23,8 +23,8 @@ async function start() {
     join(folder, 'godwit.yaml'),
     `listeners: [{ url: 'tcp://127.0.0.1:0' }, { url: 'tls://127.0.0.1:0', tls: { cert: cert.pem, key: key.pem } }]
 durability: memory
-# The memory for connections without CONNECT follows this limit, and is 64 MiB.
-memory: { limitBytes: ${448 * mebibyte} }
+# The memory for connections without CONNECT follows this limit, and is 32 MiB.
+memory: { limitBytes: ${256 * mebibyte} }
 admin: { listen: off }
 logLevel: error
 `,

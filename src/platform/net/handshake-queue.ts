@@ -125,11 +125,12 @@ export class HandshakeQueue {
     const hasStalled = nowMs >= Math.max(this.#progressEndMs, (this.#kept.oldest?.sinceMs ?? -Infinity) + stallMs)
     const isNew = nowMs - next.sinceMs <= newMs
     if (!isNew && !hasStalled) return undefined
-    // Those that wait already may be slow modems too, so they do not add trials.
+    // Those that wait already may be slow modems too, so they add no trials, and leave each more time.
+    const leastMs = isNew ? minWaitMs : stallMs
     const maxTrials = hasStalled && isNew ? this.#places / 2 : this.#usualTrials
     // The newest kept handshake has the least to lose.
     const candidates = [this.#trials.size < maxTrials ? this.#kept.newest : undefined, this.#trials.oldest]
-    return candidates.find((place) => place && nowMs - place.sinceMs >= minWaitMs)?.handshake
+    return candidates.find((place) => place && nowMs - place.sinceMs >= leastMs)?.handshake
   }
 
   #enter(queue: LinkedQueue<Place>, handshake: Handshake): void {

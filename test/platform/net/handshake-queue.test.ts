@@ -148,6 +148,15 @@ test.for([
   expect(network.mostBytes).toBeLessThanOrEqual(mebibytes * MiB)
 })
 
+test.for([2000, 20_000])('a slow modem connects %i ms after a burst of stalled handshakes', (laterMs) => {
+  const network = new Network(7.5 * MiB)
+  network.arrive(1000, 500, { handshakeMs: Infinity })
+  network.pass(laterMs)
+  const modem = network.arrive(1, 0, { handshakeMs: 8000 })
+  network.pass(10_000)
+  expect(modem.connected).toBe(1)
+})
+
 test('sockets that send nothing do not end a handshake of a minute', () => {
   const network = new Network(MiB)
   const modem = network.arrive(1, 0, { handshakeMs: 60_000 })
