@@ -65,22 +65,22 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Receive maximum that MQTT 5 clients are told. Clients that send more QoS 1 and 2 messages at once are served, too, up to the 65535 packet ids that exist; beyond that they are disconnected with reason code 0x93.',
   ),
   inflightMessages: wholeNumber(1, 65_535).describe(
-    'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer. While it is not set, a client that acknowledges quickly gets up to 8192.',
+    'Most unacknowledged QoS 1 and 2 messages that the broker sends to one client. A client may ask for fewer, and a slow one gets fewer. While it is not set, a client that acknowledges quickly gets up to 8192.',
   ),
   queueMessages: wholeNumber(0, 1000 * million).describe(
-    'Most messages that wait in the queue of one session. By default 1000 may wait in memory, and those on disk are not counted.',
+    'Most messages that wait in the queue of one session. By default only the shares of memory and disk space limit them.',
   ),
   queueBytes: size(0, tebibyte).describe(
     'Largest size of the queue of one session: payloads, topics, properties and 120 bytes for each message. By default 512 MiB may be in memory, and messages on disk are not counted.',
   ),
   queueBytesTotal: size(0, tebibyte).describe(
-    'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, in which a message on disk counts 32 bytes.',
+    'Largest size of the queues of all clients together, in memory and on disk. By default they may use a quarter of `memory.limitBytes`, or less if sessions and retained messages need the memory. A message on disk then counts 32 bytes.',
   ),
   queueDiskPercent: wholeNumber(1, 100).describe(
     'How much the queues of all clients together may take of the disk space that other data leaves. Default: 90, unless `limits.queueBytesTotal` is set.',
   ),
   sessionBytes: size(0, tebibyte).describe(
-    'Most memory for all sessions with their subscriptions and wills, consumers and stored offsets. It is estimated. The default is half of `memory.limitBytes` or of the heap, whichever is less.',
+    'Most memory for all sessions with their subscriptions and wills, consumers and stored offsets. It is estimated. The default follows `memory.limitBytes`, and is at most half of the heap.',
   ),
   sessionExpirySeconds: duration(0, 4_294_967_295).describe(
     'Longest time that a session is kept without a connection. MQTT 5 clients may ask for less; persistent sessions of MQTT 3.x clients are kept for exactly this time. The default means no limit.',
@@ -99,7 +99,7 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Most retained messages in the broker, without its own `$SYS` topics.',
   ),
   retainedBytes: size(0, tebibyte).describe(
-    'Largest size of all retained messages together. The default is a quarter of `memory.limitBytes` or a third of the heap, whichever is less.',
+    'Largest size of all retained messages together. The default follows `memory.limitBytes`, and is at most a third of the heap.',
   ),
   delayedMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
@@ -140,7 +140,7 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
   ),
   transactionChecks: wholeNumber(0, 1000).describe('Unanswered checks after which a transaction is aborted.'),
   sharePercent: wholeNumber(1, 100).describe(
-    'How much one tenant or user may take of what the others leave of a total limit. 100 lets one of them take all.',
+    'How much one tenant or user may take of what the others leave of a total limit. 100 lets one of them take all. One session always leaves a tenth to the others of its user.',
   ),
   sysSeconds: duration(0, 86_400).describe('Interval at which the `$SYS` topics are published. 0 turns them off.'),
 }
@@ -227,7 +227,7 @@ export const fields = {
   overflow: z
     .enum(overflows, `must be ${overflows.join(', ')}`)
     .describe(
-      'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher, on any node.',
+      'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher, on any node. With `reject`, abandoned sessions are never removed.',
     ),
   threads: z
     .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)
