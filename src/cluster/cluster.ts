@@ -86,7 +86,6 @@ export class ClusterNode implements Cluster {
   readonly membership: Membership
   readonly gossip: Gossip
   readonly forwarding: Forwarding
-  readonly sharedMembers: Cluster['sharedMembers']
   readonly persistedTables: PersistedTables
   readonly lostRelays: LostRelays
   readonly nodes: KnownNodes
@@ -144,7 +143,6 @@ export class ClusterNode implements Cluster {
     this.gossip = this.#createGossip()
     this.#subscriptions = new LocalSubscriptions(this.gossip.own)
     this.forwarding = this.#createForwarding()
-    this.sharedMembers = sharedMembersOf(this.forwarding)
     this.persistedTables = new PersistedTables(tables, store.hasDisk)
     store.onCommit(() => this.persistedTables.storeVersions((other) => this.gossip.replica(other)))
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
@@ -186,6 +184,10 @@ export class ClusterNode implements Cluster {
     this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, absent, joins })
     this.#modules.push(membership, this.gossip, this.forwarding, this.handover, this.leases, channels, previousCalls)
     this.#listen()
+  }
+
+  get sharedMembers(): Cluster['sharedMembers'] {
+    return sharedMembersOf(this.forwarding)
   }
 
   /** Dials the other nodes. Call it after the broker was restored. */

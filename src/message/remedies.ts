@@ -52,7 +52,8 @@ export const remedies = {
   subscriptions: raise('limits.subscriptionsPerSession'),
   connectSeconds: raise('limits.connectSeconds'),
   stallSeconds: `check why the client does not read, or ${raise('limits.stallSeconds')}`,
-  unacknowledged: 'let the client acknowledge every message, also one that it fails to handle',
+  unacknowledged:
+    'let the client acknowledge every message, also one that it fails to handle; godwit sessions queue peek shows those that wait',
   memory: raise('memory.limitBytes'),
   openFiles: 'raise the limit of open files, which godwit doctor shows, and restart the broker',
   diskFull: 'free space on the volume of the data directory; godwit doctor shows how much is left',

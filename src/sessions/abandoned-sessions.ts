@@ -31,10 +31,8 @@ interface AbandonedParts {
   /** Monotonic seconds. */
   readonly seconds: number
   values(): Iterable<Session>
-  /** False: the session has ended, is about to end, or is moving to another node. */
-  isRemovable(session: Session): boolean
   /** Frees the shares of a session at once, and ends it at the next tick. @param key of the limit that it gives way in */
-  remove(session: Session, key: string): void
+  removeAbandoned(session: Session, key: string): void
 }
 
 /** The scope of all sessions. Any other scope is an owner or the name of a tenant. */
@@ -45,6 +43,8 @@ const everybody = ''
  * removed, and only if the client that asks is not the cause (see `scopeOf`).
  */
 export class AbandonedSessions {
+  /** Sessions that are on their way to another node, and must not end here meanwhile. */
+  readonly moving = new WeakSet<Session>()
   readonly #parts: AbandonedParts
   /** The result of the last search, the oldest last. Undefined: it is out of date. */
   #found: Session[] | undefined = undefined
@@ -73,7 +73,7 @@ export class AbandonedSessions {
     const candidates = this.#candidatesOf(total, scope)
     for (let session = candidates.pop(); session !== undefined; session = candidates.pop()) {
       if (!this.#isAbandoned(session) || total.useOf(session) === 0) continue
-      this.#parts.remove(session, total.key)
+      this.#parts.removeAbandoned(session, total.key)
       return session
     }
     return undefined
@@ -106,7 +106,8 @@ export class AbandonedSessions {
 
   #isAbandoned(session: Session): boolean {
     const isOld = this.#parts.seconds - session.sinceSeconds > abandonedSeconds
-    return isOld && !session.online && this.#parts.isRemovable(session)
+    // A session that has ended or was removed is no longer charged.
+    return isOld && !session.online && session.keptBytes !== 0 && !this.moving.has(session)
   }
 }
 

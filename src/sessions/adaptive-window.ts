@@ -13,6 +13,8 @@ const periodMs = 500
 /** PINGRESP waits behind the work of so many periods, and the window grows by this factor with each round trip or batch. */
 const periodsInFlight = 4
 const silenceMs = 10_000
+/** Above the normal window. */
+const acksPerResize = 64
 
 /** The first window of a resumed session, whose SUBACK must not wait long behind large messages. */
 export function backlogWindow(backlog: Outbox): number {
@@ -57,8 +59,9 @@ export class AdaptiveWindow implements Timed {
     this.#completions += completions
     if (!this.#isInPeriod) this.#beginPeriod()
     const { unacked, window } = this.#outbox
-    // A large window that is hardly used can wait for the end of the period.
-    if (window < this.#session.window || unacked * 2 >= window) this.#resize()
+    // Resizing asks the shares, which is too slow for each acknowledgement of a fast client.
+    const mayGrow = completions > 0 && this.#completions % acksPerResize === 0 && unacked * 2 >= window
+    if (mayGrow || window < this.#session.window) this.#resize()
   }
 
   /** The queue is full, so packet ids must be freed while its publishers are still paused. */

@@ -78,8 +78,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly #byNumber = new PagedArray<Session>()
   /** Sessions that are not persistent, and whose will is only in memory because the disk is full. */
   readonly #unrecorded = new Set<Session>()
-  /** Sessions between `pauseTimers` and `resumeTimers`. */
-  readonly #paused = new WeakSet<Session>()
   readonly wheel: TimingWheel
   /** The session whose messages are being reported as lost, after it was removed. */
   #ending: Session | undefined = undefined
@@ -300,13 +298,13 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
 
   /** Neither the will nor the end of the session is due until `resumeTimers`. */
   pauseTimers(session: Session): void {
-    this.#paused.add(session)
+    this.abandoned.moving.add(session)
     this.wheel.cancel(session)
   }
 
   /** Starts the timers again. What is overdue follows at the next tick. */
   resumeTimers(session: Session): void {
-    this.#paused.delete(session)
+    this.abandoned.moving.delete(session)
     this.#schedule(session)
   }
 
@@ -320,13 +318,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
       if (!quota.makeRoom(memoryGuardOwner, 0)) return
   }
 
-  /** For `AbandonedSessions`. */
-  isRemovable(session: Session): boolean {
-    return session.keptBytes !== 0 && !this.#paused.has(session)
-  }
-
   /** For `AbandonedSessions`. A message may be on its way to the session now, so the session ends at the next tick. */
-  remove(session: Session, key: string): void {
+  removeAbandoned(session: Session, key: string): void {
     this.charges.release(session)
     session.endDueMs = this.now()
     this.#schedule(session)

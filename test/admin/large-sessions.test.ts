@@ -120,7 +120,7 @@ test('the commands put the largest session first, and say what they leave out', 
   await RawClient.connect(broker, 5, { clientId: 'a' })
   const client = await RawClient.connect(broker, 5, { clientId: 'large' })
   for (const filter of replies(34)) await client.subscribe(filter.padEnd(2 ** 15, 'x'), 1)
-  const list = await godwit(['sessions', 'ls', '--sort', 'bytes', '--data', data])
+  const list = await godwit(['sessions', 'ls', '--sort', 'bytes', '--descending', '--data', data])
   const [head, first] = list.out.split('\n').map((line) => line.split('\t'))
   expect([first![0], Number(first![head!.indexOf('TOTAL')]) > 2 ** 20]).toEqual(['large', true])
   const shown = await godwit(['sessions', 'show', 'large', '--data', data])

@@ -143,8 +143,16 @@ describe.each(Object.keys(setUps))('%s, in a container of 128 MiB', (setUp) => {
     for (const [at, size] of sizes.entries()) device.publish('t', Buffer.alloc(size), { qos, messageId: at + 1 })
     server.advance(60_000)
     backend.confirmsWrites = true
-    backend.confirmWrites()
-    expect(backend.takePackets().map((packet) => 'payload' in packet && packet.payload.length)).toEqual(sizes)
+    const received: unknown[] = []
+    for (let before = -1; received.length > before;) {
+      before = received.length
+      backend.confirmWrites()
+      for (const packet of backend.takePackets()) {
+        received.push('payload' in packet && packet.payload.length)
+        if (qos === 1) backend.send({ cmd: 'puback', messageId: packet.messageId! })
+      }
+    }
+    expect(received).toEqual(sizes)
   })
 })
 

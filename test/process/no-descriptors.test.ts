@@ -83,7 +83,8 @@ test.each([
   const answers = []
   while (answers.length < 12) answers.push((await publisher.expect('puback')).reasonCode ?? 0)
   const [again] = await logInAt(port, reader)
-  for (const code of answers) if (code === 0) await again.expect('publish')
+  for (const code of answers)
+    if (code === 0) again.send({ cmd: 'puback', messageId: (await again.expect('publish')).messageId! })
   await expect
     .poll(async () => (await publisher.publish('a', 'x', { qos: 1, messageId: 1 }).next()).reasonCode ?? 0)
     .toBe(0)

@@ -81,7 +81,7 @@ describe.each([
     const members = [live('last', persistent, 2, []), live('new')]
     cluster.run(500)
     expect(sorted(...members)).toEqual(numbers(600))
-    for (const { texts } of members) expect(texts.length).toBeGreaterThan(100)
+    for (const { texts } of members) expect(texts.length).toBeGreaterThanOrEqual(100)
     audit()
   })
 

@@ -1,3 +1,5 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import type { Limits } from '../../src/limits/limits.ts'
@@ -170,7 +172,8 @@ test('a drain keeps the offline time of a session', () => {
 describe('in a golden store', () => {
   function open(format: number) {
     const folder = fileURLToPath(new URL(`../store/golden/format-${format}`, import.meta.url))
-    const cluster = machinesOf([folder], { keeps: { checkpointBytes: 1 } })
+    const { id: storeId } = JSON.parse(readFileSync(join(folder, 'store.json'), 'utf8')) as { id: number }
+    const cluster = machinesOf([folder], { storeId, keeps: { checkpointBytes: 1 } })
     const offlineSeconds = (): number => {
       const { sessions } = cluster.machine('a').broker
       return sessions.seconds - sessions.get('sensor-ü')!.sinceSeconds

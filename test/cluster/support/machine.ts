@@ -228,7 +228,7 @@ export class Machine {
       disk: this.#disk,
       clock: this.process,
       log: this.logger(),
-      storeId: this.name.charCodeAt(0),
+      storeId: this.testCluster.options.storeId ?? this.name.charCodeAt(0),
       topics,
       reserveBytes: 0,
       segmentBytes: 256 * 1024,

@@ -18,6 +18,8 @@ type DurabilityPolicy = NonNullable<BrokerCoreOptions['durabilityPolicy']>
 
 export interface TestClusterOptions {
   readonly stores?: 'disk' | 'memory'
+  /** For a store that a real broker has written. */
+  readonly storeId?: number
   readonly settings?: Partial<ClusterSettings>
   readonly limits?: Partial<Limits>
   readonly keeping?: DurabilityPolicy
