@@ -64,7 +64,8 @@ export function writeVarint(to: Uint8Array, at: number, value: number): number {
 
 /** Copies between the same two arrays before views of them are worth their creation. */
 const copiesBeforeViews = 4
-const dataViewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView => new DataView(buffer, byteOffset, length)
+export const dataViewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView =>
+  new DataView(buffer, byteOffset, length)
 
 /**
  * `copyInto` for a caller that often copies between the same two arrays, such as the messages of one chunk to one page.

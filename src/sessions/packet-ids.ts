@@ -1,3 +1,4 @@
+import { dataViewOf } from '../message/bytes.ts'
 import type { Message } from '../message/message.ts'
 import { checksum } from '../platform/files/checksum.ts'
 
@@ -14,18 +15,25 @@ export const unknownFingerprint = 0
  * Fingerprints are stored, so the function must not change.
  */
 export function fingerprintOf({ topic: { bytes }, source, payloadStart, payloadEnd }: Message): number {
-  return Math.max(1, hash(source, payloadStart, payloadEnd, hash(bytes, 0, bytes.length, 0)) >>> 8)
+  let sum = 0
+  for (let at = 0; at < bytes.length; at++) sum = (Math.imul(sum, 257) + bytes[at]!) | 0
+  return Math.max(1, hash(source, payloadStart, payloadEnd, mix(sum, 0)) >>> 8)
 }
 
 /** For fewer bytes, the call of `checksum` takes longer than a loop. */
 const minChecksumBytes = 256
 
+/** The messages of one chunk share a view, which reads four bytes at a time. */
+let viewed: Uint8Array = new Uint8Array(0)
+let view = dataViewOf(viewed)
+
 function hash(bytes: Uint8Array, start: number, end: number, seed: number): number {
   if (end - start >= minChecksumBytes) return checksum(bytes, start, end, seed >>> 0) | 0
+  if (bytes !== viewed) view = dataViewOf((viewed = bytes))
+  const source = view
   let sum = mix(seed, end - start)
   let at = start
-  for (; at + 4 <= end; at += 4)
-    sum = mix(sum, bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24))
+  for (; at + 4 <= end; at += 4) sum = mix(sum, source.getInt32(at, true))
   for (; at < end; at++) sum = mix(sum, bytes[at]!)
   return mix(sum, 0)
 }
