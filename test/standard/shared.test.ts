@@ -168,9 +168,11 @@ covers(
       pub,
       Array.from('abcdef', (payload) => [payload, 1] as const),
     )
-    const heard: string[] = []
-    for (const name of names) heard.push(...(await drain(await joinKept(broker, name))))
-    expect(heard.sort()).toEqual(Array.from('abcdef', (payload) => `t=${payload} q1`))
+    // The messages of the other members move to the first that returns.
+    const first = await joinKept(broker, 'one')
+    expect((await receiveTexts(first, 6)).sort()).toEqual(Array.from('abcdef', (payload) => `t=${payload} q1`))
+    for (const name of names.slice(1)) expect(await drain(await joinKept(broker, name))).toEqual([])
+    await first.expectQuiet()
   },
 )
 
