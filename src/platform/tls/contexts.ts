@@ -127,7 +127,7 @@ export function forHost<T>(hosts: ReadonlyMap<string, T>, host: string): T | und
  * only CBC or RSA key exchange, which Mosquitto accepts too.
  */
 export const defaultCiphers =
-  'ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES:DHE+AES:DHE+CHACHA20:!AESCCM:!aDSS'
+  'ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:DHE+AESGCM:DHE+CHACHA20:DHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aDSS'
 
 export function secureOptions({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
   // Without tickets: a resumed session would skip the check of a certificate that was revoked meanwhile.
