@@ -30,6 +30,7 @@ export async function datedCertificate(
   fromDay: number,
   toDay: number,
   issuer?: KeyPairText,
+  isAuthority = issuer === undefined,
 ): Promise<KeyPairText> {
   const dateOf = (day: number): Date => new Date(Date.now() + day * 86_400_000)
   const made = await generate([{ name: 'commonName', value: name }], {
@@ -37,7 +38,7 @@ export async function datedCertificate(
     algorithm: 'sha256',
     notBeforeDate: dateOf(fromDay),
     notAfterDate: dateOf(toDay),
-    extensions: [{ name: 'basicConstraints', cA: issuer === undefined }],
+    extensions: [{ name: 'basicConstraints', cA: isAuthority }],
     ...(issuer && { ca: issuer }),
   })
   return { cert: made.cert, key: made.private }

@@ -15,6 +15,12 @@ export interface Expiry {
 /** As in `godwit check cert` and `godwit doctor`. */
 const noticeMs = 21 * dayMs
 
+/**
+ * The last part of a short lifetime, in which an automatic renewal is overdue. ACME clients renew when a third or half is left. Caddy
+ * renews its intermediate when a fifth is left, and the new one reaches the chain only with the next leaf.
+ */
+const overdueParts = { leaf: 1 / 4, authority: 1 / 10 } as const
+
 /** The expiry of the certificates of a listener with their chains, and of the authorities for its clients. */
 export function expiriesOf(settings: TlsSettings): Expiry[] {
   const { ca, requestCert, sni = [] } = settings
@@ -43,9 +49,9 @@ function expiryOf(file: string, certificate: X509Certificate): Expiry {
   // A certificate with alternative names may have an empty subject, which Node.js gives as undefined.
   const { subject = certificate.subjectAltName ?? '', issuer, ca, validFrom, validTo } = certificate
   const expiresMs = Date.parse(validTo)
-  // ACME clients renew when a third or half of the lifetime is left, which may be hours. Authorities and self-signed
-  // certificates are replaced by hand.
-  const isManual = ca || subject === issuer
-  const aheadMs = isManual ? noticeMs : Math.min(noticeMs, (expiresMs - Date.parse(validFrom)) / 4)
+  const lifetimeMs = expiresMs - Date.parse(validFrom)
+  // A self-signed certificate is replaced by hand, however short its lifetime is.
+  const aheadMs =
+    subject === issuer ? noticeMs : Math.min(noticeMs, lifetimeMs * overdueParts[ca ? 'authority' : 'leaf'])
   return { file, subject: subject.replaceAll('\n', ', '), overdueMs: expiresMs - aheadMs, expiresMs }
 }

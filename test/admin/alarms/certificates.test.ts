@@ -36,6 +36,19 @@ test.for([
   expect(alarmsFor(listenerTls(pair)).map((line) => line.split(':')[0])).toEqual(kind ? [kind] : [])
 })
 
+test.for([
+  [0, 7, []],
+  [-6, 1, []],
+  [-6.5, 0.5, ['certificate']],
+  [-1000, 22, []],
+  [-1000, 20, ['certificate']],
+] as const)('an intermediate that is valid from day %d to %d: alarms %j', async ([from, to, kinds]) => {
+  const intermediate = await datedCertificate('intermediate', from, to, authority, true)
+  const leaf = await datedCertificate('broker', 0, 0.5, intermediate)
+  const chain = listenerTls({ ...leaf, cert: leaf.cert + intermediate.cert })
+  expect(alarmsFor(chain).map((line) => line.split(':')[0])).toEqual(kinds)
+})
+
 test('chains, certificates for host names and the last authority for clients count', async () => {
   const old = await datedCertificate('old', -1000, 5)
   const good = listenerTls(current)
