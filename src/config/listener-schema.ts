@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { AddressRange } from '../access/address-range.ts'
+import { maxPartitions } from '../destinations/definition.ts'
 import type { Durability } from '../store/port.ts'
 import { parsedText, wholeNumber } from '../api/fields.ts'
 import { listenerAuthSchema } from './auth-schema.ts'
@@ -109,10 +110,14 @@ export const listenerSchema = object(
     advertise: advertised
       .optional()
       .describe('Host and port at which Kafka clients reach this listener. Default: those of `url`.'),
-    autoCreateTopics: flag
+    autoCreateTopics: z
+      .union(
+        [flag, wholeNumber(1, maxPartitions)],
+        `must be true, false, or a number of partitions up to ${maxPartitions}`,
+      )
       .optional()
       .describe(
-        'Creates a missing topic with one partition when a Kafka client first uses it, if its user may create the topic. Default: the client waits, and the log names the topic.',
+        'Creates a missing topic when a Kafka client first uses it, if its user may create the topic. A number sets its partitions, and `true` is one. Default: the client waits, and the log names the topic.',
       ),
     tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://` and `kafkas://`.'),
     allowAnonymous: offByDefault.describe(

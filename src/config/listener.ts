@@ -23,7 +23,8 @@ export interface Listener extends ListenAddress {
   readonly url: string
   /** Where Kafka clients are told to connect. Default: its own address. */
   readonly advertise?: HostPort
-  readonly autoCreateTopics?: boolean
+  /** A number also sets the partitions of such a topic. */
+  readonly autoCreateTopics?: boolean | number
   /** Present exactly for tls and wss. */
   readonly tls?: TlsSettings
   /**

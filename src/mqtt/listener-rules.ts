@@ -15,6 +15,8 @@ export interface ListenerRules {
   readonly acceptDeniedWills: boolean
   /** Only for Kafka clients: a missing topic is created when it is first used. */
   readonly autoCreateTopics: boolean
+  /** Only for Kafka clients: the partitions of a new topic, unless the client names their number. */
+  readonly topicPartitions: number
   /** Undefined: no limit. */
   readonly maxConnections?: number | undefined
   /** A reload keeps these two, because CONNACK has told them to the clients. */
@@ -30,6 +32,7 @@ export const defaultListenerRules: ListenerRules = {
   requireClientId: false,
   acceptDeniedWills: false,
   autoCreateTopics: false,
+  topicPartitions: 1,
   maxQos: 2,
   retainAvailable: true,
 }

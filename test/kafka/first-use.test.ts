@@ -11,12 +11,12 @@ import { encodeBatch, produced } from './support/record-batches.ts'
 
 const { none, unknownTopicOrPartition: unknown } = ErrorCode
 
-function start(autoCreateTopics: boolean, nodes = ['a']) {
+function start(autoCreateTopics: boolean, nodes = ['a'], topicPartitions = 1) {
   const cluster = new TestCluster(nodes, { withBroker: kafkaOf, logIns: true })
   cluster.run(3000)
   const connect = (user = 'ann', node = 'a') => {
     const client = new KafkaTestClient(kafkaOf(cluster.machine(node).broker), (isDone) => cluster.until(isDone))
-    Object.assign(client.connection, { listener: { ...defaultListenerRules, autoCreateTopics } })
+    Object.assign(client.connection, { listener: { ...defaultListenerRules, autoCreateTopics, topicPartitions } })
     client.call(saslHandshake, { mechanism: 'PLAIN' })
     client.call(saslAuthenticate, { data: Buffer.from(`\0${user}\0secret`) })
     return client
@@ -40,6 +40,14 @@ test.each([1, 4, 12])('Metadata %i creates a topic that takes records at once, a
   expect(refusals()).toEqual([])
   const deleted = (client: KafkaTestClient) => client.call(deleteTopics, { names: ['t'] }, 5).topics[0]!.errorCode
   expect([deleted(connect('bob')), deleted(ann)]).toEqual([ErrorCode.topicAuthorizationFailed, none])
+})
+
+test.each([[['a']], [['a', 'b', 'c']]])('the listener sets the number of partitions, with the nodes %j', (nodes) => {
+  const ann = start(true, nodes, 6).connect()
+  const { partitions } = ann.call(metadata, using('t')).topics[0]!
+  expect(partitions.map(({ index, errorCode }) => [index, errorCode])).toEqual(
+    [0, 1, 2, 3, 4, 5].map((at) => [at, none]),
+  )
 })
 
 test.each([true, false])('with the option %s, a client that only asks creates nothing and causes no line', (isOn) => {

@@ -20,6 +20,9 @@ test.each([
   [{ url: 'kafka://localhost', tls: { cert: 'a', key: 'b' } }, 'make its url kafkas://'],
   [{ url: 'tcp://localhost', advertise: 'a:1' }, 'not a Kafka listener'],
   [{ url: 'tcp://localhost', autoCreateTopics: true }, 'not a Kafka listener'],
+  [{ url: 'kafka://localhost', autoCreateTopics: 0 }, /autoCreateTopics.*256/],
+  [{ url: 'kafka://localhost', autoCreateTopics: 257 }, /autoCreateTopics.*256/],
+  [{ url: 'kafka://localhost', autoCreateTopics: 'many' }, /autoCreateTopics.*number of partitions/],
 ])('%j is refused', (listener, why) => {
   expect(() => listenerOf(listener)).toThrow(why)
 })

@@ -1,5 +1,6 @@
 import { type StreamDefinition, streamDefaults } from '../../destinations/definition.ts'
 import type { Limits } from '../../limits/limits.ts'
+import type { ListenerRules } from '../../mqtt/listener-rules.ts'
 import { cutText } from '../../message/own-text.ts'
 import { isList, itemsOf } from './setting-types.ts'
 import { type Effects, type SettingParts, topicSettings } from './topic-settings.ts'
@@ -41,12 +42,12 @@ export function topicConfigs(definition: StreamDefinition, limits: Limits, isRea
   })
 }
 
-export function brokerConfigs(limits: Limits, autoCreateTopics: boolean): ConfigEntry[] {
+export function brokerConfigs(limits: Limits, { autoCreateTopics, topicPartitions }: ListenerRules): ConfigEntry[] {
   return entriesOf({
     'auto.create.topics.enable': autoCreateTopics,
     'default.replication.factor': 1,
     'min.insync.replicas': 1,
-    'num.partitions': 1,
+    'num.partitions': topicPartitions,
     'message.max.bytes': limits.packetBytes,
   })
 }

@@ -50,7 +50,8 @@ export class TopicAdmin implements KafkaService {
     { topics, validatesOnly }: RequestOf<typeof createTopics>,
     { peer, respond }: Pick<Call<typeof createTopics>, 'peer' | 'respond'>,
   ): void {
-    const asked = topics.map((topic) => (topic.partitions === -1 ? { ...topic, partitions: 1 } : topic))
+    const { topicPartitions } = peer.listener
+    const asked = topics.map((topic) => (topic.partitions === -1 ? { ...topic, partitions: topicPartitions } : topic))
     this.#each(
       peer,
       asked,
@@ -147,7 +148,7 @@ export class TopicAdmin implements KafkaService {
         if (type === Resource.broker)
           return done({
             errorCode: ErrorCode.none,
-            configs: brokerConfigs(broker.parts.limits, peer.listener.autoCreateTopics),
+            configs: brokerConfigs(broker.parts.limits, peer.listener),
           })
         const errorCode = type === Resource.topic ? topicError(this.#context, peer, name) : ErrorCode.invalidRequest
         if (errorCode !== ErrorCode.none) return done({ errorCode })
