@@ -135,7 +135,8 @@ export class NodeAdmin {
       : singleNodeControl(host.clock.wall(), sessions)
     const refusals = (): Refusals => ({
       connections: pending.refused,
-      rates: connectionRates.refused,
+      // Nothing is refused for this reason, but programs that were written for earlier releases read the field.
+      rates: { ...connectionRates.refused, 'too-many-neighbours': 0 },
       logIns: broker.peers.authentication.counts,
       reasons: Object.fromEntries(broker.ledger.refusals),
     })
