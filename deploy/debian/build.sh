@@ -87,5 +87,6 @@ CONTROL
 (cd "$tree" && find usr lib -type f -exec md5sum {} + >DEBIAN/md5sums)
 
 package=$output/godwit_${version}_$architecture.deb
-dpkg-deb --root-owner-group --build "$tree" "$package" >&2
+# The default of Ubuntu is zstd, which Debian 11 cannot unpack.
+dpkg-deb -Z"${DPKG_DEB_COMPRESSOR_TYPE:-xz}" --root-owner-group --build "$tree" "$package" >&2
 echo "$package"
