@@ -75,3 +75,6 @@ nodeSelector: {}
 tolerations: []
 # Default: prefer a different machine for each node.
 affinity: {}
+
+# Do not change it. It tells these values from those of an earlier chart, which helm upgrade --reuse-values puts in their place.
+valuesVersion: 1

@@ -1,4 +1,4 @@
-import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -39,8 +39,12 @@ interface Rendered {
 const chart = join(deploy, 'helm/godwit')
 const required = ['--set', 'image.repository=godwit']
 
-async function render(helm: string, ...args: string[]): Promise<Rendered> {
-  const text = await output(new Program(helm, ['template', 'mqtt', chart, '-n', 'plant', ...required, ...args]))
+function render(helm: string, ...args: string[]): Promise<Rendered> {
+  return renderChart(helm, chart, args)
+}
+
+async function renderChart(helm: string, folder: string, args: readonly string[]): Promise<Rendered> {
+  const text = await output(new Program(helm, ['template', 'mqtt', folder, '-n', 'plant', ...required, ...args]))
   const objects = parseAllDocuments(text).map((one) => one.toJS() as { kind: string; spec?: { clusterIP?: string } })
   const entries = objects.filter(({ spec }) => spec?.clusterIP === undefined).map((one) => [one.kind, one])
   return Object.fromEntries(entries) as Rendered
@@ -144,6 +148,32 @@ test.for([
     fsGroupChangePolicy: 'OnRootMismatch',
     seccompProfile: { type: 'RuntimeDefault' },
   })
+})
+
+/** The chart as `helm upgrade --reuse-values` renders it: with the values.yaml of the first chart, and what a later one has added. */
+function withEarlierValues(added: string): string {
+  const copy = temporary()
+  cpSync(chart, copy, { recursive: true })
+  writeFileSync(join(copy, 'values.yaml'), readFileSync(join(import.meta.dirname, 'first-values.yaml'), 'utf8') + added)
+  return copy
+}
+
+const withoutIds = 'runAsNonRoot: true, fsGroupChangePolicy: OnRootMismatch, seccompProfile: { type: RuntimeDefault }'
+const nullIds = 'podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null'
+
+test.for([
+  ['replicaCount=3', ''],
+  ['podSecurityContext.runAsGroup=0,config.limits.packetBytes=2000', ''],
+  ['config.limits.probeSeconds=60,firstUser=ann', ''],
+  ['config.limits.probeSeconds=null', ''],
+  ['config.limits=null', ''],
+  ['podSecurityContext=null', ''],
+  [nullIds, ''],
+  [nullIds, `podSecurityContext: { ${withoutIds} }`],
+] as const)('earlier values with %s give the same objects as the current ones', async ([setting, added], context) => {
+  const helm = tool('helm', context)
+  const args = ['--set', setting]
+  expect(await renderChart(helm, withEarlierValues(added), args)).toEqual(await render(helm, ...args))
 })
 
 test('a single pod waits for no other', async (context) => {

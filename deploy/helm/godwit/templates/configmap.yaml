@@ -9,6 +9,6 @@ metadata:
   {{- include "godwit.metadata" . | nindent 2 }}
 data:
   godwit.yaml: |
-    {{- toYaml .Values.config | nindent 4 }}
+    {{- include "godwit.config" . | nindent 4 }}
   pre-stop.mjs: |
     {{- .Files.Get "files/pre-stop.mjs" | nindent 4 }}

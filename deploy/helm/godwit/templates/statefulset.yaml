@@ -17,7 +17,7 @@ spec:
     metadata:
       labels: {{- include "godwit.selector" . | nindent 8 }}
       annotations:
-        checksum/config: {{ toYaml .Values.config | sha256sum | quote }}
+        checksum/config: {{ include "godwit.config" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ $name }}
@@ -36,7 +36,7 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "godwit.selector" . | nindent 20 }}
         {{- end }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      securityContext: {{- include "godwit.podSecurityContext" . | nindent 8 }}
       initContainers:
         # A node writes to its cluster directory, and a Secret is read-only.
         - name: cluster-directory
