@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
+import type { MessageStream } from '../../src/destinations/stream/stream.ts'
+import { describeGroups, listGroups } from '../../src/kafka/groups/administration.ts'
+import { offsetFetch } from '../../src/kafka/groups/offsets.ts'
+import { listOffsets } from '../../src/kafka/records/list-offsets.ts'
+import { metadata } from '../../src/kafka/tables/metadata.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import type { TestCluster, TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { kafkaOf } from './support/client.ts'
@@ -93,6 +98,67 @@ test.each<[string, object, Prepare]>([
   prepare(cluster, new Consumer(cluster, first))
   stop(cluster, host)
   expect(new Consumer(cluster, first).fetch()).toEqual(expected)
+})
+
+/** What `kafka-consumer-groups` learns about the group from its coordinator. */
+function inspect(client: Consumer) {
+  const listed = client.call(listGroups, {})
+  const described = client.call(describeGroups, { groups: ['g'] }).groups[0]!
+  const fetched = client.call(offsetFetch, { groups: [{ group: 'g', topics: null }] }).groups[0]!
+  return {
+    errors: [listed.errorCode, described.errorCode, fetched.errorCode],
+    groups: listed.groups.map(({ group }) => group),
+    state: described.state,
+    offsets: fetched.topics.flatMap(({ name, partitions }) => partitions.map(({ offset }) => `${name} ${offset}`)),
+  }
+}
+
+const unknownGroup = { groups: [], state: 'Dead', offsets: [] }
+
+test.each<[string, object, Prepare]>([
+  ['a commit', { groups: ['g'], state: 'Empty', offsets: ['s 2'] }, (_, client) => client.commit(2)],
+  ['a deletion of the group', unknownGroup, (_, client) => [client.commit(4), client.delete()]],
+  ['a commit in an earlier stream', unknownGroup, (cluster, client) => [client.commit(2), recreate(cluster)]],
+  [
+    'a commit in another tenant',
+    unknownGroup,
+    (cluster) => {
+      const { destination } = cluster.machine(host).broker.destinations.hosted.get('$stream/s@north')!
+      onHost(cluster, () => (destination as MessageStream).seekGroup('g', 'earliest'))
+    },
+  ],
+])('while the node of a partition is down, the tools see after %s: %j', (_, expected, prepare) => {
+  const cluster = startFilled()
+  prepare(cluster, new Consumer(cluster, first))
+  stop(cluster, host)
+  expect(inspect(new Consumer(cluster, first))).toEqual({ errors: [none, none, none], ...expected })
+})
+
+test('while a node is down, the tools get the lag in the other partitions, and cannot delete a part of a group', () => {
+  const destinations = new Map([
+    ['$stream/s', { ...streamDefaults, node: host }],
+    ['$stream/t', { ...streamDefaults, node: first }],
+  ])
+  const cluster = startFilled(nodes, { destinations })
+  cluster.publish(cluster.client(first, 'q'), '$stream/t', ['0', '1', '2'])
+  const client = new Consumer(cluster, first)
+  expect([client.commit(2), client.commit(1, '', 't')]).toEqual([none, none])
+  stop(cluster, host)
+  expect(client.delete()).toBe(tryAgain)
+  expect(inspect(client).offsets.sort()).toEqual(['s 2', 't 1'])
+  expect(client.call(metadata, { topics: [{ name: 's' }] }).topics).toMatchObject([
+    { errorCode: none, partitions: [{ leaderId: -1 }] },
+  ])
+  const { topics } = client.call(listOffsets, { topics: [{ name: 't', partitions: [{ index: 0, timestamp: -1 }] }] })
+  expect(topics).toMatchObject([{ partitions: [{ errorCode: none, offset: 3 }] }])
+})
+
+test('a node without a majority lists no groups, because its copies may be outdated', () => {
+  const cluster = startFilled()
+  const client = new Consumer(cluster, first)
+  client.commit(2)
+  for (const node of [second, host]) stop(cluster, node)
+  expect(inspect(client).errors).toEqual([tryAgain, tryAgain, tryAgain])
 })
 
 test('commits for a node that is down outlast restarts of the others, and move the position when it returns', () => {

@@ -9,7 +9,7 @@ import type { Group } from './group.ts'
 import { consumerProtocol, metadataOf, noBytes } from './member.ts'
 import { groupsReading } from './named-groups.ts'
 import { deniedTopics, topicOf, topicsOfOthers } from './permissions.ts'
-import type { OffsetResult } from './stored-offsets.ts'
+import { type OffsetResult, tryAgain } from './stored-offsets.ts'
 
 const description = struct({
   errorCode: int16,
@@ -169,6 +169,8 @@ function remove(
   then: (error: ErrorCode) => void,
 ): void {
   if (typeof stored === 'number') return then(stored)
+  // The offsets on an unreachable node cannot be deleted, and the group must not lose only the others.
+  if (!coordinator.knowsAllStreams) return then(tryAgain.error)
   deniedTopics(coordinator.context, peer, name, stored.map(topicOf), 'use', (denied) => {
     const permitted = stored.filter((address) => !denied.has(topicOf(address)))
     if (denied.size > 0 && permitted.length === 0) return then(ErrorCode.groupAuthorizationFailed)

@@ -144,16 +144,24 @@ export class Coordinator {
     return this.#calls.channel.knowsAll() && this.#calls.channel.reachesAll()
   }
 
-  /** Asks all nodes where the groups of a tenant have offsets. @param group undefined: all */
+  /** Where the groups of a tenant have offsets. The copies answer for unreachable nodes. @param group undefined: all */
   list(peer: Peer, group: string | undefined, then: Answer<readonly GroupPartition[]>): void {
     const { channel } = this.#calls
-    if (!this.context.broker.parts.cluster.ready || !channel.reachesAll()) return then(tryAgain.error)
+    if (!this.context.broker.parts.cluster.ready) return then(tryAgain.error)
     const call = { type: 'list', tenant: peer.topicPrefix?.tenant, group } as const
-    gather<string, OffsetResult>(
-      [channel.self, ...channel.nodes()],
-      (node, answer) => this.#withinQuota(peer.session!.owner, 0, (end) => this.#call(node, call, end), answer),
-      (results) => then(firstError(results) ?? results.flatMap(({ rows = [] }) => rows)),
-    )
+    const askNodes = (copied: OffsetResult[]): void =>
+      gather<string, OffsetResult>(
+        [channel.self, ...channel.nodes()],
+        (node, answer) => this.#withinQuota(peer.session!.owner, 0, (end) => this.#call(node, call, end), answer),
+        (results) =>
+          then(firstError([...results, ...copied]) ?? [...results, ...copied].flatMap(({ rows = [] }) => rows)),
+      )
+    if (channel.reachesAll()) return askNodes([])
+    this.#barriers.pass((reach) => {
+      if (reach !== 'majority' || !channel.knowsAll() || !this.#haveAllCopies()) return then(tryAgain.error)
+      const absent = channel.members().filter(({ isReachable, hasFeature }) => hasFeature && !isReachable)
+      askNodes(absent.map(({ node }) => this.#offsets.listCopies(node, call)))
+    })
   }
 
   tick(nowMs: number): void {
@@ -187,8 +195,7 @@ export class Coordinator {
     this.#barriers.pass((before) => {
       const node = topics.leaderOf(call.address)
       if (node === undefined) return then(tryAgain)
-      const nodes = brokers.nodes()
-      const isReachable = nodes.includes(node)
+      const isReachable = brokers.nodes().includes(node)
       const isEnough = (reach: Reach): boolean => reach === 'majority' || (reach === 'half' && isReachable)
       const confirm: OffsetAnswer = (result) => {
         if (call.type === 'fetch' || result.error !== ErrorCode.none) then(result)
@@ -196,10 +203,14 @@ export class Coordinator {
       }
       if (!isEnough(before)) then(tryAgain)
       else if (isReachable) this.#call(node, call, confirm)
-      // Those nodes pass a barrier, but have no copies.
-      else if (nodes.some((other) => runsPreviousRelease(this.#calls.channel, other))) then(tryAgain)
-      else confirm(this.#offsets.standIn(node, call))
+      else if (this.#haveAllCopies()) confirm(this.#offsets.standIn(node, call))
+      else then(tryAgain)
     })
+  }
+
+  /** False if a reachable node runs the previous release, which passes a barrier but has no copies. */
+  #haveAllCopies(): boolean {
+    return !this.context.brokers.nodes().some((node) => runsPreviousRelease(this.#calls.channel, node))
   }
 
   /** Calls the `StoredOffsets` of a node, which may be this one. */

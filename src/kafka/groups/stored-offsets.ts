@@ -28,9 +28,16 @@ export type PartitionCall = PartitionAction & {
   readonly epoch: number | undefined
 }
 
+interface ListCall {
+  readonly type: 'list'
+  readonly tenant: string | undefined
+  /** Undefined: all. */
+  readonly group: string | undefined
+}
+
 export type OffsetCall =
   | PartitionCall
-  | { readonly type: 'list'; readonly tenant: string | undefined; readonly group: string | undefined }
+  | ListCall
   /** The groups with these keys have members, so their offsets must not expire. */
   | { readonly type: 'keep'; readonly keys: readonly string[] }
   /** See `Barriers`. */
@@ -116,6 +123,26 @@ export class StoredOffsets {
     const hasLostOffset = knownReaders.hasReadOtherHash(`${address}/group/${group}`, place.streamHash)
     // Such a group begins with the oldest record, whose offset only the partition's node knows.
     return hasLostOffset || groupStarts.readsAll(address, group) ? tryAgain : done
+  }
+
+  /** Lists the offsets in the partitions of an unreachable node. */
+  listCopies(node: string, { tenant, group: name }: ListCall): OffsetResult {
+    const { directory } = this.#destinations
+    const { copies } = this.#copied
+    const hashes = new Map<string, number>()
+    for (const address of directory.addresses()) {
+      if (!address.startsWith('$stream/') || directory.nodesOf(address)[0] !== node) continue
+      if (topicPrefixOf(address)?.tenant !== tenant) continue
+      const place = this.#copied.placeOn(node, address, '')
+      if (place === undefined) return tryAgain
+      hashes.set(address, place.streamHash)
+    }
+    const places =
+      name === undefined
+        ? [...copies.places()].filter(({ address, streamHash }) => hashes.get(address) === streamHash)
+        : Array.from(hashes, ([address, streamHash]) => ({ address, streamHash, group: name }))
+    const stored = places.filter((place) => copies.get(place)?.offset !== undefined)
+    return { ...done, rows: stored.map(({ group, address }) => [group, address]) }
   }
 
   #apply(stream: MessageStream, call: PartitionCall): OffsetResult {
