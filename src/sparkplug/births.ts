@@ -43,12 +43,17 @@ interface BirthSource {
 }
 
 const moved = 'the edge node has used another connection since its birth, and must send it again'
+const foreign = 'the birth of its edge node has come through another connection'
 const outOfOrder = 'was retained, delayed or replayed'
 const outOfOrderJson = JSON.stringify(`the message ${outOfOrder}, so it may belong to an earlier birth`)
 
 // These senders only delay the later acknowledgements of a client. On a full disk, the acknowledgement of a birth goes on waiting.
 const afterBirth: AckSender<Peer> = Object.assign(() => {}, { mayWait: true })
 const afterPosition: AckSender<Peer> = Object.assign(() => {}, { refuse: () => {}, mayWait: true })
+
+/** Commands come from other clients. An NBIRTH begins a session on its connection, and so does a DBIRTH if there is no NBIRTH. */
+const appliesFromAnyone = (edge: EdgeNode, { kind, device }: SparkplugTopic): boolean =>
+  kind === 'CMD' || (kind === 'BIRTH' && (device === '' || !edge.births.has('')))
 
 /** Names the metrics of Sparkplug messages, and publishes the certificates of births. */
 export class SparkplugBirths {
@@ -92,9 +97,14 @@ export class SparkplugBirths {
     // The connection of a bridge is no peer.
     const connection = source?.state === undefined ? undefined : source
     const isLate = this.#late.has(message) || (retain && source === undefined)
+    const edge = this.#store.edges.all.get(topic.edge)
+    const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
+    // A will or a delayed message does not come through the present connection of its session.
+    const isForeign = edge !== undefined && this.#isForeign(edge, isLate ? undefined : connection, client)
     let birth: string | undefined = outOfOrderJson
-    if (!isLate || topic.kind === 'DEATH') birth = this.#follow(message, topic, connection)
-    else if (retain || topic.kind === 'BIRTH') this.#store.edges.miss(topic, outOfOrder)
+    if (isForeign && !isLate && !appliesFromAnyone(edge, topic)) birth = this.#followForeign(message, topic, edge)
+    else if (!isLate || (topic.kind === 'DEATH' && !isForeign)) birth = this.#follow(message, topic, connection, client)
+    else if (!isForeign && (retain || topic.kind === 'BIRTH')) this.#store.edges.miss(topic, outOfOrder)
     this.#awaitStore(message.qos > 0 ? connection : undefined)
     if (birth !== undefined && this.#parts.formats.ofTopic(message.topic.name) === sparkplugFormat)
       message.origin = { ...origin, birth }
@@ -146,7 +156,11 @@ export class SparkplugBirths {
     const topic = this.isOn ? this.#topicOf(name) : undefined
     const edge = topic && this.#store.edges.all.get(topic.edge)
     // A bridge tries the same message many times, which must not excuse as many missing numbers.
-    if (edge && (from === undefined ? topic.kind === 'BIRTH' : this.#speaksFor(from, edge, name)))
+    if (
+      edge &&
+      (from === undefined ? topic.kind === 'BIRTH' : this.#speaksFor(from, edge, name)) &&
+      !this.#isForeign(edge, from, this.#sources.get(edge)?.client)
+    )
       this.#store.edges.miss(topic, 'was refused or delayed')
     this.#awaitStore(from)
   }
@@ -162,14 +176,35 @@ export class SparkplugBirths {
         )
   }
 
-  #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined): string | undefined {
+  /** Whether the source of the births is still there, and the message is not from it. Such a message says nothing about its sequence. */
+  #isForeign(edge: EdgeNode, connection: Peer | undefined, client: string | undefined): boolean {
+    const source = this.#sources.get(edge)!
+    // A bridge ends its own births when it reconnects.
+    if ((source.connection ?? source.storedSession) === undefined)
+      return connection !== undefined || client !== source.client
+    const own = this.#connectionOf(edge)
+    return own?.state === 'connected' && own !== connection
+  }
+
+  #followForeign(message: Message, { kind, device }: SparkplugTopic, edge: EdgeNode): string | undefined {
+    if (kind !== 'BIRTH') return JSON.stringify(foreign)
+    this.#certify(message)
+    const why = 'a DBIRTH has come through another connection than the NBIRTH'
+    return void this.#store.edges.endBirths(edge, why, (_, name) => name === device)
+  }
+
+  #follow(message: Message, topic: SparkplugTopic, connection: Peer | undefined, client?: string): string | undefined {
     const { cluster, store, sessions, clock } = this.#parts
     const { edges } = this.#store
     const { qos, retain } = message
     const transport = { qos, retain, isDuplicate: this.#duplicates.has(message), arrivalMs: clock.wall() }
-    const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
     const before = edges.all.get(topic.edge)
-    if (before && topic.kind !== 'DEATH' && this.#mayHaveMissed(before, topic, connection, client)) {
+    if (
+      before &&
+      topic.kind !== 'DEATH' &&
+      topic.kind !== 'OTHER' &&
+      this.#mayHaveMissed(before, topic, connection, client)
+    ) {
       if (topic.kind === 'CMD') return JSON.stringify(moved)
       this.#reconnected(before, connection)
     }

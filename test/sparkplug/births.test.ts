@@ -80,6 +80,9 @@ test.each<[string, Step[], string]>([
   ],
   ['a command', [born, device, ['DCMD', data(77)]], named('x')],
   ['data after a command', [born, ['NCMD', data(77)], first], named('a')],
+  ['a record that is no Protobuf', [born, ['NRECORD', Buffer.of(0xff)], ['NDATA', data(2)]], named('a')],
+  ['a refused record', [born, ['DRECORD', large], ['NDATA', data(2)]], named('a')],
+  ['a device name with a slash', [born, ['spBv1.0/g/DDATA/n/d/e', data(1)], ['NDATA', data(2)]], named('a')],
   ['no birth', [first], 'its birth is unknown'],
   ['a gap', [born, ['NDATA', data(2)], ['NDATA', data(3)]], 'seq was 2 instead of 1'],
   ['a lost rebirth', [born, first, first], 'seq was 1 instead of 2'],
@@ -132,6 +135,33 @@ test('the DBIRTH of another user ends only the birth of that device', () => {
   edges.follow({ edge: 'e', device: 'd', kind: 'BIRTH' }, birth(2, 'y'), 'eve')
   expect(edges.follow({ edge: 'e', device: '', kind: 'DATA' }, data(3), '')).toContain('["a",3]')
   expect(edges.follow({ edge: 'e', device: 'd', kind: 'DATA' }, data(4), '')).toContain('another user')
+})
+
+test.each([
+  ['an older connection', 'old', named('a')],
+  ['its own connection', 'edge', 'has ended'],
+])('a will with the same bdSeq from %s', async (_, clientId, expected) => {
+  const broker = await start()
+  const will = { topic: topicOf('NDEATH'), payload: encoded({ metrics: [bdSeq(2)] }), qos: 0, retain: false } as const
+  const options = { clientId, will, clean: false, properties: { sessionExpiryInterval: 60 } }
+  const [dying, host] = [await RawClient.connect(broker, 5, options), await RawClient.connect(broker, 5)]
+  await host.subscribe(will.topic)
+  const edge = clientId === 'edge' ? dying : await broker.connect()
+  await received(edge.publish(topicOf('NBIRTH'), session[1], { qos: 1, messageId: 1 }))
+  await dying.disconnect(0x04)
+  await host.expect('publish')
+  expect(await broker.run(first)).toContain(expected)
+})
+
+test.each([
+  ['refused', 'NBIRTH', large],
+  ['delayed', '$delayed/60/NBIRTH', birth(0, 'b')],
+  ['invalid', 'NDEATH', Buffer.from('offline')],
+])('a %s message of another client ends no birth', async (_, kind, payload) => {
+  const broker = await start()
+  await broker.run([born[0], born[1], { qos: 1, messageId: 1 }])
+  await received((await RawClient.connect(broker, 5)).publish(topicOf(kind), payload))
+  expect(await broker.run(first)).toContain(named('a'))
 })
 
 test('a certificate expires with its birth', async () => {

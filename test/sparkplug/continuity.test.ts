@@ -19,11 +19,11 @@ import { Deployment } from '../sim/replica/deployment.ts'
 
 // A step is `KIND SEQ [=NAME] [@TIME] [FLAGS]`, without spaces.
 //
-//   KIND    N, n: NBIRTH and NDATA. D, d and E, e: the same for two devices. c: NCMD
+//   KIND    N, n: NBIRTH and NDATA. D, d and E, e: the same for two devices. c: NCMD. r: DRECORD. X: NDEATH. x: DDEATH
 //   NAME    of alias 1
 //   TIME    in milliseconds, or seconds with an s; default: SEQ
 //   FLAGS   ! DUP   ~ QoS 0   ^ retained   - no timestamp   z compressed   u in microseconds   w by the clock of the broker
-//           + also alias 2   * another type   & with the name q
+//           + also alias 2   * another type   & with the name q   # no seq   % from another client
 //
 // A number lets so many seconds pass. After the first word `bridge`, the client is the bridge of another broker.
 
@@ -36,6 +36,9 @@ const kinds: Record<string, string> = {
   d: 'DDATA/n/d',
   e: 'DDATA/n/e',
   c: 'NCMD/n',
+  r: 'DRECORD/n/d',
+  X: 'NDEATH/n',
+  x: 'DDEATH/n/d',
 }
 
 function packetOf(step: string, wallStartMs = 0) {
@@ -47,7 +50,7 @@ function packetOf(step: string, wallStartMs = 0) {
   if (flags!.includes('&')) metrics.push({ alias: 1, name: 'q', intValue: 0 })
   const timeMs = (flags!.includes('w') ? wallStartMs : 1e12) + Number(time) * (unit ? 1000 : 1)
   const timestamp = flags!.includes('-') ? undefined : timeMs * (flags!.includes('u') ? 1000 : 1)
-  const plain = encoded({ timestamp, seq: Number(seq) % 256, metrics })
+  const plain = encoded({ timestamp, ...(!flags!.includes('#') && { seq: Number(seq) % 256 }), metrics })
   return {
     topic: `spBv1.0/g/${kinds[kind!]}`,
     payload: flags!.includes('z') ? encoded({ uuid: 'SPBV1.0_COMPRESSED', body: gzipSync(plain) }) : plain,
@@ -104,7 +107,7 @@ function namesOf(steps: string, options: TestClusterOptions = {}): string {
     } else if (step === 'resume' || step === 'clean') client = connect('edge', step === 'clean')
     else if (step === 'other') client = connect('other')
     else if (Number(step) > 0) world.run(1000 * Number(step))
-    else publish(world, step[0] === 'c' ? connect('host') : client, step, wallStartMs)
+    else publish(world, /^c|%/.test(step) ? connect('host') : client, step, wallStartMs)
   return names()
 }
 
@@ -175,7 +178,7 @@ test.each([
   ['N0=a clean n1', '?'],
   ['N0=a clean kill n1', '?'],
   ['N0=a kill clean kill c0 n1', '??'],
-  ['N0=a other n1', '?'],
+  ['N0=a other n1 resume n1', '?a'],
   ['N0=a kill other n1', '?'],
   // Also one with QoS 1, although seq continues.
   ['bridge N0=a D1=x resume d2@60s n3@61s N0=b@62s n1@99s', '??b'],
@@ -208,6 +211,31 @@ test.each([
   ['N0=a^- n1-', '?'],
   ['N0=a^ D1=x^ 30 d2@30s n3@900s', 'xa'],
   ['N0=a^ n1 n2 N0=a^! n1! n2! n3', 'aaaaa'],
+  // A message of another type takes a seq, has one of its own, or has none.
+  ['N0=a D1=x r2 d3 r4 r5 n6', 'xa'],
+  ['N0=a- r1- n2-', 'a'],
+  ['N0=a r1 n1 r2 n2 r77 n3 r0# n4', 'aaaa'],
+  ['N0=a r1 r1! n2 r1! n3', 'aa'],
+  ['N0=a r1 kill n2', 'a'],
+  ['N0=a resume r1 n2', 'a'],
+  ['N0=a r2 n1 n3 n5 r4 n6', 'aa?a'],
+  ['N0=a n1 N0=a r1 n2@7', 'aa'],
+  ['N0=a r1 n3', '?'],
+  ['N0=a r2 n3', '?'],
+  ['N0=a r1% n2', '?'],
+  // Messages without a seq.
+  ['N0=a# D1=x# d2# n3# D4=y# d5#', 'xay'],
+  ['N0=a D1=x x2# n2 d3', 'a?'],
+  ['N254=a n255 n256# n257', 'aaa'],
+  ['N255=a n256# n256@257', 'aa'],
+  ['N0=a n1# n3', 'a?'],
+  // Another client publishes while the edge node is connected.
+  ['N0=a n1% n1 n9%^ n2', '?a?a'],
+  ['N0=a D1=x X0% x2% d2', 'x'],
+  ['N0=a D1=x E2=u D3=y% d3 e4 n5', '?ua'],
+  ['N0=a N0=b@5% n1 n1@6%', '?b'],
+  ['D0=x D0=y@5% d1@6%', 'y'],
+  ['N0=a X0 n1', '?'],
   // Other orders.
   ['N0=a n1 n3 n2 n4', 'a?aa'],
   ['N0=a n3~ n2~ n1~ n4~', '??aa'],
@@ -224,6 +252,10 @@ test.each([
   ['N0=a^ n1 N0=a^ n2 N0=b@5^ n1@6', 'aab'],
   ['N0=az n1z n2 kill n3z', 'aaa'],
 ])('%s', (steps, names) => expect(namesOf(steps)).toBe(names))
+
+test('a birth outlasts more records than seq has numbers', () => {
+  expect(namesOf(`N0=a ${range(1, 300, '~').replaceAll('n', 'r')} n301`)).toBe('a')
+})
 
 test.each([256, 300])('a birth outlasts the repetition of %i messages', { tags: ['full'] }, (count) => {
   expect(namesOf(`N0=a ${range(1, 300)} ${range(301 - count, 300, '!')} n301`)).toBe('a'.repeat(301 + count))

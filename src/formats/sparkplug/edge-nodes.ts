@@ -19,8 +19,7 @@ import { millisecondsOf } from './times.ts'
 import type { SparkplugTopic } from './topic.ts'
 
 const bytesPerEdge = 1600 + 8 * seqCount
-const noBirth =
-  'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
+const noBirth = 'its birth is unknown here, has ended, or found no room'
 const contradicted =
   'its sender has reconnected, and data did not fit its birth, so a newer one may be lost; the edge node must send it again'
 
@@ -78,6 +77,7 @@ export class EdgeNodes {
     const identity = identityOf(topic, outline, payload)
     if (kind === 'BIRTH') return void this.#born(topic, outline, identity, owner, transport)
     const edge = this.all.get(topic.edge)
+    if (kind === 'OTHER') return void edge?.sequence.allowGap(identity.seq)
     // Nothing tells a new message from the stored copy of an old one.
     const isUndated = transport.retain && kind !== 'DEATH' && (identity.time === 0 || kind === 'CMD')
     let place: EarlierPlace = Infinity
@@ -88,6 +88,8 @@ export class EdgeNodes {
       const { sequence } = edge
       place =
         sequence.fill(identity) ?? sequence.repeat(identity, transport) ?? this.#add(edge, outline, identity, transport)
+      // A message without a `seq` has the number of the last one, and comes after it.
+      if (outline.seq === undefined && typeof place === 'number') place += 0.5
       const born = edge.births.get(device)
       if (born && typeof place === 'number' && born.number < place) {
         if (kind === 'DEATH') this.#endBirth(edge, device)
@@ -114,8 +116,10 @@ export class EdgeNodes {
     const edge = this.all.get(name)
     if (edge === undefined || kind === 'CMD') return
     if (kind === 'BIRTH') edge.whyNoBirth = `a newer birth ${fate}`
-    if (kind !== 'DATA' && device === '') return this.endBirths(edge, edge.whyNoBirth)
-    if (kind !== 'DATA') this.#endBirth(edge, device)
+    if (kind === 'BIRTH' || kind === 'DEATH') {
+      if (device === '') return this.endBirths(edge, edge.whyNoBirth)
+      this.#endBirth(edge, device)
+    }
     edge.sequence.refused++
   }
 
@@ -215,9 +219,11 @@ export class EdgeNodes {
     const { sequence } = edge
     const why = edge.timeline.add(sequence.lastTime, identity.time, transport)
     if (why) this.endBirths(edge, why)
-    if (identity.seq === sequence.nextSeq || edge.births.size === 0)
+    // The first birth of a sequence may lack its `seq` too.
+    if ((outline.seq !== undefined && identity.seq === sequence.nextSeq) || edge.births.size === 0)
       return sequence.add(identity, this.#ending(edge, edge.whyNoBirth))
-    const gap = `seq was ${outline.seq ?? 'missing'} instead of ${sequence.nextSeq}, so a birth may be lost; the edge node must send it again`
+    if (outline.seq === undefined) return sequence.addUnnumbered(identity)
+    const gap = `seq was ${outline.seq} instead of ${sequence.nextSeq}, so a birth may be lost; the edge node must send it again`
     const number = sequence.add(identity, this.#ending(edge, gap))
     if (sequence.position === undefined) edge.whyNoBirth = gap
     return number

@@ -35,6 +35,10 @@ export const maxTime = 2 ** 44
 export class EdgeSequence {
   /** So many numbers may be left out, because their messages were refused and were no births. */
   refused = 0
+  /** Bit n: a message of `allowGap` may have taken the number `#next + n`. */
+  #optional = 0n
+  /** How many of those messages have continued the sequence. */
+  #optionalInStep = 0
   #next = seqCount
   #lastTime = 0
   /** The hashes of the last messages, by seq. */
@@ -75,7 +79,8 @@ export class EdgeSequence {
 
   /** For `at`. Undefined: a message is missing. */
   get position(): number | undefined {
-    return this.#missing.length > 0 ? undefined : this.#lastTime * seqCount + this.nextSeq
+    if (this.#missing.length > 0) return undefined
+    return this.#lastTime * seqCount + ((this.#next + this.#optionalInStep) % seqCount)
   }
 
   /** Whether its time is before that of the last message. */
@@ -126,18 +131,39 @@ export class EdgeSequence {
     } else return
     this.#recordedFrom = -Infinity
     this.#hashes.fill(0)
+    this.#optional = 0n
+    this.#optionalInStep = 0
+  }
+
+  /** Takes a message that may or may not count in this sequence. Later ones may leave out its `seq`, or use it. */
+  allowGap(seq: number): void {
+    const ahead = this.#distanceTo(seq)
+    this.#optional |= 1n << BigInt(ahead)
+    if (ahead === this.#optionalInStep % seqCount) this.#optionalInStep++
+    if (this.#replay?.seq === seq) this.#replay.seq = (seq + 1) % seqCount
+    this.#missing = this.#missing.filter(({ number }) => number % seqCount !== seq)
+  }
+
+  /** Takes a new message without a `seq`. Some encoders leave out a `seq` of 0. @returns the number of the last message */
+  addUnnumbered({ time }: MessageIdentity): number {
+    this.allowGap(0)
+    this.#lastTime = time
+    return this.#next - 1
   }
 
   /** Takes a new message. @returns its number */
   add({ seq, time, hash }: MessageIdentity, end: EndBirths): number {
-    const skipped = (seq - this.nextSeq + seqCount) % seqCount
+    const skipped = this.#distanceTo(seq)
+    const absent: number[] = []
+    for (let ahead = 0; ahead < skipped; ahead++)
+      if (((this.#optional >> BigInt(ahead)) & 1n) === 0n) absent.push(this.#next + ahead)
     const number = this.#next + skipped
     const replay = this.#replay
     if (skipped > 0 && seq === replay?.seq) end((birth) => birth.number > replay.birth)
-    else if (skipped > this.refused) {
+    else if (absent.length > this.refused) {
       // Without times, a late message cannot be told from one of a later birth.
       if (skipped <= reorderWindow && time >= this.#lastTime && this.#lastTime > 0)
-        for (let at = this.#next; at < number; at++) this.#missing.push({ number: at, afterTime: this.#lastTime })
+        for (const at of absent) this.#missing.push({ number: at, afterTime: this.#lastTime })
       else {
         this.#missing = []
         end(() => true)
@@ -150,7 +176,8 @@ export class EdgeSequence {
     this.#hashes[seq] = hash
     this.#next = number + 1
     this.#lastTime = time
-    this.refused = 0
+    if (this.#optional !== 0n) this.#optional = BigInt.asUintN(reorderWindow, this.#optional >> BigInt(skipped + 1))
+    this.refused = this.#optionalInStep = 0
     this.#isRepeating = false
     this.#replay = undefined
     return number
@@ -172,8 +199,13 @@ export class EdgeSequence {
     const isUnrecorded = number < this.#recordedFrom && this.#next - number < seqCount / 2
     if (isUnrecorded ? time > 0 && time <= this.#lastTime : isOlder && isDuplicate) return 'by-time'
     // Otherwise the clock of the edge node may have been set back.
-    const isInStep = (seq === this.nextSeq || seq === this.#replay?.seq) && !this.#isRepeating && !retain
+    const isInStep =
+      (this.#distanceTo(seq) <= this.#optionalInStep || seq === this.#replay?.seq) && !this.#isRepeating && !retain
     return isOlder && !isInStep ? 'unknown' : undefined
+  }
+
+  #distanceTo(seq: number): number {
+    return (seq - this.nextSeq + seqCount) % seqCount
   }
 
   #lastNumberWith(seq: number): number {

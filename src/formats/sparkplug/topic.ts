@@ -13,22 +13,22 @@ export interface SparkplugTopic {
   readonly edge: string
   /** Empty: the message is about the edge node itself. */
   readonly device: string
-  readonly kind: 'BIRTH' | 'DATA' | 'DEATH' | 'CMD'
+  /** `OTHER`: the specification has no such topic. A message there, such as a DRECORD, may still take a `seq`. */
+  readonly kind: 'BIRTH' | 'DATA' | 'DEATH' | 'CMD' | 'OTHER'
 }
 
 const ending = /(?<=^|\/)spBv1\.0\/([^/]+)\/([ND])(BIRTH|DATA|DEATH|CMD)\/([^/]+)(?:\/([^/]+))?$/
+const anyType = /(?<=^|\/)spBv1\.0\/([^/]+)\/([^/])([^/]*)\/([^/]+)/
 
 /** Undefined: the name is no topic of an edge node or device. */
 export function parseSparkplugTopic(name: string): SparkplugTopic | undefined {
-  const found = ending.exec(name)
+  const specified = ending.exec(name)
+  const found = specified ?? anyType.exec(name)
   if (found === null || hasOriginal(name.slice(hiddenPrefixLength(name)))) return undefined
   const [, group, level, kind, node, device = ''] = found
-  if ((level === 'N') !== (device === '')) return undefined
-  return {
-    edge: `${name.slice(0, found.index)}spBv1.0/${group}/NBIRTH/${node}`,
-    device,
-    kind: kind as SparkplugTopic['kind'],
-  }
+  const edge = `${name.slice(0, found.index)}spBv1.0/${group}/NBIRTH/${node}`
+  if (specified === null || (level === 'N') !== (device === '')) return { edge, device: '', kind: 'OTHER' }
+  return { edge, device, kind: kind as SparkplugTopic['kind'] }
 }
 
 /** Whether a filter matches an edge node, with any type of message and any device. */
@@ -41,6 +41,10 @@ export function matchesEdge(filter: string, edge: string): boolean {
 
 export function birthTopic({ edge, device }: SparkplugTopic): string {
   return device === '' ? edge : `${edge.replace(/NBIRTH(?=\/[^/]+$)/, 'DBIRTH')}/${device}`
+}
+
+export function commandTopic(edge: string): string {
+  return edge.replace(/NBIRTH(?=\/[^/]+$)/, 'NCMD')
 }
 
 export function certificateTopic(birth: string): string {
