@@ -176,6 +176,7 @@ export function createParts(
     clock,
     gate,
     publish: (message) => later.publishing.submit('certificate', message),
+    publishCommand: (message) => later.publishing.submit('rebirth', message),
   })
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {

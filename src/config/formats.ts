@@ -18,6 +18,10 @@ const formatShape = {
   format: z.enum(formatNames, 'must be sparkplug, protobuf or cbor').describe('How their payloads are encoded.'),
   schema: fileName.optional().describe('For `protobuf`: the `.proto` file.'),
   type: nonEmptyText.optional().describe('For `protobuf`: the message with its package, such as `acme.Reading`.'),
+  requestRebirth: z
+    .boolean('must be true or false')
+    .optional()
+    .describe('For `sparkplug`: sends `Node Control/Rebirth` to an edge node whose data has an unknown alias.'),
 }
 
 export const formatsSchema = z.array(object(formatShape, 'a map with a filter and a format'), 'must be a list')
@@ -29,7 +33,7 @@ export function formatsOf(
   problems: Problem[],
 ): FormatRule[] | undefined {
   return file?.values.formats?.flatMap((entry, at): FormatRule | [] => {
-    const { filter, format } = entry
+    const { filter, format, requestRebirth } = entry
     const wrong = (key: string, message: string): [] => {
       problems.push({ ...file.where(['formats', at, key]), message })
       return []
@@ -40,7 +44,9 @@ export function formatsOf(
           key,
           format === 'protobuf' ? `the format protobuf needs a ${key}` : `only the format protobuf has a ${key}`,
         )
-    if (format !== 'protobuf') return { filter, format: format === 'cbor' ? cborFormat() : sparkplugFormat }
+    if (format === 'sparkplug') return { filter, format: sparkplugFormat, requestsRebirth: requestRebirth }
+    if (requestRebirth !== undefined) return wrong('requestRebirth', 'only the format sparkplug has requestRebirth')
+    if (format === 'cbor') return { filter, format: cborFormat() }
     let schema: ProtobufSchema | undefined
     try {
       schema = readSchema(besideFile(file.source, entry.schema!), readFile)

@@ -35,6 +35,8 @@ export interface PayloadFormat {
 export interface FormatRule {
   readonly filter: string
   readonly format: PayloadFormat
+  /** The key `requestRebirth`. */
+  readonly requestsRebirth?: boolean | undefined
 }
 
 export const sparkplugFormat: PayloadFormat = {
@@ -88,15 +90,21 @@ export class Formats {
     this.rules = rules
   }
 
-  /** The format of the first filter that matches, with or without the prefix of the tenant. */
   ofTopic(name: string): PayloadFormat | undefined {
+    return this.ruleOf(name)?.format
+  }
+
+  /** The first rule whose filter matches, with or without the prefix of the tenant. */
+  ruleOf(name: string): FormatRule | undefined {
     if (this.rules.length === 0) return undefined
     const tenantEnd = hiddenPrefixLength(name)
     const start = name.startsWith(certificatePrefix, tenantEnd) ? tenantEnd + certificatePrefix.length : tenantEnd
     const shown = name.slice(start)
-    for (const { filter, format } of this.rules)
+    for (const rule of this.rules) {
+      const { filter, format } = rule
       if (topicMatches(filter, shown) || (tenantEnd > 0 && topicMatches(filter, name.slice(0, tenantEnd) + shown)))
-        return format === sparkplugFormat && isStateTopic(shown) ? undefined : format
+        return format === sparkplugFormat && isStateTopic(shown) ? undefined : rule
+    }
     return undefined
   }
 

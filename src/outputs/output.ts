@@ -145,7 +145,7 @@ export class LocalOutput implements HostedOutput {
     const problem = isHeldBack ? this.#stoppedBy : (cause?.summary ?? cause?.why)
     const obstacle = this.isRunning ? this.source.others.obstacle() : undefined
     const warnings = [shareWarning(this.source.fullOwners), obstacle, target?.sink.warning, this.#definition?.warning]
-    const warning = warnings.filter(Boolean).join('; ') || undefined
+    const warning = [...warnings, reader?.outcomes.warning].filter(Boolean).join('; ') || undefined
     const { storedBytes: _, maxBytes, dropped, ...lag } = this.source.figures()
     return {
       name,

@@ -12,21 +12,25 @@ import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '..
 import { defaultOwner, publishingOwner, relayedOwner } from '../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
 import { BridgedBirths, certifiedBirth, type LeftBirths } from './bridged-births.ts'
+import { type RebirthParts, RebirthRequests } from './rebirth-requests.ts'
 
-interface BirthParts extends Pick<
-  BrokerServices,
-  | 'store'
-  | 'sessions'
-  | 'memory'
-  | 'formats'
-  | 'cluster'
-  | 'retained'
-  | 'topics'
-  | 'hooks'
-  | 'clock'
-  | 'gate'
-  | 'publisherOrigins'
-> {
+interface BirthParts
+  extends
+    RebirthParts,
+    Pick<
+      BrokerServices,
+      | 'store'
+      | 'sessions'
+      | 'memory'
+      | 'formats'
+      | 'cluster'
+      | 'retained'
+      | 'topics'
+      | 'hooks'
+      | 'clock'
+      | 'gate'
+      | 'publisherOrigins'
+    > {
   readonly publish: (certificate: Message) => void
 }
 
@@ -62,6 +66,7 @@ export class SparkplugBirths {
   readonly #parts: BirthParts
   readonly #store: BirthStore
   readonly #bridged: BridgedBirths
+  readonly #rebirths: RebirthRequests
   readonly #sources = new WeakMap<EdgeNode, BirthSource>()
   readonly #late = new WeakSet<Message>()
   readonly #duplicates = new WeakSet<Message>()
@@ -70,6 +75,7 @@ export class SparkplugBirths {
     this.#parts = parts
     this.#store = new BirthStore(parts, (edge) => this.#connectionOf(edge)?.state === 'connected')
     this.#bridged = new BridgedBirths(parts, this.#store.edges)
+    this.#rebirths = new RebirthRequests(parts)
     this.#store.restore((edge, { client, session }) => this.#setSource(edge, undefined, client, session))
     if (!parts.cluster.alone) this.#removeAll()
     this.configure()
@@ -106,8 +112,11 @@ export class SparkplugBirths {
     else if (!isLate || (topic.kind === 'DEATH' && !isForeign)) birth = this.#follow(message, topic, connection, client)
     else if (!isForeign && (retain || topic.kind === 'BIRTH')) this.#store.edges.miss(topic, outOfOrder)
     this.#awaitStore(message.qos > 0 ? connection : undefined)
-    if (birth !== undefined && this.#parts.formats.ofTopic(message.topic.name) === sparkplugFormat)
-      message.origin = { ...origin, birth }
+    if (birth === undefined || this.#parts.formats.ofTopic(message.topic.name) !== sparkplugFormat) return
+    message.origin = { ...origin, birth }
+    // An old message does not show that the current birth is missing.
+    if (topic.kind === 'DATA' && !isLate && !retain && !this.#duplicates.has(message))
+      this.#rebirths.check(message, topic.edge, birth)
   }
 
   /** The message is about to be published, but was sent earlier. */

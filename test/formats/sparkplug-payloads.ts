@@ -10,6 +10,12 @@ const generated = fromClient('sparkplug-payload/lib/sparkplugPayloadProto.js') a
 export const encoded = (fields: object): Buffer =>
   Buffer.from(generated.org.eclipse.tahu.protobuf.Payload.encode(fields).finish())
 
+/** Has only the fields that were sent. */
+export function decoded(bytes: Buffer): object {
+  const { Payload } = generated.org.eclipse.tahu.protobuf
+  return Payload.toObject(Payload.decode(bytes), { longs: Number })
+}
+
 /** The metrics have the type Int32, and the aliases from 1 on. */
 export const birth = (seq: number, ...names: string[]): Buffer =>
   encoded({ seq, metrics: names.map((name, at) => ({ name, alias: at + 1, datatype: 3, intValue: 0 })) })

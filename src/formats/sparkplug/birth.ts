@@ -155,6 +155,16 @@ function integerTypes(attributes: readonly Attribute[]): AttributeTypes {
   return types
 }
 
+/** Whether a message needs a name or a type that its `Origin.birth` does not give. */
+export function lacksDefinitions(payload: Uint8Array, birthNote: string): boolean {
+  // Most notes are lists without a 0, and are not worth reading.
+  if (!/^"|[[,]0[,\]]/.test(birthNote)) return false
+  const outline = readOutline(payload)
+  const definitions = JSON.parse(birthNote) as MetricDefinitions | string
+  if (outline instanceof FormatError) return false
+  return needsBirth(outline.metrics?.filter((_, at) => typeof definitions === 'string' || !definitions[at]))
+}
+
 export function needsBirth(metrics: readonly SentMetric[] = []): boolean {
   return metrics.some(
     (sent) => !sent.name || !sent.type || needsBirth(sent.template?.metrics) || attributesOf(sent).some(lacksType),

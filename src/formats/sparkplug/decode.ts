@@ -22,6 +22,10 @@ export type MetricDefinitions = readonly (0 | MetricDefinition)[]
 
 type MetricDefinition = readonly [name: string, type: number, members?: MetricDefinitions, attributes?: AttributeTypes]
 
+/** Ends the summary of the error for an alias without a name. */
+export const unknownAlias =
+  'no current birth defines an alias; with requestRebirth: true in formats, godwit asks the edge node for a new birth'
+
 /** @param birthNote JSON of `MetricDefinitions`, or of a text that says why there are none */
 export function* decodeSparkplug(
   bytes: Buffer,
@@ -68,11 +72,9 @@ class MetricConverter {
       const definition = definitions?.[metrics.length] || undefined
       const name = sent.name || definition?.[0]
       if (!name)
-        throw new FormatError(
-          sent.alias === undefined
-            ? 'a metric has no name and no alias'
-            : `alias ${sent.alias} has no name: ${this.#whyUnknown}`,
-        )
+        throw sent.alias === undefined
+          ? new FormatError('a metric has no name and no alias')
+          : new FormatError(`alias ${sent.alias} has no name: ${this.#whyUnknown}`, unknownAlias)
       try {
         const type = this.#typeOf(sent.type || definition?.[1], sent)
         const timestamp = timeOf(sent.timestamp) ?? time

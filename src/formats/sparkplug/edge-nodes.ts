@@ -19,7 +19,8 @@ import { millisecondsOf } from './times.ts'
 import type { SparkplugTopic } from './topic.ts'
 
 const bytesPerEdge = 1600 + 8 * seqCount
-const noBirth = 'its birth is unknown here, has ended, or found no room'
+const noBirth =
+  'its birth is unknown here, has ended, or found no room; for later messages, request Node Control/Rebirth or disconnect the edge node'
 const contradicted =
   'its sender has reconnected, and data did not fit its birth, so a newer one may be lost; the edge node must send it again'
 

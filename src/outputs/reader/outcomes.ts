@@ -1,6 +1,8 @@
 import type { Host } from '../../host.ts'
 import { absentMessages, FieldCounts, withSuggestion } from '../../expressions/fields.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
+import { unknownAlias } from '../../formats/sparkplug/decode.ts'
+import { ownText } from '../../message/own-text.ts'
 import type { FailureReason } from '../sink.ts'
 
 // A message passes three stages. Each has the share of its recent messages that did not pass:
@@ -27,6 +29,9 @@ const leastFaults = 2.5
 const degradedShare = { from: 0.55, until: 0.52 }
 const nothing = 'they give nothing to send'
 const logIntervalMs = 60_000
+/** As long as other alarms for events. */
+const unknownAliasMs = 5 * 60_000
+const shownTopicLength = 200
 
 class OutcomeStage {
   passed = 0
@@ -58,6 +63,8 @@ export class RecentOutcomes {
   #rejected!: OutcomeStage
   /** The absent field for which messages are skipped. */
   #absent: string | undefined = undefined
+  /** The last Sparkplug message that had an alias without a name. */
+  #unnamed: { readonly topic: string; readonly atMs: number } | undefined = undefined
   #isDegraded = false
   /** Messages before it are counted. They are read again after a failure. */
   #nextOffset = 0
@@ -93,6 +100,13 @@ export class RecentOutcomes {
     }
   }
 
+  /** One edge node without a birth loses all its readings, although most messages of the output arrive. */
+  get warning(): string | undefined {
+    const last = this.#unnamed
+    if (last === undefined || this.#host.clock.now() - last.atMs >= unknownAliasMs) return undefined
+    return `Sparkplug messages on ${last.topic} cannot be used: ${unknownAlias}`
+  }
+
   /** Forgets all messages, because the settings or the position have changed. */
   reset(): void {
     const { log } = this.#host
@@ -107,7 +121,7 @@ export class RecentOutcomes {
     this.#skipped = new OutcomeStage()
     this.#unconverted = new OutcomeStage()
     this.#rejected = new OutcomeStage()
-    this.#absent = undefined
+    this.#absent = this.#unnamed = undefined
     this.#isDegraded = false
     this.#nextOffset = 0
   }
@@ -126,6 +140,8 @@ export class RecentOutcomes {
     if (!this.#isNew) return
     this.#isNew = false
     record.fields = undefined
+    if (summary?.endsWith(unknownAlias) === true)
+      this.#unnamed = { topic: ownText(record.message.topic.shown.slice(0, shownTopicLength)), atMs: this.#nowMs }
     // Messages have the field after all, so `when` has left out the others on purpose.
     if (this.#absent !== undefined && this.fields.get(this.#absent)?.isAbsent !== true) {
       this.#absent = undefined

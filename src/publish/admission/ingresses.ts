@@ -27,6 +27,8 @@ export const ingresses = {
   presence: { kinds: ['plain'], whenFull: 'skip' },
   /** The retained copy of a Sparkplug birth. */
   certificate: { kinds: ['plain'], whenFull: 'skip' },
+  /** The command that asks a Sparkplug edge node for its births. */
+  rebirth: { kinds: ['plain'], whenFull: 'skip' },
   admin: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   library: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */

@@ -7,6 +7,7 @@ import { adminServices } from '../../../src/admin/services.ts'
 import { Message } from '../../../src/message/message.ts'
 import { type Ingress, ingresses } from '../../../src/publish/admission/ingresses.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
+import { data } from '../../formats/sparkplug-payloads.ts'
 import { received, schemes, send, Site, topicsOf } from './site.ts'
 
 interface Row {
@@ -89,6 +90,16 @@ const rows: Record<Ingress, Row> = {
       await site.reload()
       const topic = `${site.prefix}door/spBv1.0/g/NBIRTH/n`
       return () => site.broker.node.broker.inject({ topic, payload, qos: 0, retain: false })
+    },
+  },
+  rebirth: {
+    isOfClient: false,
+    topic: 'door/spBv1.0/g/NCMD/n',
+    async prepare(site) {
+      site.settings = { formats: [{ filter: 'door/#', format: 'sparkplug', requestRebirth: true }] }
+      await site.reload()
+      const topic = `${site.prefix}door/spBv1.0/g/NDATA/n`
+      return () => site.broker.node.broker.inject({ topic, payload: data(1), qos: 0, retain: false })
     },
   },
   admin: {
