@@ -144,6 +144,10 @@ export class Bridge implements Sink {
     this.#publishState('0')
   }
 
+  forgetTarget(): void {
+    this.#connector.forgetVariants()
+  }
+
   #attach(accepted: AcceptedLink): void {
     const { link, url, connack } = accepted
     const settings = this.#settings

@@ -63,6 +63,8 @@ export class BridgeConnector {
   readonly #accepted = new Map<string, ProtocolVariant>()
   /** Addresses that have closed a connection without an answer; then, whether the first answer had a session. */
   readonly #silent = new Map<string, boolean | undefined>()
+  /** Addresses that have last offered `producer-offset`. */
+  readonly #godwits = new Set<string>()
   #lastUrl: string | undefined = undefined
   #checkedMs = 0
   #attempt: { readonly deadlineMs: number; expire(): void; cancel(): void } | undefined = undefined
@@ -98,6 +100,14 @@ export class BridgeConnector {
       })
     }
     next()
+  }
+
+  /**
+   * Another broker may have taken an address, so all variants are tried again. That of a godwit stays: if its proxy recovered between two
+   * variants, the bridge would connect without offsets, and could deliver messages twice.
+   */
+  forgetVariants(): void {
+    for (const url of this.#accepted.keys()) if (!this.#godwits.has(url)) this.#accepted.delete(url)
   }
 
   tick(nowMs: number): void {
@@ -193,6 +203,8 @@ export class BridgeConnector {
         this.#lastUrl = url
         this.#checkedMs = this.#clock.now()
         const isGodwit = connack.properties?.userProperties?.[producerOffsetProperty] !== undefined
+        if (isGodwit) this.#godwits.add(url)
+        else this.#godwits.delete(url)
         const isPlain = variant.protocolVersion === 4 && !variant.bridgeMode
         done({ type: 'accepted', link: link!, url, clientId: this.#clientId, connack, isGodwit, isPlain })
       },

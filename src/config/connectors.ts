@@ -35,6 +35,7 @@ const outputKeys = [
   'urlFile',
   'ca',
   'sasl',
+  'idempotent',
   'org',
   'retentionPolicy',
   'timeoutMs',

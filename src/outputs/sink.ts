@@ -35,6 +35,8 @@ interface Failed extends FailureReason {
   readonly symptom?: 'refused' | 'unanswered' | 'late' | undefined
   /** The error names a fault of the content, and no other message was at hand to check that. */
   readonly isLikelyBad?: boolean | undefined
+  /** The cause is not in the target, so a new connection cannot help. */
+  readonly isLocal?: boolean | undefined
 }
 
 /** A message that can never be sent. */
@@ -139,6 +141,12 @@ export interface Sink {
   settle?(): void
   /** Ends all connections and callbacks. `open` may follow. */
   close(): void
+  /**
+   * Drops what the sink has learned about its target and could learn again, because several attempts in a row have failed. It keeps
+   * which messages the target has confirmed, and how long the target wants to be left alone. Called between `close` and `open`, so a
+   * sink that keeps everything in its connection needs none.
+   */
+  forgetTarget?(): void
   /** The output has ended on this node, or has got another sink. Called after `close`. */
   dispose?(): void
 }

@@ -14,6 +14,7 @@ import { saslAuthenticate, saslHandshake } from '../../src/kafka/tables/sasl.ts'
 import { KafkaReader, KafkaWriter } from '../../src/kafka/wire/bytes.ts'
 import { int32 } from '../../src/kafka/wire/fields.ts'
 import { RequestFrames } from '../../src/kafka/wire/request-frames.ts'
+import type { SinkContext } from '../../src/outputs/definition.ts'
 import type { KafkaTarget } from '../../src/outputs/kafka/client.ts'
 import { KafkaSink } from '../../src/outputs/kafka/sink.ts'
 import { decodeBatch } from '../kafka/support/record-batches.ts'
@@ -54,6 +55,8 @@ export class MockKafka {
   clusterId = 'c'
   topicError = 0
   producerId = 7n
+  /** Added to `producerId` after each request for one. */
+  producerIdStep = 0n
   producerIdError = 0
   judge: (batch: Buffer, partition: number) => number | 'close' = () => 0
   sasl: (message: string) => string = () => ''
@@ -85,12 +88,13 @@ export class MockKafka {
   }
 
   /** In place of `start`: a sink that reaches the brokers without sockets. */
-  simulatedSink(clock: Clock, settings: Partial<KafkaTarget> = {}): KafkaSink {
+  simulatedSink(clock: Clock, settings: Partial<KafkaTarget> = {}, context: Partial<SinkContext> = {}): KafkaSink {
     const target: KafkaTarget = {
       brokers: [{ host: '127.0.0.1', port: 1 }],
       topic: 't',
       clientId: 'test',
       compression: 'none',
+      isIdempotent: true,
       sasl: undefined,
       timeoutMs: 30_000,
       dial: this.#dial(clock),
@@ -99,7 +103,7 @@ export class MockKafka {
     const host = { clock, random: new SeededRandom(1) } as unknown as Host
     const sink = new KafkaSink(
       { ...target, each: undefined, key: undefined, value: undefined },
-      { host, broker: undefined },
+      { host, broker: undefined, ...context },
     )
     onTestFinished(() => sink.close())
     return sink
@@ -178,8 +182,11 @@ export class MockKafka {
   #respond(api: Api, reader: KafkaReader): object | undefined {
     if (api === produce) return this.#produce(reader)
     if (api === metadata) return this.#metadata()
-    if (api === initProducerId)
-      return { errorCode: this.producerIdError, producerId: this.producerId, producerEpoch: 0 }
+    if (api === initProducerId) {
+      const { producerId } = this
+      this.producerId += this.producerIdStep
+      return { errorCode: this.producerIdError, producerId, producerEpoch: 0 }
+    }
     if (api === saslHandshake) return { errorCode: 0, mechanisms: [] }
     const data = Buffer.from(this.sasl(Buffer.from(saslAuthenticate.request.read(reader).data).toString()))
     return { errorCode: 0, data, sessionLifetimeMs: this.lifetimeMs }

@@ -198,6 +198,7 @@ class ModelSink implements Sink {
   /** The answer to a batch with a `failing` message. */
   failure: SendResult = { type: 'retry', why: 'HTTP 500', symptom: 'refused' }
   rows: number[] = []
+  freshStarts = 0
   position: Position | undefined = undefined
   /** The time of each batch. */
   readonly requests: number[] = []
@@ -227,6 +228,11 @@ class ModelSink implements Sink {
     // A batch that is on its way may still arrive.
     if (this.#world.random.once(2)) this.#connection?.waiting.shift()?.()
     this.#connection = undefined
+  }
+
+  forgetTarget(): void {
+    if (this.#connection) throw new Error('the sink is still open')
+    this.freshStarts++
   }
 
   disconnect(): void {

@@ -24,6 +24,10 @@ export const kafkaKind = outputKind({
       .enum(compressions, `must be ${compressions.join(', ')}`)
       .default('none')
       .describe('Compression of the batches.'),
+    idempotent: z
+      .boolean('must be true or false')
+      .optional()
+      .describe('`false` for a server that lacks idempotent writes. Default: `true`.'),
     sasl: z
       .enum(mechanisms, `must be ${mechanisms.join(', ')}`)
       .optional()
@@ -34,7 +38,7 @@ export const kafkaKind = outputKind({
     timeoutMs: httpShape.timeoutMs,
   },
   accepts: (to) => /^kafkas?:/.test(to),
-  target({ to, key, value, compression, sasl, username, passwordFile, ca, timeoutMs }, entry) {
+  target({ to, key, value, compression, idempotent = true, sasl, username, passwordFile, ca, timeoutMs }, entry) {
     const [, scheme, hosts, topic] = /^(kafkas?):\/\/([^/?#]+)\/([\w.-]{1,249})$/.exec(to) ?? []
     if (hosts === undefined || topic === undefined) return void entry.wrong('to', `must be a URL like ${example}`)
     const brokers = []
@@ -61,6 +65,7 @@ export const kafkaKind = outputKind({
       topic,
       sasl: username === undefined ? undefined : { mechanism: sasl ?? 'PLAIN', username, password },
       compression,
+      isIdempotent: idempotent,
       timeoutMs,
       each: entry.each,
       key: key === undefined ? undefined : entry.expression('key', key),

@@ -52,6 +52,8 @@ export interface HttpFormat<P extends Part> extends Pick<AnswerRules, 'failure'>
   request(parts: readonly P[]): OutgoingRequest
   /** In place of one `post`, for a target whose answer can ask for other requests. */
   deliver?(parts: readonly P[], post: PostParts<P>): Promise<SendResult>
+  /** See `Sink.forgetTarget`. */
+  forgetTarget?(): void
 }
 
 interface PlacedPart<P> extends PartPlace, Part {
@@ -148,6 +150,10 @@ export class HttpSink<P extends Part> implements Sink {
     this.#client?.close()
     this.#client = undefined
     this.#lanes = undefined
+  }
+
+  forgetTarget(): void {
+    this.#format.forgetTarget?.()
   }
 
   #send(parts: PlacedPart<P>[], end: Position, done: (result: SendResult) => void): void {

@@ -21,7 +21,7 @@ export function influxdbSink(
   { buffer }: SinkContext,
 ): Sink {
   const numbers = new NumberFields()
-  const confirming = new Set([204])
+  let confirming = new Set([204])
   return new HttpSink<Point>(target, buffer, {
     each: settings.each,
     partsPerRequest: maxPoints,
@@ -32,6 +32,8 @@ export function influxdbSink(
       body: Buffer.from(points === probe ? probeLine : points.map(lineOf).join('')),
     }),
     failure: influxdbFailure,
+    // `numbers` stays. It causes no failure, and without it a text could take the field of the numbers.
+    forgetTarget: () => void (confirming = new Set([204])),
     deliver: (points, post) =>
       write(
         points.map((point) => numbers.reserve(point)),

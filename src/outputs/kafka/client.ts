@@ -6,8 +6,15 @@ import { ErrorCode } from '../../kafka/wire/errors.ts'
 import type { Read } from '../../kafka/wire/fields.ts'
 import { type Batches, bytesOfBatches, type CompressionName, encodeBatch } from './batches.ts'
 import { type Address, BrokerConnection, type ConnectionSettings, nameOf } from './connection.ts'
-import { DroppedRequest, hasError, KafkaError, LostConnection, sequenceErrors } from './failures.ts'
-import { type BatchNumbers, fencingEpoch, IdempotentProducer } from './producer.ts'
+import {
+  DroppedRequest,
+  hasError,
+  KafkaError,
+  LostConnection,
+  sequenceErrors,
+  withIdempotenceAdvice,
+} from './failures.ts'
+import { type BatchNumbers, fencingEpoch, IdempotentProducer, type NumberedBatch } from './producer.ts'
 import type { OutgoingRecord } from './records.ts'
 import type { SizeTrials } from './size-trials.ts'
 import type { Throttles } from './throttles.ts'
@@ -17,6 +24,7 @@ export interface KafkaTarget extends ConnectionSettings {
   readonly brokers: readonly Address[]
   readonly topic: string
   readonly compression: CompressionName
+  readonly isIdempotent: boolean
 }
 
 /** What a client leaves for the next one of its sink. */
@@ -85,8 +93,12 @@ export class KafkaClient {
       this.#leadersAtMs = this.#host.clock.now()
     }
     const known = this.#known
-    if (known.producer === undefined || known.producer?.isSpent)
-      known.producer = await newProducer(await this.#connectionTo(known.answering!))
+    if (this.#target.isIdempotent && (known.producer === undefined || known.producer?.isSpent)) {
+      const connection = await this.#connectionTo(known.answering!)
+      known.producer = await newProducer(connection).catch((error: unknown) => {
+        throw known.producer?.hasWritten ? error : withIdempotenceAdvice(error)
+      })
+    }
     return this.#leaders.length
   }
 
@@ -103,11 +115,11 @@ export class KafkaClient {
   /** Resolves when all in-sync replicas have the batches that are not refused. */
   async produce(leader: Address, batches: Batches): Promise<Refusals> {
     const { producer } = this.#known
-    const numbers = new Map(
-      Array.from(batches, ([partition, { length }]) => [partition, producer?.number(partition, length)]),
+    const numbers = new Map<number, NumberedBatch | undefined>()
+    const refusals = await this.#request(leader, batches, (partition, count) =>
+      numbers.set(partition, producer?.number(partition, count)).get(partition),
     )
-    const refusals = await this.#request(leader, batches, (partition) => numbers.get(partition))
-    for (const [partition, batch] of numbers) if (!refusals.has(partition)) batch?.confirm()
+    for (const [partition, batch] of numbers) batch?.answered(!refusals.has(partition))
     return refusals
   }
 
@@ -131,16 +143,18 @@ export class KafkaClient {
   async #request(
     leader: Address,
     batches: Batches,
-    numbersOf: (partition: number) => BatchNumbers | undefined,
+    numbersOf: (partition: number, count: number) => BatchNumbers | undefined,
   ): Promise<Refusals> {
-    const encoded = Array.from(batches, ([index, records]) => ({
-      index,
-      records: encodeBatch(records, this.#target.compression, numbersOf(index)),
-    }))
     const bytes = bytesOfBatches(batches.values())
     const { sizeTrials } = this.#known
     let answers: Answers | undefined
     try {
+      // Without a connection, no request is under way, and the producer need not be fenced.
+      await this.#connectionTo(leader)
+      const encoded = Array.from(batches, ([index, records]) => ({
+        index,
+        records: encodeBatch(records, this.#target.compression, numbersOf(index, records.length)),
+      }))
       answers = await this.#exchange(leader, encoded, bytes >= safeRequestBytes)
       if (answers === undefined) throw await this.#explainDrop(leader, batches, encoded[0]!.records)
     } catch (error) {

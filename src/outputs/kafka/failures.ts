@@ -4,10 +4,23 @@ import type { Blocked, Retry, SendResult } from '../sink.ts'
 
 const sizeErrors = [ErrorCode.messageTooLarge, ErrorCode.recordListTooLarge]
 const contentErrors = [...sizeErrors, ErrorCode.invalidRecord, ErrorCode.invalidTimestamp]
+/** The output gets these codes, but the listener never sends them. */
+const producerCodes = { invalidProducerIdMapping: 49, producerFenced: 90 }
+/** The server does not know the producer, or expects other numbers from it. */
 export const sequenceErrors = [
+  ...Object.values(producerCodes),
   ErrorCode.unknownProducerId,
   ErrorCode.outOfOrderSequenceNumber,
   ErrorCode.invalidProducerEpoch,
+]
+/** With these, a server may refuse a batch because it has a producer id. */
+export const idempotenceErrors = [
+  ...sequenceErrors,
+  ErrorCode.unknownServerError,
+  ErrorCode.clusterAuthorizationFailed,
+  ErrorCode.unsupportedVersion,
+  ErrorCode.invalidRequest,
+  ErrorCode.unsupportedForMessageFormat,
 ]
 /** Only an operator can remove their cause. */
 const setupErrors = [
@@ -38,7 +51,7 @@ export class KafkaError extends Error {
   readonly detail: string | null
 
   constructor(errorCode: number, detail: string | null = null) {
-    const name = Object.entries(ErrorCode).find(([, code]) => code === errorCode)?.[0]
+    const name = Object.entries({ ...ErrorCode, ...producerCodes }).find(([, code]) => code === errorCode)?.[0]
     super(name?.replace(/[A-Z]/g, '_$&').toUpperCase() ?? `Kafka's error ${errorCode}`)
     this.errorCode = errorCode
     this.detail = detail
@@ -64,6 +77,10 @@ export class DroppedRequest extends Error {
 
 export function hasError(error: unknown, codes: readonly number[]): boolean {
   return errorsOf(error).some((each) => each instanceof KafkaError && codes.includes(each.errorCode))
+}
+
+export function withIdempotenceAdvice(error: unknown): Error {
+  return new AggregateError([error, new Error('if the server lacks idempotent writes, set idempotent: false')])
 }
 
 export function mayBeTooLarge(error: unknown): boolean {

@@ -5,7 +5,15 @@ import type { Batch, Blocked, FailureReason, OpenResult, Position, SendResult, S
 import { type Batches, bytesOfBatches, nextRequest } from './batches.ts'
 import { KafkaClient, type KafkaTarget, type KnownCluster } from './client.ts'
 import { type Address, nameOf } from './connection.ts'
-import { hasError, mayBeTooLarge, openFailure, sendFailure, sequenceErrors } from './failures.ts'
+import {
+  hasError,
+  idempotenceErrors,
+  mayBeTooLarge,
+  openFailure,
+  sendFailure,
+  sequenceErrors,
+  withIdempotenceAdvice,
+} from './failures.ts'
 import { MissingTopic, type Step } from './missing-topic.ts'
 import { PreviousProducers } from './previous-producers.ts'
 import { describeRecord, type OutgoingRecord, outgoingRecord, type RecordSettings } from './records.ts'
@@ -78,9 +86,18 @@ export class KafkaSink implements Sink {
   }
 
   close(): void {
-    if (this.#known.producer?.isSettled) this.#previous?.settle()
+    this.#previous?.settle()
     this.#client?.close()
     this.#client = undefined
+  }
+
+  /** The other brokers stay known. They are asked last, and are the only way to the cluster while the configured ones are down. */
+  forgetTarget(): void {
+    const known = this.#known
+    delete known.answering
+    delete known.failing
+    if (known.producer) known.producer.isSpent = true
+    else delete known.producer
   }
 
   #answer<Result, Failure extends FailureReason>(
@@ -109,7 +126,7 @@ export class KafkaSink implements Sink {
     const count = await client.partitionCount()
     const { producer, clusterId } = this.#known
     if (producer && client === this.#client)
-      await this.#previous!.begin(`${clusterId}/${this.#settings.topic}`, String(producer.id))
+      await this.#previous!.begin(`${clusterId}/${this.#settings.topic}`, producer)
     const leaders = new Map<string, { leader: Address; waiting: Batches }>()
     const failures: unknown[] = []
     for (const record of records) {
@@ -178,8 +195,11 @@ export class KafkaSink implements Sink {
           renumbered.add(partition)
         } else if (!reduce(error, [batch])) {
           if (isMisnumbered) producer.isSpent = true
+          if (previous) this.#previous!.refused(previous.id, partition)
           waiting.delete(partition)
-          fail(error)
+          fail(
+            producer?.hasWritten === false && hasError(error, idempotenceErrors) ? withIdempotenceAdvice(error) : error,
+          )
         }
       }
     }

@@ -10,6 +10,8 @@ const firstBlockedDelayMs = 5000
 const stableMs = 10_000
 /** A target that has refused so many attempts in a row refuses all messages. */
 const refusalsUntilBlocked = 5
+/** After so many failures in a row, the cause may be something that the sink has cached. */
+const failuresUntilFreshStart = 3
 const logIntervalMs = 60_000
 
 /** Calls a function once, after a delay. */
@@ -49,6 +51,8 @@ export class Attempts {
   #inRow = 0
   /** Refusals in a row. Unlike the back-off, this count outlasts a request to try again at once. */
   #refusals = 0
+  /** Failures since the last fresh start, or since the target has judged a batch. */
+  #fruitless = 0
   #sinceMs = 0
   #recoveredMs = 0
   readonly #loggedMs = { retry: -Infinity, blocked: -Infinity }
@@ -78,9 +82,10 @@ export class Attempts {
     const { clock, random } = this.#host
     if (this.failure === undefined) {
       this.#sinceMs = clock.now()
-      if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = this.#refusals = 0
+      if (this.#sinceMs - this.#recoveredMs > stableMs) this.#inRow = this.#refusals = this.#fruitless = 0
     }
-    if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = this.#refusals = 0
+    if (failure.type === 'retry' && failure.isWorking === true) this.#inRow = this.#refusals = this.#fruitless = 0
+    if (failure.isLocal !== true) this.#fruitless++
     const refusesAll = failure.symptom === 'refused' && ++this.#refusals >= refusalsUntilBlocked
     this.failure = refusesAll ? { ...failure, type: 'blocked' } : failure
     this.failures++
@@ -90,6 +95,13 @@ export class Attempts {
     const longestMs = isBlocked ? Math.min(grownMs, failure.maxDelayMs ?? Infinity) : grownMs
     const delayMs = longestMs - random.below(longestMs / 2)
     this.wait(isBlocked ? delayMs : Math.max(delayMs, failure.afterMs ?? 0))
+  }
+
+  /** True once after several failures in a row: the sink must connect again, and without its cached state. */
+  takeFreshStart(): boolean {
+    if (this.#fruitless < failuresUntilFreshStart) return false
+    this.#fruitless = 0
+    return true
   }
 
   wait(delayMs: number): void {
@@ -108,7 +120,7 @@ export class Attempts {
   /** The target has judged a batch. */
   succeeded(): void {
     this.recovered()
-    this.#refusals = 0
+    this.#refusals = this.#fruitless = 0
     this.endBackOff()
   }
 

@@ -153,6 +153,10 @@ export class OutputReader {
       if (!this.isBusy) this.#applyChange()
       return false
     }
+    if (target !== undefined && !this.isBusy && this.attempts.takeFreshStart()) {
+      this.#close()
+      target.sink.forgetTarget?.()
+    }
     if (progress.hasQueuedLetters && source.mayRun()) {
       progress.writeQueuedLetters()
       return false

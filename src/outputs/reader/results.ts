@@ -103,7 +103,7 @@ export class BatchResults {
     if (objection === undefined) return result
     // A sink that remembers what was accepted can get these messages again, and out of order.
     const mayProbe = result.type === 'rejected' || result.isRemembered === true
-    return { ...objection, symptom: mayProbe ? 'refused' : undefined }
+    return { ...objection, symptom: mayProbe ? 'refused' : undefined, isLocal: !mayProbe }
   }
 
   #confirmed(draft: PlannedDraft, { rejected = [], isRemembered = false }: Confirmed, elapsedMs: number): Reaction {
@@ -185,7 +185,8 @@ export class BatchResults {
       guard.goodFrom = draft.first
       guard.waiting = undefined
       attempts.succeeded()
-    } else if (guard.waiting !== undefined && !guard.isSearching && !attempts.isWaiting) attempts.failed(guard.waiting)
+    } else if (guard.waiting !== undefined && !guard.isSearching && !attempts.isWaiting)
+      attempts.failed({ ...guard.waiting, isLocal: true })
   }
 
   /** The dead letter may replace an older one, because the target accepts other messages. */
