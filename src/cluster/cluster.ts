@@ -137,7 +137,8 @@ export class ClusterNode implements Cluster {
     })
     const { clock, random, log } = host
     this.#shared = { clock, random, log, self: node, incarnation, peers: this.links, store, topics: options.topics }
-    this.membership = new Membership({ ...this.#shared, address: options.address })
+    const busyBytes = (from: NodeId): number => this.links.busyBytes(from)
+    this.membership = new Membership({ ...this.#shared, address: options.address, busyBytes })
     this.membership.on({ superseded })
     this.#addresses = new PeerAddresses(tables.addresses, this.links, this.membership)
     this.gossip = this.#createGossip()

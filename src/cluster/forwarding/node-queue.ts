@@ -171,7 +171,8 @@ export class NodeQueue implements StreamLink {
   /** Sends the message now, or drops it. */
   sendQos0(message: Message, recipients: PublishRecipients): void {
     const { peers } = this.#context
-    if (!this.linked || (peers.congested(this.node) && !this.#pausePublisher(message))) return void this.droppedQos0++
+    if (!this.linked || (peers.congested(this.node, true) && !this.#pausePublisher(message)))
+      return void this.droppedQos0++
     this.lastSerial = message.serial
     this.write(message, 0, false, undefined, recipients)
   }

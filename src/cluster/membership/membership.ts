@@ -65,6 +65,8 @@ export interface MembershipOptions {
   readonly clock: Clock
   readonly random: Random
   readonly peers: Peers
+  /** See `Links.busyBytes`. */
+  readonly busyBytes: (from: NodeId) => number
   readonly settings?: MembershipSettings
 }
 
@@ -97,7 +99,7 @@ const sampleSize = 10
 /**
  * Which nodes are alive: SWIM with the extensions of Lifeguard.
  *
- *   every 300 ms the next member of a random order:    ping ─▶ ack
+ *   every 300 ms the next member of a random order:    ping ─▶ ack, or any bytes on a busy link
  *                      no ack, or no link:             pingRequest ─▶ three others ─▶ ping ─▶ ack, or "no answer"
  *                      no answer at all:               suspect ─▶ alive, when the member refutes it
  *                                                              └▶ dead, after a timeout on each node
@@ -113,6 +115,7 @@ export class Membership implements ClusterModule {
   readonly #clock: Clock
   readonly #random: Random
   readonly #peers: Peers
+  readonly #busyBytes: MembershipOptions['busyBytes']
   readonly #settings: MembershipSettings
   readonly #time: RunningTime
   readonly #health: LocalHealth
@@ -135,6 +138,7 @@ export class Membership implements ClusterModule {
     this.#clock = clock
     this.#random = random
     this.#peers = options.peers
+    this.#busyBytes = options.busyBytes
     this.#settings = settings
     this.#time = new RunningTime(clock.now(), settings.tickMs, settings.lateMs)
     this.#health = new LocalHealth(settings.maxHealthScore)
@@ -151,6 +155,7 @@ export class Membership implements ClusterModule {
     const parts = { table: this.#table, random: this.#random, health: this.#health, settings: this.#settings }
     return new Prober(parts, {
       isLinked: (node) => this.#linked.has(node),
+      busyBytes: this.#busyBytes,
       ping: (to, seq) => this.#send(to, FrameType.ping, seq),
       requestPing: (helper, seq, target) => this.#requestPing(helper, seq, target),
       report: (to, seq, target, isAlive) =>
@@ -388,6 +393,7 @@ export class Membership implements ClusterModule {
     const { suspects, aliveCount, size } = this.#table
     for (const member of suspects) {
       const suspicion = member.suspicion!
+      suspicion.noteBusy(this.#busyBytes(member.node), nowMs)
       if (suspicion.isCheckDue(nowMs, timeouts)) this.#prober.prioritize(member)
       if (nowMs >= suspicion.deadlineMs(timeouts, aliveCount, size + 1))
         this.#update(member, { ...member.toUpdate(0), status: 'dead' })

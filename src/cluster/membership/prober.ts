@@ -24,6 +24,8 @@ export interface ProberParts {
 
 export interface ProberEffects {
   isLinked(node: NodeId): boolean
+  /** See `Links.busyBytes`. */
+  busyBytes(from: NodeId): number
   /** Returns false without a link. */
   ping(to: NodeId, seq: number): boolean
   /** Asks `helper` to ping `target`. Returns false without a link. */
@@ -42,6 +44,8 @@ interface Probe {
   /** Incarnation and refutation of the member when the probe began. */
   readonly incarnation: number
   readonly refutation: number
+  /** What had arrived from the member when the probe began. */
+  readonly busyBytes: number
   /** The direct ping was sent. Without a link it was not. */
   readonly isSent: boolean
   /** When other nodes are asked to ping. */
@@ -59,6 +63,8 @@ interface IndirectProbe {
   /** The number of the probe at `origin`. */
   readonly seq: number
   readonly target: NodeId
+  /** What had arrived from the target when it was pinged. */
+  readonly busyBytes: number
   /** When `origin` is told that there is no answer yet. */
   readonly nackAtMs: number
   isNackSent: boolean
@@ -69,7 +75,7 @@ interface IndirectProbe {
 const maxProbes = 16
 const maxIndirectProbes = 1024
 
-/** Probes the members in random order, and pings on behalf of other nodes. */
+/** Probes the members in random order, and pings on behalf of other nodes. On a busy link, any bytes from a member replace its ack. */
 export class Prober {
   readonly #parts: ProberParts
   readonly #effects: ProberEffects
@@ -152,7 +158,9 @@ export class Prober {
       return this.#effects.report(origin, seq, target, false)
     // The nack must arrive before the probe of `origin` ends.
     const nackAtMs = nowMs + ackMs / 2
-    this.#indirectProbes.set(ownSeq, { origin, seq, target, nackAtMs, isNackSent: false, endMs: nowMs + probeMs })
+    const busyBytes = this.#effects.busyBytes(target)
+    const endMs = nowMs + probeMs
+    this.#indirectProbes.set(ownSeq, { origin, seq, target, busyBytes, nackAtMs, isNackSent: false, endMs })
   }
 
   /** The member is new, and no other node is likely to have a link to it yet. */
@@ -186,7 +194,18 @@ export class Prober {
     const indirectAtMs = nowMs + (isSent ? ackMs * factor : 0)
     const endMs = nowMs + probeMs * factor
     member.isProbed = true
-    const probe: Probe = { member, incarnation, refutation, isSent, indirectAtMs, endMs, helpers: -1, nacks: 0 }
+    const busyBytes = this.#effects.busyBytes(member.node)
+    const probe: Probe = {
+      member,
+      incarnation,
+      refutation,
+      busyBytes,
+      isSent,
+      indirectAtMs,
+      endMs,
+      helpers: -1,
+      nacks: 0,
+    }
     this.#probes.set(seq, probe)
     if (!isSent) this.#requestPings(seq, probe)
   }
@@ -200,6 +219,13 @@ export class Prober {
 
   #checkProbes(nowMs: number): void {
     for (const [seq, probe] of this.#probes) {
+      const { member } = probe
+      if (nowMs >= probe.indirectAtMs && this.#effects.busyBytes(member.node) > probe.busyBytes) {
+        this.acked(member.node, seq, true)
+        // The bytes may have been the member's last ones, so the next probe begins at once.
+        this.#prioritized.add(member)
+        continue
+      }
       if (probe.helpers < 0 && nowMs >= probe.indirectAtMs) this.#requestPings(seq, probe)
       if (nowMs < probe.endMs) continue
       this.#probes.delete(seq)
@@ -221,6 +247,10 @@ export class Prober {
   #checkIndirectProbes(nowMs: number): void {
     for (const [seq, probe] of this.#indirectProbes) {
       if (nowMs < probe.nackAtMs) break
+      if (this.#effects.busyBytes(probe.target) > probe.busyBytes) {
+        this.acked(probe.target, seq, true)
+        continue
+      }
       if (!probe.isNackSent) this.#effects.report(probe.origin, probe.seq, probe.target, false)
       probe.isNackSent = true
       if (nowMs >= probe.endMs) this.#indirectProbes.delete(seq)

@@ -14,7 +14,9 @@ export interface SuspicionTimeouts {
 
 /** The suspicion of one node. Each node counts down on its own; until then the suspect may refute it. */
 export class Suspicion {
-  readonly #sinceMs: number
+  #sinceMs: number
+  /** What had arrived from the suspect at the last check. */
+  #busyBytes = Infinity
   readonly #accusers: NodeId[] = []
   #refusedMs = Infinity
   #isChecked = false
@@ -42,6 +44,12 @@ export class Suspicion {
   /** No process listens at the address of the suspect. */
   refused(nowMs: number): void {
     this.#refusedMs = Math.min(this.#refusedMs, nowMs)
+  }
+
+  /** The timeout begins again when bytes arrive from the suspect on a busy link, because its refutation may wait behind them. */
+  noteBusy(busyBytes: number, nowMs: number): void {
+    if (busyBytes > this.#busyBytes) this.#sinceMs = nowMs
+    this.#busyBytes = busyBytes
   }
 
   /** True once, after half of the shortest timeout: probe the suspect again, because its refutation may have been lost. */

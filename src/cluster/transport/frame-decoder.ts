@@ -26,6 +26,11 @@ export class LinkFrameDecoder {
     this.maxBytes = maxBytes
   }
 
+  /** A frame has begun to arrive. */
+  get hasPartial(): boolean {
+    return this.#partial !== undefined
+  }
+
   /** The sink may keep views of `chunk` and of assembled frames: neither is written to again. @throws WireError */
   decode(chunk: Uint8Array, sink: LinkFrameSink): void {
     let at = this.#partial === undefined ? 0 : this.#completePartial(chunk, sink)

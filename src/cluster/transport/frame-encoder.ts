@@ -1,5 +1,7 @@
 import type { ByteStream } from '../../host.ts'
 import { RecordWriter } from '../../store/records/codec.ts'
+import { maxUnsentBytes, SendQueue } from './send-queue.ts'
+import { isUrgent } from './wire.ts'
 
 const pageBytes = 64 * 1024
 /** A page with less free space is sent before the next frame begins. This avoids moving most frames to a larger page. */
@@ -26,79 +28,89 @@ export class FramePagePool {
  *   page:  frame · frame · length type body…  ▶ a frame that exceeds the page moves to a larger one; the frames before it are sent
  *
  * A page is sent when it is full, and at the end of a turn. While the stream has not taken earlier data, only full pages are sent.
+ * While pages wait in the `SendQueue`, an urgent frame is encoded apart from them, and sent at once.
  */
 export class LinkFrameEncoder {
-  /** Bytes that were given to the stream, and that it has not taken yet. */
-  unsentBytes = 0
-  readonly #stream: ByteStream
+  /** Whether the peer understands `part` frames. */
+  splitsFrames = false
+  readonly queue: SendQueue
   readonly #pages: FramePagePool
   readonly #writer = new RecordWriter(0)
-  /** Page and length of each write that has not ended, oldest first. */
-  readonly #writtenPages: (Buffer | undefined)[] = []
-  readonly #writtenBytes: number[] = []
+  /** The writer of the current frame, if that overtakes others. */
+  #urgent: RecordWriter | undefined = undefined
   #page: Buffer | undefined = undefined
   /** Where the current frame begins in the page. */
   #frameAt = 0
+  /** The largest frame since the stream has last taken everything. */
+  #largestBytes = 0
   /** `flush` was called while the stream had unsent bytes. */
   #isFlushPending = false
-  #isClosed = false
 
   constructor(stream: ByteStream, pages: FramePagePool) {
-    this.#stream = stream
     this.#pages = pages
+    this.queue = new SendQueue(stream, (page) => pages.release(page), this.#emptied)
   }
 
-  /** Bytes here and in the stream. */
+  /** Bytes here and in the stream. One large frame is left out, because a single message must never count as too much. */
   get pendingBytes(): number {
-    return this.unsentBytes + (this.#page === undefined ? 0 : this.#writer.at)
+    const { unsentBytes, waitingBytes } = this.queue
+    const currentBytes = this.#page === undefined ? 0 : this.#writer.at
+    return Math.max(0, unsentBytes + waitingBytes + currentBytes - this.#largestBytes)
   }
 
   /** Sends a frame that is already encoded, before all others. */
   raw(bytes: Uint8Array): void {
-    this.#write(bytes, undefined)
+    this.queue.pushUrgent(bytes)
   }
 
   /** Begins a frame. Write its body, and call `end`. */
   begin(type: number): RecordWriter {
     const writer = this.#writer
     if (this.#page !== undefined && writer.at + minFreeBytes > this.#page.length) this.#writePage()
+    if (this.queue.isBacklogged && isUrgent(type)) return writeHeader((this.#urgent = new RecordWriter()), type)
     if (this.#page === undefined) {
       this.#page = writer.buffer = this.#pages.take()
       writer.clear()
     }
     // If the writer has to grow, it copies only the bytes from `keep` on: the current frame.
     this.#frameAt = writer.keep = writer.at
-    writer.u32(0)
-    writer.u8(type)
-    writer.start = writer.at
-    return writer
+    return writeHeader(writer, type)
   }
 
   /** Ends the frame. Returns its size, including the length. */
   end(): number {
-    const writer = this.#writer
+    const writer = this.#urgent ?? this.#writer
     const { buffer, keep, at } = writer
+    const bytes = at - keep
+    writer.setU32(keep, bytes - 4)
+    if (this.#urgent !== undefined) {
+      this.#urgent = undefined
+      this.queue.pushUrgent(buffer.subarray(keep, at))
+      return bytes
+    }
     if (buffer !== this.#page) this.#movedTo(buffer)
-    writer.setU32(keep, at - keep - 4)
-    return at - keep
+    if (bytes > maxUnsentBytes) {
+      this.#largestBytes = Math.max(this.#largestBytes, bytes)
+      this.#writePage(this.splitsFrames)
+    }
+    return bytes
   }
 
   /** Sends the current page at the end of a turn, or when the stream has taken earlier data. */
   flush(): void {
-    this.#isFlushPending = this.unsentBytes > 0
+    this.#isFlushPending = this.queue.unsentBytes > 0
     if (!this.#isFlushPending) this.#writePage()
   }
 
   /** Sends everything, and closes the stream in order. */
   finish(): void {
     this.#writePage()
-    this.#isClosed = true
-    this.#stream.end()
+    this.queue.finish()
   }
 
   /** Discards everything: the stream is closed. */
   close(): void {
-    this.#isClosed = true
+    this.queue.close()
     if (this.#page) this.#pages.release(this.#page)
     this.#page = undefined
   }
@@ -107,30 +119,27 @@ export class LinkFrameEncoder {
   #movedTo(larger: Buffer): void {
     const page = this.#page!
     this.#page = larger
-    if (this.#frameAt > 0) this.#write(page.subarray(0, this.#frameAt), page)
+    if (this.#frameAt > 0) this.queue.push(page.subarray(0, this.#frameAt), page)
     else this.#pages.release(page)
   }
 
-  #writePage(): void {
+  #writePage(isSplit = false): void {
     const page = this.#page
     if (page === undefined) return
     this.#page = undefined
-    this.#write(page.subarray(0, this.#writer.at), page)
+    this.queue.push(page.subarray(0, this.#writer.at), page, isSplit)
   }
 
-  #write(bytes: Uint8Array, page: Buffer | undefined): void {
-    if (this.#isClosed) return
-    this.unsentBytes += bytes.length
-    this.#writtenPages.push(page)
-    this.#writtenBytes.push(bytes.length)
-    this.#stream.write(bytes, this.#written)
+  readonly #emptied = (): void => {
+    this.#largestBytes = 0
+    if (this.#isFlushPending) this.flush()
   }
+}
 
-  // Writes end in order, so one callback serves all of them.
-  readonly #written = (): void => {
-    const page = this.#writtenPages.shift()
-    this.unsentBytes -= this.#writtenBytes.shift() ?? 0
-    if (page) this.#pages.release(page)
-    if (this.unsentBytes === 0 && this.#isFlushPending) this.flush()
-  }
+/** The length is set at the end of the frame. */
+function writeHeader(writer: RecordWriter, type: number): RecordWriter {
+  writer.u32(0)
+  writer.u8(type)
+  writer.start = writer.at
+  return writer
 }

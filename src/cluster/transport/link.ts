@@ -6,7 +6,7 @@ import { LinkFrameDecoder, type LinkFrameSink } from './frame-decoder.ts'
 import { type FramePagePool, LinkFrameEncoder } from './frame-encoder.ts'
 import { type Hello, maxHelloBytes, readHello } from './hello.ts'
 import type { NodeId } from './peers.ts'
-import { FrameType, releaseRefusal, WireError } from './wire.ts'
+import { FrameType, isUrgent, releaseRefusal, versionWithParts, WireError } from './wire.ts'
 
 /** Why a link has ended. Some of these are sent to the peer: do not rename them. */
 export const linkEnds = [
@@ -75,10 +75,20 @@ export class Link implements StreamEvents, LinkFrameSink {
   idleTicks = 0
   ticks = 0
   isDirty = false
+  /** See `Links.busyBytes`. */
+  busyBytes = 0
   readonly encoder: LinkFrameEncoder
   readonly #owner: LinkOwner
   readonly #stream: ByteStream
   readonly #decoder = new LinkFrameDecoder(maxHelloBytes)
+  /** Assembles the frames that arrive in parts. */
+  readonly #partDecoder: LinkFrameDecoder
+  readonly #partSink: LinkFrameSink = {
+    frame: (bytes, start, end) => {
+      if (bytes[start] === FrameType.part) throw new WireError('a part inside a part')
+      return this.frame(bytes, start, end)
+    },
+  }
   readonly #reader = new RecordReader()
   #releaseCheck: ReleaseCheck | undefined = undefined
   #windowBytes = 0
@@ -88,6 +98,10 @@ export class Link implements StreamEvents, LinkFrameSink {
   /** Bytes of publish frames from the peer: handled here, and last reported to it. */
   #handledBytes = 0
   #reportedBytes = 0
+  /** `#sentBytes` after the last frame that has exceeded the window on its own. */
+  #oversizedEnd = 0
+  /** Ticks since the incomplete frame from the peer began to arrive. */
+  #arrivingTicks = 0
   #isPublish = false
 
   constructor(
@@ -100,6 +114,7 @@ export class Link implements StreamEvents, LinkFrameSink {
     this.#stream = stream
     this.#owner = owner
     this.encoder = new LinkFrameEncoder(stream, owner.pages)
+    this.#partDecoder = new LinkFrameDecoder(owner.frameBytes)
   }
 
   get remote(): string {
@@ -120,6 +135,34 @@ export class Link implements StreamEvents, LinkFrameSink {
     return this.#sentBytes - this.#confirmedBytes >= this.#windowBytes
   }
 
+  /** A frame that exceeds the window is on its way, and less than another window has followed it. */
+  get hasRoomBehindOversized(): boolean {
+    return this.#confirmedBytes < this.#oversizedEnd && this.#sentBytes - this.#oversizedEnd < this.#windowBytes
+  }
+
+  /** For how many ticks frames that are not urgent have waited behind others, in either direction. */
+  get delayTicks(): number {
+    return Math.max(this.#arrivingTicks, this.encoder.queue.waitedTicks)
+  }
+
+  get #hasIncompleteFrame(): boolean {
+    return this.#decoder.hasPartial || this.#partDecoder.hasPartial
+  }
+
+  /** Up to a quarter of the window is unconfirmed on an idle link, too. */
+  get #isSendingMuch(): boolean {
+    return this.encoder.queue.isBacklogged || this.creditBytes < this.#windowBytes / 2
+  }
+
+  tick(): void {
+    this.ticks++
+    this.silentTicks++
+    this.idleTicks++
+    this.encoder.queue.tick()
+    if (this.#hasIncompleteFrame) this.#arrivingTicks++
+    else this.#arrivingTicks = 0
+  }
+
   open(): void {
     this.encoder.raw(this.#owner.hello)
   }
@@ -131,6 +174,7 @@ export class Link implements StreamEvents, LinkFrameSink {
     this.silentTicks = 0
     try {
       this.#decoder.decode(chunk, this)
+      if (this.#hasIncompleteFrame || this.#isSendingMuch) this.busyBytes += chunk.length
     } catch (error) {
       if (!(error instanceof WireError || error instanceof CorruptRecordError)) throw error
       this.abort('malformed', error.message)
@@ -159,10 +203,12 @@ export class Link implements StreamEvents, LinkFrameSink {
   }
 
   #handle(type: number, reader: RecordReader, bytes: number): void {
+    if (this.#arrivingTicks > 0 && type !== FrameType.part && !isUrgent(type)) this.#arrivingTicks = 0
     if (type >= 0x10) {
       this.#owner.frame(this, type, reader)
       if (type === FrameType.publish) this.#publishHandled(bytes)
     } else if (type === FrameType.credit) this.#creditReceived(reader.varint())
+    else if (type === FrameType.part) this.#partDecoder.decode(reader.bytes(reader.left), this.#partSink)
     else if (type === FrameType.goodbye) this.#goodbye(reader)
   }
 
@@ -223,7 +269,9 @@ export class Link implements StreamEvents, LinkFrameSink {
   end(): void {
     // Without the length, as the receiver counts them.
     const bytes = this.encoder.end() - 4
-    if (this.#isPublish) this.#sentBytes += bytes
+    if (!this.#isPublish) return
+    if (bytes >= this.#windowBytes && !this.congested) this.#oversizedEnd = this.#sentBytes + bytes
+    this.#sentBytes += bytes
   }
 
   /** Reports the handled bytes. Also sent as a keep-alive. */
@@ -238,6 +286,7 @@ export class Link implements StreamEvents, LinkFrameSink {
   welcome(version: number, nowMs: number): void {
     this.state = 'welcomed'
     this.version = version
+    this.encoder.splitsFrames = version >= versionWithParts
     this.welcomedMs = nowMs
     // Both ends use the smaller window. Otherwise one could report too rarely, and the other would wait for credit forever.
     this.#windowBytes = Math.min(this.hello.creditBytes, this.#owner.creditBytes)

@@ -13,7 +13,7 @@ export interface LinkLimits extends DialSettings {
   readonly frameBytes: number
   /** Window for publish frames to this node. */
   readonly creditBytes: number
-  /** The link is closed when more bytes wait for the peer. */
+  /** The link is closed when more bytes wait for the peer, besides one large frame. */
   readonly unsentBytes: number
   /** Time for the exchange of hello and welcome. */
   readonly helloMs: number
@@ -57,6 +57,8 @@ const dialDelayMs = 100
  * and this node has not noticed it yet.
  */
 const simultaneousMs = 2000
+/** A link counts as delayed when a frame has waited behind others for this time. */
+const delayedMs = 1000
 
 const logLevels = {
   closed: 'info',
@@ -212,8 +214,24 @@ export class Links implements Peers, LinkOwner {
     link.end()
   }
 
-  congested(to: NodeId): boolean {
-    return this.#links.get(to)?.congested ?? true
+  congested(to: NodeId, cannotWait = false): boolean {
+    const link = this.#links.get(to)
+    return link === undefined || (link.congested && !(cannotWait && link.hasRoomBehindOversized))
+  }
+
+  /**
+   * Bytes that have arrived from the node while its link was busy in either direction; 0 without a link. They show that the node runs,
+   * although a ping or its ack waits behind data. Other bytes do not count, because a node that receives nothing can still send.
+   */
+  busyBytes(from: NodeId): number {
+    return this.#links.get(from)?.busyBytes ?? 0
+  }
+
+  /** A large frame or a backlog holds up the frames to or from a node that is not silent, so a missing answer is no failure. */
+  isDelayed(node: NodeId): boolean {
+    const link = this.#links.get(node)
+    if (link === undefined || link.silentTicks * tickMs >= this.#limits.silenceMs / 2) return false
+    return link.delayTicks * tickMs >= delayedMs
   }
 
   /** Bytes of publish frames that may be sent to the node now. */
@@ -394,9 +412,7 @@ export class Links implements Peers, LinkOwner {
   #tick(): void {
     const { helloMs, silenceMs } = this.#limits
     for (const link of [...this.#open]) {
-      link.ticks++
-      link.silentTicks++
-      link.idleTicks++
+      link.tick()
       if (link.state !== 'up') {
         if (link.ticks * tickMs > helloMs) link.timeOut()
       } else if (link.silentTicks * tickMs > silenceMs) link.abort('silent', `nothing for ${silenceMs / 1000} s`)

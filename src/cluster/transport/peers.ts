@@ -13,12 +13,16 @@ export interface Peers {
   version(to: NodeId): number
   /**
    * Begins a frame. Write its fields and call `end` before another frame begins. Frames are sent in order, at the end of the turn.
+   * Urgent frames (`isUrgent`) can overtake the others.
    * Returns undefined without a link; then `end` must not be called.
    */
   begin(to: NodeId, type: FrameType): RecordWriter | undefined
   end(): void
-  /** The credit for publish frames is used up. Other frames may still be sent. */
-  congested(to: NodeId): boolean
+  /**
+   * The credit for publish frames is used up. Other frames may still be sent.
+   * @param cannotWait the message has no queue, so it gets another window behind a frame that has used all credit on its own
+   */
+  congested(to: NodeId, cannotWait?: boolean): boolean
 }
 
 /** A module of the cluster, such as membership or gossip. It receives the frames of its family. */

@@ -5,10 +5,14 @@
 //
 // A node sends further frames only after it has received `welcome`, so a refused node never counts as linked on either side.
 // Numbers and texts are encoded as in records of the store (`RecordWriter`): little-endian, LEB128 varints, texts with their length.
+// From version 5 on, a large frame is sent with its length as the bodies of `part` frames, so that urgent frames can pass between them.
 // Frames of unknown types, and bytes after the known fields, are ignored. Newer versions use this to add frames and fields.
 
 /** Wire versions of this release. Two nodes use the newest version that both support; if there is none, they do not connect. */
-export const wireVersions = { oldest: 3, newest: 4 } as const
+export const wireVersions = { oldest: 3, newest: 5 } as const
+
+/** The first wire version with `part` frames. */
+export const versionWithParts = 5
 
 /** The oldest release that can be in a cluster with this one. */
 const oldestRelease = '0.4.0'
@@ -27,6 +31,7 @@ export const FrameType = {
   credit: 0x01,
   welcome: 0x02,
   goodbye: 0x03,
+  part: 0x04,
   // membership
   ping: 0x10,
   ack: 0x11,
@@ -76,6 +81,18 @@ export const FrameType = {
 } as const
 
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]
+
+/** Whether a frame overtakes those that wait for the link. Urgent frames have short time limits, and depend on no earlier frame. */
+export function isUrgent(type: number): boolean {
+  return (
+    type === FrameType.credit ||
+    type === FrameType.ping ||
+    type === FrameType.ack ||
+    type === FrameType.pingRequest ||
+    type === FrameType.leaseRequest ||
+    type === FrameType.leaseGrant
+  )
+}
 
 /** A peer has sent a malformed frame. Its link is closed. */
 export class WireError extends Error {

@@ -376,7 +376,8 @@ test('a malformed frame throws, and changes nothing', () => {
     end() {},
     congested: () => false,
   }
-  const options = { self: 'a', incarnation: 1, address: 'a:1', clock: time, random: new SimulationRandom(2), peers }
+  const random = new SimulationRandom(2)
+  const options = { self: 'a', incarnation: 1, address: 'a:1', clock: time, random, peers, busyBytes: () => 0 }
   const writer = new RecordWriter()
   for (const field of [7, 1, 0]) writer.varint(field)
   writer.u32(0)

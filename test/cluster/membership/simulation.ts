@@ -165,6 +165,8 @@ export class SimNode {
       clock: this.#clock(),
       random: simulation.random.fork(100 + this.index * 50 + incarnation),
       peers: this.#peers(),
+      // These links carry only the frames of the membership.
+      busyBytes: () => 0,
       settings: simulation.settings,
     })
     this.members.on({

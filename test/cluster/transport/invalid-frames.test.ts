@@ -41,6 +41,7 @@ const goodbye = (...texts: string[]) =>
   frame(FrameType.goodbye, (writer) => {
     for (const text of texts) writer.text(text)
   })
+const part = (bytes: Buffer) => frame(FrameType.part, (writer) => writer.bytes(bytes, 0, bytes.length))
 const up = [hello(), welcome]
 
 /** A module that checks all frames strictly. */
@@ -124,6 +125,8 @@ const cases: readonly Case[] = [
   malformed('something before it was welcomed', /^a frame of type 49 before/, hello(), publish(0)),
   malformed('two hellos', /^a frame of type \d+ before/, hello(), hello()),
   malformed('half a goodbye', /shorter than its fields/, hello(), goodbye('closed')),
+  malformed('a part in a part', 'a part inside a part', ...up, part(part(publish(0)))),
+  malformed('parts of a frame that is too long', /^a frame of 100001 bytes/, ...up, part(framed(welcome, 100_001))),
   malformed('half a credit frame', /shorter than its fields/, ...up, frame(FrameType.credit)),
   malformed(
     'a number without an end',

@@ -314,6 +314,79 @@ describe('a half-open link', () => {
   })
 })
 
+describe('a backlog', () => {
+  /** The node `b` records the frames of the membership together with the others. */
+  function linked(newest: number, limits = {}) {
+    const net = new VirtualNet(40)
+    net.piece = (left) => Math.min(left, 50_000)
+    const types: number[] = []
+    const modules = [0x10, 0x30, 0xb0].map((family) => ({
+      family,
+      frame: (_from: string, type: number) => void types.push(type),
+    }))
+    const a = new Node(net, 'a', 'a:1', { wire: wireVersions, limits })
+    const b = new Node(net, 'b', 'b:1', { wire: { ...wireVersions, newest }, modules })
+    a.links.connect('b', 'b:1')
+    net.run(100)
+    return { net, a, b, types }
+  }
+
+  const { ping, ack, pingRequest, leaseRequest, leaseGrant, leaving, publish, barrier } = FrameType
+
+  test.each([ping, ack, pingRequest, leaseRequest, leaseGrant])('is overtaken by a frame of type %i', (type) => {
+    const { net, a, types } = linked(wireVersions.newest)
+    a.send('b', 1_000_000)
+    for (const each of [barrier, leaving, type]) a.send('b', 10, each)
+    net.run(1000)
+    expect(types).toEqual([type, publish, barrier, leaving])
+  })
+
+  test('for a node of wire version 4 has no parts, and is overtaken between its frames', () => {
+    const { net, a, types } = linked(4)
+    for (const type of [publish, barrier, ping]) a.send('b', type === ping ? 10 : 1_000_000, type)
+    net.run(1000)
+    expect(types).toEqual([publish, ping, barrier])
+  })
+
+  test('is sent completely before a node stops', () => {
+    const { net, a, types } = linked(wireVersions.newest)
+    for (const type of [publish, barrier]) a.send('b', 1_000_000, type)
+    a.links.stop()
+    net.run(1000)
+    expect(types).toEqual([publish, barrier])
+  })
+
+  test('of one frame does not close the link, however large it is', () => {
+    const { net, a, types } = linked(wireVersions.newest, { unsentBytes: 500_000 })
+    a.send('b', 1_000_000)
+    net.run(1000)
+    expect([types, a.links.endCounts.overfull]).toEqual([[publish], 0])
+  })
+
+  test('keeps the order and content of frames of any size', () => {
+    const { net, a, b } = pair(41, { wire: wireVersions })
+    net.piece = (left) => 1 + net.random.below(left)
+    a.links.connect('b', 'b:1')
+    net.run(100)
+    for (let count = 0; count < 60; count++) {
+      a.send('b', net.random.below(net.random.once(4) ? 600_000 : 70_000))
+      a.links.begin('b', ping)
+      a.links.end()
+      if (net.random.once(3)) net.run(1)
+    }
+    net.run(1000)
+    expect(b.recorder.runs[0]!.numbers).toEqual([...Array(60).keys()])
+  })
+
+  test('leaves one more window for messages that cannot wait, if one frame has used all credit', () => {
+    const { a } = linked(wireVersions.newest, { creditBytes: 10_000 })
+    a.send('b', 50_000)
+    let sent = 0
+    for (; !a.links.congested('b', true); sent++) a.send('b', 1000)
+    expect([a.links.congested('b'), sent]).toEqual([true, 10])
+  })
+})
+
 describe('limits', () => {
   test('credit is used up, and returned as the peer handles frames; frames without credit are still sent', () => {
     const { net, a, b } = pair(30, { limits: { creditBytes: 10_000 } })
