@@ -61,6 +61,8 @@ export interface Channel {
   whenKnown(then: (isKnown: boolean) => void): void
   /** The wire version of the link to a node; 0: there is no link. */
   wireVersion(node: string): number
+  /** A large frame or a backlog holds up the frames to or from a node, so a missing answer is no failure. */
+  isDelayed(node: string): boolean
   /** Sends a frame. Frames arrive in order until `unlinked`. False: there is no link to the node. */
   send(node: string, write: (writer: RecordWriter) => void): boolean
   /**
@@ -95,6 +97,7 @@ export const noChannel: Channel = {
   whenForwarded: (then) => then(),
   whenKnown: (then) => then(true),
   wireVersion: () => 0,
+  isDelayed: () => false,
   send: () => false,
   announce() {},
 }

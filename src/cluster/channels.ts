@@ -48,6 +48,7 @@ export class Channels implements ClusterModule {
       whenKnown: (then) => this.#gossip.whenConfirmed(this.#nodes.reachable(), confirmMs, then),
       announce: (key, value) => this.#gossip.own.set(prefix + key, value),
       wireVersion: (node) => this.#peers.version(node),
+      isDelayed: (node) => this.#peers.isDelayed(node),
       send: (node, write) => {
         const writer = this.#peers.begin(node, FrameType.channel)
         if (writer === undefined) return false

@@ -48,6 +48,7 @@ export class NodeDeparture {
           session.connection?.close(Reason.serverMoved, drainingText, { serverReference }),
         handOver: (session, to) => handover.invite(session, to),
         transfers: () => handover.counts,
+        isLinkDelayed: () => nodes.drainTargets().some((node) => nodes.isDelayed(node)),
         backlogs: () =>
           [...forwarding.nodes()].map(({ node, pending, reachable }) => ({ node, messages: pending, reachable })),
         settle: (settled) => this.#settle(settled),

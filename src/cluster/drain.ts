@@ -35,6 +35,8 @@ export interface DrainParts {
   readonly handOver: (session: Session, to: NodeId) => boolean
   /** Sessions that are being handed over, sessions that were handed over, and the time of the last progress. */
   readonly transfers: () => { readonly leaving: number; readonly left: number; readonly leftMs: number }
+  /** A large frame or a backlog is on its way to another node, which counts as progress. */
+  readonly isLinkDelayed: () => boolean
   /** The queues for other nodes, and whether they can be delivered now. */
   readonly backlogs: () => readonly (NodeBacklog & { readonly reachable: boolean })[]
   /** Calls `then` when no more messages come from other nodes, and all that came are durable. */
@@ -117,7 +119,8 @@ export class Drain {
     const hasState = this.#handOverState(nowMs)
     const waiting = backlogs().filter(({ messages }) => messages > 0)
     const moving = waiting.reduce((sum, { messages, reachable }) => sum + (reachable ? messages : 0), 0)
-    this.#trackProgress(sessions.size + sessions.online + moving, transfers().leftMs, nowMs)
+    const movedMs = this.#parts.isLinkDelayed() ? nowMs : transfers().leftMs
+    this.#trackProgress(sessions.size + sessions.online + moving, movedMs, nowMs)
     if (sessions.size > 0 || hasState || moving > 0 || this.#isSettling) {
       if (nowMs - this.#progressMs >= stallMs) this.end()
     } else if (waiting.length > 0) this.end()

@@ -46,6 +46,11 @@ export class KnownNodes {
     }
   }
 
+  /** See `Links.isDelayed`. */
+  isDelayed(node: NodeId): boolean {
+    return this.#links.isDelayed(node)
+  }
+
   /** Nodes that accept sessions and clients of this one. */
   drainTargets(): NodeId[] {
     return [...this.reachable()].filter((node) => !this.isDraining(node))

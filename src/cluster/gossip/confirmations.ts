@@ -4,9 +4,11 @@ import type { NodeId } from '../transport/peers.ts'
 interface PendingConfirmation {
   readonly nodes: readonly NodeId[]
   readonly version: number
-  readonly untilMs: number
+  readonly timeoutMs: number
+  untilMs: number
   readonly then: (confirmed: boolean) => void
   readonly isAwaited: ((node: NodeId) => boolean) | undefined
+  readonly isDelayed: ((node: NodeId) => boolean) | undefined
 }
 
 const maxPending = 100_000
@@ -33,8 +35,9 @@ export class Confirmations {
     timeoutMs: number,
     then: (confirmed: boolean) => void,
     isAwaited?: (node: NodeId) => boolean,
+    isDelayed?: (node: NodeId) => boolean,
   ): void {
-    const pending = { nodes, version, untilMs: this.#clock.now() + timeoutMs, then, isAwaited }
+    const pending = { nodes, version, timeoutMs, untilMs: this.#clock.now() + timeoutMs, then, isAwaited, isDelayed }
     if (this.#isConfirmed(pending)) return then(true)
     if (timeoutMs <= 0 || this.#pending.length >= maxPending) {
       this.missed++
@@ -57,6 +60,8 @@ export class Confirmations {
   #tick(): void {
     const nowMs = this.#clock.now()
     this.#end((pending) => pending.isAwaited !== undefined && this.#isConfirmed(pending), true)
+    for (const pending of this.#pending)
+      if (pending.isDelayed && pending.nodes.some(pending.isDelayed)) pending.untilMs = nowMs + pending.timeoutMs
     this.missed += this.#end((pending) => nowMs >= pending.untilMs, false)
     if (this.#pending.length === 0) this.stop()
   }

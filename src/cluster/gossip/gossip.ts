@@ -139,16 +139,18 @@ export class Gossip implements ClusterModule {
   /**
    * Calls `then` when each of `nodes` has confirmed the current version of our table (at once if so), or with false after `timeoutMs`.
    * @param isAwaited false: the node need not confirm any more
+   * @param isDelayed true: the node's confirmation waits behind other frames, so `timeoutMs` begins again
    */
   whenConfirmed(
     nodes: Iterable<NodeId>,
     timeoutMs: number,
     then: (confirmed: boolean) => void,
     isAwaited?: (node: NodeId) => boolean,
+    isDelayed?: (node: NodeId) => boolean,
   ): void {
     const { own } = this.#replicas
     const others = [...nodes].filter((node) => node !== own.node)
-    this.#confirmations.add(others, own.version, timeoutMs, then, isAwaited)
+    this.#confirmations.add(others, own.version, timeoutMs, then, isAwaited, isDelayed)
   }
 
   /** Compares all tables with all linked nodes. Calls `then` when all have answered, or after 2 s. */

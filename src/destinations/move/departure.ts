@@ -79,6 +79,7 @@ export class DestinationDeparture {
   }
 
   tick(nowMs: number): void {
+    if (this.#state.is('copying') && this.#context.channel.isDelayed(this.attempt.node)) this.#changedMs = nowMs
     const waitedMs = nowMs - this.#changedMs
     if (this.#state.is('committed')) {
       const { cluster } = this.#context.parts
