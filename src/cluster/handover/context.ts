@@ -139,6 +139,12 @@ export class HandoverContext {
     return this.parts.broker().sessions
   }
 
+  /** Waits until the nodes know our table. The confirmation of `sender` comes behind the entries that it has sent. */
+  whenInformed(live: readonly NodeId[], sender: NodeId, then: (confirmed: boolean) => void): void {
+    const { gossip, nodes } = this.parts
+    gossip.whenConfirmed(live, confirmTimeoutMs, then, undefined, (node) => node === sender && nodes.isDelayed(node))
+  }
+
   get now(): number {
     return this.parts.clock.now()
   }

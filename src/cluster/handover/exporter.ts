@@ -405,7 +405,8 @@ export class SessionExporter {
   tick(): void {
     const { now } = this.#context
     for (const exported of [...this.#exports.values()])
-      if (exported.progressMs < now - progressTimeoutMs) this.cancel(exported)
+      if (this.#context.parts.nodes.isDelayed(exported.to)) exported.progressMs = now
+      else if (exported.progressMs < now - progressTimeoutMs) this.cancel(exported)
     for (const [session, { deadlineMs }] of this.#invitations) if (deadlineMs < now) this.#invitations.delete(session)
     for (const [key, { deadlineMs }] of this.#heldClaims) if (deadlineMs < now) this.#releaseClaim(key)
     this.#rowTable.deleteUnused()

@@ -202,12 +202,12 @@ export class SessionImporter {
 
   /** Waits until the live nodes know the subscriptions, and asks each for its last message before that. */
   #informNodes(pending: PendingImport): void {
-    const { peers, nodes, gossip, forwarding } = this.#context.parts
+    const { peers, nodes, forwarding } = this.#context.parts
     if (nodes.isAnyRedialled) return this.fail(pending)
     const { directSince } = pending
     directSince.set(peers.self, forwarding.serial)
     const live = (pending.informedNodes = [...nodes.reachable()])
-    gossip.whenConfirmed(live, confirmTimeoutMs, (confirmed) => {
+    this.#context.whenInformed(live, pending.from, (confirmed) => {
       if (pending.state.is('ended')) return
       if (!confirmed) return this.fail(pending)
       pending.state.advance('informed')
@@ -393,6 +393,7 @@ export class SessionImporter {
     const { now } = this.#context
     this.#window.tick(now)
     for (const pending of [...this.#imports.values()]) {
+      if (this.#context.parts.nodes.isDelayed(pending.from)) pending.progress.changedMs = now
       const isStalled = pending.progress.changedMs < now - progressTimeoutMs
       if (isStalled && pending.session) this.onReleased(pending)
       else if (isStalled) this.fail(pending)

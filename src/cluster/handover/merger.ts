@@ -230,7 +230,7 @@ export class SessionMerger {
 
   onState(offer: OfferedSession, state: OfferedState): void {
     const { session, from } = offer
-    const { claims, gossip, nodes, store } = this.#context.parts
+    const { claims, nodes, store } = this.#context.parts
     if (!this.#isOpen(offer)) return this.#refuse(offer)
     if (!session.persistent) {
       // It would end with all that it has got. Its client connects again, and then finds the other session.
@@ -242,7 +242,7 @@ export class SessionMerger {
     store.whenDurable(lsn, () => {
       if (this.#context.sessions.get(session.clientId) === session) claims.claim(session)
       const live = [...nodes.reachable()]
-      gossip.whenConfirmed(live, confirmTimeoutMs, (confirmed) => {
+      this.#context.whenInformed(live, from, (confirmed) => {
         if (this.find(from, offer.id) !== offer) return
         if (!confirmed) return this.#refuse(offer)
         offer.uninformed = [...nodes.all()].filter((node) => !live.includes(node))
@@ -334,6 +334,7 @@ export class SessionMerger {
   tick(): void {
     this.#firstTickMs = Math.min(this.#firstTickMs, this.#context.now)
     for (const offer of [...this.#offers.values()]) {
+      if (this.#context.parts.nodes.isDelayed(offer.from)) offer.progress.changedMs = this.#context.now
       if (offer.isPaused && this.#isOpen(offer)) {
         // The reports keep the offer open on both nodes.
         offer.progress.changedMs = this.#context.now
