@@ -6,6 +6,8 @@ import type { Machine } from './machine.ts'
 
 /** Size of the socket buffer: bytes that can be written before the other side reads. */
 const socketBytes = 256 * 1024
+/** On a network with a limited speed, data arrives in chunks of this size. */
+const chunkBytes = 16 * 1024
 
 /**
  * One end of a connection between two nodes. Data arrives in order until the connection breaks. During a partition, data is held and
@@ -18,6 +20,8 @@ export class PeerStream implements ByteStream {
   readonly #lane: OrderedChannel
   #stalled: (() => void)[] = []
   #unreadBytes = 0
+  /** When a network with a limited speed has carried all that was written. */
+  #carriedMs = 0
   /** Called when the socket accepts more data. */
   #untaken: (() => void)[] = []
 
@@ -36,11 +40,13 @@ export class PeerStream implements ByteStream {
     this.#unreadBytes += copy.length
     if (this.#unreadBytes <= socketBytes) this.#taken(written)
     else this.#untaken.push(written)
-    this.#pass(() => {
-      this.#unreadBytes -= copy.length
-      if (this.#unreadBytes <= socketBytes) this.#takeAll()
-      if (!this.other.over) this.other.events?.data(copy)
-    })
+    const { time, options } = this.cluster
+    if (options.bytesPerMs === undefined) return this.#send(copy)
+    for (let at = 0; at < copy.length; at += chunkBytes) {
+      const chunk = copy.subarray(at, at + chunkBytes)
+      this.#carriedMs = Math.max(this.#carriedMs, time.now()) + chunk.length / options.bytesPerMs
+      time.after(this.#carriedMs - time.now(), () => this.#send(chunk))
+    }
   }
 
   pause(): void {}
@@ -79,6 +85,14 @@ export class PeerStream implements ByteStream {
   /** Continues after a partition. */
   flow(): void {
     for (const run of this.#stalled.splice(0)) this.#pass(run)
+  }
+
+  #send(chunk: Buffer): void {
+    this.#pass(() => {
+      this.#unreadBytes -= chunk.length
+      if (this.#unreadBytes <= socketBytes) this.#takeAll()
+      if (!this.other.over) this.other.events?.data(chunk)
+    })
   }
 
   #close(): void {

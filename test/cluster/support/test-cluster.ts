@@ -28,6 +28,8 @@ export interface TestClusterOptions {
   /** As `auth.sameClientId: takeover`. */
   readonly takesOver?: boolean
   readonly networkConditions?: NetworkConditions
+  /** The speed of each link in each direction. Undefined: no limit. */
+  readonly bytesPerMs?: number
   /** Maximum bytes of publish frames in transit to a node. */
   readonly creditBytes?: number
   readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
