@@ -7,6 +7,8 @@ test('exports together have at most 64 MiB in transit, and all of them end', { t
   let sentBytes = 0
   const cluster = new TestCluster(['a', 'b'], {
     stores: 'memory',
+    // Otherwise the frames would wait in the link, where `crosses` does not see them.
+    socketBytes: Infinity,
     limits: { queueBytesTotal: 1024 * mebibyte },
     networkConditions: { latencyMs: [50, 50], syncMs: [1, 1], spikeProbability: 0 },
     crosses: (from, _to, bytes) => void (from === 'a' && (sentBytes += bytes.length)),

@@ -5,7 +5,7 @@ import type { TestCluster } from './test-cluster.ts'
 import type { Machine } from './machine.ts'
 
 /** Size of the socket buffer: bytes that can be written before the other side reads. */
-const socketBytes = 256 * 1024
+const defaultSocketBytes = 256 * 1024
 /** On a network with a limited speed, data arrives in chunks of this size. */
 const chunkBytes = 16 * 1024
 
@@ -19,6 +19,7 @@ export class PeerStream implements ByteStream {
   over = false
   readonly #lane: OrderedChannel
   #stalled: (() => void)[] = []
+  readonly #socketBytes: number
   #unreadBytes = 0
   /** When a network with a limited speed has carried all that was written. */
   #carriedMs = 0
@@ -32,13 +33,14 @@ export class PeerStream implements ByteStream {
     readonly cluster: TestCluster,
   ) {
     this.#lane = new OrderedChannel(cluster.time)
+    this.#socketBytes = cluster.options.socketBytes ?? defaultSocketBytes
   }
 
   write(bytes: Bytes, written: () => void): void {
     const copy = Buffer.from(bytes)
     this.cluster.crosses(this.owner.name, this.other.owner.name, copy)
     this.#unreadBytes += copy.length
-    if (this.#unreadBytes <= socketBytes) this.#taken(written)
+    if (this.#unreadBytes <= this.#socketBytes) this.#taken(written)
     else this.#untaken.push(written)
     const { time, options } = this.cluster
     if (options.bytesPerMs === undefined) return this.#send(copy)
@@ -90,7 +92,7 @@ export class PeerStream implements ByteStream {
   #send(chunk: Buffer): void {
     this.#pass(() => {
       this.#unreadBytes -= chunk.length
-      if (this.#unreadBytes <= socketBytes) this.#takeAll()
+      if (this.#unreadBytes <= this.#socketBytes) this.#takeAll()
       if (!this.other.over) this.other.events?.data(chunk)
     })
   }

@@ -28,6 +28,8 @@ export interface TestClusterOptions {
   /** As `auth.sameClientId: takeover`. */
   readonly takesOver?: boolean
   readonly networkConditions?: NetworkConditions
+  /** Bytes that a node can write to a link before the other side reads them. */
+  readonly socketBytes?: number
   /** The speed of each link in each direction. Undefined: no limit. */
   readonly bytesPerMs?: number
   /** Maximum bytes of publish frames in transit to a node. */
