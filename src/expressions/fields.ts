@@ -4,6 +4,7 @@ import { isMap } from './cel/types.ts'
 import { FieldArrivals } from './field-arrivals.ts'
 import { keysIn } from './large-object.ts'
 import type { OutputRecord } from './record.ts'
+import { type Replacement, TopicRenames, type WatchedField } from './topic-renames.ts'
 
 /** A place where an expression reads a field or an element. All texts are parts of the expression. */
 export interface FieldAccess {
@@ -33,13 +34,15 @@ export interface MissingField {
   readonly isOptional: boolean
   /** No recent message has it, so the expression is probably wrong. */
   readonly isAbsent: boolean
-  /** It is absent, and earlier messages had it. */
+  /** Earlier messages had it, and it is absent, or renamed on some topics. */
   readonly hasStopped: boolean
+  /** The topics that send another name in its place. Of a large fleet, only a sample is counted. */
+  readonly renamedTopics: number
   /** The likely spelling. It quotes a name from a payload. */
   readonly suggestion: string | undefined
 }
 
-interface FieldCount {
+interface FieldCount extends WatchedField {
   readonly path: string
   isOptional: boolean
   mayBeAbsent: boolean
@@ -78,9 +81,10 @@ export class FieldCounts implements FieldObserver {
   #nowMs = 0
   #topic: Topic | undefined = undefined
   readonly #counts = new Map<string, FieldCount>()
+  readonly #renames = new TopicRenames()
   readonly #onAbsent: (field: MissingField) => void
 
-  /** @param onAbsent called when a field becomes absent */
+  /** @param onAbsent called when a field becomes absent, or is renamed on a first topic */
   constructor(onAbsent: (field: MissingField) => void = () => {}) {
     this.#onAbsent = onAbsent
   }
@@ -102,6 +106,7 @@ export class FieldCounts implements FieldObserver {
     this.#message++
     this.#nowMs = nowMs
     this.#topic = record.message.topic
+    this.#renames.begin(this.#topic.name, nowMs)
     this.#lacking = this.failedSource = undefined
   }
 
@@ -124,8 +129,10 @@ export class FieldCounts implements FieldObserver {
       count.missingInRow = 0
       count.successor = undefined
       count.isReported = false
-      if (count.foundMessage !== this.#message) arrivals.found(topic, this.#nowMs)
+      if (count.foundMessage === this.#message) return
       count.foundMessage = this.#message
+      arrivals.found(topic, this.#nowMs)
+      this.#renames.found(count, container, key)
       return
     }
     if (!field.isOptional && (this.#lacking === undefined || !this.#isAbsent(this.#lacking))) this.#lacking = count
@@ -136,11 +143,15 @@ export class FieldCounts implements FieldObserver {
     count.missing++
     count.missingInRow++
     const isLate = arrivals.missed(topic, this.#nowMs)
+    const wasRenamed = count.renamedTopics > 0
     if (typeof key === 'string') {
+      const replacement = this.#renames.missed(count, container)
+      if (replacement && this.#isRename(field, key, replacement)) this.#renames.renamed(count)
       if (isSearchDue(count.missing)) count.suggestion ??= likelySpelling(field, container, key)
       if (isLate && isSearchDue(arrivals.lateMessages)) count.successor ??= this.#successorIn(field, container, key)
     }
-    if (count.isReported || !this.#isAbsent(count)) return
+    const isFirstRename = !wasRenamed && count.renamedTopics > 0
+    if (count.isReported || !(isFirstRename || this.#isAbsent(count))) return
     count.isReported = true
     this.#onAbsent(this.#describe(count))
   }
@@ -159,6 +170,7 @@ export class FieldCounts implements FieldObserver {
       suggestion: undefined,
       successor: undefined,
       isReported: false,
+      renamedTopics: 0,
     }
     this.#counts.set(path, count)
     return count
@@ -176,12 +188,24 @@ export class FieldCounts implements FieldObserver {
     return missingInRow >= vanished.messages && this.#nowMs - arrivals.lastMs >= vanished.ms
   }
 
+  /** An unlike name counts only for a required field, because a device may send one optional field in place of another. */
+  #isRename(field: FieldAccess, key: string, { newMembers, type, isOverdue }: Replacement): boolean {
+    if (this.#successorIn(field, newMembers, key) !== undefined) return true
+    if (field.isOptional || !isOverdue) return false
+    return namesOf(newMembers).some(
+      (name) => typeof newMembers[name] === type && !this.#isRead(field.from + accessOf(name)),
+    )
+  }
+
   /** Undefined: the container has no similar field, or the output reads that one too. */
   #successorIn(field: FieldAccess, container: unknown, key: string): string | undefined {
     const successor = likelySpelling(field, container, key) ?? otherLength(field, container, key)
-    if (successor === undefined) return undefined
-    const wanted = withDots(successor)
-    return [...this.#counts.keys()].some((path) => withDots(path) === wanted) ? undefined : successor
+    return successor === undefined || this.#isRead(successor) ? undefined : successor
+  }
+
+  #isRead(expression: string): boolean {
+    const wanted = withDots(expression)
+    return [...this.#counts.keys()].some((path) => withDots(path) === wanted)
   }
 
   /** A field that the output reads anyway is another one, as `payload.t1` is for `payload.t2`. */
@@ -190,16 +214,17 @@ export class FieldCounts implements FieldObserver {
   }
 
   #describe(count: FieldCount): MissingField {
-    const { path, missing: messages } = count
+    const { path, missing: messages, renamedTopics } = count
     const isOptional = count.isOptional && !count.mayBeAbsent
     const isAbsent = this.#isAbsent(count)
-    const hasStopped = isAbsent && count.arrivals.messages > 0
+    const hasStopped = renamedTopics > 0 || (isAbsent && count.arrivals.messages > 0)
     return {
       path,
       messages,
       isOptional,
       isAbsent,
       hasStopped,
+      renamedTopics,
       suggestion: count.successor ?? this.#suggestionOf(count),
     }
   }
@@ -218,12 +243,27 @@ export function absentWarning(output: string, fields: readonly MissingField[] = 
   if (unseen.length > 0) parts.push(`no message has ${pathsText(unseen)}`)
   if (unseen.some(({ suggestion }) => suggestion !== undefined))
     parts.push(`godwit outputs test ${output} --from earliest shows the likely spelling`)
+  const everywhere = stopped.filter(({ isAbsent }) => isAbsent)
+  const inPart = stopped.filter(({ isAbsent }) => !isAbsent)
+  if (everywhere.length > 0) parts.push(`messages no longer have ${pathsText(everywhere)}`)
+  if (inPart.length > 0) {
+    const topics = Math.max(...inPart.map(({ renamedTopics }) => renamedTopics))
+    parts.push(`the messages of at least ${topics} topic${topics === 1 ? '' : 's'} no longer have ${pathsText(inPart)}`)
+  }
   if (stopped[0] !== undefined)
-    parts.push(
-      `messages no longer have ${pathsText(stopped)}`,
-      `if a field was renamed, read both names, as in ${stopped[0].path}.orValue(payload.NEW_NAME)`,
-    )
+    parts.push(`if a field was renamed, read both names, as in ${stopped[0].path}.orValue(payload.NEW_NAME)`)
   return parts.join('; ') || undefined
+}
+
+/** Adds the renames in other partitions. Their absent fields are left out, as a partition may have only one kind of device. */
+export function withRenames(own: readonly MissingField[], others: readonly MissingField[]): MissingField[] {
+  const fields = new Map(own.map((field) => [field.path, field]))
+  for (const other of others) {
+    if (other.renamedTopics === 0) continue
+    const known = fields.get(other.path) ?? { ...other, isAbsent: false, renamedTopics: 0 }
+    fields.set(other.path, { ...known, hasStopped: true, renamedTopics: known.renamedTopics + other.renamedTopics })
+  }
+  return [...fields.values()]
 }
 
 function pathsText(fields: readonly MissingField[]): string {

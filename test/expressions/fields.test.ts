@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { compileExpression } from '../../src/expressions/expression.ts'
-import { absentWarning, FieldCounts } from '../../src/expressions/fields.ts'
+import { absentWarning, FieldCounts, withRenames } from '../../src/expressions/fields.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { recordOf } from '../outputs/payload-record.ts'
 
@@ -164,4 +164,92 @@ test.for<[string, string, Burst[]]>([
     give(...burst)
     expect([absent(), warned]).toEqual([[], []])
   }
+})
+
+/** Each round has one message of each device. `payloadOf` may give undefined for a device that is silent. */
+function fleet(source: string, devices: number) {
+  const warned: string[] = []
+  const counts = new FieldCounts(({ path }) => warned.push(path))
+  const expressions = [source, 'payload.hum.orValue(null)'].map((one) => compileExpression(one))
+  const table = new TopicTable()
+  const topics = Array.from({ length: devices }, (_, at) => table.named(`plant/${at}`))
+  let nowMs = 0
+  const send = (rounds: number, payloadOf: (device: number, round: number) => object | undefined, roundMs = 10_000) => {
+    for (let round = 0; round < rounds; round++) {
+      nowMs += roundMs
+      for (const [device, topic] of topics.entries()) {
+        const payload = payloadOf(device, round)
+        if (payload === undefined) continue
+        const record = recordOf(JSON.stringify({ hum: 1, ...payload }), undefined, topic)
+        counts.observe(record, nowMs)
+        for (const expression of expressions) expression.evaluate(record)
+      }
+    }
+  }
+  const renamedTopics = (): number => counts.get('payload.temp')?.renamedTopics ?? 0
+  return { counts, send, warned, renamedTopics, warning: () => absentWarning('out', counts.missing) }
+}
+
+test.for<[string, object, number]>([
+  ['payload.temp', { temperature: 1 }, 3],
+  ['payload.temp.orValue(null)', { temperature: 1 }, 3],
+  ['payload.temp.orValue(null)', { air: { temp: 1 } }, 3],
+  ['payload.temp', { celsius: 1 }, 30],
+])('%s is renamed when 6 of 20 devices send %j for %i rounds, until they are rolled back', ([source, next, rounds]) => {
+  const { counts, send, warned, warning, renamedTopics } = fleet(source, 20)
+  // The first attempt includes message 512 of each device, in which the output notes the names again.
+  for (const attempt of [1, 2]) {
+    send(510, () => ({ temp: 1 }))
+    expect(warning()).toBeUndefined()
+    send(rounds - 1, (device) => (device < 6 ? next : { temp: 1 }))
+    expect(renamedTopics()).toBe(0)
+    send(1, (device) => (device < 6 ? next : { temp: 1 }))
+    expect(warning()).toMatch(/^the messages of at least 6 topics no longer have payload.temp; .*orValue/)
+    expect(counts.get('payload.temp')).toMatchObject({ isAbsent: false })
+    expect(warned).toHaveLength(attempt)
+  }
+})
+
+test.for<[string, (device: number, round: number) => object]>([
+  ['has kinds of device with similar names', (device) => (device % 2 ? { temp: 1 } : { temperature: 1 })],
+  ['sends the field now and then', (device, round) => ((device + 7 * round) % (device + 2) ? {} : { temp: 1 })],
+  ['loses a sensor', (device, round) => (device < 6 && round > 400 ? { error: 'no sensor' } : { temp: 1 })],
+  [
+    'loses one of two similar fields',
+    (device, round) => ({ temps: 1, ...((device > 5 || round < 400) && { temp: 1 }) }),
+  ],
+  ['has the field only when a device starts', (device, round) => (device > 5 || round < 1 ? { temp: 1 } : { Temp: 1 })],
+  ['alternates two kinds of message', (device, round) => ((device + round) % 8 < 3 ? { temp: 1 } : { temperature: 1 })],
+])('a fleet that %s raises no alarm', ([, payloadOf]) => {
+  const { send, warned } = fleet('payload.temp', 20)
+  send(500, payloadOf)
+  expect(warned).toEqual([])
+})
+
+test(
+  'of a large fleet a sample is followed, and silent topics make room and end their alarm',
+  { tags: ['slow'] },
+  () => {
+    const { send, renamedTopics } = fleet('payload.temp', 5000)
+    const update = (from: number): void => {
+      send(2, (device) => (device >= from ? { temp: 1 } : undefined))
+      send(10, (device) => (device >= from ? { temperature: 1 } : undefined))
+    }
+    update(0)
+    expect(renamedTopics()).toBe(3000)
+    send(1, (device) => (device === 4999 ? {} : undefined), 3 * 86_400_000)
+    expect(renamedTopics()).toBe(0)
+    update(4900)
+    expect(renamedTopics()).toBe(100)
+  },
+)
+
+test('a rename in one partition is reported, but not a field that only this partition lacks', () => {
+  const [complete, renaming, lacking] = [fleet('payload.temp', 2), fleet('payload.temp', 2), fleet('payload.temp', 2)]
+  for (const { send } of [complete, renaming]) send(10, () => ({ temp: 1 }))
+  renaming.send(10, () => ({ temperature: 1 }))
+  lacking.send(10, () => ({}))
+  const joined = (other: typeof complete) => withRenames(complete.counts.missing, other.counts.missing)
+  expect(absentWarning('out', joined(renaming))).toContain('at least 2 topics')
+  expect(joined(lacking)).toEqual([])
 })

@@ -14,8 +14,8 @@ const byOutput: readonly (readonly [typeof gauge, string, (stats: OutputStats) =
   [
     gauge,
     'absent_fields',
-    (one) => one.missingFields?.filter(({ isAbsent }) => isAbsent).length ?? 0,
-    'Fields that its expressions read, and no message has.',
+    (one) => one.missingFields?.filter(({ isAbsent, hasStopped }) => isAbsent || hasStopped).length ?? 0,
+    'Fields that its expressions read, and that no message has, or that some topics have renamed.',
   ],
   [gauge, 'paused', isIn('paused'), '1 while an operator has paused it.'],
   [gauge, 'blocked', isIn('blocked'), '1 while it has an error that only an operator can remove.'],
