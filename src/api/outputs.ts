@@ -135,6 +135,16 @@ const explanation = z.object({
 })
 export type OutputExplanation = z.output<typeof explanation>
 
+const rewindEffect = z.object({
+  kind: z.string().describe('Of the output.'),
+  repeatedMessages: int.describe('Stored messages that it would handle again.'),
+  repeatedRows: int
+    .optional()
+    .describe('The most rows that it would insert again. Only for PostgreSQL without `each`.'),
+  skippedUnsent: int.describe('Unsent messages that it would skip.'),
+})
+export type RewindEffect = z.output<typeof rewindEffect>
+
 const parameters = z.object({ name: z.string().refine(isDestinationName, `must be ${destinationNameRule}`) })
 const change = { parameters, nodes: 'first', scope: 'operate' } as const
 
@@ -148,6 +158,12 @@ export const outputContract = contractOf(paths.outputs, () => ({
     summary: 'Lets an output continue at another position: it sends messages again, or skips them',
     body: z.strictObject({ to: position }),
     answer: summary.extend({ skippedUnsent: int.optional().describe('Unsent messages that this call has skipped.') }),
+  },
+  rewindEffect: {
+    ...change,
+    summary: 'How many messages a rewind would send again or skip; nothing is changed',
+    query: z.object({ to: position }),
+    answer: rewindEffect,
   },
   delete: {
     ...change,

@@ -146,6 +146,7 @@ export const paths = {
     pause: post('/v1/outputs/:name/pause'),
     resume: post('/v1/outputs/:name/resume'),
     rewind: post('/v1/outputs/:name/rewind'),
+    rewindEffect: get('/v1/outputs/:name/rewind'),
     delete: remove('/v1/outputs/:name'),
     add: post('/v1/outputs/:name/messages'),
     test: post('/v1/outputs/:name/test'),

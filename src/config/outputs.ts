@@ -170,6 +170,7 @@ function outputOf(
       ...target,
       kind: kind.name,
       when: values.when === undefined ? undefined : entry.expression('when', values.when),
+      hasEach: entry.each !== undefined,
       batch: (values.batch ?? target.batch) * (target.requests ?? 1),
       fingerprint: entry.fingerprint,
     }

@@ -70,6 +70,12 @@ export interface OutputStats {
   readonly dropped: number
 }
 
+/** The stored messages between the position of an output and another one. */
+export interface RewindCounts {
+  readonly repeatedMessages: number
+  readonly skippedUnsent: number
+}
+
 /** An output whose stream is on this node. Changes are durable when the store has synced. */
 export interface HostedOutput {
   /** The offset that the next new message gets. */
@@ -82,6 +88,8 @@ export interface HostedOutput {
   pause(): void
   /** Also ends the wait before the next attempt. */
   resume(): void
+  /** What `rewind` would do now. */
+  countRewind(to: StreamStart): RewindCounts
   /** Continues at another position, before or after the current one. @returns the number of unsent messages that it skips */
   rewind(to: StreamStart): number
   /** Calls `each` for stored messages, until it returns false. @param from undefined: the oldest one that is not confirmed */
@@ -95,6 +103,8 @@ export interface HostedOutput {
 /** An output of the configuration, on whichever node it runs. */
 export interface ConfiguredOutput extends Pick<BufferDefinition, 'name' | 'tenant' | 'filters' | 'stream'> {
   readonly when: Expression | undefined
+  /** It has the key `each`. */
+  readonly hasEach?: boolean | undefined
   /** Most messages in a batch. */
   readonly batch: number
 }

@@ -62,6 +62,8 @@ export interface OutputDefinition extends BufferDefinition {
   /** The target, without secrets. */
   readonly to: string
   readonly when: Expression | undefined
+  /** It has the key `each`. */
+  readonly hasEach?: boolean | undefined
   /** The local filters of a bridge in both directions, with the prefix of the tenant. */
   readonly bridged?: readonly string[]
   readonly bridge?: BridgeTopics

@@ -5,7 +5,7 @@ import type { Message } from '../message/message.ts'
 import { ownerText } from '../store/quotas.ts'
 import type { StoredSource } from './source/stored-source.ts'
 import type { OutputScheduler } from './scheduler.ts'
-import type { HostedOutput, OutputStats } from './control.ts'
+import type { HostedOutput, OutputStats, RewindCounts } from './control.ts'
 import type { LoadedOutput } from './definition.ts'
 import type { NewField } from './new-fields.ts'
 import { OutputReader, type Target } from './reader/reader.ts'
@@ -102,6 +102,12 @@ export class LocalOutput implements HostedOutput {
     this.#scheduler.setPaused(this.source, false)
     if (wasPaused) this.#apply()
     else this.#running?.reader.retry()
+  }
+
+  countRewind(to: StreamStart): RewindCounts {
+    const { source } = this
+    const added = source.messagesFrom(source.offsetOf(to)) - source.messagesFrom(source.progress.offset)
+    return { repeatedMessages: Math.max(0, added), skippedUnsent: Math.max(0, -added) }
   }
 
   rewind(to: StreamStart): number {

@@ -1,5 +1,6 @@
 import type { StreamStart } from '../destinations/consumer.ts'
-import type { HostedOutput, OutputStats } from './control.ts'
+import { withRenames } from '../expressions/fields.ts'
+import type { HostedOutput, OutputStats, RewindCounts } from './control.ts'
 import { joinNewFields, type NewField } from './new-fields.ts'
 import type { LocalOutput } from './output.ts'
 import type { OutputRecord } from '../expressions/record.ts'
@@ -43,6 +44,10 @@ export function joinStats<Time extends string, Stats extends Summable & Record<T
   }
 }
 
+export function joinRewindCounts(a: RewindCounts, b: RewindCounts): RewindCounts {
+  return { repeatedMessages: a.repeatedMessages + b.repeatedMessages, skippedUnsent: a.skippedUnsent + b.skippedUnsent }
+}
+
 /** The instances of an output on this node, under its one name. */
 export class PartitionedOutput implements HostedOutput {
   constructor(readonly instances: readonly LocalOutput[]) {}
@@ -61,7 +66,10 @@ export class PartitionedOutput implements HostedOutput {
       const { state, offset, lagMessages } = stats
       return { ...stats, partitions: [{ partition: instance.source.partition, state, offset, lagMessages }] }
     })
-    return all.reduce((a, b) => joinStats(a, b, ['lagMs', 'failingMs']))
+    const joined = all.reduce((a, b) => joinStats(a, b, ['lagMs', 'failingMs']))
+    const own = joined.missingFields
+    const others = all.flatMap(({ missingFields = [] }) => (missingFields === own ? [] : missingFields))
+    return others.length === 0 ? joined : { ...joined, missingFields: withRenames(own ?? [], others) }
   }
 
   newFields(): NewField[] {
@@ -74,6 +82,10 @@ export class PartitionedOutput implements HostedOutput {
 
   resume(): void {
     for (const instance of this.instances) instance.resume()
+  }
+
+  countRewind(to: StreamStart): RewindCounts {
+    return this.instances.map((instance) => instance.countRewind(to)).reduce(joinRewindCounts)
   }
 
   rewind(to: StreamStart): number {

@@ -1,4 +1,11 @@
-import type { OutputExplanation, OutputMessage, OutputPreview, OutputSummary, OutputSample } from '../../api/outputs.ts'
+import type {
+  OutputExplanation,
+  OutputMessage,
+  OutputPreview,
+  OutputSummary,
+  OutputSample,
+  RewindEffect,
+} from '../../api/outputs.ts'
 import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { StreamStart } from '../../destinations/consumer.ts'
@@ -9,7 +16,7 @@ import { bridgeClientId } from '../../outputs/definition.ts'
 import { absentWarning } from '../../expressions/fields.ts'
 import { instanceName } from '../../outputs/instances.ts'
 import { joinNewFields } from '../../outputs/new-fields.ts'
-import { joinStats } from '../../outputs/partitioned.ts'
+import { joinRewindCounts, joinStats } from '../../outputs/partitioned.ts'
 import type { OutputRecord } from '../../expressions/record.ts'
 import { addedMessage } from '../messages/messages.ts'
 import { selectPage } from '../pages.ts'
@@ -73,15 +80,17 @@ export class OutputAdmin {
   async rewind(name: string, given: StreamStart): Promise<OutputSummary & { skippedUnsent: number }> {
     let skippedUnsent = 0
     const summary = await this.change(name, (output) => {
-      const { end } = output
-      const to = resolvedStart(given, end)
-      if (typeof to === 'object' && 'offset' in to && output.stats().partitions !== undefined)
-        throw malformed('to: each partition has its own offsets; give a time, earliest or latest')
-      if (typeof to === 'object' && 'offset' in to && to.offset > end)
-        throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
-      skippedUnsent = output.rewind(to)
+      skippedUnsent = output.rewind(checkedStart(output, given))
     })
     return { ...summary, skippedUnsent }
+  }
+
+  rewindEffect(name: string, given: StreamStart): RewindEffect {
+    const output = this.#hosted(name)
+    const { hasEach } = this.#configured(name)
+    const { kind } = output.stats()
+    const counts = output.countRewind(checkedStart(output, given))
+    return { kind, ...counts, ...(kind === 'postgres' && !hasEach && { repeatedRows: counts.repeatedMessages }) }
   }
 
   /** @returns the number of messages that were not sent */
@@ -229,6 +238,21 @@ export class OutputAdmin {
 export function joinSummaries(a: OutputSummary, b: OutputSummary): OutputSummary {
   const newFields = joinNewFields([...(a.newFields ?? []), ...(b.newFields ?? [])])
   return { ...joinStats(a, b, ['lagSeconds', 'failingSeconds']), ...(newFields.length > 0 && { newFields }) }
+}
+
+export function joinRewindEffects(a: RewindEffect, b: RewindEffect): RewindEffect {
+  const rows = a.repeatedRows !== undefined && { repeatedRows: a.repeatedRows + (b.repeatedRows ?? 0) }
+  return { kind: a.kind, ...joinRewindCounts(a, b), ...rows }
+}
+
+function checkedStart(output: HostedOutput, given: StreamStart): StreamStart {
+  const { end } = output
+  const to = resolvedStart(given, end)
+  if (typeof to === 'object' && 'offset' in to && output.stats().partitions !== undefined)
+    throw malformed('to: each partition has its own offsets; give a time, earliest or latest')
+  if (typeof to === 'object' && 'offset' in to && to.offset > end)
+    throw malformed(`to: the output ends at offset ${end}; use latest to skip all waiting messages`)
+  return to
 }
 
 function summaryOf(stats: OutputStats, node: string): OutputSummary {

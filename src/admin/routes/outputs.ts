@@ -1,6 +1,6 @@
 import { outputContract, type OutputSummary } from '../../api/outputs.ts'
 import type { ListPage } from '../../api/pages.ts'
-import { joinSummaries, type OutputAdmin } from '../outputs/output-admin.ts'
+import { joinRewindEffects, joinSummaries, type OutputAdmin } from '../outputs/output-admin.ts'
 import { combineExplanations } from '../outputs/why.ts'
 import { withLetters, withLettersOfItems } from '../stored/waiting-letters.ts'
 import { bind, type Route } from '../http/route.ts'
@@ -29,6 +29,11 @@ export function outputRoutes(admin: OutputAdmin): readonly Route[] {
       hosts,
       merge: (a: Rewound, b: Rewound) => ({ ...merge(a, b), skippedUnsent: a.skippedUnsent + b.skippedUnsent }),
       handle: ({ path, body }) => admin.rewind(path.name, body.to),
+    },
+    rewindEffect: {
+      hosts,
+      merge: joinRewindEffects,
+      handle: ({ path, query }) => admin.rewindEffect(path.name, query.to),
     },
     delete: async ({ path }) => ({ messages: await admin.delete(path.name) }),
     add: ({ path, body }) => admin.add(path.name, body).then(() => ({})),

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
-import { api } from '../../api/index.ts'
+import { api, type InputOf } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
+import { rewindText } from '../../api/rewind-text.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal, callAdmin } from '../support/admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
@@ -105,35 +106,21 @@ function rewindCommand(io: Io): Command {
     .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, { to, ...flags }: AdminFlags & { readonly to: string }) => {
       const client = await AdminClient.of(flags, io.env)
-      const {
-        node,
-        offset: before,
-        lagMessages: unsent,
-        partitions,
-      } = await client.call(api.outputs.show, { name, node: flags.node })
-      if (partitions !== undefined) {
-        const effect = 'Unsent messages before that are skipped, and later ones are sent again.'
-        await confirm(
-          io,
-          `Move ${plural(partitions.length, 'partition')} of the output ${name} to ${to}? ${effect}`,
-          flags.yes,
-        )
-        const { lagMessages, skippedUnsent = 0 } = await client.call(api.outputs.rewind, { name, node: flags.node, to })
+      const { node, offset: before, partitions } = await client.call(api.outputs.show, { name, node: flags.node })
+      const request = { name, node: partitions === undefined ? node : flags.node, to }
+      const effect = await effectOf(client, request)
+      const moved =
+        partitions === undefined
+          ? `the output ${name} from offset ${before}`
+          : `${plural(partitions.length, 'partition')} of the output ${name}`
+      await confirm(io, `Move ${moved} to ${to}? ${effect}`, flags.yes)
+      const { offset, lagMessages, skippedUnsent = 0 } = await client.call(api.outputs.rewind, request)
+      if (flags.yes) note(io, effect)
+      if (partitions !== undefined)
         return note(
           io,
           `output ${name} has skipped ${plural(skippedUnsent, 'unsent message')}, and has a lag of ${lagMessages}`,
         )
-      }
-      if (!flags.yes) {
-        const [next] = (await client.call(api.outputs.preview, { name, node, from: to, limit: 1 })).messages
-        const skips = Math.min(unsent, (next?.offset ?? Infinity) - before)
-        const effect =
-          skips > 0
-            ? `This skips ${plural(skips, 'unsent message')}, which the target never gets.`
-            : 'The target gets earlier messages a second time.'
-        await confirm(io, `Move the output ${name} from offset ${before} to ${to}? ${effect}`)
-      }
-      const { offset, lagMessages, skippedUnsent } = await client.call(api.outputs.rewind, { name, node, to })
       note(io, `output ${name} continues at offset ${offset}, with a lag of ${plural(lagMessages, 'message')}`)
       if (skippedUnsent)
         note(
@@ -141,6 +128,16 @@ function rewindCommand(io: Io): Command {
           `warning: skipped ${plural(skippedUnsent, 'unsent message')}; --to ${before} sends those that are still stored`,
         )
     })
+}
+
+async function effectOf(client: AdminClient, request: InputOf<typeof api.outputs.rewindEffect>): Promise<string> {
+  try {
+    return rewindText(await client.call(api.outputs.rewindEffect, request), plural)
+  } catch (error) {
+    // A node of an earlier release lacks the route. The rewind itself reports any other refusal.
+    if (!(error instanceof AdminRefusal) || error.error === 'malformed') throw error
+    return 'Unsent messages before that are skipped, and later ones are sent again.'
+  }
 }
 
 /** The scope `operate` may not ask, and may still delete a buffer. */

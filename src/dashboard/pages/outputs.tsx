@@ -1,6 +1,8 @@
 import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
+import { rewindText } from '../../api/rewind-text.ts'
 import { call } from '../api.ts'
 import { Action, AdminLink } from '../components/action.tsx'
 import { AddMessage, positions } from '../components/destination-actions.tsx'
@@ -13,7 +15,7 @@ import { bytes, duration, many, visible, withLocalZone, words, filtersText } fro
 import { useScope } from '../login.tsx'
 import { NewFields } from '../outputs/new-fields.tsx'
 import { LatestRows } from '../outputs/rows.tsx'
-import { useAnswer } from '../polling.ts'
+import { useAnswer, useDebounced } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 
 const columns: Column<OutputSummary>[] = [
@@ -155,9 +157,20 @@ function Controls({ name, state, stream, isStored }: OutputSummary): VNode {
         question={`Where should ${name} continue? Earlier messages are sent again, and skipped ones never. ${positions}`}
         run={rewind}
       >
-        <Field label="Position" name="to" required />
+        <RewindPosition name={name} />
       </Action>
       {isStored && <RemoveStored name={name} />}
+    </>
+  )
+}
+
+function RewindPosition({ name }: { name: string }): VNode {
+  const [to, setTo] = useState('')
+  const { data, isPending } = useDebounced(api.outputs.rewindEffect, to ? { name, to: withLocalZone(to) } : undefined)
+  return (
+    <>
+      <Field label="Position" name="to" required onInput={({ currentTarget }) => setTo(currentTarget.value.trim())} />
+      <div aria-live="polite">{data && !isPending && <p class="notice warn">{rewindText(data, many)}</p>}</div>
     </>
   )
 }

@@ -185,6 +185,11 @@ export class StoredSource implements OutputSource, PositionHolder {
     return Math.min(offsetOf(this.#stream, start), this.end)
   }
 
+  /** The number of stored messages from an offset on. */
+  messagesFrom(offset: number): number {
+    return this.#log.sizeFrom(offset).messages
+  }
+
   /** Differs between two messages with one offset, of which one has entered after the restore of a backup. */
   runOf(offset: number): string | undefined {
     return this.hosted.state.runs?.findLast(({ first }) => first <= offset)?.id
