@@ -40,7 +40,7 @@ test('the command line lists new fields, and adds their columns after showing th
     err: expect.stringContaining(statement) as string,
   })
   expect((await addColumn('voc', '--yes')).err).toContain('choose from co2, door_open')
-  expect(await table()).toBe('temp double precision')
+  expect(await table()).toBe('temp double precision, godwit_extra jsonb')
 
   expect(await addColumn('payload.co2', '--yes')).toMatchObject({
     code: 0,
@@ -59,7 +59,7 @@ test('the command line lists new fields, and adds their columns after showing th
     code: 0,
     err: expect.stringContaining('add column if not exists "device"') as string,
   })
-  expect(await table()).toBe('temp double precision, co2 double precision, device text')
+  expect(await table()).toBe('temp double precision, godwit_extra jsonb, co2 double precision, device text')
 
   await eventually(() => show('fixed')).toContain('payload.door.open')
   const advice = await show('fixed')

@@ -245,7 +245,7 @@ test('a user without rights is told the statements that make the output work', a
   const columns = { time: 'time', device: 'levels[1]', temperature: 'payload.temp' }
   const readings = new Writer(own, 'readings', { password: 'secret', columns })
   expect(await follow(readings)).toBe(
-    'create table "readings" ("time" timestamptz, "device" text, "temperature" jsonb)',
+    'create table "readings" ("time" timestamptz, "device" text, "temperature" jsonb, "godwit_extra" jsonb); create index on "readings" ("time")',
   )
   expect(await (await readings.opened()).send('{"temp":1}')).toEqual(
     failed('blocked', 'grant insert on public.readings to app'),

@@ -5,6 +5,7 @@ import { localCalls } from '../../src/admin/http/requests.ts'
 import { api } from '../../src/api/index.ts'
 import { definitionOf, proposedDraft, typesOf } from '../../src/dashboard/outputs/draft.ts'
 import { absentMessages } from '../../src/expressions/fields.ts'
+import { columnName } from '../../src/outputs/proposal/columns.ts'
 import { encoded } from '../formats/sparkplug-payloads.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { eventually, outputNode } from '../support/stored-outputs.ts'
@@ -77,7 +78,7 @@ test('the form, the command and the message propose the same table, whose output
     const definition = definitionOf(draft)
     const given = typesOf(draft)
     const { statement = '' } = await stored.checkTable(name, definition, { types: given })
-    expect(statement).toContain(`${types})`)
+    expect(statement).toContain(`${types}, "godwit_extra" jsonb); create index on "${name}" ("time")`)
 
     // The command has no types, and neither has an output whose table is missing.
     await stored.create(`${name}_blocked`, { ...definition, table: name })
@@ -114,7 +115,8 @@ test('without a message, the schema gives the types, also in the statement that 
   const columns = { at: 'payload.at', lat: 'payload.?place["lat"]', half: 'payload.count / 2', other: 'payload.x' }
   const definition = { connector: 'db', filter: 'proto/+', columns }
   expect(await stored.checkTable('out', definition)).toMatchObject({
-    statement: 'create table "out" ("at" timestamptz, "lat" double precision, "half" numeric, "other" jsonb)',
+    statement:
+      'create table "out" ("at" timestamptz, "lat" double precision, "half" numeric, "other" jsonb, "godwit_extra" jsonb); create index on "out" ("at")',
     untyped: ['other'],
   })
   await query('create table out (at timestamptz, half numeric, other jsonb)')
@@ -122,4 +124,61 @@ test('without a message, the schema gives the types, also in the statement that 
   await eventually(async () => JSON.stringify(await outputs.get('out'))).toContain(
     'add column if not exists "lat" double precision'.replaceAll('"', '\\"'),
   )
+})
+
+test('no proposed name is a word that PostgreSQL reserves', async () => {
+  const { query } = await startPostgres()
+  const words = (await query("select word from pg_get_keywords() where catcode in ('R', 'T')")).map(({ word }) =>
+    String(word),
+  )
+  expect(words).toContain('current_time')
+  // PostgreSQL reserves system_user since version 16.
+  expect([...words, 'system_user'].filter((word) => columnName(word) !== `${word}_value`)).toEqual([])
+})
+
+test('the extra column gets the other fields, also those that the database would refuse', async () => {
+  const { url, query } = await startPostgres()
+  await query("create database latin encoding 'LATIN1' locale 'C' template template0")
+  const latin = url.replace(/(:\d+)\/\w*/, '$1/latin')
+  const { stored, outputs, publish, node } = await outputNode({ connectors: { db: { to: url }, latin: { to: latin } } })
+  const columns = { time: 'time', n: 'double(payload.n)', temp: 'payload.temp.orValue(null)' }
+  const definition = { connector: 'db', filter: 't', columns }
+  const definitions = {
+    plain: definition,
+    latest: { ...definition, onConflict: 'update' },
+    latin: { ...definition, connector: 'latin' },
+  } as const
+  for (const [name, one] of Object.entries(definitions)) {
+    await stored.createTable(name, one, { types: { temp: 'real' }, key: name === 'latest' ? ['n'] : [] })
+    await stored.create(name, one)
+  }
+  await query('create table earlier (time timestamptz, n real, temp real, extra jsonb, godwit_extra text)')
+  await stored.create('earlier', definition)
+
+  publish('t', '{"n":1,"temp":20}')
+  publish('t', '{"n":2,"temperature":21,"unit":"温"}')
+  publish('t', '{"n":3,"temp":"warm","other":1}')
+  publish('t', String.raw`{"n":4,"temp":22,"a\u0000":"\ud800","b":"\\u0000","c":1e999999}`)
+  for (const name of [...Object.keys(definitions), 'earlier'])
+    await eventually(() => outputs.get(name)).toMatchObject({ sent: 3, deadLetters: 1 })
+  for (const name of ['plain', 'latest'])
+    expect(await query(`select temp, godwit_extra as extra from ${name} order by n`)).toEqual([
+      { temp: 20, extra: null },
+      { temp: null, extra: { temperature: 21, unit: '温' } },
+      { temp: 22, extra: { 'a\\u0000': '\\ud800', b: '\\u0000', c: null } },
+    ])
+  expect(await query('select from earlier where extra is null and godwit_extra is null')).toHaveLength(3)
+  expect(await query(`select from pg_indexes where tablename = 'plain' and indexdef like '%("time")'`)).toHaveLength(1)
+  const effect = await localCalls(() => node.api)(api.outputs.rewindEffect, { name: 'plain', to: '1' })
+  expect(effect).toEqual({ kind: 'postgres', repeatedMessages: 3, repeatedRows: 3, skippedUnsent: 0 })
+
+  // The column can be dropped and added while the output runs.
+  await query('alter table plain drop godwit_extra')
+  publish('t', '{"n":5,"co2":1}')
+  await eventually(() => outputs.resume('plain')).toMatchObject({ sent: 4, deadLetters: 1 })
+  await query('alter table plain add godwit_extra jsonb')
+  await outputs.pause('plain')
+  await outputs.resume('plain')
+  publish('t', '{"n":6,"co2":2}')
+  await eventually(() => query('select godwit_extra from plain where n = 6')).toEqual([{ godwit_extra: { co2: 2 } }])
 })

@@ -23,7 +23,10 @@ test('a table is checked, created and filled, also by a second output of the sam
   await expect(stored.create('out', { ...definition, table: 'godwit_positions' })).rejects.toThrow('reserved')
   expect(await stored.createTable('out', definition, { types: { [column]: 'integer' } })).toEqual({
     exists: true,
-    columns: [{ name: column, type: 'integer' }],
+    columns: [
+      { name: column, type: 'integer' },
+      { name: 'godwit_extra', type: 'jsonb' },
+    ],
   })
   expect((await stored.checkTable('out', { ...definition, columns: { b: '1' } })).problem).toContain('no column b')
   await query(`create user reader password 'password'`)
@@ -34,7 +37,7 @@ test('a table is checked, created and filled, also by a second output of the sam
     await eventually(() => outputs.get('out')).toMatchObject({ sent: 1, dropped: 0, warning: undefined })
     await stored.remove('out')
   }
-  expect(await query('select * from "x; y" order by 1')).toEqual([{ [column]: 1 }, { [column]: 2 }])
+  expect(await query('select * from "x; y" order by 1')).toMatchObject([{ [column]: 1 }, { [column]: 2 }])
 
   const other = new pg.Client(url).on('error', () => {})
   await other.connect()

@@ -75,8 +75,14 @@ test('a table follows two updates of the firmware, and a dead letter is replayed
     { temp: 22.5, co2: null },
     { temp: 23.5, co2: 415.5 },
   ])
+  await stored('godwit_extra').toEqual([null, { co2: 412.5 }, null].map((extra) => ({ godwit_extra: extra })))
   await ui.follow('Outputs')
   await ui.inspect('changing-repaired', /room_air .* 0 letters/)
+
+  await ui.follow('room_air')
+  await press(main, 'Rewind')
+  await page.locator('dialog').getByLabel('Position').fill('earliest')
+  await shows(page.locator('dialog'), 'This inserts up to 4 rows again')
 })
 
 test('the form takes types and previews from the waiting messages and the dead letters of its output', async () => {
@@ -106,7 +112,13 @@ test('the form takes types and previews from the waiting messages and the dead l
   const types = await query(
     "select data_type from information_schema.columns where table_name = 'air' order by ordinal_position",
   )
-  expect(types.flatMap(Object.values)).toEqual(['timestamp with time zone', 'double precision', 'boolean', 'numeric'])
+  expect(types.flatMap(Object.values)).toEqual([
+    'timestamp with time zone',
+    'double precision',
+    'boolean',
+    'numeric',
+    'jsonb',
+  ])
 
   // The dead letter is older than all messages that the form gets from the buffer.
   await sensor.publishAsync('room/2', '{"temp":{"celsius":77.25}}', { qos: 1 })

@@ -49,7 +49,7 @@ outputs: { fixed: { to: '${url}', filter: 'plant/+', node: c, columns: { temp: p
   await expect
     .poll(() => query('select * from readings order by device'), { timeout: 90_000 })
     .toEqual([
-      { temp: 21.5, co2_ppm: 412, device: '7' },
-      { temp: 21.5, co2_ppm: null, device: null },
+      { temp: 21.5, co2_ppm: 412, device: '7', godwit_extra: { '<b>door</b>': true } },
+      { temp: 21.5, co2_ppm: null, device: null, godwit_extra: { '<b>door</b>': true, co2: 412 } },
     ])
 })

@@ -3,6 +3,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 import { api } from '../../api/index.ts'
 import type { OutputSummary } from '../../api/outputs.ts'
 import type { ConnectorSummary, StoredDefinition, StoredOutput } from '../../api/stored-outputs.ts'
+import { extraColumn } from '../../outputs/proposal/names.ts'
 import { call } from '../api.ts'
 import { Card, Empty, Loaded, Problem } from '../components/display.tsx'
 import { Field, Form, Select, singleFilter, TextArea, type Values } from '../components/form.tsx'
@@ -193,6 +194,9 @@ export function Editor({ draft, onChange, sampled, stored, removed }: EditorProp
                 : `The table lacks ${many(missingColumns.length, 'column')}.`}{' '}
               Saving runs this statement:
               <code class="lines">{visible(table.data.statement, 20_000)}</code>
+              {isMissing &&
+                table.data.statement.includes(`"${extraColumn}" jsonb`) &&
+                `The column ${extraColumn} gets the fields that no other column takes.`}
             </p>
           )}
           {untyped.length > 0 && (

@@ -33,7 +33,7 @@ export function NewFields({ name, isStored, fields }: NewFieldsProps): VNode {
   return (
     <Card title="New fields">
       <p class="hint">
-        These fields arrive, but are not stored.
+        These fields arrive, but have no column of their own.
         {!isStored && (
           <>
             {' '}

@@ -1,16 +1,16 @@
 import { isMap } from '../../expressions/cel/types.ts'
-import { variables } from '../../expressions/cel/variables.ts'
 import { isLarge } from '../../expressions/each.ts'
 import type { Value } from '../../expressions/expression.ts'
 import { keysIn, memberOf } from '../../expressions/large-object.ts'
 import { atOnce } from '../../expressions/pausable.ts'
 import { copyOfText } from '../../expressions/payload-text.ts'
-import { type OutputRecord, RecordError } from '../../expressions/record.ts'
+import type { OutputRecord } from '../../expressions/record.ts'
 import type { SchemaField } from '../../formats/protobuf/outline.ts'
 import type { Clock } from '../../host.ts'
 import { maxNewFields, type NewField } from '../new-fields.ts'
 import { proposeColumn } from '../proposal/columns.ts'
 import { type FieldPath, fieldText } from '../proposal/paths.ts'
+import { payloadValue } from './extra-column.ts'
 import { MessageSampler } from './message-sampler.ts'
 import { isStored, type StoredFields, storedFields, type StoredPart } from './stored-fields.ts'
 
@@ -97,7 +97,8 @@ export class FieldWatcher {
     if (record.element) this.#visit(record, 'item', [], record.element.item, item)
     // A large payload that no expression has parsed would have to be parsed without a pause.
     if (!withPayload || payload === 'whole' || (payload.size === 0 && isLarge(record))) return
-    this.#visit(record, 'payload', [], payloadValue(record), payload)
+    const value = atOnce(() => payloadValue(record))
+    this.#visit(record, 'payload', [], value, payload)
   }
 
   #visit(record: OutputRecord, root: FieldPath['root'], path: string[], value: Value, stored?: StoredPart): void {
@@ -134,16 +135,6 @@ export class FieldWatcher {
     this.#sweptMs = this.#clock.now()
     const limitMs = this.#fields.size >= maxNewFields ? forgetMs.whenFull : forgetMs.usually
     for (const [id, { seenMs }] of this.#fields) if (this.#sweptMs - seenMs > limitMs) this.#fields.delete(id)
-  }
-}
-
-/** Null: it cannot be read. */
-function payloadValue(record: OutputRecord): Value {
-  try {
-    return atOnce(() => variables.get('payload')?.read(record)) ?? null
-  } catch (error) {
-    if (error instanceof RecordError) return null
-    throw error
   }
 }
 

@@ -41,9 +41,9 @@ async function isForAll(target: PartitionTarget, error: pg.DatabaseError, messag
   if (table.types.some(({ kind }, at) => isOwn[at]! && kind !== 'time')) return false
   // The time in a payload may be wrong, so the time of the arrival is tried in its place.
   const arrival = { ms: arrivalsMs.get(message.offset)!, nanos: 0 }
-  const rows = message.rows.map((row) => row.slice(0, isOwn.length))
+  const rows = message.rows.map((row) => row.slice(0, table.columns.length))
   const timely = rows.map((row) =>
-    shape.columns.map(({ expression }, at) => (isOwn[at]! ? localTimeOf(arrival, expression?.timezone) : row[at]!)),
+    row.map((cell, at) => (isOwn[at] ? localTimeOf(arrival, shape.columns[at]!.expression?.timezone) : cell)),
   )
   const refusal = await refusalOf(target, timely)
   if (refusal !== undefined && lacksPartition(refusal) && refusal.table === error.table) return true

@@ -6,6 +6,7 @@ import { PostgresPrimary } from '../../platform/postgres/primary.ts'
 import { type TableReport, type TableRequest, TableRequestError } from './table-setup.ts'
 import { planAddition } from './add-columns.ts'
 import type { ColumnDefinition } from './alter-table.ts'
+import { creationStatement } from './create-table.ts'
 import { defaultKey } from './default-table.ts'
 import { reasonOf, TableSetupError } from './failures.ts'
 import { checkSchemaUse, ownerProblem, throwIfDenied } from './rights.ts'
@@ -32,7 +33,7 @@ export async function setUpTable(
 ): Promise<TableReport> {
   const shape = rowShapeOf(settings)
   const name = settings.table.map(pg.escapeIdentifier).join('.')
-  const statement = `create table ${name} (${partsOf(settings, shape, request).join(', ')})`
+  const statement = creationStatement(name, shape, definitionsOf(shape, request), keyOf(settings, shape, request))
   const use = tableUseOf(settings)
   const work = async (client: pg.Client): Promise<TableReport> => {
     const read = async () => (await client.query<TableReport['columns'][number]>(selectColumns, [name])).rows
@@ -96,17 +97,15 @@ function definitionsOf(shape: RowShape, { types = {} }: TableRequest): ColumnDef
   return shape.columns.map(({ name, definition }) => ({ name, definition: given.get(name) ?? definition }))
 }
 
-function partsOf(settings: PostgresSinkSettings, shape: RowShape, request: TableRequest): string[] {
+/** The columns of the primary key, as SQL. @throws TableRequestError */
+function keyOf(settings: PostgresSinkSettings, shape: RowShape, request: TableRequest): string[] {
   const { types = {}, key = [] } = request
   for (const [field, names] of Object.entries({ types: Object.keys(types), key })) {
     const unknown = names.find((name) => !shape.columns.some((column) => column.name === name))
     if (unknown !== undefined) throw new TableRequestError(`${field}: ${JSON.stringify(unknown)} is not in columns`)
   }
-  const parts = definitionsOf(shape, request).map(
-    ({ name, definition }) => `${pg.escapeIdentifier(name)} ${definition}`,
-  )
-  const primaryKey = key.map(pg.escapeIdentifier).join(', ') || (settings.updatesConflicts && defaultKey(shape))
-  return primaryKey ? [...parts, `primary key (${primaryKey})`] : parts
+  const fallback = settings.updatesConflicts ? defaultKey(shape) : undefined
+  return key.length === 0 && fallback !== undefined ? [fallback] : key.map(pg.escapeIdentifier)
 }
 
 async function problemOf(

@@ -13,6 +13,7 @@ import { type Batch, type OpenResult, type Position, type PositionQuery, type Se
 import type { ProposedTypes } from '../proposal/types.ts'
 import type { NewField } from '../new-fields.ts'
 import { elementShape } from './default-table.ts'
+import { extraCell } from './extra-column.ts'
 import { failureOf, isCausedByContent, isTooSlow, mayBeOfRow, reasonOf, summaryOf } from './failures.ts'
 import { FieldWatcher } from './field-watcher.ts'
 import { begin, insertRows } from './insert.ts'
@@ -25,7 +26,7 @@ import { lackingPartition } from './partitions.ts'
 import { canConflict, prepareTable, type TargetTable } from './table.ts'
 import { isOfContent, type MessageRows, RowTrial } from './trial.ts'
 import { inUpsertOrder, upsertRow } from './upsert.ts'
-import { type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
+import { type Cell, type ColumnType, defaultShape, type RowShape, shapeOf } from './values.ts'
 
 export interface PostgresSinkSettings extends PostgresAccess {
   /** The name of the output. */
@@ -194,17 +195,22 @@ export class PostgresSink implements Sink {
     const rows = new CopyRows()
     const batch: BatchRows = { rows, offsets: [], counts: [], arrivalsMs: [], sample: undefined }
     const isPartitioned = this.#buffer?.isPartitioned() === true
+    const stored = table?.hasExtra ? shape.stored : undefined
     let keptCharacters = 0
+    let extra: Cell = null
     const addRow = (line: string): void => rows.add(line)
     const conversion: ElementConversion<string> = {
       skipsDeletions: true,
       each,
       part(record) {
-        const row = shape.row(record, types)
+        const cells = shape.row(record, types)
+        // A conversion that has paused gets the same cells again, so they must not change.
+        const row = table && stored ? [...cells, (extra = extraCell(record, stored, table.isUnicode))] : cells
         if (table) watcher?.observe(record, table.name)
         return copyLine(table?.key ? upsertRow(row, record, table, table.key, isPartitioned) : row)
       },
-      sizeOf: (line) => line.length,
+      // The extra column has its own limits, and must not make a message too large.
+      sizeOf: (line) => line.length - (extra === null ? 0 : copyLine([extra]).length),
       keep(parts, record) {
         const { offset } = record
         const lines = inUpsertOrder(parts, record, table?.key)
@@ -410,7 +416,7 @@ export class PostgresSink implements Sink {
 }
 
 export function rowShapeOf({ columns, each }: PostgresSinkSettings): RowShape {
-  return columns ? shapeOf(columns) : each ? elementShape : defaultShape
+  return columns ? shapeOf(columns, each?.source) : each ? elementShape : defaultShape
 }
 
 export function tableUseOf(settings: PostgresSinkSettings, table?: TargetTable): TableUse {

@@ -1,8 +1,10 @@
 // Finds the table of an output in the catalog, and creates what may be created.
 
 import pg from 'pg'
+import { extraColumn } from '../proposal/names.ts'
 import type { ProposedTypes } from '../proposal/types.ts'
 import { addColumnsStatement, type ColumnDefinition } from './alter-table.ts'
+import { creationStatement } from './create-table.ts'
 import { defaultKey } from './default-table.ts'
 import { CreationDeniedError, TableSetupError } from './failures.ts'
 import { createPositions, positionsName } from './positions.ts'
@@ -15,8 +17,11 @@ export interface TargetTable {
   /** With quotes also where SQL needs none, because PL/pgSQL reserves more words. */
   readonly quotedName: string
   readonly positions: string
-  /** In the order of the shape. */
+  /** In the order of the shape, followed by the extra column with `hasExtra`. */
   readonly columns: readonly string[]
+  readonly hasExtra: boolean
+  /** The database has the encoding UTF8. */
+  readonly isUnicode: boolean
   readonly types: readonly ColumnType[]
   /** For each column: the name of its type, if that is composite. */
   readonly composites: readonly (string | null)[]
@@ -37,7 +42,10 @@ interface CatalogColumn extends ColumnType {
   readonly isRequired: boolean
   readonly composite: string | null
   readonly intervalModifier: number | null
+  readonly mayInsert: boolean
+  readonly mayUpdate: boolean
   // The same in all rows.
+  readonly isUnicode: boolean
   readonly path: string[]
   readonly allowsPlpgsql: boolean
   readonly hasAfterInsert: boolean
@@ -55,6 +63,9 @@ const catalogColumns = `
   select format('%I.%I', nspname, relname) as name, quote_ident(nspname) as schema, attname as column,
     array[nspname, relname]::text[] as path, format_type(atttypid, atttypmod) as "typeName",
     exists (select from pg_language l where lanname = 'plpgsql' and has_language_privilege(l.oid, 'usage')) as "allowsPlpgsql",
+    current_setting('server_encoding') = 'UTF8' as "isUnicode",
+    has_column_privilege(c.oid, attnum, 'insert') as "mayInsert",
+    has_column_privilege(c.oid, attnum, 'update') and has_column_privilege(c.oid, attnum, 'select') as "mayUpdate",
     case when e.oid = 'interval'::regtype then nullif(base.modifier, -1) end as "intervalModifier",
     relkind <> 'v' and not relhasrules and not row_security_active(c.oid) as "takesCopy",
     exists (select from pg_class where relnamespace = n.oid and relname = '${positionsName}') as "hasPositions",
@@ -113,16 +124,16 @@ export async function prepareTable(
   const types = missing.length > 0 ? await proposeTypes?.() : undefined
   const proposed = missing.map(({ name, definition }) => ({ name, definition: types?.get(name) ?? definition }))
   if (found.length === 0) {
-    const columns = proposed.map(({ name, definition }) => `${pg.escapeIdentifier(name)} ${definition}`)
     const key = defaultKey(shape)
-    if (needsKey || (onConflict === 'skip' && key === undefined)) columns.push(`primary key (${key ?? '…'})`)
-    const statement = `create table ${written} (${columns.join(', ')})`
+    const hasKey = needsKey || (onConflict === 'skip' && key === undefined)
+    const statement = creationStatement(written, shape, proposed, hasKey ? [key ?? '…'] : [])
     if (key === undefined)
       throw new TableSetupError(`the table ${written} does not exist. Create it, with the types you need: ${statement}`)
     await create(client, written, statement, needsKey ? 'select, insert, update' : 'insert')
     found = await inspect()
   }
-  const table = tableOf(found, shape, defaultKey(shape) === undefined ? proposed : [])
+  const extra = shape.stored && extraOf(found, needsKey)
+  const table = tableOf(found, shape, defaultKey(shape) === undefined ? proposed : [], extra)
   if (!found[0]!.hasPositions)
     await create(client, table.positions, createPositions(table.positions), 'select, insert, update')
   return needsKey ? { ...table, key: await findKey(client, table, shape) } : table
@@ -162,13 +173,20 @@ function columnOf(found: readonly CatalogColumn[], name: string): CatalogColumn 
   return found.find(({ column }) => column === name) ?? found.find(({ column }) => column === name.toLowerCase())
 }
 
+/** Rights that were granted for the other columns must remain sufficient. */
+function extraOf(found: readonly CatalogColumn[], updates: boolean): CatalogColumn | undefined {
+  const extra = found.find(({ column, typeName }) => column === extraColumn && typeName === 'jsonb')
+  return extra?.mayInsert && (!updates || extra.mayUpdate) ? extra : undefined
+}
+
 /** @param missing the columns for which the error has an `alter table` */
 function tableOf(
   found: readonly CatalogColumn[],
   shape: RowShape,
   missing: readonly ColumnDefinition[] = [],
+  extra?: CatalogColumn,
 ): TargetTable {
-  const { name, path, schema, takesCopy, hasAfterInsert, allowsPlpgsql } = found[0]!
+  const { name, path, schema, takesCopy, hasAfterInsert, allowsPlpgsql, isUnicode } = found[0]!
   const filled = shape.columns.map(({ name: wanted }) => {
     const column = columnOf(found, wanted)
     if (column) return column
@@ -178,6 +196,7 @@ function tableOf(
       missing.length === 0 ? problem : `${problem}. Only its owner may add it: ${addColumnsStatement(name, missing)}`,
     )
   })
+  if (extra) filled.push(extra)
   const unfilled = found.find((column) => column.isRequired && !filled.includes(column))
   if (unfilled)
     throw new TableSetupError(`the column ${unfilled.column} of ${name} needs a value: add it to columns, or a default`)
@@ -186,6 +205,8 @@ function tableOf(
     quotedName: path.map(pg.escapeIdentifier).join('.'),
     positions: `${schema}.${positionsName}`,
     columns: filled.map(({ column }) => pg.escapeIdentifier(column)),
+    hasExtra: extra !== undefined,
+    isUnicode,
     types: filled.map(({ typeName, kind, isArray, timeFields, isMonthFirst }) => ({
       typeName,
       kind,

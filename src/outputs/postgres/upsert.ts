@@ -48,7 +48,7 @@ export async function findKey(client: pg.Client, table: TargetTable, shape: RowS
     )
   const columns = placesOf(key)
   const others = [...table.columns.keys()].filter((at) => !columns.includes(at) && !table.types[at]!.isArray)
-  const arrival = others.find((at) => shape.columns[at]!.isArrivalTime)
+  const arrival = others.find((at) => shape.columns[at]?.isArrivalTime)
   const times = others.filter((at) => table.types[at]!.kind === 'time')
   const column = arrival ?? (times.length === 1 ? times[0] : undefined)
   const age = column === undefined ? undefined : { column, isArrivalTime: column === arrival }

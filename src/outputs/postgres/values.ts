@@ -12,8 +12,10 @@ import { addWork, encodeText, joinList, kept, mapList, once } from '../../expres
 import { isNanText, Payload, type PayloadJson, payloadOf } from '../../expressions/payload.ts'
 import { type OutputRecord, RecordError } from '../../expressions/record.ts'
 import { instantOf } from '../../expressions/time-value.ts'
+import { extraColumn } from '../proposal/names.ts'
 import { fixedType } from '../proposal/types.ts'
 import { quoted } from './array-literal.ts'
+import { type StoredFields, storedFields } from './stored-fields.ts'
 
 /** `zoned`: other types whose texts have times with a zone, such as `timetz`. `unknown`: in a preview without the table. */
 type ColumnKind = 'json' | 'jsonb' | 'integer' | 'number' | 'bytes' | 'time' | 'zoned' | 'text' | 'other' | 'unknown'
@@ -42,6 +44,8 @@ export interface RowShape {
     readonly isArrivalTime: boolean
     readonly expression?: Expression
   }[]
+  /** The fields that the columns take. Undefined: the output needs no extra column, or fills a column of that name itself. */
+  readonly stored?: StoredFields | undefined
   /** @param types one for each column @throws RecordError */
   row(record: OutputRecord, types: readonly ColumnType[]): Cell[]
 }
@@ -80,15 +84,22 @@ export function defaultRow({ message, atMs }: OutputRecord, payload: Payload, by
   ]
 }
 
-export function shapeOf(expressions: ReadonlyMap<string, Expression>): RowShape {
+/** @param each the expression whose elements become rows */
+export function shapeOf(expressions: ReadonlyMap<string, Expression>, each?: string): RowShape {
   const columns = [...expressions].map(([name, expression]) => {
     const source = expression.source.trim()
     const isArrivalTime = source === 'time'
     const definition = fixedType(expression) ?? 'jsonb'
     return { name, expression, definition, isArrivalTime, isPayload: source === 'payload' }
   })
+  const stored = storedFields(
+    columns.map(({ expression }) => expression.source),
+    each,
+  )
+  const takesAll = stored.payload === 'whole' && (each === undefined || stored.item === 'whole')
   return {
     columns,
+    stored: takesAll || columns.some(({ name }) => name.toLowerCase() === extraColumn) ? undefined : stored,
     row: (record, types) =>
       mapList(columns, ({ name, expression, isPayload }, at) => {
         const type = types[at]!

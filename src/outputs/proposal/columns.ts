@@ -6,6 +6,7 @@ import { keysIn, memberOf } from '../../expressions/large-object.ts'
 import { isNanText } from '../../expressions/payload.ts'
 import type { SchemaField } from '../../formats/protobuf/outline.ts'
 import type { columnTypes } from '../postgres/table-setup.ts'
+import { reservedNames } from './names.ts'
 import { expressionOf, type FieldPath } from './paths.ts'
 import { isUnixTime } from './unix-times.ts'
 
@@ -106,16 +107,10 @@ export function proposeType({ path, values: all, kind }: Omit<SeenField, 'root'>
   return mustBeExact ? 'numeric' : 'double precision'
 }
 
-/** Likely names of fields that a query would have to quote. */
-const sqlWords =
-  /^(all|check|column|default|desc|end|false|from|group|in|left|limit|null|offset|on|order|right|table|to|true|user|when|where|window)$/
-/** Every table has these already. */
-const systemColumns = /^([cx]m(in|ax)|ctid|tableoid)$/
-
 /** A name that SQL needs no quotes for. */
 export function columnName(text: string): string {
   const name = wordsOf(text).join('_').replace(/^\d/, '_$&') || 'value'
-  if (sqlWords.test(name) || systemColumns.test(name)) return `${name}_value`
+  if (reservedNames.has(name)) return `${name}_value`
   return name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(maxNameBytes)).read)
 }
 
