@@ -1,5 +1,8 @@
 // The dashboard shows the same statement that the broker runs, so this file imports nothing.
 
+/** If a table has this column with the type `jsonb`, it gets the fields that no other column takes. */
+export const extraColumn = 'godwit_extra'
+
 export interface ColumnDefinition {
   readonly name: string
   /** The type, as SQL. */

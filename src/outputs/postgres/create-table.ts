@@ -1,6 +1,5 @@
 import pg from 'pg'
-import { extraColumn } from '../proposal/names.ts'
-import type { ColumnDefinition } from './alter-table.ts'
+import { type ColumnDefinition, extraColumn } from './alter-table.ts'
 import type { RowShape } from './values.ts'
 
 /**

@@ -1,9 +1,8 @@
 // Finds the table of an output in the catalog, and creates what may be created.
 
 import pg from 'pg'
-import { extraColumn } from '../proposal/names.ts'
 import type { ProposedTypes } from '../proposal/types.ts'
-import { addColumnsStatement, type ColumnDefinition } from './alter-table.ts'
+import { addColumnsStatement, type ColumnDefinition, extraColumn } from './alter-table.ts'
 import { creationStatement } from './create-table.ts'
 import { defaultKey } from './default-table.ts'
 import { CreationDeniedError, TableSetupError } from './failures.ts'

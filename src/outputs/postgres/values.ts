@@ -12,8 +12,8 @@ import { addWork, encodeText, joinList, kept, mapList, once } from '../../expres
 import { isNanText, Payload, type PayloadJson, payloadOf } from '../../expressions/payload.ts'
 import { type OutputRecord, RecordError } from '../../expressions/record.ts'
 import { instantOf } from '../../expressions/time-value.ts'
-import { extraColumn } from '../proposal/names.ts'
 import { fixedType } from '../proposal/types.ts'
+import { extraColumn } from './alter-table.ts'
 import { quoted } from './array-literal.ts'
 import { type StoredFields, storedFields } from './stored-fields.ts'
 

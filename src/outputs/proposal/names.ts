@@ -1,7 +1,6 @@
 // The names that a proposed column or table cannot have.
 
-/** If a table has this column with the type `jsonb`, it gets the fields that no other column takes. */
-export const extraColumn = 'godwit_extra'
+import { extraColumn } from '../postgres/alter-table.ts'
 
 /** The categories R and T of `pg_get_keywords()`, up to PostgreSQL 18. Without quotes, SQL refuses them or calls a function. */
 const reservedWords = `all analyse analyze and any array as asc asymmetric authorization binary both case cast check collate
