@@ -275,6 +275,15 @@ groups:
             godwit status names the node. Start or replace it. To continue without it, wait until godwit cluster status
             shows it as left, and then run godwit cluster evict NODE.
 
+      - alert: GodwitUsersMissing
+        expr: godwit_alarms{kind="users-missing"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Users have disappeared from a file of {{ $labels.instance }}, and will be deleted after a week'
+          description: >-
+            godwit status names the file. Put the right file back, and reload. If the users were removed on purpose,
+            run godwit users rm --missing.
+
       - alert: GodwitSettingsDiffer
         expr: godwit_alarms{kind="settings-differ"} > 0
         for: 10m

@@ -27,6 +27,7 @@ export const alarmKinds = {
   limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or refuses requests' },
   'replica-slow': { severity: 'warning', summary: 'the database of the replica answers slowly' },
   'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
+  'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {
     severity: 'warning',
     summary: 'nodes differ in their settings, or announce the same Kafka address',

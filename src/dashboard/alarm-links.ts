@@ -77,6 +77,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   ],
   'replica-slow': toOwnNode,
   'stand-in': ({ names }) => [node(names?.node)],
+  'users-missing': toReload,
   'settings-differ': toReload,
   'clocks-differ': ({ names }) => [node(names?.node)],
   'takeover-loop': (alarm) => [client(alarm) ?? events('taken-over')],

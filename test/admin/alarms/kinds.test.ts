@@ -14,6 +14,8 @@ import { nodeFindings } from '../../../src/cli/commands/doctor/checks.ts'
 import type { Config } from '../../../src/config/config.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
+import { passwordLine } from '../../node/kit.ts'
+import { AuthFiles } from '../../support/auth.ts'
 import { datedCertificate, listenerTls } from '../../support/certificates.ts'
 import { samplesOf, scrape } from '../../support/metrics.ts'
 import { root } from '../../support/program.ts'
@@ -96,6 +98,17 @@ const causes: Record<AlarmKind, Cause> = {
     { permissions: [{ effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['a'] }] },
     { permissions: undefined },
   ),
+  async 'users-missing'() {
+    const files = new AuthFiles()
+    const withUsers = (...names: string[]) => {
+      files.write('passwd', names.map((name) => passwordLine(name, 'x')).join(''))
+      return { auth: files.auth('auth: { mosquitto: { password_file: passwd } }') }
+    }
+    const node = await adminNode({ config: withUsers('ann', 'lamp') })
+    await node.broker.reload(undefined, withUsers('ann'))
+    const end = () => node.broker.reload(undefined, withUsers('ann', 'lamp'))
+    return { node, names: { file: join(files.folder, 'passwd') }, end }
+  },
   'settings-differ': withDifference({ overflow: 'reject' }, { overflow: 'drop-newest' }),
   // The nodes of one process share their clock. `clocks.test.ts` tests with several.
   'clocks-differ': pretending(() =>
