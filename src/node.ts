@@ -9,7 +9,8 @@ import type { AdminApi } from './admin/http/api.ts'
 import type { ConfigurationControl } from './admin/configuration.ts'
 import type { LogLevels } from './admin/log-levels.ts'
 import type { AccessInUse } from './admin/routes/access.ts'
-import type { Deletions } from './api/configuration.ts'
+import { untilStored } from './admin/full-disk.ts'
+import type { Deletions, RemovedUsers } from './api/configuration.ts'
 import { Broker } from './broker/broker.ts'
 import { DurabilityRules } from './sessions/durability.ts'
 import type { Observer } from './monitoring/observer.ts'
@@ -210,6 +211,7 @@ export class RunningNode {
       settings,
       certificates,
       kafka: kafka?.brokers,
+      fileUsers: this.#fileUsers,
     })
     const others = cluster ? otherNodes(cluster, broker.parts) : noOtherNodes
     const { remoteKeys } = parts.access
@@ -375,6 +377,14 @@ export class RunningNode {
 
   deletionsOf(next: Config): Promise<Deletions | undefined> {
     return inSlices(this.#fileUsers.deletionsOf(next), this.#host.clock)
+  }
+
+  async deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
+    const { parts } = this.broker
+    const deleted = await this.#fileUsers.delete(name, dryRun)
+    if (dryRun || deleted.users === 0) return deleted
+    await untilStored(parts, (done) => parts.collections.whenConfirmed(done))
+    return deleted
   }
 
   /** Refuses new clients, disconnects all (v5: 0x8B) and stops when they are gone, or after `graceMs`. */

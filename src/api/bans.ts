@@ -86,6 +86,7 @@ export const banContract = contractOf(paths.bans, () => ({
     body: z.strictObject({
       ...target,
       exact: z.boolean().default(false).describe('Only the ban that has no further fields.'),
+      dryRun: z.boolean().optional().describe('Only count them.'),
     }),
     answer: z.object({ removed: int }),
   },

@@ -21,10 +21,17 @@ const changeSchema = z.object({
 /** A setting that differs between two configurations. */
 export type ConfigChange = Readonly<z.output<typeof changeSchema>>
 
-const deletionsSchema = z.object({
+const removedSchema = z.object({
   users: int,
   names: z.array(z.string()).describe('The names of some of them.'),
-  sessions: int.describe('Their sessions on this node, which end.'),
+  sessions: int.describe('Their sessions on this node.'),
+})
+export type RemovedUsers = Readonly<z.output<typeof removedSchema>>
+
+const deletionsSchema = removedSchema.extend({
+  disabled: int
+    .optional()
+    .describe('How many of them are deleted only after a week. The others have returned with another password hash.'),
 })
 export type Deletions = Readonly<z.output<typeof deletionsSchema>>
 
@@ -36,7 +43,7 @@ const reloadSchema = z.object({
   clients: z.array(z.string()).describe('The client ids of some of them.'),
   warnings: z.array(z.string()).optional().describe('What does not take effect, stops, or is probably not meant.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
-  deleted: deletionsSchema.optional().describe('Users that the files no longer have.'),
+  deleted: deletionsSchema.optional().describe('Users that the files no longer have, or that new users replace.'),
 })
 /** What a reload of the configuration changes. */
 export type ReloadReport = Readonly<z.output<typeof reloadSchema>>
@@ -108,6 +115,16 @@ export const configContract = contractOf(paths.config, () => ({
     slow: true,
     body: z.strictObject({ changes: z.array(fileChangeSchema).min(1).max(2) }),
     answer: appliedSchema,
+  },
+  deleteMissingUsers: {
+    summary: 'Deletes users who have disappeared from the files of this node at once, with their sessions on all nodes',
+    scope: 'admin',
+    slow: true,
+    body: z.strictObject({
+      name: z.string().optional().describe('Only this user. Default: all that are missing.'),
+      dryRun: z.boolean().default(false).describe('Only count them.'),
+    }),
+    answer: removedSchema,
   },
 }))
 

@@ -58,7 +58,12 @@ export const paths = {
     evict: post('/v1/cluster/evict', []),
   },
   partitions: { rebalance: post('/v1/cluster/rebalance') },
-  config: { show: get('/v1/config'), reload: post('/v1/config/reload'), apply: post('/v1/config/apply') },
+  config: {
+    show: get('/v1/config'),
+    reload: post('/v1/config/reload'),
+    apply: post('/v1/config/apply'),
+    deleteMissingUsers: post('/v1/config/missing-users/delete'),
+  },
   logLevel: { show: get('/v1/log-level'), set: put('/v1/log-level') },
   deadLetters: {
     list: get('/v1/dead-letters'),

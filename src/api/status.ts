@@ -65,7 +65,7 @@ const names = z.object({
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
   owner: z.string().optional().describe('Whose share of a limit it is.'),
-  file: z.string().optional().describe('The file of a certificate.'),
+  file: z.string().optional().describe('The file of a certificate, or of users.'),
 })
 export type AlarmNames = z.infer<typeof names>
 

@@ -27,6 +27,8 @@ export interface AuthConfig {
   readonly stored: boolean
   /** Users of Mosquitto's password_file, which is read-only. */
   readonly mosquitto: ReadonlyMap<string, PasswordUser> | undefined
+  /** The path of that password_file. */
+  readonly passwordFile?: string | undefined
   /** For the path of each file of users that is not empty: whether it ends with a line feed. */
   readonly fileEndings: ReadonlyMap<string, boolean>
   /** Mosquitto's acl_file. */
@@ -137,6 +139,7 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     users: users === undefined ? undefined : yield* reader.users(users),
     stored: auth.stored ?? (users ?? mosquitto?.password_file) !== undefined,
     mosquitto: mosquitto?.password_file === undefined ? undefined : yield* reader.mosquitto(mosquitto.password_file),
+    passwordFile: mosquitto?.password_file === undefined ? undefined : reader.pathOf(mosquitto.password_file),
     fileEndings: reader.fileEndings,
     acl: mosquitto?.acl_file === undefined ? undefined : yield* reader.acl(mosquitto.acl_file),
     jwt: jwt && jwtOf(jwt, reader),
@@ -298,6 +301,10 @@ class SecretReader {
     return pem
   }
 
+  pathOf(name: string): string {
+    return besideFile(this.#file.source, name)
+  }
+
   *#lines<T>(
     path: KeyPath,
     name: string,
@@ -309,7 +316,7 @@ class SecretReader {
     const faults: LineError[] = []
     const warnings: LineError[] = []
     const read = yield* parse(pieces, faults, warnings)
-    const source = besideFile(this.#file.source, name)
+    const source = this.pathOf(name)
     const last = pieces.findLast((piece) => piece !== '')
     if (last !== undefined && !path.includes('acl_file')) this.fileEndings.set(source, last.endsWith('\n'))
     for (const error of faults) this.#problems.push({ source, column: 1, ...error })

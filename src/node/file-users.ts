@@ -1,49 +1,64 @@
+import type { Accounts } from '../access/authorization/accounts.ts'
 import type { Hooks } from '../access/hooks.ts'
-import { inSlices, itemsPerStep, type SliceClock, type Steps } from '../util/steps.ts'
-import type { FileUser } from '../access/login/users-file.ts'
-import type { Deletions } from '../api/configuration.ts'
-import type { AuthConfig } from '../config/auth.ts'
+import type { StoredUser } from '../access/stored-access.ts'
+import type { MissingUsers } from '../admin/alarms/missing-users.ts'
+import type { Deletions, RemovedUsers } from '../api/configuration.ts'
+import type { BrokerServices } from '../broker-services.ts'
+import type { Collection } from '../collections/collections.ts'
 import type { Config } from '../config/config.ts'
 import { ConfigError } from '../config/problem.ts'
+import type { Clock } from '../host.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
-import type { Accounts } from '../access/authorization/accounts.ts'
-import type { BrokerServices } from '../broker-services.ts'
-import { textCodec } from '../store/tables/codecs.ts'
+import { numberCodec, textCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
+import { inSlices, itemsPerStep, type Steps } from '../util/steps.ts'
+import { filesOf, has, overlap, pathsOf, secretsOf, sectionsOf, type UserFile } from './user-files.ts'
 
-// The table tells a start what has changed in the files while the node was stopped:
+//               ┌── no file has it ──▶ missing ── a week; another password hash; `delete` ──▶ its account has ended
+//   in a file ──┤                         │
+//               └◀── the same hash ───────┘
+//
+// The table `file-users` tells a start what has changed in the files while the node was stopped:
 //
 //   name of a user who has logged in on this node    its account, and fingerprints of its password hashes, with spaces between
-//   "\0"                                             the files were empty, and the users have not been compared since
 //   "\0" + path                                      the file has ended with a line feed
+//   "\0"                                             before format 11: the files were empty, so that all users were missing
 //
 // A member of a cluster has a row for each user of its files, because sessions and delayed messages move to it without a log-in.
+// A missing user always has a row.
 
 /** A stand-in has the table of the failed node and the files of another, so it cannot compare them. */
 type Role = 'single' | 'member' | 'stand-in'
 
-type UserFile = ReadonlyMap<string, Partial<FileUser>>
-
 const mark = '\0'
 const maxListedUsers = 20
+const keptMs = 7 * 86_400_000
+const expiryCheckMs = 60_000
 
-/** Ends the accounts of the users that a reload or start finds in no file any more. */
+/** Keeps the accounts of users that a reload or start finds in no file any more for a week, and then ends them. */
 export class FileUsers {
   readonly #accounts: Accounts
   readonly #sessions: BrokerServices['sessions']
-  readonly #clock: SliceClock
+  readonly #stored: Collection<StoredUser>
+  readonly #clock: Clock
   readonly #hasHooks: boolean
   readonly #role: Role
   readonly #known: Table<string>
+  /** The wall time at which each missing user is deleted. */
+  readonly #missing: Table<number>
+  /** They run in order, because a user that one reload misses and the next one has again must be seen as missing. */
+  readonly #comparisons: Steps<void>[] = []
   #files: readonly UserFile[] = []
+  #paths: readonly string[] = []
   #endedFiles: readonly string[] = []
-  /** The files before they became empty. */
-  #beforeEmpty: readonly UserFile[] | undefined = undefined
+  /** No missing user is deleted earlier. */
+  #nextDeletionMs = Infinity
   #state: 'new' | 'started' | 'stopped' = 'new'
+  #stopTimer = (): void => {}
 
   constructor(
-    { accounts, store, sessions }: Pick<BrokerServices, 'accounts' | 'store' | 'sessions'>,
-    clock: SliceClock,
+    { accounts, store, sessions, collections }: Pick<BrokerServices, 'accounts' | 'store' | 'sessions' | 'collections'>,
+    clock: Clock,
     hooks: Hooks,
     role: Role,
   ) {
@@ -51,12 +66,25 @@ export class FileUsers {
     this.#hasHooks = hooks.authenticate !== undefined || hooks.exchange !== undefined
     this.#accounts = accounts
     this.#sessions = sessions
+    this.#stored = collections.of('stored-users')
     this.#clock = clock
     this.#known = store.table('file-users', textCodec)
+    this.#missing = store.table('missing-users', numberCodec)
     accounts.isInFiles = (user) => (this.#files.length === 0 ? undefined : has(this.#files, user))
     accounts.wasInFiles = (user) => role === 'single' || (role === 'member' && this.#known.has(user))
+    accounts.mayReturn = (user) => this.#known.has(user)
     accounts.isFirstStart = role === 'member' && this.#known.size === 0
     accounts.onFileLogIn = (user) => this.#remember(user)
+    accounts.onStoredLogIn = (user) => this.#compareWithStored(user)
+    accounts.onEnd((user) => this.#missing.has(user) && this.#forgetIfEnded(user))
+  }
+
+  /** Undefined: no user is missing. */
+  get missing(): MissingUsers | undefined {
+    if (this.#state !== 'started' || this.#missing.size === 0) return undefined
+    const [example] = this.#missing
+    const deletionMs = Math.min(this.#nextDeletionMs, example![1])
+    return { count: this.#missing.size, example: example![0], files: this.#paths, deletionMs }
   }
 
   /** Call it before a start or reload. @throws ConfigError if a file seems to be cut off: it has lost its last line feed, and users */
@@ -65,61 +93,75 @@ export class FileUsers {
     const endings = sectionsOf(config).flatMap(({ fileEndings }) => [...fileEndings])
     const [source] = endings.find(([path, isEnded]) => !isEnded && this.#known.has(mark + path)) ?? []
     if (source === undefined) return
-    for (const users of [this.#known, ...(this.#beforeEmpty ?? this.#files)])
+    for (const users of [this.#known, ...this.#files])
       for (const user of users.keys()) {
-        if (user.startsWith(mark) || has(files, user)) continue
-        const message = `seems to be cut off: it ends within a line, and user ${JSON.stringify(user)} is missing. To delete the missing users, end the file with a line feed`
+        if (user.startsWith(mark) || has(files, user) || this.#missing.has(user)) continue
+        const message = `seems to be cut off: it ends within a line, and user ${JSON.stringify(user)} is missing. To remove the missing users, end the file with a line feed`
         throw new ConfigError([{ source, message }])
       }
   }
 
   /** Call it at the start and with each reload. Without any file, the users have moved to another kind of log-in. */
   configure(config: Config): void {
-    const wereEmpty = this.#beforeEmpty !== undefined
-    const before = this.#beforeEmpty ?? this.#files
+    const before = this.#files
     const sections = sectionsOf(config)
     this.#accounts.hasExternalUsers = this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.http)
     this.#accounts.hasUnverifiedNames = hasUnverifiedNames(config)
     this.#files = filesOf(config)
+    this.#paths = pathsOf(config)
     this.#endedFiles = sections.flatMap((one) =>
       [...one.fileEndings].flatMap(([path, isEnded]) => (isEnded ? path : [])),
     )
-    // A full disk, or a program that rewrites a file, leaves it empty. A deletion could not be undone.
-    const areEmpty = (this.#accounts.areFilesEmpty = this.#files.every(({ size }) => size === 0))
-    this.#beforeEmpty = areEmpty && this.#files.length > 0 ? before : undefined
-    if (this.#state === 'started') void inSlices(this.#compare(areEmpty ? [] : before, wereEmpty), this.#clock)
+    this.#accounts.areFilesEmpty = this.#files.every(({ size }) => size === 0)
+    if (this.#state === 'started') this.#run(this.#compare(before, this.#files))
   }
 
-  /** The users that a reload of this configuration would delete, and how many sessions they have on this node. */
+  /** The users that a reload of this configuration would disable or delete, and how many sessions they have on this node. */
   *deletionsOf(config: Config): Steps<Deletions | undefined> {
-    const [before, after] = [this.#beforeEmpty ?? this.#files, filesOf(config)]
-    if (after.every(({ size }) => size === 0)) return undefined
+    const after = filesOf(config)
+    if (after.length === 0) return undefined
     const users = new Set<string>()
-    let [steps, sessions] = [0, 0]
-    for (const file of [this.#known, ...before])
+    let [steps, replaced] = [0, 0]
+    for (const file of this.#files)
       for (const user of file.keys()) {
-        const secrets = this.#beforeEmpty && (this.#known.get(user)?.split(' ') ?? secretsOf(before, user))
-        const remains = secrets ? overlap(secrets, secretsOf(after, user)) : has(after, user)
-        if (!remains && !user.startsWith(mark)) users.add(user)
+        if (!has(after, user)) users.add(user)
         if (++steps % itemsPerStep === 0) yield
       }
-    if (users.size === 0) return undefined
-    for (const { username = '', account } of this.#sessions.values()) {
-      if (users.has(username) && this.#accounts.isOfFile(username, account)) sessions++
+    for (const user of this.#missing.keys()) {
+      if (has(after, user) && !overlap(this.#rowOf(user).secrets, secretsOf(after, user))) {
+        users.add(user)
+        replaced++
+      }
       if (++steps % itemsPerStep === 0) yield
     }
-    return { users: users.size, names: [...users].slice(0, maxListedUsers), sessions }
+    return users.size === 0 ? undefined : { ...(yield* this.#summaryOf(users)), disabled: users.size - replaced }
+  }
+
+  /** Ends the accounts of missing users at once. @param name undefined: all of them */
+  async delete(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
+    // The reload that has removed the user may still be comparing.
+    await new Promise<void>((resolve) => this.#run(calling(resolve)))
+    const names = name === undefined ? this.#missing.keys() : [name].filter((user) => this.#missing.has(user))
+    const users = new Set(names)
+    const summary = await inSlices(this.#summaryOf(users), this.#clock)
+    if (!dryRun) await inSlices(this.#endAll(users), this.#clock)
+    return summary
   }
 
   /** Call it when the start has succeeded, and the node has the deletions of the other nodes. */
   start(): void {
     if (this.#state !== 'new' || this.#role === 'stand-in') return
     this.#state = 'started'
-    void inSlices(this.#compare([], false), this.#clock)
+    this.#run(this.#compare([], this.#files))
+    if (this.#role === 'single') this.#run(this.#rememberOwners())
+    this.#stopTimer = this.#clock.every(expiryCheckMs, () => {
+      if (this.#clock.wall() >= this.#nextDeletionMs) this.#run(this.#compare([], this.#files))
+    })
   }
 
   stop(): void {
     this.#state = 'stopped'
+    this.#stopTimer()
   }
 
   /** The node replaces a weak hash in the file with one of the same password. */
@@ -128,62 +170,148 @@ export class FileUsers {
     this.#known.set(user, `${this.#known.get(user)} ${fingerprint(hash)}`)
   }
 
-  #remember(user: string): void {
-    if (this.#known.has(mark)) this.#review(user, this.#files)
-    const account = this.#accounts.ofFile(user)
-    if (!this.#known.get(user)?.startsWith(`${account} `))
-      this.#known.set(user, [account, ...secretsOf(this.#files, user)].join(' '))
+  #run(comparison: Steps<void>): void {
+    if (this.#comparisons.push(comparison) === 1) void inSlices(this.#runAll(), this.#clock)
   }
 
-  /** @param wereEmpty in between, so that only a user with the same password hash is the same user */
-  *#compare(before: readonly UserFile[], wereEmpty: boolean): Steps<void> {
-    const [after, known] = [this.#files, this.#known]
-    if (this.#beforeEmpty) return void known.set(mark, '')
-    const ended = this.#endedFiles.map((path) => mark + path)
-    for (const key of ended) if (!known.has(key)) known.set(key, '')
+  *#runAll(): Steps<void> {
+    for (; this.#comparisons[0]; this.#comparisons.shift()) yield* this.#comparisons[0]
+  }
+
+  *#compare(before: readonly UserFile[], after: readonly UserFile[]): Steps<void> {
+    const known = this.#known
+    const isOutdated = (): boolean => this.#state === 'stopped' || after !== this.#files
     let steps = 0
-    // They may have sessions that have moved here.
-    for (const file of before.filter((one) => !after.includes(one)))
+    for (const file of after.length === 0 ? [] : before.filter((one) => !after.includes(one)))
       for (const user of file.keys()) {
         if (this.#state === 'stopped') return
-        const remains =
-          wereEmpty && !known.has(user) ? overlap(secretsOf([file], user), secretsOf(after, user)) : has(after, user)
-        if (!remains) {
-          known.delete(user)
-          this.#accounts.remove(user)
+        if (!has(after, user)) {
+          this.#record(user, before)
+          this.#miss(user)
         }
         if (++steps % itemsPerStep === 0) yield
       }
+    if (isOutdated()) return
+    const ended = this.#endedFiles.map((path) => mark + path)
+    for (const key of ended) if (!known.has(key)) known.set(key, '')
+    this.#nextDeletionMs = Infinity
     for (const key of known.keys()) {
-      if (this.#state === 'stopped' || after !== this.#files) return
-      if (after.length > 0 && !key.startsWith(mark)) this.#review(key, after)
+      if (isOutdated()) return
+      if (!key.startsWith(mark)) this.#review(key)
       else if (key !== mark && !ended.includes(key)) known.delete(key)
       if (++steps % itemsPerStep === 0) yield
     }
-    if (this.#state !== 'stopped' && after === this.#files) known.delete(mark)
+    if (!isOutdated()) known.delete(mark)
     for (const file of this.#role === 'member' ? after : [])
       for (const user of file.keys()) {
-        if (this.#state === 'stopped' || after !== this.#files) return
+        if (isOutdated()) return
         this.#remember(user)
         if (++steps % itemsPerStep === 0) yield
       }
   }
 
-  /** Makes the row of a user agree with the files. */
-  #review(user: string, files: readonly UserFile[]): void {
-    const [account, ...secrets] = this.#known.get(user)?.split(' ') ?? []
-    if (account === undefined) return
-    const current = secretsOf(files, user)
-    if (overlap(secrets, current)) return
-    if (current.length > 0 && !this.#known.has(mark)) return void this.#known.set(user, [account, ...current].join(' '))
-    // Another node may have removed it, and have a new user with the name.
-    if (!this.#accounts.hasEnded(user, account)) this.#accounts.remove(user)
+  /** A session that was imported, or is from an earlier format, may have a user who has never logged in here. */
+  *#rememberOwners(): Steps<void> {
+    let steps = 0
+    for (const { username: user, account } of this.#sessions.values()) {
+      if (this.#state === 'stopped') return
+      if (user !== undefined && has(this.#files, user) && this.#accounts.isOfFile(user, account)) this.#remember(user)
+      if (++steps % itemsPerStep === 0) yield
+    }
+  }
+
+  #remember(user: string): void {
+    if (this.#wasMissing(user)) this.#review(user)
+    this.#record(user, this.#files)
+  }
+
+  /** Gives a user a row for its current account. */
+  #record(user: string, files: readonly UserFile[]): void {
+    if (!this.#known.has(user) || (has(this.#files, user) && !this.#isOfCurrentAccount(user)))
+      this.#known.set(user, [this.#accounts.ofFile(user), ...secretsOf(files, user)].join(' '))
+  }
+
+  /** Makes the rows of a user agree with the files and the time. */
+  #review(user: string): void {
+    if (!this.#known.has(user)) return
+    const { account, secrets } = this.#rowOf(user)
+    const current = secretsOf(this.#files, user)
+    if (overlap(secrets, current)) this.#missing.delete(user)
+    else if (current.length > 0 && this.#wasMissing(user)) this.#end(user)
+    else if (current.length > 0) this.#known.set(user, [account, ...current].join(' '))
+    else if (this.#files.length > 0 || this.#missing.has(user)) this.#miss(user)
+    else this.#known.delete(user)
+  }
+
+  #miss(user: string): void {
+    if (this.#forgetIfEnded(user)) return
+    const wallMs = this.#clock.wall()
+    if (!this.#missing.has(user)) this.#missing.set(user, wallMs + keptMs)
+    const deletionMs = this.#missing.get(user)!
+    if (deletionMs <= wallMs) this.#end(user)
+    else this.#nextDeletionMs = Math.min(this.#nextDeletionMs, deletionMs)
+  }
+
+  /** A stored user inherits from a missing one only if it has the same password hash. */
+  #compareWithStored(user: string): void {
+    if (!this.#known.has(user) || has(this.#files, user)) return
+    if (this.#files.length === 0 && !this.#missing.has(user)) return
+    const password = this.#stored.get(user)?.password
+    if (password === undefined || !this.#rowOf(user).secrets.includes(fingerprint(password))) this.#end(user)
+  }
+
+  *#endAll(users: Iterable<string>): Steps<void> {
+    let steps = 0
+    for (const user of users) {
+      if (this.#state === 'stopped') return
+      if (this.#missing.has(user) && !has(this.#files, user)) this.#end(user)
+      if (++steps % itemsPerStep === 0) yield
+    }
+  }
+
+  #end(user: string): void {
+    if (this.#forgetIfEnded(user)) return
+    this.#accounts.remove(user)
+    this.#forget(user)
+  }
+
+  /** Another node may have deleted the user, and have a new one with the name. */
+  #forgetIfEnded(user: string): boolean {
+    const hasEnded = this.#accounts.hasEnded(user, this.#rowOf(user).account)
+    if (hasEnded) this.#forget(user)
+    return hasEnded
+  }
+
+  #forget(user: string): void {
+    this.#missing.delete(user)
     this.#known.delete(user)
+  }
+
+  *#summaryOf(users: ReadonlySet<string>): Steps<RemovedUsers> {
+    let [steps, sessions] = [0, 0]
+    for (const { username = '', account } of users.size === 0 ? [] : this.#sessions.values()) {
+      if (users.has(username) && this.#accounts.isOfFile(username, account)) sessions++
+      if (++steps % itemsPerStep === 0) yield
+    }
+    return { users: users.size, names: [...users].slice(0, maxListedUsers), sessions }
+  }
+
+  #wasMissing(user: string): boolean {
+    return this.#missing.has(user) || this.#known.has(mark)
+  }
+
+  #isOfCurrentAccount(user: string): boolean {
+    return this.#known.get(user)?.startsWith(`${this.#accounts.ofFile(user)} `) === true
+  }
+
+  #rowOf(user: string): { readonly account: string | undefined; readonly secrets: readonly string[] } {
+    const [account, ...secrets] = this.#known.get(user)?.split(' ') ?? []
+    return { account, secrets }
   }
 }
 
-function sectionsOf({ auth, listenerAuth }: Config): AuthConfig[] {
-  return [...(auth ? [auth] : []), ...(listenerAuth?.values() ?? [])]
+function* calling(then: () => void): Steps<void> {
+  yield then()
 }
 
 function hasUnverifiedNames({ listeners, auth, listenerAuth }: Config): boolean {
@@ -191,23 +319,4 @@ function hasUnverifiedNames({ listeners, auth, listenerAuth }: Config): boolean 
     const section = authName === undefined ? auth : listenerAuth?.get(authName)
     return section === undefined || (trustUserNames === true && (section.users ?? section.mosquitto) === undefined)
   })
-}
-
-function filesOf(config: Config): UserFile[] {
-  return sectionsOf(config).flatMap((one) => [one.users?.users, one.mosquitto].filter((file) => file !== undefined))
-}
-
-function has(files: readonly UserFile[], user: string): boolean {
-  return files.some((file) => file.has(user))
-}
-
-function secretsOf(files: readonly UserFile[], user: string): string[] {
-  return files.flatMap((file) => {
-    const entry = file.get(user)
-    return entry ? fingerprint(entry.password?.text ?? JSON.stringify(entry.scram)) : []
-  })
-}
-
-function overlap(some: readonly string[], others: readonly string[]): boolean {
-  return some.some((one) => others.includes(one))
 }

@@ -26,13 +26,15 @@ function setOf(config: Pick<Config, 'permissions' | 'auth'>, hooks: Hooks, store
   // Without rules everything is allowed, and a stored rule must not end that for all other clients.
   const policies = configured.length > 0 && stored ? [...configured, ...stored.policies] : configured
   const userOf = (name: string) => auth?.users?.users.get(name) ?? storedUserOf(auth, stored?.users, name)
+  const has = (user: string): boolean => userOf(user) !== undefined || auth?.mosquitto?.has(user) === true
   return {
     policies,
     lists(user, tenant) {
       const known = userOf(user)
       return known ? known.tenant === tenant : auth?.mosquitto?.has(user) === true
     },
-    has: (user) => userOf(user) !== undefined || auth?.mosquitto?.has(user) === true,
+    has,
+    misses: (user) => (auth?.users ?? auth?.mosquitto) !== undefined && !has(user),
     named(user) {
       const known = userOf(user)
       if (known) return { user, ...(known.groups && { groups: known.groups }) }

@@ -1,7 +1,14 @@
 import type { Audit, ReloadEvent } from '../access/audit.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { AdminProblem } from '../admin/http/problem.ts'
-import type { AppliedChanges, Deletions, FileChange, ReloadReport, Setting } from '../api/configuration.ts'
+import type {
+  AppliedChanges,
+  Deletions,
+  FileChange,
+  ReloadReport,
+  RemovedUsers,
+  Setting,
+} from '../api/configuration.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import type { Config } from '../config/config.ts'
@@ -43,6 +50,7 @@ interface ReloadedNode {
   tlsReloadFailed(why: string): void
   effectsOf(config: Config): Promise<ReloadEffects>
   deletionsOf(config: Config): Promise<Deletions | undefined>
+  deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers>
 }
 
 /** Reads the configuration of a running node again, one reload at a time. */
@@ -122,6 +130,10 @@ export class Reloads implements ConfigurationControl {
     })
   }
 
+  deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
+    return this.#inTurn(() => this.#node.deleteMissingUsers(name, dryRun))
+  }
+
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#last.then(work)
     this.#last = done.catch(() => {})
@@ -139,7 +151,11 @@ export class Reloads implements ConfigurationControl {
       const report = await reportOf(reading)
       const deleted = await this.#node.deletionsOf(next)
       await this.#node.reload(next)
-      if (deleted) log.warn(deleted, 'users that the files no longer have are deleted, and their sessions end')
+      if (deleted)
+        log.warn(
+          deleted,
+          'users that the files no longer have are disabled, and are deleted after a week or when replaced',
+        )
       const settings = this.#source.restartKeys(this.#first, next)
       if (settings.length > 0) log.warn({ settings }, 'settings have changed; that takes effect at the next start')
       this.#audit?.write({

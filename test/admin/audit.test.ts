@@ -23,6 +23,7 @@ const changes: readonly Change[] = [
   ['POST /v1/trace', { kind: 'client', value: 'lamp' }, 'done', { value: 'lamp' }],
   ['POST /v1/config/reload', { dryRun: true }, 'dry-run', {}],
   ['POST /v1/config/apply', { changes: [{ part: 'users', file: '/other.yaml' }] }, 'failed', {}],
+  ['POST /v1/config/missing-users/delete', { name: 'u' }, 'done', { name: 'u' }],
   ['POST /v1/users', { name: 'u', password: 'sesame' }, 'failed', { name: 'u', newPassword: true }],
   ['POST /v1/users/update', { name: 'u', password: 'sesame' }, 'failed', { name: 'u', newPassword: true }],
   ['POST /v1/users/delete', { name: 'u' }, 'failed', { name: 'u' }],

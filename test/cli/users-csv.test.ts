@@ -204,7 +204,9 @@ describe('users import of a CSV file', () => {
     const device = await connect(name!, password!)
     expect((await run(['users', 'groups', 'ls'])).out).toMatch(/lamps\s+1200/)
     expect((await importing(out, '--replace')).err).toContain('0 users imported')
-    const again = [csv(name!), '--replace', '--generate', `${out}2`]
+    const unchanged = [csv(name!), '--replace', '--generate', `${out}2`]
+    expect(await importing(...unchanged)).toMatchObject({ code: 0, err: containing('0 users imported') })
+    const again = [...unchanged, '--new-passwords']
     expect(await importing(...again)).toMatchObject({ code: 2, err: containing('disconnected: d1199-1') })
     expect(existsSync(`${out}2`)).toBe(false)
     await importing(...again, '--yes')

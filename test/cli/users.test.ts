@@ -218,7 +218,9 @@ test('users rm asks for confirmation', async () => {
   command.stdin.write('n\n')
   expect(await command.code).toBe(5)
   expect(parseUsers(text(), []).size).toBe(1)
-  expect((await users(['rm', 'anna', '--yes'])).err).toBe(`anna was removed\n${notApplied}`)
+  expect((await users(['rm', 'anna', '--yes'])).err).toBe(
+    `anna was removed\n${notApplied}the broker then keeps the sessions of the user for a week, unless you repeat this command\n`,
+  )
   expect(parseUsers(text(), []).size).toBe(0)
 })
 

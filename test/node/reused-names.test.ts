@@ -35,9 +35,10 @@ function reload(site: Site, users: string): Promise<void> {
   return site.reload()
 }
 
-function define(site: Site, home: Home, exists: boolean): Promise<void> {
-  if (home === 'file') return reload(site, ann + (exists ? passwordLine('lamp', 'x') : ''))
-  return site.node.stored.change({ users: [['lamp', exists ? storedLamp : undefined]] })
+async function define(site: Site, home: Home, exists: boolean): Promise<void> {
+  if (home === 'store') return site.node.stored.change({ users: [['lamp', exists ? storedLamp : undefined]] })
+  await reload(site, ann + (exists ? passwordLine('lamp', 'x') : ''))
+  await site.node.deleteMissingUsers('lamp', false)
 }
 
 /** Sends a message and a transaction, always with the same ids. @returns the topics that a subscriber gets */
@@ -128,14 +129,15 @@ test('no cut within a line of a file deletes a user', async () => {
   expect(hasAll(site)).toBe(true)
   // The file had no last line feed before, either.
   await reload(site, ann.trim())
-  await expect.poll(() => site.node.broker.sessions.get('panel')).toBeUndefined()
+  expect(await site.node.deleteMissingUsers(undefined, true)).toMatchObject({ names: ['bob', 'lamp'] })
 })
 
 test.each([
   ['an empty file', '', 1, true],
   ['an empty file', '', 2, false],
   ['another hash', ann + passwordLine('lamp', 'x', 3), 2, true],
-  ['another user only', ann, 1, false],
+  ['another user only', ann, 1, true],
+  ['another user only', ann, 2, false],
 ])('a start with %s decides whether the next user is the same one (%#)', async (_, between, salt, isSame) => {
   let site = await restart(await startWithLamp(), between)
   await site.codeOf(0, as('ann', 'x'))
@@ -165,7 +167,7 @@ test('a user whose weak hash the node has replaced continues after an empty file
   expect(site.node.broker.parts.accounts.generationOf('lamp')).toBeUndefined()
 })
 
-test.each([false, true])('a member deletes the user of a moved session only if its file had it: %s', async (had) => {
+test.each([false, true])('a member misses the user of a moved session only if its file had it: %s', async (had) => {
   await initCluster(join(files.folder, 'cluster'))
   const yaml = `${config}\ncluster: { directory: cluster, node: b, listen: '127.0.0.1:0' }`
   files.write('passwd', ann + (had ? passwordLine('lamp', 'x') : ''))
@@ -178,21 +180,24 @@ test.each([false, true])('a member deletes the user of a moved session only if i
   files.write('passwd', ann)
   const { node, connect } = await nodeOf(files, yaml)
   await connect(0, as('ann', 'x'))
+  expect(node.broker.sessions.get('panel')?.username).toBe('lamp')
+  await node.deleteMissingUsers(undefined, false)
   await expect.poll(() => node.broker.sessions.get('panel')?.username).toBe(had ? undefined : 'lamp')
 })
 
 test.each([
-  [false, ann, true],
-  [false, '', false],
-  [false, ann + passwordLine('lamp', 'y'), false],
-  [true, ann + passwordLine('lamp', 'y'), true],
-  [true, ann + passwordLine('lamp', 'x'), false],
-])('the deletions of a reload are known before it (%#)', async (wasEmpty, users, isDeleted) => {
+  [false, ann, 'disabled'],
+  [false, ann + passwordLine('lamp', 'y'), 'kept'],
+  [true, ann, 'kept'],
+  [true, ann + passwordLine('lamp', 'y'), 'deleted'],
+  [true, ann + passwordLine('lamp', 'x'), 'kept'],
+])('the deletions of a reload are known before it (%#)', async (wasEmpty, users, fate) => {
   const site = await startWithLamp()
   if (wasEmpty) await reload(site, '')
   files.write('passwd', users)
-  const expected = isDeleted ? { users: 1, names: ['lamp'], sessions: 1 } : undefined
+  const expected =
+    fate === 'kept' ? undefined : { users: 1, names: ['lamp'], sessions: 1, disabled: Number(fate === 'disabled') }
   expect(await site.node.deletionsOf(files.config(config))).toEqual(expected)
   await site.reload()
-  await expect.poll(() => hasAll(site)).toBe(!isDeleted)
+  await expect.poll(() => hasAll(site)).toBe(fate !== 'deleted')
 })

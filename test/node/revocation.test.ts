@@ -26,6 +26,11 @@ function writeUsers(...names: string[]): void {
   files.write('passwd', ['ann', ...names].map((name) => passwordLine(name, 'x')).join(''))
 }
 
+/** With the same password, but another salt. */
+function writeNewLamp(): void {
+  files.write('passwd', passwordLine('ann', 'x') + passwordLine('lamp', 'x', 2))
+}
+
 function inject({ broker }: RunningNode, topic: string): void {
   broker.inject({ topic, payload: Buffer.from(topic), qos: 1, retain: false })
 }
@@ -95,7 +100,7 @@ const replacements: [string, 'store' | 'file', (site: Site) => Promise<Site>][] 
     async (site) => {
       writeUsers()
       await site.reload()
-      writeUsers('lamp')
+      writeNewLamp()
       await site.reload()
       return site
     },
@@ -106,8 +111,7 @@ const replacements: [string, 'store' | 'file', (site: Site) => Promise<Site>][] 
     async (site) => {
       files.write('passwd', '')
       await site.reload()
-      // With the same password, but another salt.
-      files.write('passwd', passwordLine('ann', 'x') + passwordLine('lamp', 'x', 2))
+      writeNewLamp()
       await site.reload()
       return site
     },
@@ -117,8 +121,7 @@ const replacements: [string, 'store' | 'file', (site: Site) => Promise<Site>][] 
     'file',
     async (first) => {
       const site = await restarted(first, writeUsers)
-      await expect.poll(() => leftOn(site.node)).toEqual(nothing)
-      return restarted(site, () => writeUsers('lamp'))
+      return restarted(site, writeNewLamp)
     },
   ],
 ]
@@ -160,6 +163,7 @@ test.each(['store', 'file'] as const)(
     writeUsers()
     await (kind === 'file' ? site.reload() : site.node.stored.change({ users: [['lamp', undefined]] }))
     await client.expectDisconnect(0x87)
+    await site.node.deleteMissingUsers('lamp', false)
     await expect.poll(() => leftOn(site.node)).toEqual(nothing)
     await watcher.expectQuiet()
   },

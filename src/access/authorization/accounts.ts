@@ -20,6 +20,10 @@ interface FileRemoval {
   readonly counts?: RemovalCounts
 }
 
+export function isAccountOfFile(account: string | undefined): boolean {
+  return account?.startsWith(inFile) === true
+}
+
 /** Knows which users were deleted, on any node. */
 export class Accounts {
   /** The name of this node in its cluster. */
@@ -28,10 +32,14 @@ export class Accounts {
   isInFiles: (user: string) => boolean | undefined = () => undefined
   /** False for a user whom only the files of other nodes have had. */
   wasInFiles: (user: string) => boolean = () => true
+  /** The password hash of the user is recorded, so its account is kept for a time when the files lose it. */
+  mayReturn: (user: string) => boolean = () => false
   /** Nothing is recorded yet of the users that the files have had. */
   isFirstStart = false
   /** It may end the account of an earlier user with the name. */
   onFileLogIn: (user: string) => void = () => {}
+  /** It may end the account of a user with the name who is missing in the files. */
+  onStoredLogIn: (user: string) => void = () => {}
   /** Then a user who is missing in them cannot log in, but is not deleted. */
   areFilesEmpty = false
   /** Tokens, certificates or hooks can vouch for a name too. */
@@ -50,7 +58,10 @@ export class Accounts {
   of(identity: Identity | undefined): string {
     if (identity === undefined) return external
     const { user, source, storedSecret } = identity
-    if (storedSecret !== undefined) return stored + (this.#users.incarnationOf(user) ?? '')
+    if (storedSecret !== undefined) {
+      this.onStoredLogIn(user)
+      return stored + (this.#users.incarnationOf(user) ?? '')
+    }
     const isOfFile = source === 'users' || source === 'mosquitto' || source === 'scram'
     if (!isOfFile) return external
     this.onFileLogIn(user)
@@ -130,8 +141,8 @@ export class Accounts {
   }
 
   /** Called when an account may have ended. */
-  onEnd(listener: () => void): void {
-    this.#users.onChange((user) => this.#users.wasDeleted(user) && listener())
+  onEnd(listener: (user: string) => void): void {
+    this.#users.onChange((user) => this.#users.wasDeleted(user) && listener(user))
     this.#removals.onChange(listener)
   }
 

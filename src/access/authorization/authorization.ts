@@ -1,3 +1,4 @@
+import { isAccountOfFile } from './accounts.ts'
 import { ClientPermissions, type Holder, Permissions } from '../rules/permissions.ts'
 import type { Policy } from '../rules/rules.ts'
 import type { Log } from '../../host.ts'
@@ -20,6 +21,8 @@ export interface PolicySet {
   lists?(user: string, tenant: string | undefined): boolean
   /** As `lists`, with any tenant. */
   has?(user: string): boolean
+  /** There are files of users, and neither they nor the store have this one. */
+  misses?(user: string): boolean
   /** What replaces this set for some listeners, by their `authName`. */
   readonly byListener?: ReadonlyMap<string, PolicySet>
   /** Each listener has its own set, so this one says nothing about a client that is not connected. */
@@ -107,11 +110,13 @@ export class SessionPermissions {
     }
   }
 
-  #ofOffline({ username, clientId: key, authName, sharesId }: PeerSession): Rights | undefined {
+  #ofOffline({ username, clientId: key, authName, sharesId, account }: PeerSession): Rights | undefined {
     const rules = this.#rules.get(authName)
     if (!rules || rules.policySet.isUnused) return untilLogIn
     const clientId = clientIdOf(key)
     if (username === undefined) return rules.permissions.limiting(undefined, clientId, sharesId)
+    // The groups of a user who may return to its file are unknown, and it must not miss messages for lack of them.
+    if (isAccountOfFile(account) && rules.policySet.misses?.(username)) return untilLogIn
     const holder = rules.policySet.named(username)
     return holder === undefined ? untilLogIn : rules.permissions.limiting(holder, clientId, sharesId)
   }

@@ -16,6 +16,7 @@ import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
+import { type MissingUsers, missingUsersAlarms } from './missing-users.ts'
 import { NodeAlarms } from './node.ts'
 import { OutputAlarms } from './outputs.ts'
 import { type ComparedNodes, kafkaAddressAlarms, type KafkaNodes, settingsAlarms } from './settings.ts'
@@ -31,6 +32,7 @@ export interface WatchedNode {
   readonly outputs: OutputControl
   readonly certificates: () => NodeCertificates
   readonly settings?: ComparedNodes | undefined
+  readonly fileUsers?: { readonly missing: MissingUsers | undefined }
   readonly kafka?: KafkaNodes | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
@@ -69,6 +71,7 @@ export class Alarms {
       new ClientAlarms(services),
       new LimitAlarms(services),
       new ClockAlarms(cluster.channel, clock),
+      { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
       { problems: () => settingsAlarms(node.settings) },
       { problems: () => kafkaAddressAlarms(node.kafka) },
       { problems: () => certificateAlarms(node.certificates(), clock.wall()) },

@@ -45,13 +45,14 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       await untilStored(parts, (done) => collections.whenConfirmed(done))
       return { ...item, note: target.address === undefined ? note : addressNote }
     },
-    delete: async ({ body: { exact, ...target } }) => {
+    delete: async ({ body: { exact, dryRun, ...target } }) => {
       const [key, wallMs] = [keyOf(target), clock.wall()]
       const given = banFields.filter((field) => target[field] !== undefined)
       const found = (exact ? [index.byKey.get(key) ?? []].flat() : [...index.byKey.values()]).filter(
         (ban) => given.every((field) => ban[field] === target[field]) && isActiveBan(ban, wallMs),
       )
       if (found.length === 0) throw new AdminProblem(404, 'no-such-ban', `there is no ban of ${banTargetText(target)}`)
+      if (dryRun) return { removed: found.length }
       refuseStalled(store)
       for (const ban of found) stored.delete(banKey(ban))
       host.log.info({ ban: banTargetText(target), count: found.length }, 'bans were removed')

@@ -9,6 +9,7 @@ export function configurationRoutes(configuration: ConfigurationControl): readon
     show: ({ query }) => ({ settings: configuration.settings(query.descriptions) }),
     reload: ({ body }) => configuration.reload(body.dryRun),
     apply: ({ body }) => configuration.apply(body.changes),
+    deleteMissingUsers: ({ body }) => configuration.deleteMissingUsers(body.name, body.dryRun),
   })
 }
 

@@ -38,7 +38,7 @@ export class Revocation {
   #isSweeping = false
   #isInStep = false
   #isStopped = false
-  /** The first sweep finds the users who were removed from a file while this node was stopped. */
+  /** The first sweep finds the users who were removed from a file while this node was stopped, and whose hash it does not know. */
   #isFirst = false
 
   constructor(parts: RevocationParts, steps: RevocationSteps) {
@@ -126,7 +126,7 @@ export class Revocation {
   #hasEnded({ username, account }: Pick<LeftBy, 'username' | 'account'>): boolean {
     const { accounts } = this.#parts
     if (accounts.hasEnded(username, account)) return true
-    if (!this.#isFirst || !accounts.isMissing(username, account)) return false
+    if (!this.#isFirst || !accounts.isMissing(username, account) || accounts.mayReturn(username)) return false
     accounts.remove(username)
     return true
   }
@@ -135,22 +135,21 @@ export class Revocation {
   #endsUnknownUser({ username, account }: Session): boolean {
     const { accounts } = this.#parts
     if (!this.#isFirst || account !== undefined || username === undefined || !accounts.isUnknown(username)) return false
+    if (accounts.mayReturn(username)) return false
     accounts.remove(username)
     return true
   }
 
-  /** Another tenant may have a user with the same name. */
-  #isDisabled({ username = '', client }: LeftBy): boolean {
-    const entry = this.#parts.access.logIns?.fileUsers?.get(username)
+  /** A user who is missing in the files counts as disabled. Another tenant may have a user with the same name. */
+  #isDisabled({ username, client, account }: LeftBy): boolean {
+    const entry = this.#parts.access.logIns?.fileUsers?.get(username ?? '')
+    if (this.#parts.accounts.isMissing(username, account)) return true
     return entry?.disabled === true && (tenantOf(client) ?? entry.tenant) === entry.tenant
   }
 
   /** Why nothing is published for a client any more. */
   withdrawal(by: LeftBy): MqttError | undefined {
-    const { accounts } = this.#parts
-    // The files may be filled again before the message is due.
-    const mayReturn = this.#isInStep && accounts.areFilesEmpty
-    if (this.#hasEnded(by) || (!mayReturn && accounts.isMissing(by.username, by.account))) return userDeleted
+    if (this.#hasEnded(by)) return userDeleted
     // A sweep removes nothing for this, as the user may be enabled again.
     if (!this.#isInStep && this.#isDisabled(by))
       return new MqttError(Reason.notAuthorized, 'godwit', 'its user is disabled', { remedy: remedies.userSettings })

@@ -2,9 +2,10 @@ import type { Command } from 'commander'
 import { type BanTarget, banTargetText } from '../../access/bans/bans.ts'
 import type { BanItem, LoopItem } from '../../api/bans.ts'
 import { api } from '../../api/index.ts'
-import { AdminClient, adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
+import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../support/admin/list.ts'
 import { warnOfUnknownTenant } from '../support/admin/unknown-tenant.ts'
+import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup, duration } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
 import { type Column, numbers } from '../support/output.ts'
@@ -63,18 +64,27 @@ export function bansCommand(io: Io): Command {
         ),
     )
     .addCommand(
-      targetFlags(adminCommand('rm', 'remove the bans that have all given fields')).action(
-        async (flags: TargetFlags) => {
-          const { removed } = await callAdmin(flags, io, api.bans.delete, targetOf(flags))
-          note(io, `removed ${plural(removed, 'ban')}`)
-        },
-      ),
+      targetFlags(adminCommand('rm', 'remove the bans that have all given fields'))
+        .option('--yes', 'do not ask before several bans are removed')
+        .action((flags: TargetFlags) => removeBans(flags, io)),
     )
     .addCommand(
       listFlags(adminCommand('loops', 'list clients that have reconnected in a loop in the last ten minutes')).action(
         (flags: ListFlags) => showList(api.bans.loops, {}, loopColumns, flags, io),
       ),
     )
+}
+
+async function removeBans(flags: TargetFlags, io: Io): Promise<void> {
+  const target = targetOf(flags)
+  const client = await AdminClient.of(flags, io.env)
+  if (canAsk(io) && !flags.yes) {
+    // A broker of an earlier release cannot count them.
+    const found = await client.call(api.bans.delete, { ...target, dryRun: true }).catch(() => undefined)
+    if (found && found.removed > 1) await confirm(io, `Remove ${plural(found.removed, 'ban')}?`)
+  }
+  const { removed } = await client.call(api.bans.delete, target)
+  note(io, `removed ${plural(removed, 'ban')}`)
 }
 
 function targetFlags(command: Command): Command {

@@ -88,6 +88,7 @@ changes nothing, and the exit code is 3.`
 function reloadCommand(io: Io): Command {
   return showFlags(adminCommand('reload', 'make a running node read its configuration again'))
     .option('--dry-run', 'only tell what would change, and what it would do to connected clients')
+    .option('--yes', 'do not ask on a terminal before users are removed')
     .option('--node <name>', 'another node of the cluster')
     .addHelpText('after', reloadHelp)
     .action(async (flags: AdminFlags & ShowFlags) => (await import('./config/inspect.ts')).reload(flags, io))

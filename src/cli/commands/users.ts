@@ -45,9 +45,14 @@ export interface AddUserFlags extends FileFlags, PasswordFlags {
   readonly generate?: true
 }
 
+interface RemoveUserFlags extends FileFlags {
+  readonly missing?: true
+}
+
 export interface ImportUsersFlags extends FileFlags {
   readonly replace?: true
   readonly scram?: true
+  readonly newPasswords?: true
   /** The new file for generated passwords. */
   readonly generate?: string
 }
@@ -162,9 +167,22 @@ function groupsCommand(io: Io): Command {
 }
 
 function removeCommand(io: Io): Command {
-  return confirmed(changingCommand('rm', 'remove a user'))
-    .argument('<name>', 'user name')
-    .action((name: string, flags: FileFlags) => changeUser('remove', name, flags, io))
+  return confirmed(changingCommand('rm', 'remove a user, and delete its sessions'))
+    .argument('[name]', 'user name')
+    .option('--missing', 'in place of a name: all users who have disappeared from the files of the running broker')
+    .action((name: string | undefined, flags: RemoveUserFlags) => removeUsers(name, flags, io))
+}
+
+async function removeUsers(name: string | undefined, flags: RemoveUserFlags, io: Io): Promise<void> {
+  if ((name === undefined) !== (flags.missing === true)) throw usageError('give either a user name or --missing')
+  const { removeAllMissing, removeIfMissing } = await import('./users/missing.ts')
+  const { fileOf, hasUsersFile } = await import('./users/file.ts')
+  const file = !namesStore(flags) && hasUsersFile(flags, io.env) ? fileOf(flags, io) : undefined
+  if (name === undefined) return removeAllMissing(file, flags, io)
+  await changeUser('remove', name, flags, io).catch(async (error: unknown) => {
+    const isUnknown = error instanceof CliError && error.exit === Exit.notFound
+    if (!isUnknown || !(await removeIfMissing(name, file, flags, io))) throw error
+  })
 }
 
 function listCommand(io: Io): Command {
@@ -197,7 +215,7 @@ async function changeUser(action: 'passwd' | 'remove', name: string, flags: File
 const importHelp = `
 A CSV file has a header with the columns name, and optionally password, tenant and groups. The hashes of a password_file
 are copied; each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line cannot be read,
-or when a user exists already and --replace is not given.`
+or when it would change an existing user and --replace is not given. Unchanged users are skipped.`
 
 function importCommand(io: Io): Command {
   return changingCommand('import', 'import the users of a CSV file, or of a password_file of Mosquitto')
@@ -205,13 +223,16 @@ function importCommand(io: Io): Command {
     .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
     .option('--scram', `CSV: ${scramHelp}`)
     .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
+    .option('--new-passwords', 'with --replace and --generate: also for existing users whose password cell is empty')
     .option('--dry-run', 'show what would be imported, and change nothing')
-    .option('--yes', 'do not ask before clients of stored users are disconnected')
+    .option('--yes', 'do not ask before existing users are changed')
     .addHelpText('after', importHelp)
     .action((path: string, flags: ImportUsersFlags) => importUsers(path, flags, io))
 }
 
 async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+  if (flags.newPasswords && (!flags.replace || flags.generate === undefined))
+    throw usageError('--new-passwords needs --replace and --generate FILE')
   const file = (await import('./users/import.ts')).readImport(path, io)
   if (file.format === 'csv') {
     const { fileTarget, storeTarget } = await import('./users/import-targets.ts')

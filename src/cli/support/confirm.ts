@@ -13,6 +13,11 @@ export async function confirm(io: Io, question: string, yes = false): Promise<vo
   if (!/^y(es)?$/i.test(answer.trim())) throw new CliError(Exit.refused, 'cancelled, nothing was changed')
 }
 
+/** As `confirm`, for a change that scripts may make without `--yes`. @throws CliError when the answer is no */
+export function confirmOnTerminal(io: Io, question: string, yes = false): Promise<void> {
+  return confirm(io, question, yes || !canAsk(io))
+}
+
 /** Whether somebody can see a question and answer it. */
 export function canAsk({ stdin, stderr }: Io): boolean {
   return stdin.isTTY === true && stderr.isTTY === true

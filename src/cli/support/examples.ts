@@ -189,6 +189,7 @@ godwit users add lamp-7 --file users.yaml --group lamps
 godwit users add lamp-7 --file users.yaml --password-file lamp-7.password
 godwit users passwd lamp-7 --file users.yaml
 godwit users rm lamp-7 --config godwit.yaml --yes
+godwit users rm --missing --config godwit.yaml --dry-run
 godwit users ls --file users.yaml --json
 godwit users import devices.csv --generate passwords.csv
 godwit users import /etc/mosquitto/passwd --file users.yaml --dry-run

@@ -103,8 +103,8 @@ async function preview(): Promise<VNode> {
       ))}
       {deleted && (
         <p class="notice warn">
-          A reload deletes {many(deleted.users, 'user')}, with {many(deleted.sessions, 'session')} on this node:{' '}
-          {deleted.names.join(', ')}
+          A reload removes {many(deleted.users, 'user')}, with {many(deleted.sessions, 'session')} on this node:{' '}
+          {deleted.names.join(', ')}. Users who return within a week with the same password hash keep their sessions.
         </p>
       )}
       {disconnected + subscriptions > 0 && (
@@ -121,7 +121,7 @@ async function preview(): Promise<VNode> {
 
 async function reload(): Promise<string> {
   const { changes, restart, disconnected, deleted, warnings = [] } = await call(api.config.reload, {})
-  const users = deleted ? `, ${many(deleted.users, 'user')} deleted` : ''
+  const users = deleted ? `, ${many(deleted.users, 'user')} removed` : ''
   const rest = restart.length > 0 ? ` A restart is needed for ${restart.map(({ key }) => key).join(', ')}.` : ''
   return `Reloaded: ${many(changes.length, 'setting')} changed${users}, ${many(disconnected, 'client')} disconnected.${rest}${warnings.map((one) => ` Warning: ${one}.`).join('')}`
 }

@@ -87,6 +87,8 @@ export const tableNumbers = {
   'removed-users': 120,
   /** The users of files who have logged in on this node. */
   'file-users': 121,
+  /** When each user who has disappeared from the files of this node is deleted. */
+  'missing-users': 123,
   /** The devices that have logged in with a password. */
   'known-devices': 150,
   /** When each target was last banned. */

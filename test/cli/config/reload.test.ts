@@ -117,13 +117,15 @@ test('config diff compares a file with the running node', async () => {
   expect(out).toContain('overflow\treject\tdrop-newest\tat a reload')
 })
 
-test('config reload reports a tenant without settings, and deleted users', async () => {
+test('config reload reports a tenant without settings, and removed users', async () => {
   const { run, write, file } = await started('logLevel: info')
   writeFileSync(join(file, '../passwd'), passwordLine('dev', 'x'))
   write('tenants: { north: {} }\nauth: { mosquitto: { password_file: passwd } }')
   expect((await run('config', 'reload')).out).toContain('tenants.north\t-\t{}')
   writeFileSync(join(file, '../passwd'), passwordLine('deb', 'x'))
-  expect((await run('config', 'reload')).err).toContain('has deleted 1 user, with 0 sessions on this node\n  dev\n')
+  expect((await run('config', 'reload')).err).toContain(
+    'has removed 1 user, with 0 sessions on this node\n  dev\ndisabled, and deleted after a week',
+  )
 })
 
 test('config reload names the stored outputs that it stops, and partitions that stay', async () => {

@@ -3,6 +3,7 @@ import { api } from '../../../api/index.ts'
 import type { Flags } from '../../../config/overrides.ts'
 import { changesOf, needsRestart, settingsOf, settingsWithSecrets, withoutSecret } from '../../../config/settings.ts'
 import { AdminClient, AdminRefusal, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
+import { canAsk, confirm } from '../../support/confirm.ts'
 import { CliError, Exit, note, type Io } from '../../support/io.ts'
 import { printJson, printRows, rowsText, type Column, type ShowFlags } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
@@ -66,10 +67,19 @@ const changeColumns: readonly Column<ConfigChange & { readonly restart: boolean 
 export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const { dryRun = false, node } = flags
-  const report = await client.call(api.config.reload, { node, dryRun }, Infinity).catch((error: unknown) => {
-    if (!(error instanceof AdminRefusal) || error.error !== 'invalid-configuration') throw error
-    throw new CliError(Exit.config, error.message)
-  })
+  const run = (isDry: boolean) =>
+    client.call(api.config.reload, { node, dryRun: isDry }, Infinity).catch((error: unknown) => {
+      if (!(error instanceof AdminRefusal) || error.error !== 'invalid-configuration') throw error
+      throw new CliError(Exit.config, error.message)
+    })
+  // An invalid configuration goes on to the reload, which logs it.
+  const planned = !dryRun && !flags.yes && canAsk(io) ? await run(true).catch(() => undefined) : undefined
+  if (planned?.deleted) {
+    const { users, names, sessions } = planned.deleted
+    note(io, someOf(names, users))
+    await confirm(io, `Remove ${plural(users, 'user')}, with ${plural(sessions, 'session')} on this node?`)
+  }
+  const report = await run(dryRun)
   if (flags.json) return printJson(io, report)
   const { changes, restart, disconnected, clients, subscriptions, deleted } = report
   const rows = [
@@ -82,8 +92,12 @@ export async function reload(flags: AdminFlags & ShowFlags, io: Io): Promise<voi
   if (rows.length === 0) note(io, `no setting ${dryRun ? 'would change' : 'has changed'}`)
   if (deleted) {
     const what = `${plural(deleted.users, 'user')}, with ${plural(deleted.sessions, 'session')} on this node`
-    note(io, `the reload ${dryRun ? 'would delete' : 'has deleted'} ${what}`)
+    note(io, `the reload ${dryRun ? 'would remove' : 'has removed'} ${what}`)
     note(io, someOf(deleted.names, deleted.users))
+    const { users, disabled = 0 } = deleted
+    if (disabled > 0)
+      note(io, `disabled, and deleted after a week unless the file has them again: ${plural(disabled, 'user')}`)
+    if (users > disabled) note(io, `deleted at once, with their sessions: ${plural(users - disabled, 'user')}`)
   }
   note(io, `the reload ${would}${dryRun ? 'disconnect' : 'has disconnected'} ${plural(disconnected, 'client')}`)
   if (clients.length > 0) note(io, someOf(clients, disconnected))

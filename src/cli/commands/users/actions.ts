@@ -3,19 +3,21 @@ import { type LineError, parseMosquittoPasswords } from '../../../access/login/m
 import { hashGeneratedPassword, hashPassword } from '../../../access/login/password-hash.ts'
 import { makeVerifier } from '../../../access/login/scram.ts'
 import { userSummary, type UserSummary } from '../../../access/login/user-summary.ts'
+import type { FileUser } from '../../../access/login/users-file.ts'
 import { isTenantName, tenantNameRule } from '../../../message/tenant-name.ts'
 import { random } from '../../../platform/host.ts'
 import { digests } from '../../../platform/passwords/digests.ts'
 import { blockingHasher } from '../../../platform/passwords/password-work.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
-import { confirm } from '../../support/confirm.ts'
+import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { type Column, printRecord, rowsText } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
-import { type ImportedFile, reportLines } from './import.ts'
+import { type ImportedFile, importQuestion, reportLines } from './import.ts'
+import { deleteRemoved } from './missing.ts'
 import { newPassword, showGenerated } from './password.ts'
 
 /** `godwit users ls`. */
@@ -88,7 +90,7 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
     users.remove(name)
   })
   note(io, `${escapeControls(name)} was removed`)
-  await applyChanges([usersChange(file, [name])], flags, io)
+  await deleteRemoved(name, await applyChanges([usersChange(file, [name])], flags, io), io)
 }
 
 export async function secretsOf(
@@ -114,23 +116,34 @@ function userExists(name: string, file: string): CliError {
 export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   const found = passwordFileUsers(from, io)
-  const check = (existing: { has(name: string): boolean }): void => {
-    const duplicates = [...found.keys()].filter((name) => existing.has(name))
-    if (duplicates.length === 0 || flags.replace) return
+  const changedIn = (existing: ReadonlyMap<string, FileUser>): string[] => {
+    const changed = [...found.keys()].filter(
+      (name) => existing.get(name)?.password?.text !== found.get(name)!.password.text,
+    )
+    const duplicates = changed.filter((name) => existing.has(name))
+    if (duplicates.length === 0 || flags.replace) return changed
     const names = duplicates.slice(0, 5).map(escapeControls).join(', ')
     throw new CliError(
       Exit.refused,
       `${plural(duplicates.length, 'user')} of ${from.path} in ${file} already: ${names}${duplicates.length > 5 ? ' …' : ''}; --replace replaces their passwords`,
     )
   }
-  check(readUsers(file, true))
-  if (flags.dryRun) return note(io, `would import ${plural(found.size, 'user')} into ${file}`)
-  await changeUsers(file, (users) => {
-    check(users.users)
-    for (const [name, { password }] of found) users.set(name, { password: password.text, scram: null })
-  })
-  note(io, `${plural(found.size, 'user')} imported into ${file}`)
-  await applyChanges([usersChange(file, [...found.keys()])], flags, io)
+  const before = readUsers(file, true)
+  let changed = changedIn(before)
+  const isUnchanged = changed.length === 0 && before.size > 0
+  if (!flags.dryRun && !isUnchanged) {
+    const replaced = changed.filter((name) => before.has(name)).length
+    if (replaced > 0) await confirmOnTerminal(io, importQuestion(changed.length, replaced), flags.yes)
+    await changeUsers(file, (users) => {
+      changed = changedIn(users.users)
+      for (const name of changed) users.set(name, { password: found.get(name)!.password.text, scram: null })
+    })
+  }
+  const count = plural(changed.length, 'user')
+  note(io, flags.dryRun ? `would import ${count} into ${file}` : `${count} imported into ${file}`)
+  if (changed.length < found.size)
+    note(io, `${plural(found.size - changed.length, 'user')} already in ${file} with the same password`)
+  if (!flags.dryRun && !isUnchanged) await applyChanges([usersChange(file, changed)], flags, io)
 }
 
 /** @throws CliError */

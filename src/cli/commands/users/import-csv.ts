@@ -31,7 +31,7 @@ export interface UsersTarget {
   readonly hasScram: boolean
   /** Those that have a name of the import. */
   readonly users: UsersByName
-  /** Tries the change, and asks if it affects clients. @throws CliError */
+  /** Tries the change, and asks if it affects clients or existing users. @throws CliError */
   check(users: UsersByName): Promise<void>
   /** @throws CliError, also if one of these users is no longer as in `users` */
   store(users: UsersByName): Promise<void>
@@ -62,7 +62,7 @@ export async function importCsv(
     .map(({ line, name }) => ({ line, message: `"${name}" has no password: add one, or use --generate FILE` }))
   reportLines(path, withoutPassword, warnings, io)
 
-  const regenerates = flags.replace === true && generate !== undefined
+  const regenerates = flags.newPasswords === true
   const planned = (await inParallel(rows, 'compare', io, (row) => plan(row, target, regenerates))).filter(isChange)
   if (!flags.replace) refuseExisting(planned, path, target)
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
@@ -87,7 +87,8 @@ export async function importCsv(
     note(io, `${plural(rows.length - planned.length, 'user')} already in ${target.name} with the same password`)
   if (generated.length > 0)
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
-  else if (generate !== undefined) note(io, `each user has a password, so ${generate} is not written`)
+  else if (generate !== undefined)
+    note(io, `each user has a password, so ${generate} is not written; --new-passwords replaces them`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
 }
 
@@ -128,8 +129,7 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
   if (existing.length === 0) return
   const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
   const message = `${plural(existing.length, 'user')} of ${path} in ${target.name} already: ${names}`
-  const advice =
-    '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
+  const advice = '--replace sets the passwords, tenants and groups that are given'
   throw new CliError(Exit.refused, `${message}; ${advice}`)
 }
 

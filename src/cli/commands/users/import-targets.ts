@@ -8,12 +8,13 @@ import { ConfigError } from '../../../config/problem.ts'
 import { definedOnly } from '../../../util/defined-only.ts'
 import { affectsClients, showPreview, storeCalls } from '../../support/access/store.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
-import { confirm } from '../../support/confirm.ts'
+import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { allOf, changeStored } from '../defs/stored.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
+import { importQuestion } from './import.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
 
 export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): UsersTarget {
@@ -27,16 +28,17 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
     name: file,
     hasScram: flags.scram === true,
     users: before,
-    check(users) {
+    async check(users) {
       const problems = tenantProblems(users, flags, io)
-      return problems.length > 0 ? Promise.reject(new ConfigError(problems)) : Promise.resolve()
+      if (problems.length > 0) throw new ConfigError(problems)
+      await confirmReplacing(users, before, flags, io)
     },
     store: (users) =>
       changeUsers(file, (text) => {
         checkUnchanged(users, before, named(text.users))
         for (const [name, user] of users) text.set(name, { ...user, scram: user.scram ?? null })
       }),
-    apply: (changed) => applyChanges([usersChange(file, changed)], flags, io),
+    apply: async (changed) => void (await applyChanges([usersChange(file, changed)], flags, io)),
   }
 }
 
@@ -75,6 +77,7 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
       if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)
       if (!flags.dryRun && affectsClients(preview))
         await confirm(io, `Import ${plural(users.size, 'user')}?`, flags.yes)
+      else await confirmReplacing(users, before, flags, io)
     },
     async store(users) {
       checkUnchanged(users, before, await read())
@@ -82,6 +85,11 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
     },
     apply: async () => {},
   }
+}
+
+async function confirmReplacing(users: UsersByName, before: UsersByName, flags: ImportUsersFlags, io: Io) {
+  const existing = [...users.keys()].filter((name) => before.has(name)).length
+  if (existing > 0 && !flags.dryRun) await confirmOnTerminal(io, importQuestion(users.size, existing), flags.yes)
 }
 
 /** Hashing can take minutes, in which someone else may add or change a user. */

@@ -37,3 +37,8 @@ export function reportLines(source: string, faults: readonly LineError[], warnin
   const lines = new Set(faults.map(({ line }) => line)).size
   if (lines > 0) throw new CliError(Exit.config, `nothing was imported, as ${plural(lines, 'line')} cannot be used`)
 }
+
+/** @param existing how many of the imported users exist already, and are changed */
+export function importQuestion(imported: number, existing: number): string {
+  return `Import ${plural(imported, 'user')}, and thereby change ${plural(existing, 'existing user')}?`
+}

@@ -4,7 +4,7 @@ import { affectsClients, located, previewed, showPreview, storeCalls } from '../
 import { AdminClient } from '../../support/admin/client.ts'
 import { type ListFlags, showList } from '../../support/admin/list.ts'
 import { defaultsFrom } from '../config/location.ts'
-import { confirm } from '../../support/confirm.ts'
+import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { type Io, note, usageError } from '../../support/io.ts'
 import { numbers } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
@@ -92,9 +92,11 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
     async confirm({ changed, preview }) {
       progress.end()
-      if (!affectsClients(preview)) return
-      showPreview(preview, io)
-      await confirm(io, `Import ${plural(changed, 'user')}?`, flags.yes)
+      const question = `Import ${plural(changed, 'user')}${replace ? ', and replace the passwords of those that exist' : ''}?`
+      if (affectsClients(preview)) {
+        showPreview(preview, io)
+        await confirm(io, question, flags.yes)
+      } else if (replace) await confirmOnTerminal(io, question, flags.yes)
     },
   }).finally(() => progress.end())
   if (dryRun) showPreview(preview, io)
@@ -115,7 +117,12 @@ export function listGroups(flags: ListFlags & { readonly search?: string }, io: 
 export async function addMembers(name: string, add: string[], flags: FileFlags, io: Io): Promise<void> {
   const call = await storeCalls({ ...flags, stored: true }, io)
   const change = (dryRun: boolean) => call(api.access.updateGroup, { name, add, dryRun })
-  const done = await previewed(change, { question: `Add them to ${name}?`, asks: 'if-affected' }, flags, io)
+  const done = await previewed(
+    change,
+    { question: (count) => `Add ${plural(count, 'user')} to ${name}?`, asks: 'if-affected' },
+    flags,
+    io,
+  )
   if (done) note(io, `${plural(done.changed, 'user')} added to ${escapeControls(name)}`)
 }
 
@@ -125,7 +132,7 @@ export async function removeMembers(name: string, remove: string[], flags: FileF
   const isAll = remove.length === 0
   const change = (dryRun: boolean) =>
     isAll ? call(api.access.deleteGroup, { name, dryRun }) : call(api.access.updateGroup, { name, remove, dryRun })
-  const question = `Remove ${isAll ? 'all stored users' : plural(remove.length, 'user')} from ${name}?`
+  const question = (count: number): string => `Remove ${plural(count, 'user')} from ${name}?`
   const done = await previewed(change, { question, asks: 'always' }, flags, io)
   if (done) note(io, `${plural(done.changed, 'user')} removed from ${escapeControls(name)}`)
 }

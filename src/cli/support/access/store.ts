@@ -4,11 +4,12 @@ import type { ApiCall } from '../../../api/index.ts'
 import { readAdminUrl } from '../../../platform/files/admin-files.ts'
 import { AdminClient } from '../admin/client.ts'
 import { defaultsFrom } from '../../commands/config/location.ts'
-import { confirm } from '../confirm.ts'
+import { confirm, confirmOnTerminal } from '../confirm.ts'
 import { withContext } from '../../commands/context/file.ts'
 import { dataDirectory } from '../flags.ts'
 import { type Io, note } from '../io.ts'
 import { escapeControls } from '../terminal.ts'
+import { plural } from '../text.ts'
 import { namesStore, otherBroker, type StoreFlags } from './flags.ts'
 
 export function configOf({ config }: StoreFlags, env: Io['env']): string | undefined {
@@ -51,19 +52,25 @@ export function affectsClients({ disconnected, subscriptions, unreachable }: Acc
 
 /**
  * Shows who is affected, asks, and makes the change.
- * @param asks `if-affected`: a change that takes nothing from a client needs no confirmation
+ * @param asks `if-affected`: a change that takes nothing from a client needs no confirmation, but a terminal asks if it has many users
+ * @param question a function for a change of many users, which gets their number
  * @returns undefined for a dry run
  */
-export async function previewed<Answer extends { readonly preview?: AccessPreview }>(
+export async function previewed<Answer extends { readonly changed: number; readonly preview?: AccessPreview }>(
   change: (dryRun: boolean) => Promise<Answer>,
-  { question, asks }: { question: string; asks: 'always' | 'if-affected' },
+  { question, asks }: { question: string | ((changed: number) => string); asks: 'always' | 'if-affected' },
   flags: StoreFlags,
   io: Io,
 ): Promise<Answer | undefined> {
-  const preview = (await change(true)).preview!
+  const tried = await change(true)
+  const [{ changed }, preview] = [tried, tried.preview!]
+  const isBulk = typeof question !== 'string'
+  const text = escapeControls(isBulk ? question(changed) : question)
   const needsConfirmation = asks === 'always' || affectsClients(preview)
   if (needsConfirmation || flags.dryRun) showPreview(preview, io)
+  if (flags.dryRun && isBulk) note(io, `would change ${plural(changed, 'user')}`)
   if (flags.dryRun) return undefined
-  if (needsConfirmation) await confirm(io, escapeControls(question), flags.yes)
+  if (needsConfirmation) await confirm(io, text, flags.yes)
+  else if (isBulk && changed > 1) await confirmOnTerminal(io, text, flags.yes)
   return change(false)
 }

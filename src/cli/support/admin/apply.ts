@@ -33,13 +33,20 @@ export function definitionsChange({ source, written }: ParsedFile, changed: read
   }
 }
 
-/** Applies saved changes in the broker that uses these files, and says whether that was possible. A failure is only a warning. */
-export async function applyChanges(changes: readonly FileChange[], flags: CommonFlags, io: Io): Promise<void> {
+/**
+ * Applies saved changes in the broker that uses these files, and says whether that was possible. A failure is only a warning.
+ * @returns that broker, if it has applied them
+ */
+export async function applyChanges(
+  changes: readonly FileChange[],
+  flags: CommonFlags,
+  io: Io,
+): Promise<AdminClient | undefined> {
   const advice = `${io.invocation} config reload, or SIGHUP`
   try {
     const node = nodeOf(flags, io.env)
     if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
-      return note(
+      return void note(
         io,
         `not applied yet: no broker with an admin listener runs on ${escapeControls(node.data)}. It takes effect at the next start, or after ${advice}`,
       )
@@ -57,15 +64,17 @@ export async function applyChanges(changes: readonly FileChange[], flags: Common
     ]
     note(io, effects.join('; '))
     for (const warning of warnings ?? []) note(io, `warning: in the running broker, ${escapeControls(warning)}`)
+    return client
   } catch (error) {
     if (!(error instanceof CliError || error instanceof ConfigError || 'code' in Object(error))) throw error
     note(io, `warning: saved, but not applied: ${escapeControls((error as Error).message)}`)
     note(io, `a broker that uses the file reads all of it after ${advice}`)
+    return undefined
   }
 }
 
 /** Never the node of a context, which may be on another machine. A node with other files refuses the change. */
-function nodeOf(flags: CommonFlags, env: Io['env']): AdminFlags & { readonly data: string } {
+export function nodeOf(flags: CommonFlags, env: Io['env']): AdminFlags & { readonly data: string } {
   const config = flags.config ?? (env['GODWIT_CONFIG'] || localFiles()[0])
   const found = config === undefined ? undefined : defaultsFrom(config, flags, env)
   return { ...found, data: flags.data ?? found?.data ?? dataDirectory(undefined, env) }

@@ -1,0 +1,76 @@
+import { api } from '../../../api/index.ts'
+import type { RemovedUsers } from '../../../api/configuration.ts'
+import { located } from '../../support/access/store.ts'
+import { nodeOf, usersChange } from '../../support/admin/apply.ts'
+import { AdminClient } from '../../support/admin/client.ts'
+import { confirm } from '../../support/confirm.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import type { FileFlags } from '../users.ts'
+
+// `godwit users rm` for users who have disappeared from a file. A broker keeps their sessions for a week.
+
+const limitMs = 600_000
+
+/** `godwit users rm --missing`. @param file the users file that the flags select */
+export async function removeAllMissing(file: string | undefined, flags: FileFlags, io: Io): Promise<void> {
+  const client = await brokerOf(file, flags, io)
+  const found = await deleteMissing(client, undefined, true)
+  if (found.users === 0) return note(io, 'no user is missing from the files of the broker')
+  await confirmAndDelete(client, undefined, found, flags, io)
+}
+
+/** @returns false if no broker misses this user */
+export async function removeIfMissing(
+  name: string,
+  file: string | undefined,
+  flags: FileFlags,
+  io: Io,
+): Promise<boolean> {
+  const client = await brokerOf(file, flags, io).catch(() => undefined)
+  const found = client && (await deleteMissing(client, name, true).catch(() => undefined))
+  if (!client || !found?.users) return false
+  await confirmAndDelete(client, name, found, flags, io)
+  return true
+}
+
+/** Deletes the user that this command has just removed from the file. @param client undefined: no broker has the change */
+export async function deleteRemoved(name: string, client: AdminClient | undefined, io: Io): Promise<void> {
+  if (!client)
+    return note(io, 'the broker then keeps the sessions of the user for a week, unless you repeat this command')
+  await deleteMissing(client, name, false).catch((error: unknown) => {
+    // A broker of an earlier release lacks the route, and has deleted the user already.
+    if (!(error instanceof CliError && error.exit === Exit.notFound)) throw error
+  })
+}
+
+/** @throws CliError, also if the broker does not use the file */
+async function brokerOf(file: string | undefined, flags: FileFlags, io: Io): Promise<AdminClient> {
+  if (file === undefined) return AdminClient.of(await located(flags, io.env), io.env)
+  const client = await AdminClient.of(nodeOf(flags, io.env), io.env)
+  // Without names this changes nothing.
+  await client.call(api.config.apply, { changes: [usersChange(file, [])] }, limitMs)
+  return client
+}
+
+async function confirmAndDelete(
+  client: AdminClient,
+  name: string | undefined,
+  found: RemovedUsers,
+  flags: FileFlags,
+  io: Io,
+): Promise<void> {
+  if (flags.dryRun) return note(io, `would delete ${summaryText(found)}`)
+  await confirm(io, `Delete ${summaryText(found)}?`, flags.yes)
+  note(io, `deleted ${summaryText(await deleteMissing(client, name, false))}`)
+}
+
+function deleteMissing(client: AdminClient, name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
+  return client.call(api.config.deleteMissingUsers, { name, dryRun }, limitMs)
+}
+
+function summaryText({ users, names, sessions }: RemovedUsers): string {
+  const listed = names.slice(0, 5).map(escapeControls).join(', ') + (users > 5 ? ' …' : '')
+  return `${plural(users, 'missing user')} (${listed}), with ${plural(sessions, 'session')} on this node`
+}
