@@ -168,7 +168,7 @@ describe('users import of a CSV file', () => {
     const before = users().get('a')!
     const next = ['name,tenant,groups\na,,y', '--generate', `${out}2`] as const
     expect(await run(...next)).toMatchObject({ code: 5, err: containing('a (line 2); --replace') })
-    expect((await run(...next, '--replace')).code).toBe(0)
+    expect((await run(...next, '--replace', '--new-passwords')).code).toBe(0)
     expect(users().get('a')).toMatchObject({ tenant: 'north', groups: ['y'], scram: { iterations: 4096 } })
     expect(users().get('a')!.scram).not.toEqual(before.scram)
   })
