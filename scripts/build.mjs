@@ -4,7 +4,8 @@ import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join, relative } from 'node:path'
+import { join, relative, sep } from 'node:path'
+import { deflateRawSync } from 'node:zlib'
 
 process.chdir(join(import.meta.dirname, '..'))
 
@@ -42,6 +43,7 @@ function build() {
     return
   }
   copyPublicTypes()
+  writeArchive()
   writeFileSync(stamp, sources)
 }
 
@@ -57,11 +59,37 @@ function copyPublicTypes() {
   }
 }
 
-function hashOfSources() {
-  const files = readdirSync('src', { recursive: true, withFileTypes: true })
+/** What a running broker reads after an update has replaced its files. src/platform/process/program-files.ts has the format. */
+function writeArchive() {
+  const { files } = JSON.parse(readFileSync('package.json', 'utf8'))
+  const paths = [
+    ...files.filter((path) => /^dist\/.*\.js$/.test(path)),
+    'dist/platform/process/archive-hooks.js',
+    ...filesBelow('dist/command'),
+    ...filesBelow('dist/dashboard'),
+  ]
+  const index = {}
+  let end = 0
+  const contents = paths.map((path) => {
+    const content = deflateRawSync(readFileSync(path))
+    index[relative('dist', path).replaceAll(sep, '/')] = [end, content.length]
+    end += content.length
+    return content
+  })
+  const text = Buffer.from(JSON.stringify(index))
+  const length = Buffer.alloc(4)
+  length.writeUInt32LE(text.length)
+  writeFileSync('dist/command/program.archive', Buffer.concat([length, text, ...contents]))
+}
+
+function filesBelow(folder) {
+  return readdirSync(folder, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map(({ parentPath, name }) => join(parentPath, name))
     .sort()
+}
+
+function hashOfSources() {
   const hash = createHash('sha256')
   for (const file of [
     'tsconfig.json',
@@ -69,7 +97,7 @@ function hashOfSources() {
     'package-lock.json',
     'scripts/build.mjs',
     'scripts/command.config.mjs',
-    ...files,
+    ...filesBelow('src'),
   ])
     hash.update(`${file}\0`).update(createHash('sha256').update(readFileSync(file)).digest())
   return hash.digest('hex')

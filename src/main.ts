@@ -40,10 +40,11 @@ const { processIo } = await import('./cli/process.ts')
 const { run } = await import('./cli/program.ts')
 
 const { Exit } = await import('./cli/support/io.ts')
+// Loaded before the broker runs, because an update may remove the file.
+const systemCalls = process.argv[2] === 'start' ? await import('./platform/net/epoll/system-calls.ts') : undefined
 process.exitCode = await run(process.argv.slice(2), processIo())
 // An interrupted command may have requests in progress, which would keep the process running. The empty write flushes stdout.
 if (process.exitCode === Exit.interrupted) process.stdout.write('', () => process.exit())
-if (process.argv[2] === 'start' && process.exitCode === Exit.failure)
-  await (await import('./platform/net/epoll/system-calls.ts')).skipNativeDestructors()
+if (process.exitCode === Exit.failure) await systemCalls?.skipNativeDestructors()
 // A blocked stderr must not keep a stopped broker running.
 if (process.argv[2] === 'start') setTimeout(() => process.exit(), 3000).unref()

@@ -21,6 +21,9 @@ import { listenOnPath, unixPeer } from './unix-socket.ts'
 import { checkUpgrade } from './upgrade-check.ts'
 import type { upgradeServer } from './websocket-upgrade.ts'
 import { WebSocketStream } from './websocket-stream.ts'
+import { lazyModule } from '../process/descriptors.ts'
+
+const loadUpgrade = lazyModule(() => import('./websocket-upgrade.ts'))
 
 const backlog = 4096
 
@@ -46,7 +49,7 @@ async function openNodeListener(options: ListenOptions): Promise<OpenListener> {
   const acceptor = new ConnectionAcceptor(
     options,
     probes,
-    isHttp(options) ? (await import('./websocket-upgrade.ts')).upgradeServer : undefined,
+    isHttp(options) ? (await loadUpgrade()).upgradeServer : undefined,
   )
   const server = createServer({ noDelay: true, ...probes.serverOptions }, (socket) => {
     turns.accepted()

@@ -1,7 +1,8 @@
 import { availableParallelism } from 'node:os'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { BusyError, type Bytes, type PasswordHasher, type PasswordWork } from '../../host.ts'
 import { MiB } from '../../util/units.ts'
+import { startWorker } from '../process/program-files.ts'
 
 export interface PasswordPoolOptions {
   /** Most hashes at the same time; default: `hashingThreads` without a memory limit. */
@@ -95,7 +96,7 @@ export class PasswordPool implements PasswordHasher {
   }
 
   #start(): Worker {
-    const worker = new Worker(this.#script, { execArgv: [] })
+    const worker = startWorker(this.#script, { execArgv: [] })
     let error = new Error('the thread that checked the password has ended')
     worker.on('message', (answer: { readonly hash: Bytes } | { readonly fault: string }) => {
       const job = this.#busy.get(worker)

@@ -1,6 +1,7 @@
 import { closeSync, openSync } from 'node:fs'
 import { devNull } from 'node:os'
 import { attempt } from '../../util/attempt.ts'
+import { prepareImport } from './program-files.ts'
 
 let spare: number | undefined
 
@@ -38,14 +39,16 @@ const descriptorsOfImport = 16
 
 /**
  * For an `import()` in a running broker. Node.js remembers a failed import until the process ends, so it is not tried while
- * descriptors are lacking.
+ * descriptors are lacking. After an update of godwit, it still gives the module of the running version.
  * @returns a function that gives the module, or rejects with the system's error
  */
 export function lazyModule<T>(load: () => Promise<T>): () => Promise<T> {
   let loaded: Promise<T> | undefined
   return async () => {
-    if (!loaded) checkDescriptors()
-    return (loaded ??= load())
+    if (loaded) return loaded
+    checkDescriptors()
+    prepareImport()
+    return (loaded = load())
   }
 }
 

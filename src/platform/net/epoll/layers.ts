@@ -6,6 +6,9 @@ import type { EpollSocket } from './epoll-socket.ts'
 import { TlsService, TlsWire } from './tls-wire.ts'
 import type { WebSocketLayer } from './websocket-layer.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
+import { lazyModule } from '../../process/descriptors.ts'
+
+const loadLayer = lazyModule(() => import('./websocket-layer.ts'))
 
 /** What a listener puts on its TCP connections. It can be sent to a thread. */
 export interface LayerSettings {
@@ -39,5 +42,5 @@ export class Layers {
 
 /** Loaded on request, because `ws` and `node:http` take memory. */
 export async function loadWebSocketLayer(): Promise<WebSocketLayer> {
-  return new (await import('./websocket-layer.ts')).WebSocketLayer()
+  return new (await loadLayer()).WebSocketLayer()
 }

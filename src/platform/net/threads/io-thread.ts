@@ -1,4 +1,5 @@
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
+import { startWorker } from '../../process/program-files.ts'
 import type { Bytes } from '../../../host.ts'
 import { chunkOf, countReceived } from '../chunks.ts'
 import { MqttError, type Reason } from '../../../message/reason.ts'
@@ -59,7 +60,7 @@ export class IoThread extends RingChannel {
     super(engine, data.toCore, data.toThread, framesPerTurn)
     // The thread's objects are small and short-lived.
     const resourceLimits = { maxYoungGenerationSizeMb: 3 }
-    this.worker = new Worker(script, { workerData: data, execArgv: [], resourceLimits })
+    this.worker = startWorker(script, { workerData: data, execArgv: [], resourceLimits })
   }
 
   /** Gives an accepted socket to the thread. @param first bytes that the core has read */
