@@ -14,6 +14,11 @@ import { loadOutputs } from '../outputs/definition.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import { version } from '../version.ts'
 import type { RecoveredSession } from '../store/port.ts'
+import { lazyModule } from '../platform/process/descriptors.ts'
+
+const loadKafka = lazyModule(() => import('../kafka/server.ts'))
+const loadTracing = lazyModule(() => import('./tracing.ts'))
+const loadCluster = lazyModule(() => import('./cluster.ts'))
 
 /** The host with the log of a component. */
 export type HostOf = (component: LogComponent) => Host
@@ -45,7 +50,7 @@ export async function openParts(
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
   const entryPages = new QueueEntryPages()
   const outputs = await loadOutputs(config.outputs)
-  const kafka = config.listeners.some(({ isKafka }) => isKafka) ? await import('../kafka/server.ts') : undefined
+  const kafka = config.listeners.some(({ isKafka }) => isKafka) ? await loadKafka() : undefined
   const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn, importsDamaged)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
@@ -58,14 +63,14 @@ export async function openParts(
     await storedOutputs.applied()
     if (config.tracing) {
       // Loaded only when it is needed, like the cluster.
-      const { openTracing } = await import('./tracing.ts')
+      const { openTracing } = await loadTracing()
       tracing = openTracing(config.tracing, hostOf('broker'), version, config.cluster?.node)
     }
     const isMember = config.cluster !== undefined || [...storedPeers(store)].length > 0
     // The cluster reads the sessions before the broker does. Without one the broker reads them one by one, to save memory.
     const sessions = isMember ? [...recovered.sessions] : []
     if (isMember) {
-      const { openCluster, openIsolated } = await import('./cluster.ts')
+      const { openCluster, openIsolated } = await loadCluster()
       const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
       cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
     }

@@ -12,6 +12,10 @@ import type { StandIn } from './cluster.ts'
 import { attempt } from '../util/attempt.ts'
 import type { Replication } from './replication.ts'
 import { finish, inSlices, urgentSliceMs } from '../util/steps.ts'
+import { lazyModule } from '../platform/process/descriptors.ts'
+
+const loadMosquittoImport = lazyModule(() => import('./mosquitto-db/import.ts'))
+const loadReplication = lazyModule(() => import('./replication.ts'))
 
 export interface OpenStore {
   readonly store: Store
@@ -61,7 +65,7 @@ export async function openStore(
   }
   try {
     if (config.mosquittoDb !== undefined && !standIn) {
-      const { importMosquittoDb } = await import('./mosquitto-db/import.ts')
+      const { importMosquittoDb } = await loadMosquittoImport()
       undoImport = await importMosquittoDb(config.mosquittoDb, {
         config,
         host,
@@ -70,8 +74,7 @@ export async function openStore(
       })
     }
     // The database driver is loaded only when it is needed.
-    if (config.replica)
-      replication = await (await import('./replication.ts')).Replication.open(config, folder, host, standIn)
+    if (config.replica) replication = await (await loadReplication()).Replication.open(config, folder, host, standIn)
     const { disk, storeId } = replication ?? folder
     const { clock, log } = host
     const recovery = recoverDiskStore({
