@@ -4,7 +4,12 @@ import { dataHelp, commandGroup, integer, type CommonFlags } from '../support/fl
 import { showFlags, type ShowFlags } from '../support/output.ts'
 import type { Io } from '../support/io.ts'
 
+export interface CreateFlags extends CommonFlags {
+  readonly config?: string
+}
+
 export interface RestoreFlags extends CommonFlags {
+  readonly configTo?: string
   readonly replace?: true
   readonly streamGap?: number
 }
@@ -19,7 +24,10 @@ export function backupCommand(io: Io): Command {
 
 const createHelp = `
 The backup contains all stored data that the node had acknowledged when the command began, including stored users,
-rules and bans. The command prints its path. If the store is damaged, the backup is kept and the exit code is 1.`
+rules and bans. It also contains the configuration file of the last start, or that of --config, and the files that it
+names, such as those of users and rules. Files with keys and passwords are left out, and the command names them.
+
+The command prints the path of the backup. If the store is damaged, the backup is kept and the exit code is 1.`
 
 function createCommand(io: Io): Command {
   return new Command('create')
@@ -29,7 +37,7 @@ function createCommand(io: Io): Command {
     .option('--data <directory>', dataHelp)
     .option('--json', 'print JSON')
     .addHelpText('after', createHelp)
-    .action(async (directory: string, flags: CommonFlags) =>
+    .action(async (directory: string, flags: CreateFlags) =>
       (await import('./backup/create.ts')).create(directory, flags, io),
     )
 }
@@ -53,6 +61,11 @@ function listCommand(io: Io): Command {
     )
 }
 
+const restoreHelp = `
+Stored users, rules and bans are restored together with sessions and messages. The configuration and the files of users
+and rules never replace an existing file. Outside of --config-to, the command lists those that are missing, and creates
+them only if you agree on a terminal; --yes does not create them.`
+
 /** `godwit restore`. */
 export function restoreCommand(io: Io): Command {
   return new Command('restore')
@@ -66,9 +79,10 @@ export function restoreCommand(io: Io): Command {
       'offsets that each stream skips; at least as many as any has used since the backup, or readers miss messages (default: up to a 15-digit offset)',
       integer(1, 100_000_000),
     )
+    .option('--config-to <directory>', 'also restore the configuration file and the files beside it to this directory')
     .option('--dry-run', 'check the backup and the data directory, and change nothing')
     .option('--yes', 'do not ask for confirmation')
-    .addHelpText('after', '\nStored users, rules and bans are restored together with sessions and messages.')
+    .addHelpText('after', restoreHelp)
     .action(async (backup: string, flags: RestoreFlags) =>
       (await import('./backup/restore.ts')).restore(backup, flags, io),
     )

@@ -11,14 +11,23 @@ import { dataDirectory, type CommonFlags } from '../../support/flags.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { jsonLines } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
+import type { CreateFlags } from '../backup.ts'
 import { type FileCopier, timeName, withCopier } from './files.ts'
-import { type BackupFile, contentText, type Manifest, summaryOf, writeManifest } from './manifest.ts'
+import {
+  type BackupFile,
+  configurationLines,
+  contentText,
+  type Manifest,
+  summaryOf,
+  writeManifest,
+} from './manifest.ts'
+import { saveConfiguration } from './save-configuration.ts'
 import { inspectStore, type StoreContent } from './verify.ts'
 
 const maxCopies = 4
 
 /** `godwit backup create`. */
-export function create(directory: string, flags: CommonFlags, io: Io): Promise<void> {
+export function create(directory: string, flags: CreateFlags, io: Io): Promise<void> {
   const source = resolve(dataDirectory(flags.data, io.env))
   if ((resolve(directory) + sep).startsWith(source + sep))
     throw usageError(`${directory} is inside the data directory: name a directory outside of it`)
@@ -30,7 +39,15 @@ export function create(directory: string, flags: CommonFlags, io: Io): Promise<v
     createPartial(directory, partial)
     try {
       const { damage, ...content } = await withCopier(io, (copier) => copyStore(source, partial, copier))
-      const manifest = { created: now.toISOString(), version, source, sound: damage.length === 0, ...content }
+      const configuration = saveConfiguration(partial, source, flags.config, io.env)
+      const manifest = {
+        created: now.toISOString(),
+        version,
+        source,
+        sound: damage.length === 0,
+        ...content,
+        configuration,
+      }
       writeManifest(partial, manifest)
       sync(partial)
       rename(partial, backup)
@@ -56,6 +73,7 @@ function createPartial(directory: string, partial: string): void {
 function report(backup: string, manifest: Manifest, { json }: CommonFlags, io: Io): void {
   io.stdout.write(json ? jsonLines([summaryOf(backup, manifest)]) : `${backup}\n`)
   note(io, `backed up ${contentText(manifest)}`)
+  for (const line of configurationLines(manifest)) note(io, escapeControls(line))
   if (!manifest.sound) throw new CliError(Exit.failure, `${manifest.source} is damaged; the backup has the same damage`)
 }
 

@@ -11,6 +11,8 @@ import { bytesText, plural, sum } from '../../support/text.ts'
 //
 //   backup.json   the manifest; written last
 //   data/         the files of the data directory
+//   config/       the configuration file, and the files in its directory that it names
+//   elsewhere/    the other files that it names, under their absolute paths
 
 export const manifestName = 'backup.json'
 const format = 1
@@ -20,6 +22,22 @@ const fileSchema = z.object({
   name: z.string().refine(isStateFile, 'is not a file of a data directory'),
   bytes: count,
   sha256: z.string(),
+})
+const configurationFileSchema = z.object({
+  /** Relative to the directory of the configuration file if `isBeside`, and otherwise to the root. */
+  name: z.string().refine(staysInside, 'leads out of its directory'),
+  isBeside: z.boolean(),
+  /** Where the broker has read it. */
+  path: z.string(),
+  sha256: z.string(),
+})
+const configurationSchema = z.object({
+  /** The configuration file first. */
+  files: z.array(configurationFileSchema),
+  /** What could not be copied, with the reason. */
+  missing: z.array(z.string()),
+  /** The keys and passwords that are not copied on purpose. */
+  leftOut: z.array(z.string()),
 })
 const manifestSchema = z.object({
   created: z.iso.datetime(),
@@ -33,13 +51,18 @@ const manifestSchema = z.object({
   /** False: the store was damaged when it was copied. */
   sound: z.boolean(),
   files: z.array(fileSchema),
+  /** Backups of 0.5.0 and earlier have none. */
+  configuration: configurationSchema.optional(),
 })
+export type ConfigurationFile = z.infer<typeof configurationFileSchema>
+export type SavedConfiguration = z.infer<typeof configurationSchema>
 export type BackupFile = z.infer<typeof fileSchema>
 export type Manifest = z.infer<typeof manifestSchema>
 export type BackupSummary = Omit<Manifest, 'files'> & { readonly backup: string; readonly bytes: number }
 
 export function writeManifest(backup: string, manifest: Manifest): void {
-  const text = JSON.stringify({ format, ...manifest, sha256: checksumOf(manifest) }, undefined, 2)
+  const checksums = { sha256: checksumOf(manifest), configurationSha256: configurationChecksumOf(manifest) }
+  const text = JSON.stringify({ format, ...manifest, ...checksums }, undefined, 2)
   writeFileSync(join(backup, manifestName), `${text}\n`, { mode: 0o600, flush: true })
 }
 
@@ -49,7 +72,7 @@ export function readManifest(backup: string): Manifest {
   if (!existsSync(file))
     throw new CliError(Exit.notFound, `${backup} is not a backup: cannot find ${manifestName}; see godwit backup ls`)
   const damaged = (cause: string): CliError => new CliError(Exit.failure, `${file} is damaged: ${cause}`)
-  let fields: { readonly format?: unknown; readonly sha256?: unknown }
+  let fields: { readonly format?: unknown; readonly sha256?: unknown; readonly configurationSha256?: unknown }
   try {
     fields = Object(JSON.parse(readText(file))) as object
   } catch (fault) {
@@ -59,7 +82,8 @@ export function readManifest(backup: string): Manifest {
     throw new CliError(Exit.data, `${backup} was written by a newer version; use that version`)
   const { data, error } = manifestSchema.safeParse(fields)
   if (error) throw damaged(`${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`)
-  if (fields.sha256 !== checksumOf(data)) throw damaged('wrong checksum')
+  if (fields.sha256 !== checksumOf(data) || fields.configurationSha256 !== configurationChecksumOf(data))
+    throw damaged('wrong checksum')
   return data
 }
 
@@ -78,9 +102,41 @@ export function contentText({ sessions, queued, streamed = 0, retained, files }:
   return `${counts.join(', ')} (${size})`
 }
 
+export function copyOf(backup: string, { name, isBeside }: ConfigurationFile): string {
+  return join(backup, isBeside ? 'config' : 'elsewhere', name)
+}
+
+/** Which files a backup has besides the store, and which it lacks. */
+export function configurationLines(manifest: Manifest): string[] {
+  const paths = manifest.configuration?.files.map(({ path }) => path) ?? []
+  return [...paths.map((path) => `included: ${path}`), ...gapLines(manifest)]
+}
+
+/** What a broker may need that the backup lacks. */
+export function gapLines({ configuration }: Manifest): string[] {
+  const none = 'not included: a configuration file, and files of users and rules'
+  if (!configuration) return [`${none}, because an earlier version has made this backup`]
+  const { files, missing, leftOut } = configuration
+  return [
+    ...(files.length + missing.length === 0
+      ? [`${none}; if the broker has any, name it with backup create --config`]
+      : []),
+    ...missing.map((what) => `warning: the backup lacks ${what}`),
+    ...leftOut.map((what) => `not included: ${what}`),
+  ]
+}
+
 function checksumOf(manifest: Manifest): string {
-  // The schema puts the fields in a fixed order. It omits `streamed`, so that earlier versions accept the checksum.
-  return hash('sha256', JSON.stringify(manifestSchema.omit({ streamed: true }).parse(manifest)))
+  // The schema puts the fields in a fixed order. It omits the later fields, so that earlier versions accept the checksum.
+  return hash('sha256', JSON.stringify(manifestSchema.omit({ streamed: true, configuration: true }).parse(manifest)))
+}
+
+function configurationChecksumOf({ configuration }: Manifest): string | undefined {
+  return configuration && hash('sha256', JSON.stringify(configurationSchema.parse(configuration)))
+}
+
+function staysInside(name: string): boolean {
+  return !/^[a-z]:|\0/i.test(name) && name.split(/[/\\]/).every((part) => !['', '.', '..'].includes(part))
 }
 
 /** A restore must not write outside the data directory. */

@@ -15,6 +15,7 @@ import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { timeName, withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest } from './manifest.ts'
+import { restoreConfiguration } from './restore-configuration.ts'
 
 /** Inside the data directory, which may be a mount point and so cannot be renamed. */
 const partialName = 'restore.partial'
@@ -36,7 +37,8 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     const content = `${contentText(manifest)} of ${manifest.created} to ${data}`
     if (flags.dryRun) {
       await readBackup(backup, manifest, undefined, io)
-      return note(io, `would restore ${content}`)
+      note(io, `would restore ${content}`)
+      return restoreConfiguration(backup, manifest, data, flags, io)
     }
     if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes)
     createFolder(data)
@@ -48,6 +50,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
       lock.release()
     }
     note(io, `restored ${content}`)
+    await restoreConfiguration(backup, manifest, data, flags, io)
   })
 }
 

@@ -2,13 +2,14 @@ import { join } from 'node:path'
 import { verifyStore } from '../../../store/inspect/verify.ts'
 import { withFileFaults } from '../../support/errors.ts'
 import type { CommonFlags } from '../../support/flags.ts'
-import { CliError, Exit, type Io } from '../../support/io.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { statsOf } from '../store/stats.ts'
 import { withStore } from '../store/open.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { withCopier } from './files.ts'
-import { contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
+import { configurationLines, contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
+import { damagedCopies } from './restore-configuration.ts'
 
 export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'streamed' | 'retained'> & {
   readonly damage: readonly string[]
@@ -19,11 +20,13 @@ export function verify(backup: string, { json }: CommonFlags, io: Io): Promise<v
   return withFileFaults(`read ${backup}`, async () => {
     const manifest = readManifest(backup)
     const changed = await withCopier(io, (copier) => copier.check(backup, manifest))
-    const damage = changed.length > 0 ? changed : (await inspectStore(backup)).damage
+    const ofStore = changed.length > 0 ? changed : (await inspectStore(backup)).damage
+    const damage = [...ofStore, ...damagedCopies(backup, manifest)]
     const sound = damage.length === 0
     if (json) printRecord(io, { ...summaryOf(backup, manifest), sound, damage })
     else if (sound) io.stdout.write(`nothing is damaged: ${contentText(manifest)}\n`)
     else io.stdout.write(damage.map((line) => `${escapeControls(line)}\n`).join(''))
+    if (!json) for (const line of configurationLines(manifest)) note(io, escapeControls(line))
     if (!sound) throw new CliError(Exit.failure, `${backup} is damaged`)
   })
 }

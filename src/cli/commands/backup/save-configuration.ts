@@ -1,0 +1,74 @@
+import { hash } from 'node:crypto'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
+import { faultText } from '../../../config/files.ts'
+import { readConfigPath } from '../../../platform/files/config-path.ts'
+import { createFolder, sync } from '../../../platform/files/file-system.ts'
+import { isSameDirectory } from '../../../platform/files/same-path.ts'
+import { attempt } from '../../../util/attempt.ts'
+import { localFiles } from '../../support/config-option.ts'
+import type { Io } from '../../support/io.ts'
+import { defaultsFrom } from '../config/location.ts'
+import { type ConfigurationFile, copyOf, type SavedConfiguration } from './manifest.ts'
+import { isRegularFile, namedFiles } from './named-files.ts'
+
+/**
+ * Copies the configuration of the broker of `data`, and the files that it names, into a backup. A file that cannot be read does
+ * not prevent the backup of the store.
+ * @param given the value of `--config`
+ */
+export function saveConfiguration(
+  backup: string,
+  data: string,
+  given: string | undefined,
+  env: Io['env'],
+): SavedConfiguration {
+  const source = given ?? readConfigPath(data) ?? (env['GODWIT_CONFIG'] || localFileOf(data, env))
+  const named = source === undefined ? undefined : namedFiles(resolve(source))
+  const files: ConfigurationFile[] = []
+  const missing: string[] = []
+  for (const path of named?.plain ?? []) {
+    const content = contentOf(path)
+    if (typeof content === 'string') missing.push(`${path}: ${content}`)
+    else files.push(save(backup, path, dirname(resolve(source!)), content))
+  }
+  if (named?.isComplete === false) missing.push(`the files that ${resolve(source!)} names: see godwit config check`)
+  const cluster = env['GODWIT_CLUSTER_DIRECTORY'] || named?.clusterDirectory
+  const variables = Object.keys(env).filter((name) => /^GODWIT_(?!(DATA|CONFIG)$)/.test(name) && env[name])
+  const leftOut = [
+    ...(named?.secret ?? []),
+    ...(cluster || existsSync(join(data, 'cluster'))
+      ? [`the key of the cluster, in ${cluster || 'the directory of godwit cluster init'}`]
+      : []),
+    `the options and environment variables of the start${variables.length > 0 ? `, such as ${variables.sort().join(', ')}` : ''}`,
+  ]
+  return { files, missing, leftOut }
+}
+
+/** For a broker of an earlier version, which has left no path. */
+function localFileOf(data: string, env: Io['env']): string | undefined {
+  const [local] = localFiles()
+  return local && attempt(() => isSameDirectory(defaultsFrom(local, {}, env).data, data)) ? local : undefined
+}
+
+/** @returns the reason if it cannot be read */
+function contentOf(path: string): Buffer | string {
+  try {
+    return isRegularFile(path) ? readFileSync(path) : 'it is not a regular file'
+  } catch (error) {
+    return faultText(error)
+  }
+}
+
+function save(backup: string, path: string, folder: string, content: Buffer): ConfigurationFile {
+  const inFolder = relative(folder, path)
+  const isBeside = !isAbsolute(inFolder) && inFolder.split(sep)[0] !== '..'
+  const parts = isBeside ? inFolder.split(sep) : path.replace(/^(\w):/, '$1').split(sep)
+  const name = parts.filter((part) => part !== '').join('/')
+  const file = { name, isBeside, path, sha256: hash('sha256', content) }
+  const copy = resolve(copyOf(backup, file))
+  createFolder(dirname(copy))
+  writeFileSync(copy, content, { mode: 0o600, flag: 'wx', flush: true })
+  sync(dirname(copy))
+  return file
+}
