@@ -34,11 +34,13 @@ import { SettingsComparison } from './node/settings-comparison.ts'
 import { NodeStoredAccess } from './node/stored-access.ts'
 import { loadOutputs } from './outputs/definition.ts'
 import { Outputs } from './outputs/outputs.ts'
+import { writeConfigPath } from './platform/files/config-path.ts'
 import { nodeHost } from './platform/host.ts'
 import { nodeMemory } from './platform/process/memory.ts'
 import { PendingConnections } from './platform/net/pending-connections.ts'
 import { hashingThreads, PasswordPool } from './platform/passwords/password-pool.ts'
 import { freeAfterRestore, heapBytes, maxSockets } from './platform/process/process.ts'
+import { holdProgramFiles } from './platform/process/program-files.ts'
 import { version } from './version.ts'
 import type { StartStandIn } from './node/replication.ts'
 
@@ -71,6 +73,7 @@ export interface NodeOptions {
 export async function startNode(config: Config, log: Log, options: NodeOptions = {}): Promise<RunningNode> {
   const { hasher = passwordPoolOf(config), restored = freeAfterRestore, logLevels } = options
   const hostOf: HostOf = (component) => nodeHost(logLevels?.of(component) ?? log)
+  holdProgramFiles()
   if (!options.defersAdminRoutes || config.cluster) await loadAdminRoutes()
   const parts = await openParts(config, hostOf, hasher, undefined, options.importsDamaged)
   // Other nodes may connect from now on, so the broker is created and restored before the next event.
@@ -78,7 +81,17 @@ export async function startNode(config: Config, log: Log, options: NodeOptions =
   node.broker.restore(parts.recovered)
   await restored(node.broker.sessions.size)
   await node.start()
+  if (config.store) recordConfigPath(config, log)
   return node
+}
+
+/** A full disk must not prevent the start. */
+function recordConfigPath({ data, file }: Config, log: Log): void {
+  try {
+    writeConfigPath(data, file?.name)
+  } catch (err) {
+    log.warn({ err }, 'the path of the configuration cannot be stored; give it to godwit backup create with --config')
+  }
 }
 
 function passwordPoolOf({ memory }: Config): PasswordPool {
