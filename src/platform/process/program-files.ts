@@ -78,7 +78,8 @@ function bytesAt(descriptor: number, position: number, length: number): Buffer {
 }
 
 function hooksUrl(own: ProgramArchive): URL {
-  return moduleUrl(contentOf(own, hooksName).toString())
+  // Without the name, each line of a stack trace would contain the whole source.
+  return moduleUrl(`${contentOf(own, hooksName).toString()}\n//# sourceURL=${hooksName}`)
 }
 
 function moduleUrl(source: string): URL {
