@@ -19,7 +19,7 @@ function project(): string {
     string,
     unknown
   >
-  writeFileSync(join(folder, 'package.json'), JSON.stringify({ name, version, scripts, exports: {} }))
+  writeFileSync(join(folder, 'package.json'), JSON.stringify({ name, version, scripts, exports: {}, files: [] }))
   return folder
 }
 
@@ -32,9 +32,12 @@ test('builds again when the sources have changed, and says so', async () => {
     writeFileSync(join(tool, 'package.json'), '{}')
     writeFileSync(
       join(tool, 'bin', program),
-      `import('node:fs').then((fs) => fs.mkdirSync('dist/${name}', { recursive: true }))\n`,
+      `import('node:fs').then((fs) => fs.mkdirSync('dist/${name === 'rolldown' ? 'command' : name}', { recursive: true }))\n`,
     )
   }
+  // The build reads the output of these tools for its archive.
+  for (const name of ['platform/process', 'dashboard']) mkdirSync(join(folder, 'dist', name), { recursive: true })
+  writeFileSync(join(folder, 'dist/platform/process/archive-hooks.js'), '')
   const built = async (): Promise<string> => {
     const { code, err } = await run(process.execPath, ['scripts/build.mjs'], { cwd: folder })
     expect(code).toBe(0)
@@ -42,7 +45,15 @@ test('builds again when the sources have changed, and says so', async () => {
   }
   writeFileSync(join(folder, 'src/a.ts'), 'export const a = 1\n')
   expect(await built()).toBe('Building dist/ …\n')
-  expect(readdirSync(join(folder, 'dist')).sort()).toEqual(['.sources', 'rolldown', 'typescript-native', 'vite'])
+  expect(readdirSync(join(folder, 'dist')).sort()).toEqual([
+    '.sources',
+    'command',
+    'dashboard',
+    'platform',
+    'typescript-native',
+    'vite',
+  ])
+  expect(readdirSync(join(folder, 'dist/command'))).toEqual(['program.archive'])
   expect(await built()).toBe('')
   writeFileSync(join(folder, 'src/a.ts'), 'export const a = 2\n')
   expect(await built()).toBe('The sources have changed: building dist/ …\n')
