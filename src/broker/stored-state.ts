@@ -31,10 +31,10 @@ export function* restoreState(parts: BrokerParts, recovered: Recovered): Steps<v
   pastBans.restore(recovered)
   const internal: RecoveredSession[] = []
   // A cluster needs its internal sessions first. Without one, the sessions are read one by one, to save memory.
-  const all = cluster.alone ? recovered.sessions : [...recovered.sessions]
-  if (!cluster.alone) yield* cluster.restore([...all].filter(isInternalSession))
+  const listed = cluster.alone ? undefined : [...recovered.sessions]
+  if (listed) yield* cluster.restore(listed.filter(isInternalSession))
   let items = 0
-  for (const stored of all) {
+  for (const stored of listed ? takenOneByOne(listed) : recovered.sessions) {
     if (isInternalSession(stored)) {
       internal.push(stored)
       continue
@@ -51,6 +51,12 @@ export function* restoreState(parts: BrokerParts, recovered: Recovered): Steps<v
   parts.sessions.completeRestore(parts.retained)
   const ofCluster = parts.stored.restore(internal)
   if (cluster.alone) keepForCluster(parts, ofCluster)
+}
+
+/** Empties the list, so that a restored session does not stay in memory twice. */
+function* takenOneByOne(sessions: RecoveredSession[]): Iterable<RecoveredSession> {
+  sessions.reverse()
+  for (let session = sessions.pop(); session; session = sessions.pop()) yield session
 }
 
 /** A node that was started without its cluster keeps the cluster's sessions until it joins again. */

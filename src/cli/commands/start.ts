@@ -14,7 +14,7 @@ import { tuneForClients } from '../../platform/process/broker-runtime.ts'
 import { lazyModule } from '../../platform/process/descriptors.ts'
 import { clock } from '../../platform/host.ts'
 import { availableMemory } from '../../platform/process/memory.ts'
-import { allowYoungGrowth, growYoungGeneration, useCompilers } from '../../platform/process/process.ts'
+import { tuneForStandIn, growYoungGeneration, useCompilers } from '../../platform/process/process.ts'
 import { notifyServiceManager } from '../../platform/process/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
 import { CliError, Exit, type Io, note, type Signal } from '../support/io.ts'
@@ -143,7 +143,7 @@ async function openNode(
     importsDamaged: importDamaged,
     defersAdminRoutes: true,
     restored,
-    tuneForStandIn: allowYoungGrowth,
+    tuneForStandIn,
     configuration,
     logLevels,
   })

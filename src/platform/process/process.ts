@@ -48,6 +48,22 @@ export function allowYoungGrowth(): () => void {
   }
 }
 
+let standIns = 0
+
+/**
+ * For the time of a stand-in, whose moves leave much garbage in the old generation. With enough memory, V8 would let that grow to
+ * four times its live size. @returns a function that ends the tuning
+ */
+export function tuneForStandIn(): () => void {
+  const endGrowth = allowYoungGrowth()
+  standIns++
+  adjustHeadroom()
+  return () => {
+    standIns--
+    endGrowth()
+  }
+}
+
 /** Lets V8's young generation grow while a start reads its state. @returns a function that shrinks it at once */
 export function growYoungGeneration(): () => Promise<void> {
   const endGrowth = allowYoungGrowth()
@@ -59,6 +75,7 @@ export function growYoungGeneration(): () => Promise<void> {
 }
 
 const minHeadroomBytes = 32 * 1024 * 1024
+const standInHeadroomPercent = 20
 
 /**
  * Lets a small heap grow by 32 MiB before the next major collection. V8 allows 8 MiB, and counts received chunks against
@@ -70,7 +87,8 @@ export function keepHeapHeadroom(): void {
 
 function adjustHeadroom(): void {
   const percent = Math.round((100 * minHeadroomBytes) / heapBytes())
-  setFlagsFromString(`--heap-growing-percent=${percent < 50 ? 0 : percent}`)
+  const ofLargeHeap = standIns > 0 ? standInHeadroomPercent : 0
+  setFlagsFromString(`--heap-growing-percent=${percent < 50 ? ofLargeHeap : percent}`)
 }
 
 /** Collects garbage and, unlike the function `gc`, makes the young generation small. Blocks: 0.1 s for 100,000 sessions. */
