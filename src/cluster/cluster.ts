@@ -196,6 +196,8 @@ export class ClusterNode implements Cluster {
     const { host, join } = this.#options
     this.lostRelays.tick()
     this.gossip.own.set(KeyKind.start, StartState.restored)
+    // The clients of a failed node connect again and again, and must not find a part of its sessions missing.
+    if (this.#options.store.replica) this.gossip.dropOwnChanges()
     this.#readiness.start(this.isIsolated)
     this.#readiness.whenReady(() => {
       for (const node of this.persistedTables.nodes()) {

@@ -112,11 +112,12 @@ export class KnownNodes {
     this.#redialTicksLeft.set(node, redialTicks)
   }
 
-  /** The value of a key in each table: from gossip, or from the store for a node that was not reached since our start. */
+  /** The value of a key in each table: from gossip, or from the store as long as gossip has not brought it since our start. */
   *valuesOf(key: string): Iterable<readonly [NodeId, number]> {
     for (const node of this.all()) {
       const table = this.#gossip.replica(node)
-      yield [node, table !== undefined && table.incarnation > 0 ? table.get(key) : this.#persistedTables.get(node, key)]
+      const value = table?.get(key) ?? 0
+      yield [node, value > 0 || this.hasTable(node) ? value : this.#persistedTables.get(node, key)]
     }
   }
 }

@@ -2,7 +2,7 @@ import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClusterNode } from '../cluster.ts'
-import { isSubscriptionKey } from '../gossip/keys.ts'
+import { isSubscriptionKey, KeyKind } from '../gossip/keys.ts'
 import { compareReplicas, type TableVersion } from '../gossip/remote-tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 
@@ -13,7 +13,8 @@ const Frame = { versions: 0, subscription: 1, end: 2, member: 3 } as const
 
 /**
  * Passes unreachable nodes and their stored subscriptions to a node that has missed them. Gossip does that only after a while, and not at
- * all after a restart, because a stored table is not complete.
+ * all after a restart, because a stored table is not complete. The claims of sessions are passed like subscriptions, so that their clients
+ * get no empty ones.
  *
  *   new link ─▶ versions ─▶ ◀─ member and subscriptions of the newer stored tables, end ─▶ in use until gossip has that version
  */
@@ -85,7 +86,7 @@ export class AbsentSubscriptions {
         writer.text(this.#addresses.get(node) ?? '')
       })
       for (const key of persistedTables.keysOf(node, ''))
-        if (isSubscriptionKey(key))
+        if (isSubscriptionKey(key) || key.startsWith(KeyKind.claim))
           this.#channel.send(other, (writer) => {
             writer.u8(Frame.subscription)
             writeVersion(writer, node, version)

@@ -117,6 +117,12 @@ export class Gossip implements ClusterModule {
     this.#antiEntropy.minVersions.set(this.#replicas.hashOf(node), version)
   }
 
+  /** Nodes get our table up to now as a snapshot. They would take the first of its changes for a complete table. */
+  dropOwnChanges(): void {
+    const { own } = this.#replicas
+    own.recentChanges.restart(own.version)
+  }
+
   on(listener: GossipListener): void {
     this.#listeners.push(listener)
   }
