@@ -116,6 +116,8 @@ export interface Host {
 
 /** Memory of the process. */
 export interface MemoryGauge {
+  /** The limit of V8's old space. Undefined: it is not known. */
+  readonly heapLimitBytes?: number
   /** Takes some microseconds. */
   read(): {
     /** Resident memory without reclaimable pages, which is what the system's memory limit counts. */

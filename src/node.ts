@@ -309,7 +309,7 @@ export class RunningNode {
     this.#admin.startMeasuring()
     const { replication, cluster } = this.#parts
     const start: StartStandIn = (config, standIn) => startStandIn(config, standIn, this.#host.log, this.#hooks)
-    replication?.start(cluster, this.#host, start, this.#options.tuneForStandIn)
+    replication?.start(cluster, this.broker, start, this.#options.tuneForStandIn)
     void this.failed.then((error) => {
       const isReplaced = error.name === 'ReplicaError'
       this.#parts.storedOutputs.stop()

@@ -39,6 +39,7 @@ export const copyAdvice = z.object({
   missingSpaceBytes: int
     .optional()
     .describe('The disk space that the answering node lacks to take a current copy over.'),
+  missingMemoryBytes: int.optional().describe('An estimate of the memory that the answering node lacks for that.'),
   unwrittenSince: z.iso.datetime().optional().describe('Known when its lease has ended.'),
   text: z.string(),
   remedy: z.string(),

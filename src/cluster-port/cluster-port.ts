@@ -126,6 +126,7 @@ export interface BrokerSide {
   readonly backlog: DestinationBacklog
   readonly parts: {
     readonly collections: { readonly isCurrent: boolean }
+    readonly memory: { readonly step: number }
     readonly accounts: {
       hasEnded(user: string | undefined, account: string | undefined): boolean
       excludeEachOther(user: string | undefined, one: string | undefined, other: string | undefined): boolean

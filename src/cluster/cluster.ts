@@ -402,7 +402,7 @@ export class ClusterNode implements Cluster {
       claims: new SessionClaims(gossip.own, clusterId),
       absentOwner: this.#options.settings.absentOwner,
       broker: () => this.broker,
-      accepts: () => !this.draining,
+      accepts: () => !this.draining && this.broker.parts.memory.step === 0,
       nodes,
       gossip,
       forwarding,

@@ -20,7 +20,7 @@ export interface StoredHolding extends Holding {
   readonly node: NodeId
 }
 
-type SessionCounts = Record<'sessions' | 'session-messages' | 'shared-messages' | 'wills', number>
+type SessionCounts = Record<'sessions' | 'session-messages' | 'shared-messages' | 'wills' | 'bytes', number>
 
 /** What a node may have whose counts have never arrived here. */
 const unreported: Holding[] = (
@@ -31,6 +31,12 @@ const announceMs = 1000
 /** The work of a tick, in entries of queues. */
 const entriesPerTick = 50_000
 const entriesPerSession = 50
+/** The size of the persistent sessions in `limits.sessionBytes`, in KiB. It is no holding, and earlier releases lack it. */
+const sessionSizeKey = 'session-size'
+/** A smaller size is not worth an announcement. */
+const minSessionBytes = 64 * 1024
+/** A session with one subscription. */
+const usualSessionBytes = 1000
 const maxValue = 0xffff_ffff
 
 /**
@@ -70,6 +76,18 @@ export class Inventory {
       .sort((a, b) => orderOf(a) - orderOf(b) || (`${a.name} ${a.node}` < `${b.name} ${b.node}` ? -1 : 1))
   }
 
+  /** The last counts of a node, which may be this one. Unlike `of`, it visits no sessions. */
+  announcedBy(node: NodeId): Holding[] {
+    return Array.from(this.#announced.get(node) ?? [], holdingOf).filter(({ kind }) => holdingKinds.includes(kind))
+  }
+
+  /** The last size of a node's persistent sessions in `limits.sessionBytes`. */
+  sessionBytesOf(node: NodeId): number {
+    const values = this.#announced.get(node)
+    const kibibytes = values?.get(sessionSizeKey)
+    return kibibytes === undefined ? ((values?.get('sessions') ?? 1) - 1) * usualSessionBytes : kibibytes * 1024
+  }
+
   tick(): void {
     const nowMs = this.#parts.now()
     if (nowMs < this.#dueMs) return
@@ -80,7 +98,7 @@ export class Inventory {
     for (let work = 0; work < entriesPerTick;) {
       const next = sessions.next()
       if (next.done !== true) work += entriesPerSession + count(next.value, counts, entriesPerTick)
-      else return this.#announce(this.#holdings(counts, false), nowMs)
+      else return this.#announce(this.#holdings(counts, false), counts.bytes, nowMs)
     }
   }
 
@@ -90,7 +108,7 @@ export class Inventory {
     return counts
   }
 
-  #holdings(sessions: SessionCounts, isExact: boolean): Holding[] {
+  #holdings({ bytes: _, ...sessions }: SessionCounts, isExact: boolean): Holding[] {
     return [
       ...Object.entries(sessions).map(([kind, count]) => ({ kind: kind as HoldingKind, count })),
       ...this.#parts.drainables.flatMap((state) => state.holdings?.() ?? []),
@@ -117,13 +135,14 @@ export class Inventory {
     })
   }
 
-  #announce(holdings: readonly Holding[], nowMs: number): void {
+  #announce(holdings: readonly Holding[], sessionBytes: number, nowMs: number): void {
     const { self } = this.#channel
     this.#counting = undefined
     this.#dueMs = nowMs + announceMs
     const values = new Map([...(this.#announced.get(self)?.keys() ?? [])].map((key) => [key, 0]))
     for (const { kind, name, count = 0 } of holdings)
       values.set(name === undefined ? kind : `${kind} ${name}`, Math.min(1 + count, maxValue))
+    if (sessionBytes >= minSessionBytes) values.set(sessionSizeKey, Math.floor(sessionBytes / 1024))
     for (const [key, value] of values) {
       if (this.#announced.get(self)?.get(key) !== value) this.#channel.announce(key, value)
       this.#set(self, key, value)
@@ -140,14 +159,15 @@ export class Inventory {
 }
 
 function noSessions(): SessionCounts {
-  return { sessions: 0, 'session-messages': 0, 'shared-messages': 0, wills: 0 }
+  return { sessions: 0, 'session-messages': 0, 'shared-messages': 0, wills: 0, bytes: 0 }
 }
 
 /** @param maxEntries of a longer queue, only so many entries are read, and the others count as messages @returns the entries read */
-function count({ persistent, will, queue }: Session, counts: SessionCounts, maxEntries: number): number {
+function count({ persistent, will, queue, keptBytes }: Session, counts: SessionCounts, maxEntries: number): number {
   if (will !== undefined) counts.wills++
   if (!persistent) return 0
   counts.sessions++
+  counts.bytes += keptBytes
   if (queue === undefined) return 0
   const end = Math.min(queue.next, queue.head + maxEntries)
   for (let seq = queue.head; seq < end; seq++) {

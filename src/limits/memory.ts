@@ -54,6 +54,10 @@ const uncollectedBytes = 64 * 2 ** 20
  */
 const earlyShare = 0.5
 const growthShare = 0.1
+/** Long-lived objects take this much more of the memory limit, because V8 keeps garbage between them. */
+const garbageFactor = 1.25
+/** A caller of `spareBytes` may ask for hours, so its collections get a smaller share of the time. */
+const askingShare = 0.005
 /** A held publisher may send one packet in so many ticks. */
 const ticksPerPacket = 10
 /** After so long without a step, the steps are logged again. */
@@ -91,6 +95,7 @@ export class MemoryGuard {
   #collectAtMs = -Infinity
   /** Early collections have a pause of their own, so that they never prevent the collection before a step. */
   #collectEarlyAtMs = -Infinity
+  #collectOnRequestAtMs = -Infinity
   #garbageBytes = 0
   /** The least memory in use since the last collection. */
   #leastUsefulBytes = Infinity
@@ -125,6 +130,26 @@ export class MemoryGuard {
     this.#limitBytes = limitBytes
     this.#parts.turn.input.maxBytes = limitBytes * unfinishedShare
     this.#parts.turn.backlog.maxBytes = limitBytes * backlogShare
+  }
+
+  /**
+   * The bytes of long-lived objects that fit before the first step begins; negative: it has begun.
+   * @param wantedBytes if less is spare, garbage is collected first, unless that was done recently
+   */
+  spareBytes(wantedBytes = -Infinity): number {
+    const { gauge, now } = this.#parts
+    if (gauge === undefined) return Infinity
+    if (this.#spareBytes(gauge) < wantedBytes && now() >= this.#collectOnRequestAtMs)
+      this.#collectOnRequestAtMs = this.#collect(gauge, askingShare)
+    return this.#spareBytes(gauge)
+  }
+
+  /** Whether the third step is reached, and a garbage collection does not end the second. The caller must then free memory. */
+  isExhausted(): boolean {
+    const { gauge } = this.#parts
+    if (gauge === undefined || this.#share(gauge.read()) < stepShares[3]) return false
+    this.#collectAtMs = this.#collect(gauge)
+    return this.#share(gauge.read()) >= stepShares[2]
   }
 
   /** Refuses a new client with 0x89: it may try again. */
@@ -177,6 +202,13 @@ export class MemoryGuard {
     return Math.max(heapShare, resident >= criticalShare ? resident : Math.min(resident, useful))
   }
 
+  #spareBytes(gauge: MemoryGauge): number {
+    const use = gauge.read()
+    const inLimit = ((stepShares[1] - this.#share({ ...use, heapShare: 0 })) * this.#limitBytes) / garbageFactor
+    const { heapLimitBytes } = gauge
+    return heapLimitBytes ? Math.min(inLimit, (stepShares[1] - use.heapShare) * heapLimitBytes) : inLimit
+  }
+
   #collectEarly(gauge: MemoryGauge, { residentBytes, usefulBytes }: MemoryUse): void {
     this.#leastUsefulBytes = Math.min(this.#leastUsefulBytes, usefulBytes)
     const hasGrown = usefulBytes - this.#leastUsefulBytes >= growthShare * this.#limitBytes
@@ -187,12 +219,12 @@ export class MemoryGuard {
   }
 
   /** @returns the earliest time for the next collection */
-  #collect(gauge: MemoryGauge): number {
+  #collect(gauge: MemoryGauge, timeShare = collectingShare): number {
     const beganMs = this.#parts.now()
     gauge.collect()
     this.#leastUsefulBytes = Infinity
     const endedMs = this.#parts.now()
-    return endedMs + Math.max(250, (endedMs - beganMs) / collectingShare)
+    return endedMs + Math.max(250, (endedMs - beganMs) / timeShare)
   }
 
   #enter(step: number): void {

@@ -1,6 +1,7 @@
+import type { Broker } from '../broker/broker.ts'
 import { AbsentCopies, type AbsentCopy } from '../cluster/failover/absent-copies.ts'
 import { Failover, type StandInRequest } from '../cluster/failover/failover.ts'
-import { missingSpaceOn } from '../cluster/failover/stand-in-space.ts'
+import { type Shortage, TakeoverRoom } from '../cluster/failover/takeover-room.ts'
 import type { Config } from '../config/config.ts'
 import { hostPortText } from '../util/host-port.ts'
 import type { Disk, Host } from '../host.ts'
@@ -11,6 +12,7 @@ import { openReplica } from '../replica/open.ts'
 import { PostgresDatabase } from '../replica/postgres.ts'
 import { promiseOf } from '../replica/procedure.ts'
 import { leaseMs, type Replicator } from '../replica/replicator.ts'
+import { largeTables } from '../store/tables/names.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 
 /** A node that runs as a stand-in. */
@@ -31,6 +33,7 @@ export class Replication {
   #config: Config
   #failover: Failover | undefined = undefined
   #absentCopies: AbsentCopies | undefined = undefined
+  #room: TakeoverRoom | undefined = undefined
   readonly #running = new Map<string, StandInNode>()
   readonly #ends = new Set<Promise<void>>()
   #stop = (): void => {}
@@ -81,8 +84,13 @@ export class Replication {
     return this.#absentCopies?.of(node)
   }
 
+  shortage(): Shortage | undefined {
+    return this.#room?.shortage()
+  }
+
   /** The node serves clients. @param open undefined: it takes over no other nodes */
-  start(open: OpenCluster | undefined, host: Host, start: StartStandIn, tune?: () => () => void): void {
+  start(open: OpenCluster | undefined, broker: Broker, start: StartStandIn, tune?: () => () => void): void {
+    const { host, memory } = broker.parts
     this.replicator.renewLease(leaseMs.serving)
     if (open?.tunnels === undefined) return
     const { node: cluster, address, tunnels, clusterId } = open
@@ -101,9 +109,16 @@ export class Replication {
       return stop
     }
     const { database, replicator } = this
-    const missingSpace = missingSpaceOn(replicator.disk, this.#config.store)
-    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database, replicator, missingSpace })
-    this.#absentCopies = new AbsentCopies(cluster, database, host.clock, missingSpace)
+    const room = (this.#room = new TakeoverRoom({
+      cluster,
+      clock: host.clock,
+      disk: replicator.disk,
+      sizes: this.#config.store,
+      memory,
+      sharedBytes: () => sharedBytesOf(broker),
+    }))
+    this.#failover = new Failover({ host, cluster, address, tunnels, startStandIn, database, replicator, room })
+    this.#absentCopies = new AbsentCopies(cluster, database, host.clock, room)
   }
 
   async reload(next: Config): Promise<void> {
@@ -116,6 +131,7 @@ export class Replication {
   async stopStandIns(): Promise<void> {
     this.#failover?.stop()
     this.#absentCopies?.stop()
+    this.#room?.stop()
     this.#stop()
     await Promise.all(this.#ends)
   }
@@ -158,4 +174,13 @@ export class Replication {
       replica: { ...replica!, node, whenUnreachable: 'reject' },
     }
   }
+}
+
+/** A row of a collection. */
+const rowBytes = 250
+
+/** An estimate of the memory for the retained messages and collections, of which each node has a copy. */
+function sharedBytesOf({ parts }: Broker): number {
+  const rows = largeTables.reduce((sum, name) => sum + parts.collections.of(name).size, 0)
+  return parts.retained.bytes + rowBytes * rows
 }

@@ -11,6 +11,7 @@ class FakeMemoryGauge implements MemoryGauge {
   share = 0
   useful: number | undefined = undefined
   heapShare = 0
+  heapLimitBytes = 0
   collected = 0
   /** Memory that remains after a garbage collection. */
   live: number | undefined = undefined
@@ -107,6 +108,37 @@ test('the heap limit of V8 applies, too', () => {
   gauge.heapShare = 0.81
   at(0.1)
   expect(steps()).toEqual([stepMessages[1]])
+})
+
+test.each([
+  { share: 0.25, heapShare: 0.1, spare: 0.325 },
+  { share: 0.5, heapShare: 0.1, spare: 0.2 },
+  { share: 0.25, heapShare: 0.55, spare: 0.1 },
+  { share: 0.8, heapShare: 0.1, spare: -0.04 },
+])('with $share of the limit and $heapShare of the heap in use, $spare is spare', ({ spare, ...use }) => {
+  const { gauge, server } = setup()
+  Object.assign(gauge, use, { heapLimitBytes: limitBytes / 2 })
+  expect(server.broker.parts.memory.spareBytes() / limitBytes).toBeCloseTo(spare)
+})
+
+test('collects garbage if too little is spare, but not for each question', () => {
+  const { gauge, server } = setup()
+  const { memory } = server.broker.parts
+  Object.assign(gauge, { share: 0.7, live: 0.25 })
+  expect([memory.spareBytes(0) < limitBytes / 10, gauge.collected]).toEqual([true, 0])
+  expect(memory.spareBytes(limitBytes) / limitBytes).toBeCloseTo(0.4)
+  memory.spareBytes(limitBytes)
+  expect(gauge.collected).toBe(1)
+})
+
+test.each([
+  { share: 0.84, live: 0.84, isExhausted: false },
+  { share: 0.9, live: 0.79, isExhausted: false },
+  { share: 0.86, live: 0.81, isExhausted: true },
+])('with $share in use and $live alive, the memory is exhausted: $isExhausted', ({ isExhausted, ...use }) => {
+  const { gauge, server } = setup()
+  Object.assign(gauge, use)
+  expect(server.broker.parts.memory.isExhausted()).toBe(isExhausted)
 })
 
 test('collects garbage before it disconnects clients, but not at each check', () => {

@@ -19,17 +19,34 @@ export function copyAdvice(node: string, copy: AbsentCopy): CopyAdvice {
   const { condition } = copy
   if (condition === 'unknown')
     return { node, condition, text: `the replica may have a copy of node ${node}, but has not answered`, remedy }
-  const { bytes, standIn, unwrittenSinceMs, missingSpaceBytes } = copy
+  const { bytes, standIn, unwrittenSinceMs, missingSpaceBytes, missingMemoryBytes } = copy
   const unwrittenSince = unwrittenSinceMs === undefined ? undefined : new Date(unwrittenSinceMs).toISOString()
   const age = unwrittenSince === undefined ? '' : `, not written since ${unwrittenSince}`
   const found = `the replica has a copy of node ${node} (${bytesText(bytes)}${age})`
-  if (missingSpaceBytes !== undefined) {
-    const missing = bytesText(missingSpaceBytes)
-    const text = `${found}; it is current, but this node lacks ${missing} of disk space to take it over`
-    const freeSpace = `free ${missing} on the volume of this node's data directory, and the takeover begins by itself`
-    return { node, condition, bytes, missingSpaceBytes, unwrittenSince, text, remedy: `${freeSpace}; or ${remedy}` }
+  const lacks = [...lackOfSpace(missingSpaceBytes), ...lackOfMemory(missingMemoryBytes)]
+  if (lacks.length > 0) {
+    const text = `${found}; it is current, but this node lacks ${lacks.map(({ what }) => what).join(' and ')} to take it over`
+    const makeRoom = `${lacks.map(({ action }) => action).join(' and ')}, and the takeover begins by itself`
+    const missing = { missingSpaceBytes, missingMemoryBytes }
+    return { node, condition, bytes, ...missing, unwrittenSince, text, remedy: `${makeRoom}; or ${remedy}` }
   }
   const isClaimed = condition === 'leased' && standIn !== undefined
   const why = isClaimed ? `node ${standIn} is taking it over` : conditionTexts[condition]
   return { node, condition, bytes, unwrittenSince, text: `${found}; ${why}`, remedy }
+}
+
+interface Lack {
+  readonly what: string
+  readonly action: string
+}
+
+function lackOfSpace(bytes: number | undefined): Lack[] {
+  if (bytes === undefined) return []
+  const size = bytesText(bytes)
+  return [{ what: `${size} of disk space`, action: `free ${size} on the volume of this node's data directory` }]
+}
+
+function lackOfMemory(bytes: number | undefined): Lack[] {
+  if (bytes === undefined) return []
+  return [{ what: `about ${bytesText(bytes)} of memory`, action: 'add or restart a node with more memory' }]
 }

@@ -1,5 +1,6 @@
 import { replicaContract, type ReplicaReport } from '../../api/replica.ts'
 import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
+import type { Shortage } from '../../cluster/failover/takeover-room.ts'
 import type { Clock } from '../../host.ts'
 import type { CopyState, Done } from '../../replica/database.ts'
 import type { DatabaseWarning, PostgresDatabase } from '../../replica/postgres.ts'
@@ -14,6 +15,8 @@ export interface ReplicaControl {
   readonly standIns: readonly string[]
   /** Undefined: the replica has nothing of this unreachable node. */
   absentCopy(node: string): AbsentCopy | undefined
+  /** Undefined: another node has room to take this one over, or there is no other node. */
+  shortage(): Shortage | undefined
 }
 
 /** The figures of a node matter most when the database hangs, so they do not wait longer for it. */

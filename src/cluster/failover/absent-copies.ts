@@ -4,7 +4,7 @@ import { leaseMs } from '../../replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { conditionOf, type CopyCondition } from './copy-condition.ts'
-import type { MissingSpace } from './stand-in-space.ts'
+import type { TakeoverRoom } from './takeover-room.ts'
 
 /** What the replica has of an unreachable node. */
 export type AbsentCopy =
@@ -15,6 +15,8 @@ export type AbsentCopy =
       readonly bytes: number
       /** The disk space that this node lacks for a takeover. Undefined: it lacks none, or the copy is not current. */
       readonly missingSpaceBytes: number | undefined
+      /** The same for memory. */
+      readonly missingMemoryBytes: number | undefined
       /** It has not been written since this time of the database. Known only when its lease has ended. */
       readonly unwrittenSinceMs: number | undefined
       /** The node that has claimed it for a stand-in. */
@@ -30,16 +32,16 @@ export class AbsentCopies {
   readonly #cluster: ClusterNode
   readonly #database: Pick<ReplicaDatabase, 'read'>
   readonly #clock: Clock
-  readonly #missingSpace: MissingSpace
+  readonly #room: TakeoverRoom
   /** The last answers. Undefined: the node has no copy, or an empty one. */
   readonly #found = new Map<NodeId, AbsentCopy | undefined>()
   readonly #reading = new Set<NodeId>()
 
-  constructor(cluster: ClusterNode, database: Pick<ReplicaDatabase, 'read'>, clock: Clock, missingSpace: MissingSpace) {
+  constructor(cluster: ClusterNode, database: Pick<ReplicaDatabase, 'read'>, clock: Clock, room: TakeoverRoom) {
     this.#cluster = cluster
     this.#database = database
     this.#clock = clock
-    this.#missingSpace = missingSpace
+    this.#room = room
     this.stop = clock.every(readMs, () => this.#tick())
   }
 
@@ -67,11 +69,12 @@ export class AbsentCopies {
   #describe(copy: Copy | undefined): AbsentCopy | undefined {
     if (copy === undefined || copy.files.length === 0) return undefined
     const condition = conditionOf(copy, this.#cluster, this.#clock.now())
-    const missingSpaceBytes = condition === 'current' ? this.#missingSpace(copy) : 0
+    const missing = condition === 'current' ? this.#room.missingFor(copy) : undefined
     return {
       condition,
       bytes: bytesOf(copy.files),
-      missingSpaceBytes: missingSpaceBytes > 0 ? missingSpaceBytes : undefined,
+      missingSpaceBytes: missing?.disk || undefined,
+      missingMemoryBytes: missing?.memory || undefined,
       unwrittenSinceMs: copy.leaseLeftMs > 0 ? undefined : copy.readMs + copy.leaseLeftMs - leaseMs.serving,
       standIn: copy.standIn,
     }

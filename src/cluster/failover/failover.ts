@@ -4,7 +4,7 @@ import { leaseMs, type Replicator } from '../../replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { conditionOf } from './copy-condition.ts'
-import type { MissingSpace } from './stand-in-space.ts'
+import type { TakeoverRoom } from './takeover-room.ts'
 import type { Tunnels } from './tunnels.ts'
 
 /** What is needed to run a failed node inside this process. */
@@ -28,7 +28,7 @@ export interface FailoverParts {
   readonly database: ReplicaDatabase
   /** Of this node. */
   readonly replicator: Pick<Replicator, 'renewLease'>
-  readonly missingSpace: MissingSpace
+  readonly room: TakeoverRoom
   /** Claims the copy, restores it, and starts a broker without listeners on it. @returns a function that stops it */
   readonly startStandIn: (request: StandInRequest) => () => void
 }
@@ -38,6 +38,8 @@ interface RunningStandIn {
   cluster: ClusterNode | undefined
   /** It is being drained, or has left the cluster. */
   isBusy: boolean
+  /** It was stopped for lack of memory. */
+  isEnding: boolean
   /** When it may leave. Undefined: it has not been empty yet. */
   leavesMs: number | undefined
   stop: () => void
@@ -69,8 +71,8 @@ export class Failover {
   /** When each node may be taken over; for others `#unseenMs`. */
   readonly #earliestMs = new Map<NodeId, number>()
   readonly #unseenMs: number
-  /** The epoch of each copy that was logged as not taken over. */
-  readonly #declined = new Map<NodeId, number>()
+  /** The epoch of each copy that was logged as not taken over, with the reason. */
+  readonly #declined = new Map<NodeId, string>()
   readonly #stopTicking: () => void
   /** An ended lease means nothing before this time. */
   #trustedMs = 0
@@ -96,24 +98,44 @@ export class Failover {
   #tick(): void {
     const { cluster } = this.#parts
     for (const node of cluster.reachable()) this.#earliestMs.set(node, 0)
-    for (const standIn of this.standIns.values()) this.#drain(standIn)
+    for (const [node, standIn] of this.standIns) {
+      this.#checkMemory(node, standIn)
+      this.#drain(standIn)
+    }
     // Asking begins with the suspicion, to notice an outage that ends just before the node counts as dead.
     const suspects = [...cluster.membership.all()].some(({ state }) => state === 'suspect')
     if (!this.#isAsking && (suspects || this.#failed().length > 0)) this.#checkLeases()
   }
 
+  /** The memory of a stand-in is only estimated, and this node's own clients may need more than before. */
+  #checkMemory(node: NodeId, standIn: RunningStandIn): void {
+    const { host, room } = this.#parts
+    if (standIn.isEnding || !room.mustEnd(node)) return
+    standIn.isEnding = true
+    standIn.stop()
+    host.log.warn(
+      { node },
+      'this node is short of memory, and ends a stand-in: what has not moved stays in the replica',
+    )
+  }
+
   #drain(standIn: RunningStandIn): void {
     const { clock, log } = this.#parts.host
     const { cluster, leavesMs } = standIn
-    if (cluster === undefined || standIn.isBusy) return
+    if (cluster === undefined || standIn.isBusy || standIn.isEnding) return
     // An unreachable node may have messages for the failed one, which it would discard after the leave.
     const mayLeave = (): boolean => leavesMs !== undefined && clock.now() >= leavesMs && reachesAll(cluster)
     if (leavesMs !== undefined && !mayLeave()) return
-    standIn.isBusy = cluster.drain(1, ({ done, unmoved }) => {
+    standIn.isBusy = cluster.drain(1, ({ done, remaining, unmoved }) => {
+      if (standIn.isEnding) return
       if (done && mayLeave()) return clock.endOfTurn(() => this.#leave(standIn, cluster))
       standIn.isBusy = false
       standIn.leavesMs = done ? (leavesMs ?? clock.now() + emptyMs) : undefined
-      if (unmoved) log.warn({ node: cluster.node, unmoved }, 'a stand-in cannot move everything, and keeps trying')
+      if (unmoved || remaining > 0)
+        log.warn(
+          { node: cluster.node, sessions: remaining, unmoved },
+          'a stand-in cannot move everything, and keeps trying',
+        )
     })
   }
 
@@ -145,7 +167,7 @@ export class Failover {
   }
 
   #checkCopy(node: NodeId): void {
-    const { cluster, database, host, missingSpace } = this.#parts
+    const { cluster, database, host, room } = this.#parts
     database.read(node, (_fault, copy) => {
       if (copy === undefined || !this.#failed().includes(node)) return
       const condition = conditionOf(copy, cluster, host.clock.now())
@@ -156,17 +178,20 @@ export class Failover {
           { copy: condition },
           'a failed node is not taken over, because its replica may lack messages',
         )
-      const missingSpaceBytes = missingSpace(copy)
-      if (missingSpaceBytes === 0) return this.#takeOver(copy)
-      this.#decline(copy, { missingSpaceBytes }, 'this node has too little disk space to take over a failed node')
+      const { disk: missingSpaceBytes, memory: missingMemoryBytes } = room.missingFor(copy)
+      if (missingSpaceBytes > 0)
+        this.#decline(copy, { missingSpaceBytes }, 'this node has too little disk space to take over a failed node')
+      else if (missingMemoryBytes > 0)
+        this.#decline(copy, { missingMemoryBytes }, 'this node has too little memory to take over a failed node')
+      else this.#takeOver(copy)
     })
   }
 
   #decline({ node, epoch }: Copy, fields: object, why: string): void {
     const { clock, log } = this.#parts.host
     this.#earliestMs.set(node, clock.now() + declinedMs)
-    if (this.#declined.get(node) === epoch) return
-    this.#declined.set(node, epoch)
+    if (this.#declined.get(node) === `${epoch} ${why}`) return
+    this.#declined.set(node, `${epoch} ${why}`)
     log.warn({ node, ...fields }, why)
   }
 
@@ -185,9 +210,16 @@ export class Failover {
   }
 
   #takeOver({ node, address }: CopyState): void {
-    const { host, tunnels, cluster, address: own } = this.#parts
-    const standIn: RunningStandIn = { cluster: undefined, isBusy: false, leavesMs: undefined, stop() {} }
+    const { host, tunnels, cluster, room, address: own } = this.#parts
+    const standIn: RunningStandIn = {
+      cluster: undefined,
+      isBusy: false,
+      isEnding: false,
+      leavesMs: undefined,
+      stop() {},
+    }
     this.standIns.set(node, standIn)
+    room.reserve(node)
     this.#renewLease()
     standIn.stop = this.#parts.startStandIn({
       node,
@@ -196,11 +228,13 @@ export class Failover {
       net: tunnels.netFor(node, own),
       started: (started) => {
         standIn.cluster = started
+        room.release(node)
         this.#renewLease()
         host.log.warn({ node }, 'a node has failed: this one has taken over its replica')
       },
       ended: (why) => {
         this.standIns.delete(node)
+        room.release(node)
         this.#renewLease()
         this.#earliestMs.set(node, host.clock.now() + retryMs)
         host.log.info({ node, why }, 'this node does not stand in for another one')

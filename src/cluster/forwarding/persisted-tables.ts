@@ -67,6 +67,11 @@ export class PersistedTables {
     return this.#nodes.keys()
   }
 
+  /** The number of keys of all nodes. */
+  get size(): number {
+    return this.#values.size
+  }
+
   has(node: NodeId): boolean {
     return this.#nodes.has(node)
   }

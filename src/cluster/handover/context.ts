@@ -42,7 +42,7 @@ export interface HandoverParts extends Pick<
   readonly missedMoves: MissedMoves
   readonly absentOwner: 'wait' | 'fresh'
   readonly broker: () => BrokerSide
-  /** False while this node is drained: then it refuses invitations. */
+  /** False while this node is drained or short of memory: then it refuses invitations. */
   readonly accepts: () => boolean
   readonly endedSessions: EndedSessions
   readonly evictedSenders: EvictedSenders

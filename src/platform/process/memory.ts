@@ -19,6 +19,7 @@ export function nodeMemory(): MemoryGauge {
   const heapLimitBytes = oldSpaceLimit()
   const collectGarbage = garbageCollector()
   return {
+    heapLimitBytes,
     read() {
       const { total_heap_size, external_memory, used_heap_size } = getHeapStatistics()
       return {

@@ -15,8 +15,8 @@ function continuing(timeoutSeconds = 2) {
   site.persistentSubscriber('b', 's', 'u').disconnect()
   const store = (text: string) => site.publish(site.client('b', 'p'), 'u', [text])
   store('copied')
-  const { cluster, process } = site.machine('a')
-  const copies = new AbsentCopies(cluster, site.database.connect('a', process), process, () => 0)
+  const { cluster, process, room } = site.machine('a')
+  const copies = new AbsentCopies(cluster, site.database.connect('a', process), process, room)
   return {
     site,
     store,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { alone } from '../../../src/cluster/alone.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { Failover, type StandInRequest } from '../../../src/cluster/failover/failover.ts'
-import { missingSpaceOn } from '../../../src/cluster/failover/stand-in-space.ts'
+import { TakeoverRoom } from '../../../src/cluster/failover/takeover-room.ts'
 import { Tunnels } from '../../../src/cluster/failover/tunnels.ts'
 import type { Host, Net } from '../../../src/host.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
@@ -65,6 +65,9 @@ interface Instance extends Pick<StandInRequest, 'node' | 'address' | 'join' | 'n
 export class ReplicatedMachine extends Machine {
   folder = new Folder(this.disk, this.name.charCodeAt(0))
   replicator!: Replicator
+  room!: TakeoverRoom
+  /** What its memory guard reports. */
+  readonly memory = { spareBytes: Infinity, isExhausted: false }
   /** Also while it starts. */
   isRunning = false
   /** Why its processes have ended by themselves. */
@@ -98,9 +101,13 @@ export class ReplicatedMachine extends Machine {
       Object.assign(this, { broker, store, cluster, replicator, isUp: true })
       const database = deployment.database.connect(this.name, process)
       const startStandIn = (request: StandInRequest) => this.#startStandIn(request)
-      const missingSpace = missingSpaceOn(replicator.disk, deployment.options.keeps)
-      const parts = { host, address, database, replicator, startStandIn, missingSpace, tunnels: tunnels! }
-      cluster?.whenReady(() => new Failover({ ...parts, cluster }))
+      const parts = { host, address, database, replicator, startStandIn, tunnels: tunnels! }
+      cluster?.whenReady(() => {
+        const memory = { spareBytes: () => this.memory.spareBytes, isExhausted: () => this.memory.isExhausted }
+        const store = { disk: replicator.disk, sizes: deployment.options.keeps }
+        this.room = new TakeoverRoom({ ...store, cluster, clock: process, memory, sharedBytes: () => 0 })
+        new Failover({ ...parts, cluster, room: this.room })
+      })
     })
   }
 
