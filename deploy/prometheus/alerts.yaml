@@ -266,6 +266,15 @@ groups:
             Acknowledgements wait for its commits. Check the load and the disk of the database, its synchronous
             standby, and the network.
 
+      - alert: GodwitNoFailover
+        expr: godwit_alarms{kind="no-failover"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'No other node could take over {{ $labels.instance }}'
+          description: >-
+            If this node fails, its sessions and messages stay unavailable until it is replaced. godwit status says how
+            much memory or disk space the other nodes lack.
+
       - alert: GodwitStandInRunning
         expr: godwit_alarms{kind="stand-in"} > 0
         labels: { severity: warning }

@@ -26,6 +26,10 @@ export const alarmKinds = {
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
   limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or refuses requests' },
   'replica-slow': { severity: 'warning', summary: 'the database of the replica answers slowly' },
+  'no-failover': {
+    severity: 'warning',
+    summary: 'no other node has the memory or the disk space to take this one over',
+  },
   'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
   'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {

@@ -76,6 +76,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
     alarm.reason === 'queue-full' ? undefined : limitSetting(alarm),
   ],
   'replica-slow': toOwnNode,
+  'no-failover': toOwnNode,
   'stand-in': ({ names }) => [node(names?.node)],
   'users-missing': toReload,
   'settings-differ': toReload,

@@ -64,6 +64,8 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="limit"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="replica-slow"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="replica-slow"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="no-failover"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="no-failover"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="stand-in"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="stand-in"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="takeover-loop"}', values: '0x90' }
@@ -122,6 +124,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitQueuesFillDisk"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitLimitReached"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReplicaSlow"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitNoFailover"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitStandInRunning"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitTakeoverLoop"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitNodeOpen"}', value: 1 }

@@ -21,6 +21,7 @@ import { NodeAlarms } from './node.ts'
 import { OutputAlarms } from './outputs.ts'
 import { type ComparedNodes, kafkaAddressAlarms, type KafkaNodes, settingsAlarms } from './settings.ts'
 import { SlowReplicaAlarm } from './slow-replica.ts'
+import { TakeoverRoomAlarm } from './takeover-room.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
@@ -65,6 +66,7 @@ export class Alarms {
     this.#checks = [
       new NodeAlarms(services, node.replica),
       new SlowReplicaAlarm(() => node.replica?.replicator.stats),
+      new TakeoverRoomAlarm(() => node.replica?.shortage()),
       new LossAlarms(node, services),
       new DestinationAlarms(destinations),
       new OutputAlarms(node.outputs),

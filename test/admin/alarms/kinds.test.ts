@@ -6,6 +6,7 @@ import { parse } from 'yaml'
 import { ClockAlarms } from '../../../src/admin/alarms/clocks.ts'
 import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
 import { SlowReplicaAlarm } from '../../../src/admin/alarms/slow-replica.ts'
+import { TakeoverRoomAlarm } from '../../../src/admin/alarms/takeover-room.ts'
 import type { ReplicaControl } from '../../../src/admin/routes/replica.ts'
 import { type AlarmKind, alarmKinds, alarmsOf, kindNames } from '../../../src/api/alarm-kinds.ts'
 import type { AlarmNames, BrokerStatus } from '../../../src/api/status.ts'
@@ -138,6 +139,12 @@ const causes: Record<AlarmKind, Cause> = {
   'replica-slow': pretending(() =>
     vi.spyOn(SlowReplicaAlarm.prototype, 'problems').mockImplementation(function* () {
       yield { alarm: 'replica-slow', text: 'the database takes 900 ms for a commit', remedy: 'check the database' }
+    }),
+  ),
+  // `test/sim/replica/space.test.ts` tests its cause.
+  'no-failover': pretending(() =>
+    vi.spyOn(TakeoverRoomAlarm.prototype, 'problems').mockImplementation(function* () {
+      yield { alarm: 'no-failover', text: 'node b lacks 90 MiB of memory', remedy: 'give the nodes more memory' }
     }),
   ),
   'stand-in': withReplica('replicating', ['node-b']),
