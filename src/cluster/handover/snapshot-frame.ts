@@ -194,8 +194,8 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
   }
   // `unusedField`
   reader.u8()
-  return {
-    ...head,
+  // A literal that begins with a spread would leave new hidden classes in the old generation for each session.
+  return Object.assign(head, {
     ranges: readRanges(reader),
     authName: reader.text() || undefined,
     account: reader.text() || undefined,
@@ -204,5 +204,5 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     ...readRuns(reader),
     recordsDirect: reader.u8() === 1,
     offlineMs: reader.left > 0 ? reader.f64() : 0,
-  }
+  })
 }
