@@ -168,7 +168,7 @@ describe('users import of a CSV file', () => {
     const before = users().get('a')!
     const next = ['name,tenant,groups\na,,y', '--generate', `${out}2`] as const
     expect(await run(...next)).toMatchObject({ code: 5, err: containing('a (line 2); --replace') })
-    expect((await run(...next, '--replace', '--new-passwords')).code).toBe(0)
+    expect((await run(...next, '--replace')).code).toBe(0)
     expect(users().get('a')).toMatchObject({ tenant: 'north', groups: ['y'], scram: { iterations: 4096 } })
     expect(users().get('a')!.scram).not.toEqual(before.scram)
   })
@@ -204,9 +204,7 @@ describe('users import of a CSV file', () => {
     const device = await connect(name!, password!)
     expect((await run(['users', 'groups', 'ls'])).out).toMatch(/lamps\s+1200/)
     expect((await importing(out, '--replace')).err).toContain('0 users imported')
-    const unchanged = [csv(name!), '--replace', '--generate', `${out}2`]
-    expect(await importing(...unchanged)).toMatchObject({ code: 0, err: containing('0 users imported') })
-    const again = [...unchanged, '--new-passwords']
+    const again = [csv(name!), '--replace', '--generate', `${out}2`]
     expect(await importing(...again)).toMatchObject({ code: 2, err: containing('disconnected: d1199-1') })
     expect(existsSync(`${out}2`)).toBe(false)
     await importing(...again, '--yes')

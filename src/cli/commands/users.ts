@@ -52,7 +52,6 @@ interface RemoveUserFlags extends FileFlags {
 export interface ImportUsersFlags extends FileFlags {
   readonly replace?: true
   readonly scram?: true
-  readonly newPasswords?: true
   /** The new file for generated passwords. */
   readonly generate?: string
 }
@@ -223,7 +222,6 @@ function importCommand(io: Io): Command {
     .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
     .option('--scram', `CSV: ${scramHelp}`)
     .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
-    .option('--new-passwords', 'with --replace and --generate: also for existing users whose password cell is empty')
     .option('--dry-run', 'show what would be imported, and change nothing')
     .option('--yes', 'do not ask before existing users are changed')
     .addHelpText('after', importHelp)
@@ -231,8 +229,6 @@ function importCommand(io: Io): Command {
 }
 
 async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
-  if (flags.newPasswords && (!flags.replace || flags.generate === undefined))
-    throw usageError('--new-passwords needs --replace and --generate FILE')
   const file = (await import('./users/import.ts')).readImport(path, io)
   if (file.format === 'csv') {
     const { fileTarget, storeTarget } = await import('./users/import-targets.ts')

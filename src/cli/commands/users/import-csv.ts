@@ -62,7 +62,7 @@ export async function importCsv(
     .map(({ line, name }) => ({ line, message: `"${name}" has no password: add one, or use --generate FILE` }))
   reportLines(path, withoutPassword, warnings, io)
 
-  const regenerates = flags.newPasswords === true
+  const regenerates = flags.replace === true && generate !== undefined
   const planned = (await inParallel(rows, 'compare', io, (row) => plan(row, target, regenerates))).filter(isChange)
   if (!flags.replace) refuseExisting(planned, path, target)
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
@@ -87,8 +87,7 @@ export async function importCsv(
     note(io, `${plural(rows.length - planned.length, 'user')} already in ${target.name} with the same password`)
   if (generated.length > 0)
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
-  else if (generate !== undefined)
-    note(io, `each user has a password, so ${generate} is not written; --new-passwords replaces them`)
+  else if (generate !== undefined) note(io, `each user has a password, so ${generate} is not written`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
 }
 
@@ -129,7 +128,8 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
   if (existing.length === 0) return
   const names = `${existing.slice(0, 5).join(', ')}${existing.length > 5 ? ' …' : ''}`
   const message = `${plural(existing.length, 'user')} of ${path} in ${target.name} already: ${names}`
-  const advice = '--replace sets the passwords, tenants and groups that are given'
+  const advice =
+    '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
   throw new CliError(Exit.refused, `${message}; ${advice}`)
 }
 
