@@ -114,8 +114,8 @@ export class SparkplugBirths {
     this.#awaitStore(message.qos > 0 ? connection : undefined)
     if (birth === undefined || this.#parts.formats.ofTopic(message.topic.name) !== sparkplugFormat) return
     message.origin = { ...origin, birth }
-    // An old message does not show that the current birth is missing.
-    if (topic.kind === 'DATA' && !isLate && !retain && !this.#duplicates.has(message))
+    // An old message, or one of another client, does not show that the current birth is missing.
+    if (topic.kind === 'DATA' && !isLate && !isForeign && !retain && !this.#duplicates.has(message))
       this.#rebirths.check(message, topic.edge, birth)
   }
 

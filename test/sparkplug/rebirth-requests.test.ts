@@ -63,6 +63,14 @@ test('each edge node gets one request in 30 seconds', async () => {
   expect(counts).toEqual([1, 0, 1, 0, 1, 0])
 })
 
+test('the data of another client causes no request while the edge node is connected', async () => {
+  const { site, publish } = await start(true)
+  await publish('NBIRTH/n', birth(0, 'a'))
+  const other = await site.connect('eve', { clientId: 'other' })
+  await other.subscribe('spBv1.0/+/NCMD/+')
+  expect(await received(other.publish('spBv1.0/g/NDATA/n', data(1)))).toEqual([])
+})
+
 test('nothing is requested by default', async () => {
   expect(await (await start(undefined)).publish('NDATA/n', data(1))).toEqual([])
 })
