@@ -6,6 +6,7 @@ import type { Config } from '../config/config.ts'
 import { hostPortText } from '../util/host-port.ts'
 import type { Disk, Host } from '../host.ts'
 import type { DataFolder } from '../platform/files/data-folder.ts'
+import { standInCacheBytes } from '../cluster/failover/stand-in-memory.ts'
 import { keepStandInFolder, MarkedFolder, removeFolder, standInFolder } from '../platform/files/replicated-folder.ts'
 import { type LogBranch, DivergedError, ReplicaError } from '../replica/database.ts'
 import { openReplica } from '../replica/open.ts'
@@ -162,9 +163,10 @@ export class Replication {
   }
 
   #configOf(node: string): Config {
-    const { data, cluster, replica } = this.#config
+    const { data, cluster, replica, store } = this.#config
     return {
       ...this.#config,
+      store: store && { ...store, cacheBytes: standInCacheBytes(store.cacheBytes) },
       listeners: [],
       admin: undefined,
       audit: undefined,

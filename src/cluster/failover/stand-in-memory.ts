@@ -23,6 +23,11 @@ const bytesOfItems: Partial<Record<HoldingKind, number>> = {
   'message-ids': 200,
 }
 
+/** A stand-in reads each message once, so a large cache of its store would only take memory. */
+export function standInCacheBytes(configuredBytes: number): number {
+  return Math.min(configuredBytes, 4 * MiB)
+}
+
 /**
  * Estimates the memory of the stand-in for a node, which may be this one. A stand-in is a whole broker, so it has the data of its
  * node, and another copy of all that the nodes share.
@@ -34,7 +39,8 @@ export function standInBytes(
   sharedBytes: number,
   cacheBytes = 0,
 ): number {
-  let bytes = brokerBytes + cacheFactor * cacheBytes + sharedBytes + keyBytes * (gossip.own.size + persistedTables.size)
+  let bytes = brokerBytes + cacheFactor * standInCacheBytes(cacheBytes) + sharedBytes
+  bytes += keyBytes * (gossip.own.size + persistedTables.size)
   for (const { kind, count = 0 } of inventory.announcedBy(node)) bytes += count * (bytesOfItems[kind] ?? 0)
   return Math.ceil(bytes + sessionFactor * inventory.sessionBytesOf(node))
 }

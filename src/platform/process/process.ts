@@ -52,16 +52,13 @@ let standIns = 0
 
 /**
  * For the time of a stand-in, whose moves leave much garbage in the old generation. With enough memory, V8 would let that grow to
- * four times its live size. @returns a function that ends the tuning
+ * four times its live size. The young generation stays small, because Node.js 24 would let it take 128 MiB.
+ * @returns a function that ends the tuning
  */
 export function tuneForStandIn(): () => void {
-  const endGrowth = allowYoungGrowth()
   standIns++
   adjustHeadroom()
-  return () => {
-    standIns--
-    endGrowth()
-  }
+  return () => void standIns--
 }
 
 /** Lets V8's young generation grow while a start reads its state. @returns a function that shrinks it at once */
