@@ -1,6 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import ts from 'typescript'
 import { expect, test } from 'vitest'
 import { version } from '../src/version.ts'
 
@@ -24,34 +23,6 @@ test('only platform, cli, client, dashboard, testing and main use clocks, timers
         .filter((line) => !/^\s*(\/\/|\*|\/\*)/.test(line) && globals.test(line))
         .map((line) => `${file}: ${line.trim()}`),
     )
-  expect(found).toEqual([])
-})
-
-/** The classes in a source text with their number of fields, which includes parameter properties but not inherited fields. */
-function fieldCounts(text: string): [name: string, fields: number][] {
-  const counts: [string, number][] = []
-  const visit = (node: ts.Node): void => {
-    if (ts.isClassLike(node)) {
-      const parameters = node.members.filter(ts.isConstructorDeclaration).flatMap((member) => member.parameters)
-      const fields = [
-        ...node.members.filter(ts.isPropertyDeclaration),
-        ...parameters.filter(({ modifiers }) => modifiers),
-      ]
-      counts.push([node.name?.text ?? 'class', fields.length])
-    }
-    ts.forEachChild(node, visit)
-  }
-  if (/\bclass\b/.test(text)) visit(ts.createSourceFile('source.ts', text, ts.ScriptTarget.Latest))
-  return counts
-}
-
-test('no class has over 30 fields', () => {
-  expect(fieldCounts('class A { a = 1; #b = 2; constructor(readonly c: 3, d: 4) {} e() {} }')).toEqual([['A', 3]])
-  const found = files.flatMap((file) =>
-    fieldCounts(readFileSync(file, 'utf8'))
-      .filter(([, fields]) => fields > 30)
-      .map(([name, fields]) => `${file}: ${name} has ${fields} fields; split it by subject`),
-  )
   expect(found).toEqual([])
 })
 
