@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { destinationNameRule, isDestinationName } from '../destinations/address.ts'
 import { closest } from '../platform/text/spelling.ts'
-import { withKnownSpellings } from '../previous-release/spellings.ts'
+import { plainAmount } from './units.ts'
 
 // The definition of a stored output. Each node needs it, also before it has loaded the schemas of the admin routes.
 
@@ -64,9 +64,23 @@ export const storedDefinition = z
   .refine(({ connector, to }) => (connector === undefined) !== (to === undefined), 'give connector, or to: topic')
   .refine((all) => isShallow(all, 4), { error: 'is nested too deeply', abort: true })
   .refine((all) => Buffer.byteLength(JSON.stringify(all)) <= maxDefinitionBytes, 'is larger than 32 KiB')
-  .overwrite(withKnownSpellings)
+  .overwrite(withPlainSpellings)
   .describe('The keys of an entry of `outputs` or `bridges`, with `connector` in place of the address and secrets.')
 export type StoredDefinition = z.output<typeof storedDefinition>
+
+const plainSpellings = new Map([
+  ['maxBytes', /^[0-9.]+ ?[KMGT]?(i?B)?$/i],
+  ['keep', /^[0-9]{1,8}[smhd]$/],
+])
+
+/** A size or time stays as it is written only in a plain spelling, which the readers of all exported definitions understand. */
+function withPlainSpellings<Definition extends object>(definition: Definition): Definition {
+  const entries = Object.entries(definition).map(([key, value]: [string, unknown]) => {
+    const isPlain = typeof value === 'string' && plainSpellings.get(key)?.test(value) === true
+    return [key, isPlain ? value : plainAmount(key, value)]
+  })
+  return Object.fromEntries(entries) as Definition
+}
 
 function unknownKey(key: string): string {
   const meant = closest(key, ['connector', ...storedKeys])

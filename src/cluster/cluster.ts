@@ -12,7 +12,6 @@ import type { Host } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import type { ParsedFilter, Topic } from '../message/topic.ts'
 import type { OpenChannel } from '../cluster-port/channel.ts'
-import { PreviousCallFrames } from '../previous-release/call-frames.ts'
 import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
@@ -149,8 +148,7 @@ export class ClusterNode implements Cluster {
     this.nodes = new KnownNodes(this.links, this.membership, this.gossip, this.persistedTables)
     this.lostRelays = new LostRelays(this, tables.node)
     const channels: Channels = new Channels(this.links, this.gossip, this.nodes, this.forwarding)
-    const previousCalls = new PreviousCallFrames(this.links, (kind, listener) => channels.open(kind, listener))
-    this.channel = previousCalls.open
+    this.channel = (kind, listener) => channels.open(kind, listener)
     this.#tableChanges = new TableChanges(this, channels, tables.addresses, log)
     const evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
     this.#removals = new NodeRemovals({
@@ -183,7 +181,7 @@ export class ClusterNode implements Cluster {
     const { absent } = this.#tableChanges
     const joins = options.join.length > 0
     this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, absent, joins })
-    this.#modules.push(membership, this.gossip, this.forwarding, this.handover, this.leases, channels, previousCalls)
+    this.#modules.push(membership, this.gossip, this.forwarding, this.handover, this.leases, channels)
     this.#listen()
   }
 

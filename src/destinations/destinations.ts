@@ -26,7 +26,6 @@ import { ProducerSequences } from './log/producer-sequences.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { Moves } from './move/moves.ts'
 import { attachReader } from './stream/identity.ts'
-import { previousReaders } from '../previous-release/replicated-tables.ts'
 import { KnownReaders } from './stream/known-readers.ts'
 import { SessionPositions } from './stream/session-positions.ts'
 import { addressOfKey, type DestinationOrigin, destinationPrefix, type DestinationState } from './tables.ts'
@@ -101,16 +100,14 @@ export class Destinations {
     const channel = (this.#channel = parts.cluster.channel(ChannelKind.queues, {
       frame: (from, reader) => {
         const type = reader.u8()
-        if (previous.frame(from, type, reader)) return
         if (type < Frame.attached) consumers.frame(from, type, reader.varint(), reader, this.tasks)
         else this.#remote.frame(type, reader.varint(), reader)
       },
-      linked: (node) => {
+      linked: () => {
         this.directory.version++
         parts.absentDestinations.invalidate()
         for (const { destination } of this.hosted.values())
           if (destination instanceof MessageStream) destination.linked()
-        previous.linked(node)
       },
       unlinked: (node) => {
         consumers.unlinked(node)
@@ -139,7 +136,6 @@ export class Destinations {
     this.#positions = new SessionPositions(parts, this, destinations.groupStarts)
     const knownReaders = new KnownReaders(parts, channel.self)
     this.readers = { kafkaGroups: destinations.kafkaGroups, groupStarts: destinations.groupStarts, knownReaders }
-    const previous = previousReaders(knownReaders.table, destinations.groupStarts.table, channel, parts.clock)
     this.#context = {
       parts,
       destinations,

@@ -1,6 +1,5 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../cluster-port/node-calls.ts'
-import { runsPreviousRelease } from '../previous-release/links.ts'
 import { hashOf } from '../util/hash.ts'
 
 export interface KafkaEndpoint {
@@ -47,10 +46,6 @@ export class KafkaBrokers {
   /** The reachable nodes with a Kafka listener, including this one. */
   nodes(): readonly string[] {
     return [this.self, ...this.#channel.nodes()]
-  }
-
-  runsPreviousRelease(node: string): boolean {
-    return runsPreviousRelease(this.#channel, node)
   }
 
   /** Undefined: the node has no listener for this client. */

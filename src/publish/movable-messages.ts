@@ -2,7 +2,7 @@ import { fitQuotas } from '../store/quotas.ts'
 import { type DeadLetters, letterDetailsOf } from '../destinations/dead-letters.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import { ownerOfPublisher, parsePublisher } from '../access/authorization/stored-publisher.ts'
-import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
+import type { RecordReader } from '../store/records/codec.ts'
 import type { DelayedMessages } from './delayed/delayed.ts'
 import {
   type ArrivingItems,
@@ -13,7 +13,6 @@ import {
   readToEnd,
   writeAnnotated,
 } from '../cluster-port/transfer/movable.ts'
-import { letterNoteOf, takesSenderNotes } from '../previous-release/sender-note.ts'
 
 interface MovableMessagesParts extends Pick<BrokerServices, 'clock' | 'store' | 'topics' | 'ledger'> {
   readonly delayed: DelayedMessages
@@ -101,7 +100,7 @@ export class MovableDeadLetters implements MovableState {
   *next(): Iterable<MovableItem> {
     const { deadLetters } = this.#parts
     for (const seq of deadLetters.numbers())
-      yield messageItem(this.#parts, deadLetters, seq, deadLetters.copyOf(seq, true), writeLetter)
+      yield messageItem(this.#parts, deadLetters, seq, deadLetters.copyOf(seq, true))
   }
 
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
@@ -117,21 +116,15 @@ export class MovableDeadLetters implements MovableState {
   }
 }
 
-function writeLetter(writer: RecordWriter, { message, annotation }: AnnotatedMessage, offsetMs: number): void {
-  if (takesSenderNotes(writer)) annotation = letterNoteOf(letterDetailsOf({ message, annotation }))
-  writeAnnotated(writer, { message, annotation }, offsetMs)
-}
-
 /** @param copy undefined: it is damaged */
 function messageItem(
   { store, ledger }: MovableMessagesParts,
   messages: DelayedMessages | DeadLetters,
   seq: number,
   copy: AnnotatedMessage | undefined,
-  write = writeAnnotated,
 ): MovableItem {
   return {
-    write: (writer) => copy && write(writer, copy, store.offsetMs),
+    write: (writer) => copy && writeAnnotated(writer, copy, store.offsetMs),
     remove() {
       messages.remove(seq)
       if (copy === undefined) ledger.loseUncounted('damaged', messages)

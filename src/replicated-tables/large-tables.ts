@@ -5,7 +5,6 @@ import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import { bucketCount } from '../util/bucket-map.ts'
 import { RowDigest } from './digest.ts'
 import type { ReplicatedTable } from './table.ts'
-import { announceAccounts } from '../previous-release/accounts.ts'
 
 // A node pushes its own changes at once. Whatever a node has missed, it pulls, from one node at a time:
 //
@@ -99,7 +98,6 @@ export class LargeTableSync implements Drainable {
       },
       unlinked: (node) => this.#unlink(node),
     })
-    announceAccounts(this.#channel)
     this.stop = clock.every(tickMs, () => this.#tick())
   }
 

@@ -2,7 +2,6 @@ import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import type { Cluster } from '../cluster-port/cluster-port.ts'
 import type { Clock } from '../host.ts'
 import { assert } from '../message/reason.ts'
-import { runsPreviousRelease } from '../previous-release/links.ts'
 import type { Store } from '../store/port.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 import { ReplicatedTable, type TableDeclaration } from './table.ts'
@@ -46,7 +45,6 @@ export class ReplicatedTables {
     this.#channel = cluster.channel(ChannelKind.smallTables, {
       frame: (from, reader) => this.#receive(from, reader),
       beforeLinked: (node) => {
-        if (runsPreviousRelease(this.#channel, node)) return
         this.#linked.add(node)
         for (const table of this.#tables.values()) this.#send(node, this.#ownFrame(table, table.shared()))
       },

@@ -135,7 +135,7 @@ test('both spellings of a queue give one definition, and other nodes get the ear
   expect(changesBetween({ queues: { a: earlier } }, { queues: { a: { ...given, key: 'levels[2]' } } })).toHaveLength(1)
 })
 
-test('a stored output has only spellings that release 0.4.0 reads', () => {
+test('a stored output has only plain spellings', () => {
   const stored = (settings: object): object => storedDefinition.parse({ to: 'topic', ...settings })
   expect(stored({ maxBytes: '5 GB', keep: '60m' })).toMatchObject({ maxBytes: '5 GB', keep: '60m' })
   expect(stored({ maxBytes: '20Mi', keep: '1.5h' })).toMatchObject({ maxBytes: 20 * MiB, keep: '90m' })

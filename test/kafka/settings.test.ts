@@ -1,4 +1,4 @@
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { Audit, AuditEvent } from '../../src/access/audit.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { adminServices } from '../../src/admin/services.ts'
@@ -323,16 +323,6 @@ describe('a change by a client', () => {
     const answers = [bob.alter([]), bob.replace({}), ann.alter([], true), ann.replace({})]
     expect(answers.map(({ errorCode }) => errorCode)).toEqual([denied, denied, none, none])
     expect(events).toMatchObject(['refused', 'refused', 'administration'].map((event) => ({ event, action: 'alter' })))
-  })
-
-  test('is not sent to a node of 0.4.0, which would delete the topic', () => {
-    const { cluster, connect } = start(['a', 'b'])
-    connect().create()
-    cluster.run(3000)
-    const other = cluster.machine('a').broker.destinations.hosted.has('$stream/s') ? 'b' : 'a'
-    vi.spyOn(kafkaOf(cluster.machine(other).broker).brokers, 'runsPreviousRelease').mockReturnValue(true)
-    expect(connect(other).replace({ 'flush.ms': '1' }).errorCode).toBe(policyViolation)
-    expect(connect(other).own()).toEqual({})
   })
 })
 

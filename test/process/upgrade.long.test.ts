@@ -9,14 +9,14 @@ import { Load } from '../support/load.ts'
 import { main, temporary } from '../support/program.ts'
 import { buildRelease, hasRelease, previousRelease } from '../support/releases.ts'
 
-/** 0.3.0 sends the same hello as 0.4.0. Older releases are refused for their wire version alone. */
-const tooOld = '9159d7b1'
+/** 0.4.0, which has wire version 3. */
+const tooOld = '850faa32'
 const hasReleases = hasRelease(tooOld)
 
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
 
-test.skipIf(!hasReleases)('a rolling upgrade from 0.4.0 under load loses nothing', { timeout: 600_000 }, async () => {
+test.skipIf(!hasReleases)('a rolling upgrade from 0.5.0 under load loses nothing', { timeout: 600_000 }, async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
   const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
   const { nodes } = cluster
@@ -30,7 +30,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.4.0 under load loses nothing
 
   await progress()
   for (const node of nodes) {
-    expect(formatOf(node)).toBe(8)
+    expect(formatOf(node)).toBe(10)
     await (node.name === 'b' ? node.kill() : node.stop())
     await load.untilAcknowledged(50)
     node.main = main
@@ -47,8 +47,8 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.4.0 under load loses nothing
 })
 
 test.skipIf(!hasReleases)(
-  'outputs and dead letters know the publisher across 0.4.0 and this release',
-  { tags: ['full'], timeout: 300_000 },
+  'outputs and dead letters know the publisher across 0.5.0 and this release',
+  { timeout: 300_000 },
   async () => {
     const old = await buildRelease(previousRelease)
     await expectPublishers(old, 'new', 'old')
@@ -102,7 +102,7 @@ async function expectPublishers(oldMain: string, leaving: string, staying: strin
   await to.stop()
 }
 
-test.skipIf(!hasReleases)('a node of 0.3.0 is refused, and joins with its data after its upgrade', async () => {
+test.skipIf(!hasReleases)('a node of 0.4.0 is refused, and joins with its data after its upgrade', async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
   const cluster = await Cluster.start(['a', 'b'], () => place, [], env)
   const [a, b] = [cluster.node('a'), cluster.node('b')]

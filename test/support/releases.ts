@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import { root, run, temporary } from './program.ts'
 
-/** 0.4.0, which writes store format 8. */
-export const previousRelease = '850faa32'
+/** 0.5.0, which writes store format 10. */
+export const previousRelease = '85a0e54b'
 
 /** A shallow clone or an archive does not have the commits of releases. */
 export function hasRelease(release: string): boolean {

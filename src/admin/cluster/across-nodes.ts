@@ -1,11 +1,9 @@
 import type { Page, PageRequest } from '../../api/pages.ts'
 import type { Bytes } from '../../host.ts'
 import type { HttpRequest } from '../../platform/http/server.ts'
-import { parseBody } from '../http/body.ts'
 import { mergePages, parsePage } from '../pages.ts'
 import { AdminProblem, knownProblem } from '../http/problem.ts'
 import type { Route } from '../http/route.ts'
-import { respelledBody, shortPagesField } from '../../previous-release/admin-requests.ts'
 
 /** The other nodes of the cluster. */
 export interface OtherNodes {
@@ -64,7 +62,7 @@ export class AcrossNodes {
     const { nodes = 'this', slow = false } = route
     const { self } = this.#nodes
     const local = (): Promise<unknown> => new Promise((resolve) => resolve(route.handle(input)))
-    const ask = (other: string): Promise<unknown> => this.#ask(other, request, forwarded(route, body), slow)
+    const ask = (other: string): Promise<unknown> => this.#ask(other, request, body, slow)
     const known = [self, ...this.#nodes.names()]
     const hosts = node === undefined ? route.hosts?.(input) : route.hosts && [node]
     const asked = hosts ?? (node === undefined ? known : [node])
@@ -94,7 +92,7 @@ export class AcrossNodes {
   }
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
-    const sent: PeerRequest = { ...request, body: Buffer.from(body).toString(), ...shortPagesField }
+    const sent: PeerRequest = { ...request, body: Buffer.from(body).toString() }
     const answer = (await this.#nodes.ask(node, sent, slow)) as PeerAnswer | undefined
     if (!answer) throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
     const { problem, value } = answer
@@ -164,9 +162,4 @@ async function peerAnswer(answer: () => Promise<unknown>): Promise<PeerAnswer> {
     if (problem) return { problem: { status: problem.status, code: problem.code, detail: problem.message } }
     return { problem: { status: 500, code: 'failed', detail: 'this is a bug in godwit; see its log' } }
   }
-}
-
-function forwarded(route: Route, body: Bytes): Bytes {
-  const respelled = respelledBody(route, () => parseBody(body))
-  return respelled ? Buffer.from(JSON.stringify(respelled)) : body
 }

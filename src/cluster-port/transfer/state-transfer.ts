@@ -178,7 +178,6 @@ export class StateTransfer implements Drainable {
 
   #pack(kind: number, to: string): { batch: TransferBatch; items: MovableItem[] } {
     const writer = new RecordWriter()
-    writer.wireVersion = this.#calls.channel.wireVersion(to)
     const items: MovableItem[] = []
     for (const item of this.#kinds.get(kind)!.next()) {
       item.write(writer)

@@ -2,9 +2,9 @@ import { copyBytes } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
 import { MqttError } from '../../message/reason.ts'
 import type { QoS, Topic, TopicTable } from '../../message/topic.ts'
-import { noOrigin } from '../../message/origin.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
+import { parseSenderNote } from '../../older-formats/sender-note.ts'
 import { readOrigin, writeOrigin } from '../../store/records/origin.ts'
-import { readNoteAndOwner, takesSenderNotes, writeNoteAndOwner } from '../../previous-release/sender-note.ts'
 import type { HeldPublisher } from '../../sessions/backpressure.ts'
 import { readStamp, writeStamp } from '../../store/records/message.ts'
 import { type Durability, lowerDurability, type Store } from '../../store/port.ts'
@@ -145,9 +145,7 @@ export class PublishWriter {
     if (this.#self === undefined || (firstNode === undefined && origin === noOrigin)) return
     writer.text(firstNode ?? this.#self)
     writer.varint(serial)
-    if (origin === noOrigin) return
-    if (takesSenderNotes(writer)) return writeNoteAndOwner(writer, origin)
-    writeOrigin(writer, origin)
+    if (origin !== noOrigin) writeOrigin(writer, origin)
   }
 
   #topic(writer: RecordWriter, topic: Topic): void {
@@ -267,3 +265,9 @@ function skipBlock(reader: RecordReader): number {
 }
 
 const noGroups: readonly string[] = []
+
+/** An entry that a store of format 8 or older holds has a sender note in place of the origin. @throws CorruptRecordError */
+function readNoteAndOwner(note: string, reader: RecordReader): Origin {
+  const origin = parseSenderNote(note)
+  return reader.left > 0 ? { ...origin, retainedOwner: reader.text() } : origin
+}

@@ -1,12 +1,11 @@
 import type { ByteStream, StreamEvents } from '../../host.ts'
-import { ReleaseCheck } from '../../previous-release/release-check.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../../store/records/codec.ts'
 import type { DialTarget } from './dialer.ts'
 import { LinkFrameDecoder, type LinkFrameSink } from './frame-decoder.ts'
 import { type FramePagePool, LinkFrameEncoder } from './frame-encoder.ts'
 import { type Hello, maxHelloBytes, readHello } from './hello.ts'
 import type { NodeId } from './peers.ts'
-import { FrameType, isUrgent, releaseRefusal, versionWithParts, WireError } from './wire.ts'
+import { FrameType, isUrgent, versionWithParts, WireError } from './wire.ts'
 
 /** Why a link has ended. Some of these are sent to the peer: do not rename them. */
 export const linkEnds = [
@@ -57,7 +56,7 @@ export interface LinkOwner {
  *
  *   state      until
  *   hello      the hello of the peer was received and accepted
- *   welcomed   the peer has accepted ours, and has passed the `ReleaseCheck` if it needs one
+ *   welcomed   the peer has accepted ours
  *   up         the link ends
  *   over
  *
@@ -90,7 +89,6 @@ export class Link implements StreamEvents, LinkFrameSink {
     },
   }
   readonly #reader = new RecordReader()
-  #releaseCheck: ReleaseCheck | undefined = undefined
   #windowBytes = 0
   /** Bytes of publish frames to the peer: sent, and handled there. */
   #sentBytes = 0
@@ -191,7 +189,6 @@ export class Link implements StreamEvents, LinkFrameSink {
   frame(bytes: Uint8Array, start: number, end: number): boolean {
     const reader = this.#reader.over(bytes, start, end)
     if (this.state === 'up') this.#handle(reader.u8(), reader, end - start)
-    else if (this.#releaseCheck) this.#check(this.#releaseCheck, reader, bytes.subarray(start, end))
     else if (this.state === 'welcomed') this.#answered(reader)
     else {
       this.hello = readHello(reader)
@@ -217,19 +214,6 @@ export class Link implements StreamEvents, LinkFrameSink {
     const type = reader.u8()
     if (type === FrameType.goodbye) return this.#goodbye(reader)
     if (type !== FrameType.welcome) throw new WireError(`a frame of type ${type} before welcome`)
-    this.#releaseCheck = ReleaseCheck.begin(this)
-    if (this.#releaseCheck === undefined) this.#up()
-  }
-
-  #check(check: ReleaseCheck, reader: RecordReader, frame: Uint8Array): void {
-    if (reader.u8() === FrameType.goodbye) return this.#goodbye(reader)
-    if (!check.hold(frame)) return
-    this.#releaseCheck = undefined
-    this.#up()
-    for (const held of check.heldFrames) if (this.isOpen) this.frame(held, 0, held.length)
-  }
-
-  #up(): void {
     this.state = 'up'
     this.#owner.up(this)
   }
@@ -261,9 +245,7 @@ export class Link implements StreamEvents, LinkFrameSink {
   begin(type: number): RecordWriter {
     if (!this.isDirty) this.#markDirty()
     this.#isPublish = type === FrameType.publish
-    const writer = this.encoder.begin(type)
-    writer.wireVersion = this.version
-    return writer
+    return this.encoder.begin(type)
   }
 
   end(): void {
@@ -306,12 +288,6 @@ export class Link implements StreamEvents, LinkFrameSink {
     if (laterStart !== undefined) writer.varint(laterStart)
     this.end()
     this.#end(end, why, true)
-  }
-
-  /** The link has not come up in time. */
-  timeOut(): void {
-    if (this.#releaseCheck?.hasFailed) this.refuse('refused', releaseRefusal(this.node))
-    else this.abort('timeout', 'no hello or welcome in time')
   }
 
   /** Closes the link at once. */

@@ -414,7 +414,7 @@ export class Links implements Peers, LinkOwner {
     for (const link of [...this.#open]) {
       link.tick()
       if (link.state !== 'up') {
-        if (link.ticks * tickMs > helloMs) link.timeOut()
+        if (link.ticks * tickMs > helloMs) link.abort('timeout', 'no hello or welcome in time')
       } else if (link.silentTicks * tickMs > silenceMs) link.abort('silent', `nothing for ${silenceMs / 1000} s`)
       else if (link.idleTicks * tickMs > silenceMs / 4) link.sendCredit()
     }

@@ -9,13 +9,13 @@
 // Frames of unknown types, and bytes after the known fields, are ignored. Newer versions use this to add frames and fields.
 
 /** Wire versions of this release. Two nodes use the newest version that both support; if there is none, they do not connect. */
-export const wireVersions = { oldest: 3, newest: 5 } as const
+export const wireVersions = { oldest: 4, newest: 5 } as const
 
 /** The first wire version with `part` frames. */
 export const versionWithParts = 5
 
 /** The oldest release that can be in a cluster with this one. */
-const oldestRelease = '0.4.0'
+const oldestRelease = '0.5.0'
 
 /** Why a node of an older release is refused, and what the operator can do. */
 export function releaseRefusal(node: string): string {
@@ -72,7 +72,7 @@ export const FrameType = {
   released: 0x59,
   heldIds: 0x5a,
   offeredState: 0x5b,
-  // 0x60 and 0x61 are in `src/previous-release/call-frames.ts`
+  // 0x60 and 0x61 were used up to wire version 3
   // queues and other features of the broker
   channel: 0x70,
   // leases for outputs

@@ -1,7 +1,5 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import { previousNameObstacle } from '../../previous-release/names.ts'
-import { previousRanges } from '../../previous-release/replicated-tables.ts'
 import { whyFull } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
@@ -84,9 +82,7 @@ export class StreamVotes {
         const frame = JSON.parse(reader.text()) as VoteFrame
         if (frame.type === 'ask') this.#vote(from, frame)
         else if (frame.type === 'vote') this.#count(from, frame.address, frame.round, frame.why)
-        else previous.frame(frame)
       },
-      linked: (node) => previous.linked(node),
       unlinked: (node) => {
         for (const ballot of this.#ballots.values()) if (ballot.open?.has(node)) ballot.open = undefined
       },
@@ -96,7 +92,6 @@ export class StreamVotes {
     this.#voters = new Voters(channel, store.table('stream-voter', numberCodec))
     this.#creators = store.table('stream-creators', jsonCodec<readonly string[]>())
     this.ranges = new StreamRanges(parts.replicatedTables)
-    const previous = previousRanges(this.ranges.rows, channel)
   }
 
   /** Call it after the cluster was restored, and before the first link. */
@@ -131,8 +126,6 @@ export class StreamVotes {
   obstacle(address: string, isNamed: boolean): string | undefined {
     const { channel } = this
     if (this.#parts.cluster.alone) return undefined
-    const tooLong = previousNameObstacle(channel, address)
-    if (tooLong !== undefined) return tooLong
     if (!isNamed && !channel.knowsAll()) return 'it may be on a node that has been down since this one joined'
     const reached = this.#reached()
     if (isNamed && !this.#voters.isAdmitted && reached.length === 1 && channel.unansweredSeeds() > 0)

@@ -136,7 +136,6 @@ export class DestinationDeparture {
 
   #sendBatch(): void {
     const batch = new RecordWriter(4096)
-    batch.wireVersion = this.#context.channel.wireVersion(this.attempt.node)
     for (; this.#log < this.#ends.length; this.#log++, this.#offset = 0) {
       this.#fill(batch)
       if (batch.at > 0) return this.#send({ type: 'batch', log: this.#log }, batch)

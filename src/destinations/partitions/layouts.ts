@@ -1,6 +1,5 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import { previousLayouts } from '../../previous-release/replicated-tables.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
@@ -62,19 +61,15 @@ export class Layouts {
       merge: (known, other) => (replaces(other, known) ? other : known),
     })
     this.channel = parts.cluster.channel(ChannelKind.partitions, {
-      frame: (node, reader) => {
-        const head: unknown = JSON.parse(reader.text())
-        if (!previous.frame(head)) frame(node, head, reader)
-      },
-      beforeLinked: (node) => previous.linked(node),
+      frame: (node, reader) => frame(node, JSON.parse(reader.text()), reader),
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
           recordAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
-        if (value !== 0) previous.announced(node, base, row)
+        // A node without a link sends no rows, but its gossip comes through other nodes.
+        if (value !== 0 && this.channel.wireVersion(node) === 0) this.#rows.receive(base, row)
       },
     })
-    const previous = previousLayouts(this.#rows, this.channel)
     this.#rows.onChange(({ key: base, row, before, cause }) => {
       this.#announce(base, row, 1)
       this.#announce(base, before, 0)

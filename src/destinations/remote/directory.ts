@@ -1,5 +1,4 @@
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
-import { announcePreviousShare, previousShareOf } from '../../previous-release/buffer-shares.ts'
 import { isClockSet } from '../../store/store-time.ts'
 import { outputOfAddress } from '../address.ts'
 import type { ShareStatus } from '../buffer/share-status.ts'
@@ -131,7 +130,6 @@ export class Directory {
   publishShare(status: ShareStatus, isValid: boolean): void {
     const key = JSON.stringify(status)
     this.#shares.announce(key, isValid ? 1 : 0)
-    announcePreviousShare(this.#channel, status, isValid)
     this.#full.setShare(this.#shares.self, key, status, isValid)
   }
 
@@ -139,8 +137,8 @@ export class Directory {
     const space = key.indexOf(' ')
     if (space >= 0) {
       const [address, filter] = [key.slice(0, space), key.slice(space + 1)]
-      const share = previousShareOf(address, filter)
-      if (share !== undefined) return this.#full.setShare(node, key, share, value !== 0)
+      // 0.5.0 repeats each `ShareStatus` here, as a filter that begins with the byte 0 or 1.
+      if (filter.charCodeAt(0) <= 1) return
       return this.#full.setFull(node, address, filter, value !== 0)
     }
     recordAnnouncement(this.#ranks, key, node, value)

@@ -46,10 +46,6 @@ const configured = refused(
   ErrorCode.policyViolation,
   'the configuration file of godwit defines the topic: change it there',
 )
-const notUpgraded = refused(
-  ErrorCode.policyViolation,
-  'the node of the topic runs godwit 0.4.0: finish the upgrade first',
-)
 
 /** Runs commands that have passed the rules. The node of partition 0 decides about an existing topic, so its changes have one order. */
 export class TopicChanges {
@@ -68,8 +64,6 @@ export class TopicChanges {
     const { brokers, topics } = this.#context
     const node = command.action === 'create' ? undefined : topics.leaderOf(command.base)
     if (node === undefined || node === brokers.self) this.#runHere(command, done)
-    // That release would take the unknown action for a deletion.
-    else if (command.action === 'alter' && brokers.runsPreviousRelease(node)) done(notUpgraded)
     else brokers.call(node, command, callMs, (outcome) => done((outcome as Outcome | undefined) ?? unavailable))
   }
 

@@ -33,13 +33,11 @@ export class TopicReadiness {
   /** Call it on the node that has made the change. The others get the new layout before the request. */
   whenAllReady(request: ReadinessRequest, then: () => void): void {
     const { brokers } = this.#context
-    // Release 0.4.0 would take the unknown action for a deletion.
-    const nodes = brokers.nodes().filter((node) => !brokers.runsPreviousRelease(node))
     const ask = (node: string, answered: (response: unknown) => void): void => {
       if (node === brokers.self) this.whenReady(request, () => answered(undefined))
       else brokers.call(node, request, followMs, answered)
     }
-    gather(nodes, ask, () => then())
+    gather(brokers.nodes(), ask, () => then())
   }
 
   /**

@@ -2,7 +2,6 @@ import type { Peer } from '../../connections/peer.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import { gather, NodeCalls, servingJson } from '../../cluster-port/node-calls.ts'
 import { topicPrefixOf } from '../../destinations/address.ts'
-import { runsPreviousRelease } from '../../previous-release/links.ts'
 import type { Quota } from '../../store/quotas.ts'
 import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
@@ -158,7 +157,7 @@ export class Coordinator {
       )
     if (channel.reachesAll()) return askNodes([])
     this.#barriers.pass((reach) => {
-      if (reach !== 'majority' || !channel.knowsAll() || !this.#haveAllCopies()) return then(tryAgain.error)
+      if (reach !== 'majority' || !channel.knowsAll()) return then(tryAgain.error)
       const absent = channel.members().filter(({ isReachable, hasFeature }) => hasFeature && !isReachable)
       askNodes(absent.map(({ node }) => this.#offsets.listCopies(node, call)))
     })
@@ -203,14 +202,8 @@ export class Coordinator {
       }
       if (!isEnough(before)) then(tryAgain)
       else if (isReachable) this.#call(node, call, confirm)
-      else if (this.#haveAllCopies()) confirm(this.#offsets.standIn(node, call))
-      else then(tryAgain)
+      else confirm(this.#offsets.standIn(node, call))
     })
-  }
-
-  /** False if a reachable node runs the previous release, which passes a barrier but has no copies. */
-  #haveAllCopies(): boolean {
-    return !this.context.brokers.nodes().some((node) => runsPreviousRelease(this.#calls.channel, node))
   }
 
   /** Calls the `StoredOffsets` of a node, which may be this one. */

@@ -2,14 +2,11 @@ import type { Message } from '../../message/message.ts'
 import { userPropertyOf } from '../../message/user-properties.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { Lsn } from '../../store/port.ts'
-import type { RecordReader } from '../../store/records/codec.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import { convertMessageIds } from '../../older-formats/message-ids-and-transactions.ts'
 import { NodeCalls, type NodeCallsContext, type WriteCall } from '../../cluster-port/node-calls.ts'
 import { MovableKeys } from './movable-keys.ts'
-import { readPreviousFrame, writePreviousFrame } from '../../previous-release/deduplication.ts'
-import { runsPreviousRelease } from '../../previous-release/links.ts'
 import type { BridgeMesh, MeshKey } from './bridge-mesh.ts'
 import { type DeduplicationFrame, readFrame, type SharedId, writeFrame } from './frames.ts'
 import { ProducerOffsets } from './producer-offsets.ts'
@@ -55,7 +52,7 @@ export class Deduplication {
     // A node that is drained or evicted may not have reached all others, so its ids are passed on.
     this.movable = new MovableKeys(['message id', 'message ids'], this.#known, { arrived: (ids) => this.#share(ids) })
     this.#calls = new NodeCalls(ChannelKind.deduplication, context, {
-      called: (reader, answer, from) => this.#receive(this.#read(reader, from), () => answer(0)),
+      called: (reader, answer) => this.#receive(readFrame(reader), () => answer(0)),
       linked: (node) => this.#sendAll(node, this.#known.all(), this.#known.size),
       announced: (_node, key, value) => {
         if (key !== memberKey || value !== 0) return
@@ -63,7 +60,7 @@ export class Deduplication {
       },
     })
     this.#calls.channel.announce(memberKey, 1)
-    this.offsets = new ProducerOffsets(context.store, this.#calls, (frame) => this.#writerOf(frame), context.limits)
+    this.offsets = new ProducerOffsets(context.store, this.#calls, writerOf, context.limits)
     if (this.#calls.channel.self !== '') context.mesh.share = (keys) => this.#shareMeshKeys(keys)
     context.stored.onRestore('\0dedup/', (sessions) => {
       this.#known.restore()
@@ -135,7 +132,7 @@ export class Deduplication {
   }
 
   #shareMeshKeys(keys: readonly MeshKey[]): void {
-    const write = this.#writerOf({ type: 'meshKeys', keys })
+    const write = writerOf({ type: 'meshKeys', keys })
     for (const node of this.#calls.linked()) this.#calls.call(node, 0, write, () => {})
   }
 
@@ -157,16 +154,7 @@ export class Deduplication {
   #writerOfIds(keys: readonly RecentKey[]): WriteCall {
     const { nowSeconds } = this.#known
     const ids = keys.map(([key, expirySeconds, scope]): SharedId => [key, expirySeconds - nowSeconds, scope])
-    return this.#writerOf({ type: 'messageIds', ids })
-  }
-
-  #writerOf(frame: DeduplicationFrame): WriteCall {
-    const { channel } = this.#calls
-    return (writer, node) => (runsPreviousRelease(channel, node) ? writePreviousFrame : writeFrame)(writer, frame)
-  }
-
-  #read(reader: RecordReader, from: string): DeduplicationFrame {
-    return runsPreviousRelease(this.#calls.channel, from) ? readPreviousFrame(reader) : readFrame(reader)
+    return writerOf({ type: 'messageIds', ids })
   }
 
   #receive(frame: DeduplicationFrame, answer: () => void): void {
@@ -190,4 +178,8 @@ export class Deduplication {
       if (seconds > 0 && !this.#known.includes(key)) this.#known.add(key, nowSeconds + seconds, scope)
     }
   }
+}
+
+function writerOf(frame: DeduplicationFrame): WriteCall {
+  return (writer) => writeFrame(writer, frame)
 }

@@ -19,8 +19,6 @@ export class RecordWriter {
   start = 0
   /** A larger buffer gets a copy of `buffer[keep, at)`. Invariant: keep <= at. */
   keep = 0
-  /** The wire version of the node that gets the bytes; 0: it is not known. Undefined: they stay on this node. */
-  wireVersion: number | undefined = undefined
 
   readonly #allocate: (bytes: number) => Buffer
 

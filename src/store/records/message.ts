@@ -4,7 +4,6 @@ import { parseTopicName, type QoS, type Topic, type TopicTable } from '../../mes
 import { copyBytes, sameBytes } from '../../message/bytes.ts'
 import { noOrigin, type Origin } from '../../message/origin.ts'
 import { isOrigin, readOrigin, writeOrigin } from './origin.ts'
-import { takesSenderNotes, writePublisherText } from '../../previous-release/sender-note.ts'
 import { endOfClientId, parsePublisherText } from '../../older-formats/sender-note.ts'
 import { directWriteBytes } from '../../mqtt/output.ts'
 import { type MessagePacker, PackedRetained } from './packed-message.ts'
@@ -59,7 +58,6 @@ export function writeBody(writer: RecordWriter, message: Message, offsetMs: numb
 }
 
 function writePublisher(writer: RecordWriter, { origin, retain }: Message, clientId = ''): void {
-  if (takesSenderNotes(writer)) return writePublisherText(writer, origin, clientId)
   writeOrigin(writer, origin)
   if (retain) writer.text(clientId)
 }

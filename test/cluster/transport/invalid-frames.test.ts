@@ -1,8 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { ChannelKind } from '../../../src/cluster-port/channel.ts'
 import { type Hello, writeHello } from '../../../src/cluster/transport/hello.ts'
 import type { LinkEnd } from '../../../src/cluster/transport/link.ts'
-import { FrameType, releaseRefusal, WireError, wireVersions } from '../../../src/cluster/transport/wire.ts'
+import { FrameType, releaseRefusal, WireError } from '../../../src/cluster/transport/wire.ts'
 import type { ByteStream, StreamEvents } from '../../../src/host.ts'
 import { CorruptRecordError, RecordWriter } from '../../../src/store/records/codec.ts'
 import { RecordingModule, Node, VirtualNet } from './virtual-net.ts'
@@ -270,29 +269,4 @@ test('truncated or split at any byte: all complete frames arrive, and nothing el
     whole.say([bytes.subarray(0, at), bytes.subarray(at)].filter(({ length }) => length > 0))
     expect(recorder.runs.at(-1)!.numbers, `in two at ${at}`).toEqual([0, 1, 2])
   }
-})
-
-describe('a peer with wire version 3', () => {
-  function afterTwoMessages() {
-    const net = new VirtualNet(1)
-    const a = new Node(net, 'a', 'a:1', { wire: wireVersions })
-    const peer = new FaultyPeer(net, a)
-    peer.say([hello({ oldest: 2, newest: 3 }), welcome, publish(0), publish(1)])
-    net.run(100)
-    return { net, a, peer }
-  }
-
-  test('is refused if it does not answer as 0.4.0 does, and no module sees it', () => {
-    const { net, a } = afterTwoMessages()
-    net.run(6000)
-    expect([a.recorder.lines, a.recorder.runs, a.unexpectedWarnings]).toEqual([[], [], [releaseRefusal('b')]])
-  })
-
-  test('is accepted with its answer, and no earlier frame is lost', () => {
-    const { a, peer } = afterTwoMessages()
-    expect(a.peers).toEqual([])
-    peer.say([frame(FrameType.channel, (writer) => writer.u8(ChannelKind.sharedCommits)), publish(2)])
-    expect(a.recorder.runs).toMatchObject([{ numbers: [0, 1, 2] }])
-    expect([a.peers, a.unexpectedWarnings]).toEqual([['b'], []])
-  })
 })

@@ -7,8 +7,7 @@ test.each([0x00, 0x10, 0x20, 0x30, 0x40, 0x50, 0x60, 0x70, 0x80])(
   (family) => {
     const cluster = new TestCluster(['a', 'b'])
     const { links } = cluster.node('a')
-    // The last two are the admin frames of 0.4.0.
-    const known: readonly number[] = [...Object.values(FrameType), 0x60, 0x61]
+    const known: readonly number[] = Object.values(FrameType)
     for (let type = family; type < family + 0x10; type++) {
       if (known.includes(type)) continue
       expect(links.begin('b', type as FrameType)).toBeDefined()

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { type Channel, type ChannelListener, noChannel } from '../../../src/cluster-port/channel.ts'
 import type { ShareStatus } from '../../../src/destinations/buffer/share-status.ts'
 import { FullQueues } from '../../../src/destinations/full-queues.ts'
@@ -6,7 +6,7 @@ import { Directory } from '../../../src/destinations/remote/directory.ts'
 import type { Message } from '../../../src/message/message.ts'
 import { noOrigin } from '../../../src/message/origin.ts'
 
-/** A directory whose announcements are recorded: `queues` is the channel that 0.4.0 has too. */
+/** A directory whose announcements are recorded: `queues` is the channel of all destinations. */
 function nodeOf(self: string) {
   const announced = { queues: [] as [string, number][], shares: [] as [string, number][] }
   const channelTo = (list: [string, number][]): Channel => ({
@@ -26,11 +26,11 @@ function nodeOf(self: string) {
     const message = { topic: { name: 'a/b', bytes: Buffer.from('a/b') }, origin, bytes: 10_000 } as unknown as Message
     return full.exceedsShare(message)
   }
-  return { announced, directory, refuses, shares: listeners[0] }
+  return { announced, directory, full, refuses, shares: listeners[0] }
 }
 
 const buffer = { address: '$output/db', filter: 'a/#' }
-/** With the keys that 0.4.0 writes and reads. */
+/** With the keys under which 0.5.0 repeats them. */
 const cases: [ShareStatus, string][] = [
   [{ type: 'usedUp', ...buffer, user: 'eve' }, '$output/db \u0000["a/#","eve"]'],
   [
@@ -49,21 +49,11 @@ describe.each(cases)('the share status %j', (status, previousKey) => {
     }
   })
 
-  test('is announced to nodes of 0.4.0', () => {
-    const { directory, announced } = nodeOf('a')
-    directory.publishShare(status, true)
-    directory.publishShare(status, false)
-    expect(announced.queues).toEqual([
-      [previousKey, 1],
-      [previousKey, 0],
-    ])
-  })
-
-  test('is understood from a node of 0.4.0', () => {
-    const { directory, refuses } = nodeOf('a')
-    for (const value of [1, 0]) {
-      directory.announced('old', previousKey, value)
-      expect([refuses('eve'), refuses('bob')]).toEqual([value === 1, false])
-    }
+  test('is not taken for a full filter when a node of 0.5.0 repeats it', () => {
+    const { directory, full } = nodeOf('a')
+    const setFull = vi.spyOn(full, 'setFull')
+    directory.announced('old', previousKey, 1)
+    directory.announced('old', `${buffer.address} ${buffer.filter}`, 1)
+    expect(setFull.mock.calls).toEqual([['old', buffer.address, buffer.filter, true]])
   })
 })

@@ -5,7 +5,6 @@ import { Message } from '../../../src/message/message.ts'
 import { noOrigin, type Origin } from '../../../src/message/origin.ts'
 import { TopicTable } from '../../../src/message/topic.ts'
 import { parsePublisherText, parseSenderNote, parseStreamNote } from '../../../src/older-formats/sender-note.ts'
-import { letterNoteOf, writePublisherText } from '../../../src/previous-release/sender-note.ts'
 import { CorruptRecordError, RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
 import { MessageReader, writeBody } from '../../../src/store/records/message.ts'
 import { readOrigin, writeOrigin } from '../../../src/store/records/origin.ts'
@@ -38,40 +37,37 @@ function messageWith(origin: Origin, retain = false, clientId?: string): Message
   return message
 }
 
-function written(write: (writer: RecordWriter) => void, wireVersion?: number): RecordReader {
+function written(write: (writer: RecordWriter) => void): RecordReader {
   const writer = new RecordWriter()
-  writer.wireVersion = wireVersion
   write(writer)
   // Otherwise the reader would get the origin that the codec has kept.
   writeOrigin(new RecordWriter(), { ...noOrigin, client: 'another' })
   return new RecordReader().over(writer.view(), 0, writer.length)
 }
 
-test.each([undefined, 3, 4])('a body keeps the origin and the client id apart: wire version %s', (version) => {
+test('a body keeps the origin and the client id apart', () => {
   for (const origin of origins)
     for (const [retain, clientId] of [[false], [true], [true, 'lamp'], [true, '\x02']] as const) {
-      const { buffer, end } = written((writer) => writeBody(writer, messageWith(origin, retain, clientId), 0), version)
+      const { buffer, end } = written((writer) => writeBody(writer, messageWith(origin, retain, clientId), 0))
       const body = new MessageReader().overBody(buffer, 0, end)
       expect(body.message(topics, 0).origin).toEqual(origin)
       const retained = body.retained(topics, 0)
       expect(retained.origin).toEqual({ ...noOrigin, retainedOwner: origin.retainedOwner })
       expect([retained.publisher, String(retained.payload())]).toEqual([clientId && { clientId }, 'x'])
-      expect(buffer.includes(0xff)).toBe(origin !== noOrigin && version !== 3)
+      expect(buffer.includes(0xff)).toBe(origin !== noOrigin)
     }
 })
 
-test.each([3, 4])('a publish frame keeps the origin: wire version %s', (version) => {
-  const recipients = { durabilityCode: DurabilityCode.highest, plain: true, groups: [] }
+const recipients = { durabilityCode: DurabilityCode.highest, plain: true, groups: [] }
+
+test('a publish frame keeps the origin', () => {
   for (const origin of origins) {
     const message = messageWith(origin)
-    const frame = written(
-      (to) => new PublishWriter('a').write(to, message, 0, false, undefined, recipients, 0),
-      version,
-    )
+    const frame = written((to) => new PublishWriter('a').write(to, message, 0, false, undefined, recipients, 0))
     const reader = new PublishReader('a', { connection: undefined }, topics)
     reader.read(frame, 0)
     expect([reader.message.origin, reader.message.firstNode]).toEqual([origin, 'a'])
-    expect(frame.buffer.includes(0xff)).toBe(origin !== noOrigin && version !== 3)
+    expect(frame.buffer.includes(0xff)).toBe(origin !== noOrigin)
   }
 })
 
@@ -79,11 +75,21 @@ test.each(notes)('the sender note of %j', (facts, note) => {
   const origin = { ...noOrigin, ...facts }
   expect(parseSenderNote(note)).toEqual(origin)
   const owned = { ...origin, retainedOwner: 'eve' }
-  expect(written((writer) => writePublisherText(writer, owned, 'id')).text()).toBe(`id\0\x02eve\0${note}`)
   expect(parsePublisherText(`id\0\x02eve\0${note}`)).toEqual(owned)
   const details = { owner: '$queue/q', seconds: 60, origin }
-  expect(letterNoteOf(details)).toBe(`\x0060\0$queue/q\0${note}`)
-  expect(letterDetailsOf({ message: messageWith(noOrigin), annotation: letterNoteOf(details) })).toEqual(details)
+  const annotation = `\x0060\0$queue/q\0${note}`
+  expect(letterDetailsOf({ message: messageWith(noOrigin), annotation })).toEqual(details)
+  // A stored entry for another node has the note in place of the origin, which is its last field.
+  const originBytes = written((writer) => writeOrigin(writer, owned)).left
+  const entry = written((writer) => {
+    new PublishWriter('a').write(writer, messageWith(owned), 0, false, undefined, recipients, 0)
+    writer.at -= originBytes
+    writer.text(note)
+    writer.text('eve')
+  })
+  const reader = new PublishReader('a', { connection: undefined }, topics)
+  reader.read(entry, 0)
+  expect(reader.message.origin).toEqual(owned)
 })
 
 test('older streams have a deletion and a copy in place of the birth', () => {

@@ -11,7 +11,6 @@ import { type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { defaultsFrom } from '../config/location.ts'
 import { loadAsStart } from '../config/load.ts'
-import { withListedClients } from '../../../previous-release/listed-rules.ts'
 
 // Gathers what a review of rules needs from files and from a running broker.
 
@@ -69,7 +68,8 @@ export async function warnOfFileRule(
 /** Warns of the mistakes in a rule that a running broker is about to store. @param replaces the id of a stored rule */
 export async function warnOfStoredRule(rule: Rule, replaces: string | undefined, call: ApiCall, io: Io): Promise<void> {
   const [users, listed] = await Promise.all([usersIn(call, false), rulesIn(call, false)])
-  const rules = withListedClients(listed.items)
+  // A broker of 0.4.0 lists a rule of a file without its clients, so such a rule cannot be reviewed.
+  const rules = listed.items.filter(({ clients }) => clients !== undefined)
   const stored = rules.filter(({ id }) => id !== undefined && id !== replaces)
   const inFile = rules.filter(({ number }) => number !== null)
   const lines = rules.filter(({ id, number }) => id === undefined && number === null)
