@@ -1,5 +1,5 @@
 // A folder of src may import only from lower layers, and from itself.
-// Only src/platform, src/cli, src/main.ts and the reader of LMDB may touch Node's I/O, clock or randomness.
+// Only src/platform, src/cli and src/main.ts may touch Node's I/O, clock or randomness.
 
 // These folders are divided by subject, and may import from each other: a rate can cause a ban, which is an event.
 const services = [
@@ -12,8 +12,6 @@ const services = [
   'cluster-port',
   'broker-services.ts',
 ]
-// Each layer calls these folders where it reads or writes an old encoding. They may import from all layers up to the contract of the API.
-const compatibility = ['older-formats', 'previous-release']
 const layers = [
   ['message', 'host.ts', 'version.ts'],
   ['util'],
@@ -49,11 +47,7 @@ const upward = layers.flatMap((folders, layer) =>
     from: { path: path(folder) },
     to: {
       path: '^src/',
-      pathNot: [
-        ...(folders === services ? services : [folder]),
-        ...layers.slice(0, layer).flat(),
-        ...(layer === 0 ? ['host.ts'] : compatibility),
-      ].map(path),
+      pathNot: [...(folders === services ? services : [folder]), ...layers.slice(0, layer).flat()].map(path),
     },
   })),
 )
@@ -61,17 +55,6 @@ const upward = layers.flatMap((folders, layer) =>
 module.exports = {
   forbidden: [
     ...upward,
-    {
-      name: 'compatibility-stays-below-admin',
-      severity: 'error',
-      from: { path: compatibility.map(path) },
-      to: {
-        path: layers
-          .slice(layers.findIndex(([first]) => first === 'admin'))
-          .flat()
-          .map(path),
-      },
-    },
     {
       name: 'kafka-handlers-stay-unloaded',
       comment: 'The Kafka output shares the tables and the formats of the listener, but none of its handlers',
@@ -109,7 +92,7 @@ module.exports = {
     {
       name: 'only-the-platform-touches-node',
       severity: 'error',
-      from: { path: '^src/', pathNot: ['^src/platform/', '^src/older-formats/lmdb/', '^src/cli/', '^src/main\\.ts$'] },
+      from: { path: '^src/', pathNot: ['^src/platform/', '^src/cli/', '^src/main\\.ts$'] },
       to: { dependencyTypes: ['core'], pathNot: ['^(node:)?(buffer|url)$'] },
     },
   ],

@@ -1,7 +1,7 @@
 import { parseFilter } from '../message/topic.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { isInternalSession } from '../sessions/stored/stored-sessions.ts'
-import { convertSubscription } from '../older-formats/subscriptions.ts'
+import { convertSubscription } from '../sessions/older-formats/subscriptions.ts'
 import { unpackGrant } from '../routing/delivery.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Recovered, RecoveredSession, StateSource } from '../store/port.ts'

@@ -2,7 +2,7 @@ import type { Stamp } from '../message/stamp.ts'
 import { attempt } from '../util/attempt.ts'
 import type { CollectionEntry, Ending, Incarnation, MergeRules } from './collection-entry.ts'
 import { joinEntries, noEntry } from './collection-entry.ts'
-import { changedWithoutHistory, entryWithoutHistory } from '../older-formats/collection-rows.ts'
+import { changedWithoutHistory, entryWithoutHistory } from './older-formats/collection-rows.ts'
 
 // An entry as one text: a stamp of milliseconds (10 digits of base 36) and a counter (4 digits), then
 //

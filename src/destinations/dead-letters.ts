@@ -15,7 +15,7 @@ import {
   publisherFactsIn,
   shareUserOf,
 } from '../message/origin.ts'
-import { parseLetterNote } from '../older-formats/dead-letters.ts'
+import { parseLetterNote } from './older-formats/dead-letters.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { keptLosses, type MessageLoss } from '../sessions/losses.ts'
 import type { Sessions } from '../sessions/sessions.ts'

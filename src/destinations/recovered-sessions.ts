@@ -1,5 +1,5 @@
-import { convertSession } from '../older-formats/destination-rows.ts'
-import { convertUnroutedFilters } from '../older-formats/partitions.ts'
+import { convertSession } from './older-formats/destination-rows.ts'
+import { convertUnroutedFilters } from './older-formats/partitions.ts'
 import { StoredMessages } from '../sessions/stored/stored-messages.ts'
 import type { RecoveredSession, Store } from '../store/port.ts'
 import type { StreamContext } from './stream/stream.ts'

@@ -3,7 +3,7 @@ import type { Clock, Disk, Log } from '../host.ts'
 import type { TopicTable } from '../message/topic.ts'
 import { MiB } from '../util/units.ts'
 import type { DurationHistogram } from './duration-histogram.ts'
-import type { LmdbEntry } from '../older-formats/lmdb/entries.ts'
+import type { LmdbEntry } from '../platform/older-formats/lmdb-read.ts'
 import type { QueueEntryPages } from './queue-entry-pages.ts'
 import type { Durability, StoreReplica } from './port.ts'
 

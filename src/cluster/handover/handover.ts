@@ -34,7 +34,7 @@ import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { targetOfRelayValue } from './relay-codec.ts'
 import { precedesTarget, successorOf } from './relay-target.ts'
-import { oddReadingOf } from '../../older-formats/creation-ids.ts'
+import { oddReadingOf } from '../older-formats/creation-ids.ts'
 
 // A session moves from its owner (the exporting node) to the node where its client connects (the importing node).
 //

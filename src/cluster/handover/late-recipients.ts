@@ -1,6 +1,6 @@
 import type { Message } from '../../message/message.ts'
 import { topicMatches } from '../../message/topic.ts'
-import { readingFor } from '../../older-formats/creation-ids.ts'
+import { readingFor } from '../older-formats/creation-ids.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { HandoverContext } from './context.ts'
 import { creationIdOf, hasEnded, isLater } from './epochs.ts'

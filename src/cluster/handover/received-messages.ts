@@ -5,7 +5,7 @@ import type { ReceivedSummary, LastReceived, ReceivedRuns, SerialRange } from '.
 import type { NodeId } from '../transport/peers.ts'
 import { decodeTarget, encodeTarget } from './relay-codec.ts'
 import type { RelayTarget } from './relay-target.ts'
-import { convertInheritedEpoch } from '../../older-formats/inherited-epochs.ts'
+import { convertInheritedEpoch } from '../older-formats/inherited-epochs.ts'
 
 export const nothingReceived: ReceivedSummary = { ranges: [], runs: [] }
 

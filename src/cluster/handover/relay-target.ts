@@ -1,4 +1,4 @@
-import { readingFor } from '../../older-formats/creation-ids.ts'
+import { readingFor } from '../older-formats/creation-ids.ts'
 import { isLater, movedEpoch } from './epochs.ts'
 
 /** The session for which a node relays late messages. */

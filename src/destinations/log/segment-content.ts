@@ -4,10 +4,10 @@ import { maxTopicBytes, type QoS, type Topic, type TopicTable } from '../../mess
 import { noOrigin, type Origin } from '../../message/origin.ts'
 import { compress, decompress } from '../../platform/compression.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { withShortenedTopic } from '../../older-formats/long-topics.ts'
+import { withShortenedTopic } from '../older-formats/long-topics.ts'
 import { timestampOf } from '../../formats/kafka-record.ts'
 import { readOrigin, writeOrigin } from '../../store/records/origin.ts'
-import { parseSenderNote, parseStreamNote } from '../../older-formats/sender-note.ts'
+import { parseSenderNote, parseStreamNote } from '../../store/older-formats/sender-note.ts'
 
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
 //

@@ -2,7 +2,7 @@ import { type Message, overheadBytes } from '../../message/message.ts'
 import { Entry, type Lsn } from '../../store/port.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { type KeptCopy, StoredMessages } from '../../sessions/stored/stored-messages.ts'
-import { arrivalOfCopy } from '../../older-formats/recipient-fields.ts'
+import { arrivalOfCopy } from '../older-formats/arrival-time.ts'
 
 /** A message with its place in a log. */
 export interface LogEntry {

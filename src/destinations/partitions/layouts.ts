@@ -6,7 +6,7 @@ import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { ClientDefinition } from '../definition.ts'
 import { recordAnnouncement } from '../remote/directory.ts'
 import type { DestinationState } from '../tables.ts'
-import { convertTopicSize } from '../../older-formats/kafka-topic-sizes.ts'
+import { convertTopicSize } from '../older-formats/kafka-topic-sizes.ts'
 
 type LayoutParts = Pick<BrokerServices, 'clock' | 'cluster' | 'replicatedTables' | 'limits' | 'host'>
 

@@ -13,7 +13,7 @@ import { DeletedPartitions, type DeletionParts } from './deleted-partitions.ts'
 import { stampOf, unwrap } from './envelope.ts'
 import { type Layout, Layouts } from './layouts.ts'
 import { PartitionRoute } from './routes.ts'
-import { isHeldBack } from '../../older-formats/partitions.ts'
+import { isHeldBack } from '../older-formats/partitions.ts'
 
 type PartitionParts = DeletionParts & Pick<BrokerServices, 'host' | 'limits' | 'replicatedTables'>
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../host.ts'
-import { rowWithoutTime } from '../../older-formats/reader-table.ts'
+import { rowWithoutTime } from '../older-formats/reader-table.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { ReplicatedTables } from '../../replicated-tables/tables.ts'
 import type { Codec } from '../../store/tables/table.ts'

@@ -11,8 +11,8 @@ import { readOnlyCause } from './read-only.ts'
 import { withRemedy } from './remedy.ts'
 import { isSystemEntry } from './system-entries.ts'
 import { format as currentFormat } from './store-format.ts'
-import type { LmdbEntry } from '../../older-formats/lmdb/entries.ts'
-import { openLmdbIndex } from '../../older-formats/lmdb/folder.ts'
+import type { LmdbEntry } from '../older-formats/lmdb-read.ts'
+import { openLmdbIndex } from '../older-formats/lmdb-folder.ts'
 
 /** Content of `store.json`. */
 export interface FolderIdentity {

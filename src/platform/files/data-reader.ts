@@ -3,8 +3,8 @@ import type { Disk } from '../../host.ts'
 import { DataFolderError, identityOf } from './data-folder.ts'
 import { NodeDisk } from './node-disk.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
-import type { LmdbEntry } from '../../older-formats/lmdb/entries.ts'
-import { readLmdbIndex } from '../../older-formats/lmdb/folder.ts'
+import type { LmdbEntry } from '../older-formats/lmdb-read.ts'
+import { readLmdbIndex } from '../older-formats/lmdb-folder.ts'
 
 /** A data directory that no broker is using, opened read-only. */
 export interface ReadableFolder {

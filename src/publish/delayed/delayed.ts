@@ -12,7 +12,7 @@ import { type ScheduleEntry, ScheduleEntries } from './schedule-entries.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import { ownerOfPublisher, parsePublisher, type StoredPublisher } from '../../access/authorization/stored-publisher.ts'
-import { dated, isStoredAsUnixTime } from '../../older-formats/stored-messages.ts'
+import { dated, isStoredAsUnixTime } from '../older-formats/stored-messages.ts'
 
 /** Messages whose owners are read in one turn of the event loop. */
 const ownersPerTurn = 1000

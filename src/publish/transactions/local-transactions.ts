@@ -11,7 +11,7 @@ import type { Quota } from '../../store/quotas.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
-import { convertTransactions } from '../../older-formats/message-ids-and-transactions.ts'
+import { convertTransactions } from '../older-formats/message-ids-and-transactions.ts'
 import { OwnerCounts } from '../../util/owner-counts.ts'
 import { type RecentKey, RecentKeys } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
@@ -36,7 +36,7 @@ import {
 } from './transaction.ts'
 import { assert } from '../../message/reason.ts'
 import type { SparkplugBirths } from '../../sparkplug/births.ts'
-import { datedText } from '../../older-formats/stored-messages.ts'
+import { datedText } from '../older-formats/stored-messages.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,

@@ -4,7 +4,7 @@ import type { DeliveryOptions, OutboxContext } from '../outbox-context.ts'
 import { Ring } from '../ring.ts'
 import { Entry, isAlive, type Lsn, type RecoveredSession, type SessionState } from '../../store/port.ts'
 import type { StoredSessions } from './stored-sessions.ts'
-import { annotationOfCopy } from '../../older-formats/recipient-fields.ts'
+import { annotationOfCopy } from '../older-formats/annotation.ts'
 
 export interface StoredContext {
   readonly queues: OutboxContext

@@ -4,7 +4,7 @@ import { parseTopicName, type QoS, type Topic, type TopicTable } from '../../mes
 import { copyBytes, sameBytes } from '../../message/bytes.ts'
 import { noOrigin, type Origin } from '../../message/origin.ts'
 import { isOrigin, readOrigin, writeOrigin } from './origin.ts'
-import { endOfClientId, parsePublisherText } from '../../older-formats/sender-note.ts'
+import { endOfClientId, parsePublisherText } from '../older-formats/sender-note.ts'
 import { directWriteBytes } from '../../mqtt/output.ts'
 import { type MessagePacker, PackedRetained } from './packed-message.ts'
 import { RecipientReader } from './recipients.ts'

@@ -1,0 +1,16 @@
+import type { LetterDetails } from '../dead-letters.ts'
+import { anonymous } from '../../store/quotas.ts'
+import { parseSenderNote } from '../../store/older-formats/sender-note.ts'
+
+/**
+ * Reads what formats before 10 store with a dead letter: nothing, `OWNER`, or `NUL SECONDS NUL OWNER [NUL SENDER NOTE]`.
+ * The sender note is that of the message that an output has rejected.
+ */
+export function parseLetterNote(note: string = anonymous): LetterDetails {
+  const [, seconds, owner = note, ...sender] = note.split('\0')
+  return {
+    owner,
+    seconds: seconds === undefined ? undefined : Number(seconds),
+    origin: parseSenderNote(sender.join('\0')),
+  }
+}
