@@ -121,7 +121,7 @@ export function createParts(
     },
   })
   const { entryPages } = options
-  const fullQueues = new FullQueues()
+  const fullQueues = new FullQueues(tree.hashKey)
   const sessions: Sessions = new Sessions({
     slab: new Slab(),
     entryPages,
@@ -200,8 +200,11 @@ export function createParts(
     publisherOrigins,
     births,
     mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
-    absentDestinations: new AbsentDestinations({ queues: sessions, stored, cluster, clock, log, topics }, later),
-    partitionRoutes: new PartitionRoutes(),
+    absentDestinations: new AbsentDestinations(
+      { queues: sessions, stored, cluster, clock, log, topics, hashKey: tree.hashKey },
+      later,
+    ),
+    partitionRoutes: new PartitionRoutes(tree.hashKey),
     tree,
     retained,
     topics,

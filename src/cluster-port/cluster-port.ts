@@ -221,6 +221,8 @@ export interface Cluster {
    * @param local the matching subscriptions of this node
    */
   forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded
+  /** Whether this node may not have the current subscriptions of another one. If not, `missedBy` returns undefined. */
+  isOutOfReach(node: string): boolean
   /** For a node that is not reachable, and is not known to have all these filters: whether no messages of a topic are stored for it. */
   missedBy(node: string, filters: readonly string[]): ((topic: Topic) => boolean) | undefined
 

@@ -22,6 +22,7 @@ export const alone: Cluster = {
   sessionBarrier: () => undefined,
   subscribeBarrier: () => undefined,
   forward: () => notForwarded,
+  isOutOfReach: () => false,
   missedBy: () => undefined,
   nodes: { isDraining: () => false },
   leases: { risk: () => undefined, awaitsEvicted: () => false },

@@ -350,9 +350,14 @@ export class ClusterNode implements Cluster {
     return forwarded
   }
 
-  missedBy(node: NodeId, filters: readonly string[]): ((topic: Topic) => boolean) | undefined {
+  isOutOfReach(node: NodeId): boolean {
     const queue = this.forwarding.findQueue(node)
-    if (queue === undefined || (queue.linked && queue.reachable && !queue.isPaused)) return undefined
+    return queue !== undefined && !(queue.linked && queue.reachable && !queue.isPaused)
+  }
+
+  missedBy(node: NodeId, filters: readonly string[]): ((topic: Topic) => boolean) | undefined {
+    if (!this.isOutOfReach(node)) return undefined
+    const queue = this.forwarding.findQueue(node)
     if (filters.every((filter) => this.persistedTables.get(node, filterKey(filter)) !== 0)) return undefined
     return (topic) => {
       const { deliveries } = this.forwarding.subscriptions.match(topic)

@@ -4,6 +4,8 @@ import { LogThrottle } from '../util/log-throttle.ts'
 import type { Message } from '../message/message.ts'
 import { type Topic, topicMatches, type TopicTable } from '../message/topic.ts'
 import type { Delivery } from '../routing/delivery.ts'
+import { FilterIndex } from '../routing/filter-index.ts'
+import type { HashKey } from '../routing/path.ts'
 import type { Cluster, DestinationBacklog } from '../cluster-port/cluster-port.ts'
 import type { StoredContext } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
@@ -21,6 +23,7 @@ interface AbsenceContext extends StoredContext {
   readonly clock: Clock
   readonly log: Log
   readonly topics: TopicTable
+  readonly hashKey: HashKey
 }
 
 /** A configured or pending destination that takes no new messages. */
@@ -36,6 +39,8 @@ interface Absence {
   /** Only these messages of its filters are refused. */
   readonly isMissed?: (message: Message) => boolean
 }
+
+const noAbsences: readonly Absence[] = []
 
 /** Limits a backlog for messages that are published here. */
 const maxKept = 100_000
@@ -61,17 +66,19 @@ export class AbsentDestinations implements DestinationBacklog {
   readonly #log: LogThrottle
   readonly #tasks: Tasks
   readonly #sendSoon: () => void
-  #absences: readonly Absence[] = []
-  /** The same, by address. */
-  readonly #byAddress = new Map<string, readonly Absence[]>()
+  /** By address, and by their filters. */
+  readonly #absences: FilterIndex<string, readonly Absence[]>
   /** The addresses whose absences are outdated. Undefined: those of all addresses are. */
   #changed: Set<string> | undefined = undefined
+  /** The nodes that have had a configured or pending destination since all absences were last computed. */
+  readonly #hosts = new Set<string>()
   /** The version of the pending streams from which the absences were computed. */
   #pendingVersion = -1
 
   constructor(context: AbsenceContext, broker: { readonly destinations: Destinations }) {
     this.#broker = broker
     this.#context = context
+    this.#absences = new FilterIndex(context.hashKey)
     this.#log = new LogThrottle(context.clock)
     this.#tasks = new Tasks(context.clock)
     this.#sendSoon = this.#tasks.create(() => this.#send())
@@ -98,8 +105,8 @@ export class AbsentDestinations implements DestinationBacklog {
 
   /** Whether the copy of a message for a partition must go to `keepPublished` alone, even if a node subscribes to it. */
   mustKeep(address: string, copy: Message, mayBeRefused: boolean): boolean {
-    if (this.#current().length === 0 || copy.qos === 0) return false
-    for (const absence of this.#byAddress.get(address) ?? []) if (this.#keeps(absence, copy, mayBeRefused)) return true
+    if (this.#current().size === 0 || copy.qos === 0) return false
+    for (const absence of this.#absences.get(address) ?? []) if (this.#keeps(absence, copy, mayBeRefused)) return true
     return false
   }
 
@@ -117,7 +124,7 @@ export class AbsentDestinations implements DestinationBacklog {
   refusal(message: Message, isPublished: boolean): string | undefined {
     const { topic, qos } = message
     if (qos === 0) return undefined
-    const absences = this.#current()
+    const absences = this.#candidatesFor(topic)
     for (let i = 0; i < absences.length; i++) {
       const { address, filters, isMissed, why = this.#whyNoSpace(address) } = absences[i]!
       if (why === undefined || !takes(filters, topic) || isMissed?.(message) === false) continue
@@ -133,7 +140,7 @@ export class AbsentDestinations implements DestinationBacklog {
    * @returns true when the message was added to the store's record, which must not have begun before
    */
   keepPublished(message: Message, mayBeRefused: boolean): boolean {
-    const absences = this.#current()
+    const absences = this.#candidatesFor(message.topic)
     return absences.length > 0 && message.qos > 0 && this.#keepForAll(absences, message, mayBeRefused)
   }
 
@@ -175,10 +182,10 @@ export class AbsentDestinations implements DestinationBacklog {
    * @returns true when the message was added to the store's record, which must not have begun before
    */
   keepForwarded(message: Message, awaited: boolean | undefined): boolean {
-    const absences = this.#current()
+    const absences = this.#candidatesFor(message.topic)
     const { formerFilters } = this.#broker.destinations
     const isKept = absences.length > 0 && message.qos > 0 && this.#keepForOwn(absences, message)
-    return (formerFilters.holders.size > 0 && formerFilters.deliver(message, awaited)) || isKept
+    return formerFilters.deliver(message, awaited) || isKept
   }
 
   #keepForOwn(absences: readonly Absence[], message: Message): boolean {
@@ -249,7 +256,7 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   tick(): void {
-    this.invalidate()
+    this.#markOutdated()
     if (this.#backlogs.size === 0) return
     // Restored backlogs get their filters.
     this.#findAbsences()
@@ -260,7 +267,23 @@ export class AbsentDestinations implements DestinationBacklog {
     this.#tasks.stop()
   }
 
-  #current(): readonly Absence[] {
+  /** A destination that is in place on a reachable node becomes absent only by a change that is reported to `changed`. */
+  #markOutdated(): void {
+    if (this.#changed === undefined) return
+    const { configured, moves } = this.#broker.destinations
+    const isHostAway = [...this.#hosts].some((node) => !moves.reaches(node) || this.#context.cluster.isOutOfReach(node))
+    // Without messages, nothing else empties the set of changed addresses.
+    if (isHostAway || this.#changed.size > configured.size) return this.invalidate()
+    for (const address of [...this.#absences.keys(), ...this.#backlogs.keys()]) this.changed(address)
+  }
+
+  /** The absences of each address that has one whose filters match the topic. */
+  #candidatesFor(topic: Topic): readonly Absence[] {
+    const matching = this.#current().matching(topic)
+    return matching.length === 0 ? noAbsences : matching.flatMap(({ value }) => value)
+  }
+
+  #current(): FilterIndex<string, readonly Absence[]> {
     if (this.#broker.destinations.pending.version !== this.#pendingVersion) this.invalidate()
     if (this.#changed?.size !== 0) this.#findAbsences()
     return this.#absences
@@ -271,13 +294,16 @@ export class AbsentDestinations implements DestinationBacklog {
     const pendingFilters = new Map<string, readonly string[]>()
     for (const { address, filter } of pending.filters)
       pendingFilters.set(address, [...(pendingFilters.get(address) ?? []), filter])
-    if (this.#changed === undefined) this.#byAddress.clear()
-    for (const address of this.#changed ?? [...pendingFilters.keys(), ...configured.keys(), ...this.#backlogs.keys()]) {
+    if (this.#changed === undefined) this.#hosts.clear()
+    const addresses =
+      this.#changed ??
+      new Set([...pendingFilters.keys(), ...configured.keys(), ...this.#backlogs.keys(), ...this.#absences.keys()])
+    for (const address of addresses) {
       const absences = this.#absencesOf(address, pendingFilters.get(address))
-      if (absences.length > 0) this.#byAddress.set(address, absences)
-      else this.#byAddress.delete(address)
+      const filters = absences.flatMap((one) => one.filters)
+      if (absences.length > 0) this.#absences.set(address, absences, filters)
+      else this.#absences.delete(address)
     }
-    this.#absences = [...this.#byAddress.values()].flat()
     this.#changed = new Set()
     this.#pendingVersion = pending.version
   }
@@ -296,9 +322,10 @@ export class AbsentDestinations implements DestinationBacklog {
     }
     const filters = wanted ?? backlog?.filters
     if (filters === undefined) return []
+    const node = directory.nodesOf(address)[0]!
+    this.#hosts.add(node)
     // That node would delete the messages with its partition.
     if (this.#isDeletedOnHost(address)) {
-      const node = directory.nodesOf(address)[0]!
       const why = this.#broker.destinations.moves.reaches(node)
         ? undefined
         : `${address} does not exist yet: node ${node} still has a deleted one of this name`

@@ -32,7 +32,6 @@ export interface DestinationParts
   readonly deadLetters: DeadLetters
   readonly absentDestinations: DeletionParts['absentDestinations'] & {
     has(address: string): boolean
-    changed(address: string): void
     invalidate(): void
   }
 }

@@ -2,6 +2,7 @@ import type { BrokerServices } from '../broker-services.ts'
 import type { Message } from '../message/message.ts'
 import { topicMatches } from '../message/topic.ts'
 import type { Channel } from '../cluster-port/channel.ts'
+import { FilterIndex } from '../routing/filter-index.ts'
 import { filtersOf } from './address.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 import type { DestinationState, FormerFilter } from './tables.ts'
@@ -22,16 +23,17 @@ const attemptMs = 1000
  * given up still applies to the messages of each other node, until that knows of the change and has sent what it had queued.
  */
 export class FormerFilters {
-  /** The destinations of this node that have some. */
-  readonly holders = new Set<HostedDestination>()
   /** For the address of a buffer: the source from which its output takes new messages, if that is on this node. */
   sourceInUse = (_address: string): HostedDestination | undefined => undefined
+  /** The destinations of this node that have former filters. */
+  readonly #holders: FilterIndex<HostedDestination, HostedDestination>
   readonly #arrivals = new WeakMap<HostedDestination, Map<string, LateArrival>>()
   readonly #channel: Channel
   readonly #parts: Pick<BrokerServices, 'cluster' | 'clock'>
   #attemptEndMs = 0
 
-  constructor(channel: Channel, parts: Pick<BrokerServices, 'cluster' | 'clock'>) {
+  constructor(channel: Channel, parts: Pick<BrokerServices, 'cluster' | 'clock' | 'tree'>) {
+    this.#holders = new FilterIndex(parts.tree.hashKey)
     this.#channel = channel
     this.#parts = parts
   }
@@ -46,12 +48,19 @@ export class FormerFilters {
 
   /** Call it after each change of a destination's state. */
   changed(hosted: HostedDestination): void {
-    if (hosted.state.formerFilters === undefined) return void this.holders.delete(hosted)
-    if (this.holders.has(hosted)) return
-    this.holders.add(hosted)
+    const filters = hosted.state.formerFilters?.map(({ filter }) => filter)
+    if (filters === undefined) return this.forget(hosted)
+    const isKnown = this.#holders.get(hosted) !== undefined
+    this.#holders.set(hosted, hosted, filters)
+    if (isKnown) return
     this.#arrivals.delete(hosted)
     this.#attemptEndMs = 0
     this.#parts.clock.endOfTurn(() => this.tick())
+  }
+
+  /** Call it when a destination is deleted. */
+  forget(hosted: HostedDestination): void {
+    this.#holders.delete(hosted)
   }
 
   /**
@@ -60,8 +69,9 @@ export class FormerFilters {
    * @returns true when the message was added to the store's record
    */
   deliver(message: Message, awaited: boolean | undefined): boolean {
+    if (this.#holders.size === 0) return false
     let isRecorded = false
-    for (const hosted of this.holders) {
+    for (const { value: hosted } of this.#holders.matching(message.topic)) {
       const { address, definition } = hosted.destination
       if (awaited === (definition.kind === 'queue')) continue
       const filter = formerMatch(hosted, message)
@@ -80,9 +90,9 @@ export class FormerFilters {
   }
 
   tick(): void {
-    if (this.holders.size === 0 || !this.#parts.cluster.ready || this.#parts.clock.now() < this.#attemptEndMs) return
+    if (this.#holders.size === 0 || !this.#parts.cluster.ready || this.#parts.clock.now() < this.#attemptEndMs) return
     this.#attemptEndMs = this.#parts.clock.now() + attemptMs
-    const asked = new Set([...this.holders].flatMap(({ state }) => state.formerFilters!))
+    const asked = new Set([...this.#holders.keys()].flatMap(({ state }) => state.formerFilters!))
     const informed = this.#reachable()
     if ([...asked].every(({ done }) => informed.every((node) => done.includes(node)))) return this.#end(asked, [])
     this.#channel.whenKnown((isKnown) => {
@@ -93,7 +103,7 @@ export class FormerFilters {
 
   #end(asked: ReadonlySet<FormerFilter>, nodes: readonly string[]): void {
     const members = this.#channel.members()
-    for (const hosted of this.holders) {
+    for (const hosted of this.#holders.keys()) {
       const before = hosted.state.formerFilters!
       const left = before
         .map((one) => (asked.has(one) ? { ...one, done: [...new Set([...one.done, ...nodes])] } : one))

@@ -1,6 +1,8 @@
 import type { Message } from '../message/message.ts'
-import { topicMatches } from '../message/topic.ts'
+import { type Topic, topicMatches } from '../message/topic.ts'
 import { noOrigin, type Origin, shareUserOf } from '../message/origin.ts'
+import { FilterIndex } from '../routing/filter-index.ts'
+import type { HashKey } from '../routing/path.ts'
 import { ownerOf, ownerText } from '../store/quotas.ts'
 import { Reservations, type ReservedAhead } from '../store/reservations.ts'
 import { outputOfAddress, partitionOfTopic, topicOfAddress } from './address.ts'
@@ -34,13 +36,17 @@ export class FullQueues {
   /** The shares of the buffers on this node, by address. They replace the announced figures, which are rounded up and arrive late. */
   readonly localShares = new Map<string, LocalShares>()
   readonly reservations = new Reservations()
-  readonly #queues = new Map<string, FullFilter>()
+  readonly #queues: FilterIndex<string, FullFilter>
   /** The nodes on which a destination refuses only its own topic, by that topic. One full share can add thousands of partitions. */
   readonly #ownTopics = new Map<string, Set<string>>()
   /** The buffers in which a user has used up its share, by user. */
   readonly #usedUp = new Map<string, Map<string, FullFilter>>()
   readonly #left = new Map<string, Extract<ShareStatus, { type: 'left' }>>()
   readonly #restored = new Map<string, RestoredBuffer>()
+
+  constructor(hashKey?: HashKey) {
+    this.#queues = new FilterIndex(hashKey)
+  }
 
   /** The buffer is forgotten when it is found to be counted. */
   awaitCount(address: string, buffer: RestoredBuffer): void {
@@ -57,12 +63,14 @@ export class FullQueues {
   }
 
   setFull(node: string, address: string, filter: string, isFull: boolean): void {
+    const key = `${node} ${address} ${filter}`
     if (filter === address && outputOfAddress(address) === undefined) {
       const nodes = this.#ownTopics.get(address) ?? new Set<string>()
       if (isFull) nodes.add(node)
       else nodes.delete(node)
       setOrDelete(this.#ownTopics, address, nodes.size > 0 ? nodes : undefined)
-    } else setOrDelete(this.#queues, `${node} ${address} ${filter}`, isFull ? { address, filter } : undefined)
+    } else if (isFull) this.#queues.set(key, { address, filter }, [filter, topicOfAddress(address)])
+    else this.#queues.delete(key)
     this.#updateAny()
   }
 
@@ -82,10 +90,12 @@ export class FullQueues {
   }
 
   /** What is full and would get a message on this topic: the address of a queue, or a share of a buffer. */
-  matching(topic: string, origin = noOrigin, ignoresShares = false): string | undefined {
-    if (this.#ownTopics.has(topic)) return partitionOfTopic(topic) ?? topic
-    const address = addressIn(this.#queues, topic, origin)
-    return address !== undefined || ignoresShares ? address : this.#usedUpShareOf(topic, origin)
+  matching(topic: Topic, origin = noOrigin, ignoresShares = false): string | undefined {
+    const { name } = topic
+    if (this.#ownTopics.has(name)) return partitionOfTopic(name) ?? name
+    for (const { value } of this.#queues.matching(topic))
+      if (refuses(value, name, origin)) return partitionOfTopic(value.address) ?? value.address
+    return ignoresShares ? undefined : this.#usedUpShareOf(name, origin)
   }
 
   /** Whether a buffer would refuse the message only for its user. It must have its `origin`. */
@@ -132,9 +142,9 @@ export class FullQueues {
   #usedUpShareOf(topic: string, origin: Origin): string | undefined {
     if (this.#usedUp.size === 0) return undefined
     const user = shareUserOf(origin)
-    const shares = this.#usedUp.get(user)
-    const buffer = shares && addressIn(shares, topic, origin)
-    return buffer && shareText(user, buffer)
+    for (const buffer of this.#usedUp.get(user)?.values() ?? [])
+      if (refuses(buffer, topic, origin)) return shareText(user, buffer.address)
+    return undefined
   }
 }
 
@@ -143,14 +153,10 @@ function shareText(user: string, buffer: string): string {
 }
 
 /** An output does not get its own messages, and must not wait for its own buffer. */
-function addressIn(queues: Map<string, FullFilter>, topic: string, origin: Origin): string | undefined {
-  for (const { address, filter } of queues.values()) {
-    const output = outputOfAddress(address)
-    if (output === undefined && topic === topicOfAddress(address)) return address
-    if (topicMatches(filter, topic) && (output === undefined || output !== origin.output))
-      return partitionOfTopic(address) ?? address
-  }
-  return undefined
+function refuses({ address, filter }: FullFilter, topic: string, origin: Origin): boolean {
+  const output = outputOfAddress(address)
+  if (output === undefined) return topic === topicOfAddress(address) || topicMatches(filter, topic)
+  return output !== origin.output && topicMatches(filter, topic)
 }
 
 function setOrDelete<T>(map: Map<string, T>, key: string, value: T | undefined): void {

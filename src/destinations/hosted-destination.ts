@@ -226,7 +226,7 @@ export class HostedDestination extends InternalSubscriber {
   delete(): void {
     this.#setFull(false)
     this.#subscribeTo([])
-    this.#context.formerFilters.holders.delete(this)
+    this.#context.formerFilters.forget(this)
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)

@@ -47,8 +47,9 @@ export class Capacity {
   ): Refusal | undefined {
     const { partitionRoutes } = this.#parts
     let why = this.#refusalByTopic(message, publisher, durability, isPublished, ignoresShares)
-    if (partitionRoutes.any)
-      for (const target of partitionRoutes.targetsOf(message) ?? [])
+    const targets = partitionRoutes.any ? partitionRoutes.targetsOf(message) : undefined
+    if (targets !== undefined)
+      for (const target of targets)
         why ??= this.#refusalByTopic(wrap(message, target), publisher, durability, isPublished, ignoresShares)
     return why
   }
@@ -63,9 +64,7 @@ export class Capacity {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     if (fullQueues.any) this.#parts.publisherOrigins.setOrigin(message, publisher)
     const queue =
-      fullQueues.any && message.qos > 0
-        ? fullQueues.matching(message.topic.name, message.origin, ignoresShares)
-        : undefined
+      fullQueues.any && message.qos > 0 ? fullQueues.matching(message.topic, message.origin, ignoresShares) : undefined
     if (queue !== undefined) return noCapacity(`${queue} is full`, remedies.destinationFull)
     if (message.bytes > fullQueues.smallBytes && message.qos > 0 && !ignoresShares) {
       this.#parts.publisherOrigins.setOrigin(message, publisher)

@@ -30,7 +30,7 @@ export interface TreeOptions<S, D = Delivery<S>> {
   /** Called when a subscription is added or removed, but not when its options change. */
   readonly onChange?: (subscriber: S, filter: ParsedFilter, present: boolean) => void
   /** Secret for the hash tables; should be random. */
-  readonly hashKey?: HashKey
+  readonly hashKey?: HashKey | undefined
   /** Reduced by the work of each `match`: 1 for each copy, if there are many, and 1 for 64 visited nodes. */
   readonly pace?: { steps: number }
 }
@@ -44,6 +44,8 @@ export interface TreeOptions<S, D = Delivery<S>> {
  * No table is rehashed as a whole, so a million subscriptions do not block the event loop.
  */
 export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
+  /** The other trees of a broker use the same secret. */
+  readonly hashKey: HashKey
   readonly #filters: FilterTrie
   readonly #lists: SubscriptionLists
   readonly #subscribers = new SubscriberTable<S, D & Merger>()
@@ -67,7 +69,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   #size = 0
 
   constructor(options: TreeOptions<S, D> = {}) {
-    const key = options.hashKey ?? [0x243f6a88, 0x13198a2e]
+    const key = (this.hashKey = options.hashKey ?? [0x243f6a88, 0x13198a2e])
     this.#filters = new FilterTrie(key)
     this.#lists = new SubscriptionLists(key[0])
     this.#path = new TopicPath(key)

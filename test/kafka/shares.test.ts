@@ -4,6 +4,7 @@ import { FullQueues } from '../../src/destinations/full-queues.ts'
 import { createTopics } from '../../src/kafka/admin/apis.ts'
 import { saslAuthenticate, saslHandshake } from '../../src/kafka/tables/sasl.ts'
 import { ErrorCode } from '../../src/kafka/wire/errors.ts'
+import { TopicTable } from '../../src/message/topic.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from './support/client.ts'
 import { encodeBatch, fetched, produced } from './support/record-batches.ts'
@@ -52,10 +53,11 @@ test.each([
 
 test('a full partition refuses only its own messages, until no node reports it as full', () => {
   const full = new FullQueues()
+  const matching = (name: string) => full.matching(new TopicTable().named(name))
   const [one, other] = [partitionTopic('$stream/s:1@north'), partitionTopic('$stream/s:2@north')]
   for (const node of ['a', 'b']) full.setFull(node, one, one, true)
   full.setFull('a', one, one, false)
-  expect([full.any, full.matching(one), full.matching(other)]).toEqual([true, '$stream/s:1@north', undefined])
+  expect([full.any, matching(one), matching(other)]).toEqual([true, '$stream/s:1@north', undefined])
   full.setFull('b', one, one, false)
-  expect([full.any, full.matching(one)]).toEqual([false, undefined])
+  expect([full.any, matching(one)]).toEqual([false, undefined])
 })

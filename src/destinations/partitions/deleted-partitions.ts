@@ -12,7 +12,7 @@ import type { Layouts } from './layouts.ts'
 import type { PartitionRoutes } from './routes.ts'
 
 export interface DeletionParts extends Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'topics'> {
-  readonly absentDestinations: { keep(key: string, message: Message): Lsn }
+  readonly absentDestinations: { keep(key: string, message: Message): Lsn; changed(address: string): void }
   readonly partitionRoutes: PartitionRoutes
 }
 

@@ -39,6 +39,8 @@ const keptRows = 10_000
  */
 export class Layouts {
   readonly channel: Channel
+  /** Called when the result of `isOutdatedOn` may change. */
+  onRevision = (_base: string): void => {}
   readonly #rows: ReplicatedTable<LayoutRow>
   readonly #parts: LayoutParts
   /** The revisions of the layouts that other nodes announce, by address and node. */
@@ -64,6 +66,7 @@ export class Layouts {
       frame: (node, reader) => frame(node, JSON.parse(reader.text()), reader),
       announced: (node, key, value) => {
         const [base, row] = JSON.parse(key) as [string, LayoutRow]
+        this.onRevision(base)
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
           recordAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)
         // A node without a link sends no rows, but its gossip comes through other nodes.
@@ -73,6 +76,7 @@ export class Layouts {
     this.#rows.onChange(({ key: base, row, before, cause }) => {
       this.#announce(base, row, 1)
       this.#announce(base, before, 0)
+      this.onRevision(base)
       if (cause !== 'received' || row === undefined) return
       this.#upgrade(base, row)
       if (row.layout ?? before?.layout) adopted(base)

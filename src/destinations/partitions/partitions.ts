@@ -61,6 +61,9 @@ export class Partitions {
       apply()
     }
     this.#layouts = new Layouts(parts, adopted, (...frame) => this.returned.frame(...frame))
+    this.#layouts.onRevision = (base) => {
+      for (const address of this.#expanded.get(base) ?? [base]) parts.absentDestinations.changed(address)
+    }
     this.deleted = new DeletedPartitions(parts, destinations, this.#layouts)
     this.returned = new ReturnedParts(parts, destinations, this.#layouts.channel)
     destinations.directory.onChange((address) => {

@@ -1,11 +1,15 @@
 import type { Message } from '../../message/message.ts'
 import { type Topic, topicMatches, type TopicTable } from '../../message/topic.ts'
+import { FilterIndex } from '../../routing/filter-index.ts'
+import type { HashKey } from '../../routing/path.ts'
 import { conditionTest } from '../../sessions/property-filters.ts'
 import { partitionAddress, partitionTopic, topicOfAddress } from '../address.ts'
 import { bindingsOf, type ClientDefinition } from '../definition.ts'
 import { bytesOfKey } from '../../formats/kafka-record.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { partitionOfKey } from './murmur2.ts'
+
+const dollar = 0x24
 
 export interface PartitionTarget {
   readonly base: string
@@ -64,34 +68,38 @@ export class PartitionRoute {
 export class PartitionRoutes {
   /** A field, because each PUBLISH reads it. */
   any = false
-  readonly #byTopic = new Map<string, PartitionRoute>()
-  /** Undefined: a route has changed since the last message. */
-  #withFilters: readonly PartitionRoute[] | undefined = undefined
+  /** By the topic of their address, and by their filters. */
+  readonly #routes: FilterIndex<string, PartitionRoute>
+
+  constructor(hashKey: HashKey) {
+    this.#routes = new FilterIndex(hashKey)
+  }
 
   /** @param route undefined: the address has no partitions */
   set(base: string, route: PartitionRoute | undefined): void {
-    if (route === undefined) this.#byTopic.delete(topicOfAddress(base))
-    else this.#byTopic.set(route.direct, route)
-    this.any = this.#byTopic.size > 0
-    this.#withFilters = undefined
+    const filters = route?.bindings.map(({ filter }) => filter) ?? []
+    if (route === undefined) this.#routes.delete(topicOfAddress(base))
+    else this.#routes.set(route.direct, route, filters)
+    this.any = this.#routes.size > 0
   }
 
   /** One for each queue or stream that takes the message. Undefined: none does. */
   targetsOf(message: Message): PartitionTarget[] | undefined {
     if (message.retain && message.origin.isRetainOnly) return undefined
-    const direct = this.#byTopic.get(message.topic.name)
+    const { topic } = message
+    // The name of a new topic is not decoded unless it can be an address.
+    const direct = topic.bytes[0] === dollar ? this.#routes.get(topic.name) : undefined
     let targets = direct?.applies() === true ? [direct.targetOf(message)] : undefined
-    for (const route of this.#withFilters ?? this.#findWithFilters())
+    const matching = this.#routes.matching(topic)
+    for (let i = 0; i < matching.length; i++) {
+      const route = matching[i]!.value
       if (route !== direct && route.takes(message) === true && route.applies())
         (targets ??= []).push(route.targetOf(message))
+    }
     return targets
   }
 
   of(base: string): PartitionRoute | undefined {
-    return this.#byTopic.get(topicOfAddress(base))
-  }
-
-  #findWithFilters(): readonly PartitionRoute[] {
-    return (this.#withFilters = [...this.#byTopic.values()].filter(({ bindings }) => bindings.length > 0))
+    return this.#routes.get(topicOfAddress(base))
   }
 }
