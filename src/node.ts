@@ -213,7 +213,7 @@ export class RunningNode {
     this.#fileUsers = new FileUsers(broker.parts, clock, hooks, role)
     parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
     this.#fileUsers.configure(config)
-    const kafka = parts.kafka && new parts.kafka.KafkaServer(broker)
+    for (const [name, createServer] of parts.protocols) broker.protocols.set(name, createServer(broker))
     this.#alarms = new Alarms({
       broker,
       outputs,
@@ -223,14 +223,14 @@ export class RunningNode {
       cluster,
       settings,
       certificates,
-      kafka: kafka?.brokers,
+      kafka: broker.protocols.get('kafka')?.brokers,
       fileUsers: this.#fileUsers,
     })
     const others = cluster ? otherNodes(cluster, broker.parts) : noOtherNodes
     const { remoteKeys } = parts.access
     remoteKeys.onRemoved = () =>
       broker.reviewLogIns((one) => (one.source !== 'jwt' || remoteKeys.has(one.signedWith) ? one : undefined))()
-    this.#clientListeners = new ClientListeners({ broker, kafka, host: listenerHost, pending, config })
+    this.#clientListeners = new ClientListeners({ broker, host: listenerHost, pending, config })
     const adminLog = hostOf('admin').log
     this.configuration =
       configuration &&

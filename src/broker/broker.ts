@@ -21,6 +21,7 @@ import type { Admission } from '../publish/admission/admission.ts'
 import { requiresLogIn } from './connect/authentication.ts'
 import type { PolicySet } from '../access/authorization/authorization.ts'
 import { type Client, isMqttClient } from '../connections/mqtt-client.ts'
+import type { ProtocolServer } from '../connections/protocol-server.ts'
 import type { BrokerSide, ForwardedMessage } from '../cluster-port/cluster-port.ts'
 import { ClientBans } from '../access/bans/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
@@ -77,8 +78,10 @@ export class Broker implements BrokerSide {
   readonly revocation: Revocation
   /** Messages of other nodes by node; undefined while they are not counted. */
   forwardedFrom: Map<string, number> | undefined = undefined
-  /** Gives the time to another protocol. */
-  onTick: ((nowMs: number) => void) | undefined = undefined
+  /** The server of each protocol that has a listener, by its name in the table of protocols. MQTT always has one. */
+  readonly protocols = new Map<string, ProtocolServer>([
+    ['mqtt', { accept: (stream, { durability, rules }) => this.accept(stream, durability, rules) }],
+  ])
   readonly #wills: Wills
   readonly #presence: Presence
   readonly #sys: SysTopics
@@ -116,7 +119,7 @@ export class Broker implements BrokerSide {
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
-    // Not stored: after a restart the figures begin again.
+    // $SYS messages are not stored: after a restart the figures begin again.
     this.#sys = new SysTopics((topic, payload) =>
       publishing.router.inject(new Message(topics.named(topic), 0, true, Buffer.from(payload)).keep(), 'memory'),
     )
@@ -287,7 +290,7 @@ export class Broker implements BrokerSide {
     this.consuming.tick()
     this.bans.tick(nowMs)
     this.#presence.tick(nowMs)
-    this.onTick?.(nowMs)
+    for (const server of this.protocols.values()) server.tick?.(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
     const { unmatched } = this.ledger
@@ -348,7 +351,7 @@ export class Broker implements BrokerSide {
 
   // ── figures ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Visits every connection. */
+  /** The figures for $SYS. Reading them visits every connection. */
   stats(): SysStats {
     const logInsDenied = Object.values(this.peers.authentication.counts.denied).reduce((sum, count) => sum + count, 0)
     return { ...readStats(this.parts, this.#options), uptimeSeconds: this.uptimeSeconds, logInsDenied }

@@ -1,6 +1,7 @@
 import { addressUrl, isLoopback, type ListenAddress, schemeOf } from './listener.ts'
 import { authNameOf, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
+import { protocolOf } from './protocols.ts'
 import { isSecure } from '../platform/net/listen-options.ts'
 
 /** An address of `--listen`, `GODWIT_LISTEN` or the option `listen`. */
@@ -32,6 +33,7 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
   const shared = Object.entries(first).filter(([key]) => agree(replaced, (one) => one[key as keyof typeof one]))
   const { origins, socketMode, advertise, autoCreateTopics, ...settings }: Partial<RequestedListener> =
     Object.fromEntries(shared)
+  const { keys = [] } = protocolOf(address)
   const encrypted = isSecure(address) ? replaced.find(({ tls }) => tls) : undefined
   return {
     ...settings,
@@ -42,7 +44,8 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
     allowAnonymous: replaced.every((one) => one.allowAnonymous && !isWidened(one, address, file)),
     ...(address.transport.startsWith('ws') && { origins }),
     ...(address.transport === 'unix' && { socketMode }),
-    ...(address.isKafka && { advertise, autoCreateTopics }),
+    ...(keys.includes('advertise') && { advertise }),
+    ...(keys.includes('autoCreateTopics') && { autoCreateTopics }),
     where: (...path) => (path.length === 0 || path[0] === 'url' ? { source } : (encrypted ?? first).where(...path)),
   }
 }
@@ -73,7 +76,7 @@ function refusalOf(
   const [first] = replaced
   if (first?.tls?.requestCert && !isSecure(address))
     return `would replace ${urls} without its client certificates: use tls:// or wss://`
-  // Its own log-ins may be none, so it cannot just stop accepting anonymous clients.
+  // The listener's own log-ins may be none, so it cannot just stop accepting anonymous clients.
   if (first?.auth && replaced.some((one) => one.allowAnonymous && isWidened(one, address, file)))
     return `would open ${urls} to more clients without a log-in: change the address in the file`
   return undefined

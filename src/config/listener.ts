@@ -1,9 +1,7 @@
 import type { PemFile, TlsSettings } from '../platform/tls/contexts.ts'
 import type { Durability } from '../store/port.ts'
 import { hostPortText, parseHostPort, type HostPort } from '../util/host-port.ts'
-
-/** How clients reach a listener. */
-export type Transport = 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'
+import { protocolOf, protocols, type Transport } from './protocols.ts'
 
 export type { PemFile, TlsSettings }
 
@@ -14,16 +12,16 @@ export interface ListenAddress extends HostPort {
   readonly path: string
   /** No path is configured: all are accepted, and `path` is shown in messages. */
   readonly anyPath?: true
-  /** Its clients use Kafka's protocol, over tcp or tls. */
-  readonly isKafka?: true
+  /** The key of the clients' protocol in `protocols`; undefined: MQTT. */
+  readonly protocol?: string
 }
 
 export interface Listener extends ListenAddress {
   /** The canonical URL: `ws://127.0.0.1:8083/mqtt`. */
   readonly url: string
-  /** Where Kafka clients are told to connect. Default: its own address. */
+  /** Where Kafka clients are told to connect. Default: the address of the listener. */
   readonly advertise?: HostPort
-  /** A number also sets the partitions of such a topic. */
+  /** Whether Kafka clients create a topic by using it. A number also sets the partitions of such a topic. */
   readonly autoCreateTopics?: boolean | number
   /** Present exactly for tls and wss. */
   readonly tls?: TlsSettings
@@ -37,7 +35,7 @@ export interface Listener extends ListenAddress {
   readonly userNameAsClientId?: boolean
   readonly requireClientId?: boolean
   readonly acceptDeniedWills?: boolean
-  /** Its key in `Config.listenerAuth`; undefined: the general `auth` applies. */
+  /** The key of the listener in `Config.listenerAuth`; undefined: the general `auth` applies. */
   readonly authName?: string
   readonly maxConnections?: number
   readonly maxQos?: 0 | 1 | 2
@@ -52,25 +50,30 @@ export interface Listener extends ListenAddress {
   readonly durability: Durability
 }
 
-const defaultPorts = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084, kafka: 9092, kafkas: 9093 }
-const shape = /^(tcp|tls|ws|wss|kafkas?):\/\/(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?(\/[^\s?#]*)?$/i
+const shape = /^([a-z][a-z0-9+.-]*):\/\/(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?(\/[^\s?#]*)?$/i
+
+/** The schemes of all protocols. */
+function allSchemes(): { protocol: string; scheme: string; transport: Transport; defaultPort: number }[] {
+  return Object.entries(protocols).flatMap(([protocol, { schemes }]) =>
+    schemes.map(([scheme, transport, defaultPort]) => ({ protocol, scheme, transport, defaultPort })),
+  )
+}
 
 /** Parses `tcp://127.0.0.1:1883`. @returns an error message for an invalid address */
 export function parseAddress(given: string): ListenAddress | string {
   // The schemes that clients use.
   const text = given.replace(/^mqtt:/i, 'tcp:').replace(/^(mqtts|ssl):/i, 'tls:')
   if (/^unix:/i.test(text)) return parseSocketPath(text)
-  const [, scheme, bracketed, portText, path = ''] = shape.exec(text) ?? []
-  if (scheme === undefined || bracketed === undefined) return addressFault(text)
-  const transport = scheme.toLowerCase() as keyof typeof defaultPorts
-  const address = parseHostPort(`${bracketed}:${portText ?? defaultPorts[transport]}`)
-  if (typeof address === 'string') return address
-  const { host, port } = address
+  const [, givenScheme, bracketed, portText, path = ''] = shape.exec(text) ?? []
+  const found = allSchemes().find(({ scheme }) => scheme === givenScheme?.toLowerCase())
+  if (found === undefined || bracketed === undefined) return addressFault(text)
+  const { protocol, scheme, transport, defaultPort } = found
+  const hostPort = parseHostPort(`${bracketed}:${portText ?? defaultPort}`)
+  if (typeof hostPort === 'string') return hostPort
+  const address = { transport, host: hostPort.host, port: hostPort.port, ...(protocol !== 'mqtt' && { protocol }) }
   if (transport === 'ws' || transport === 'wss')
-    return { transport, host, port, ...(path === '' ? { path: '/mqtt', anyPath: true } : { path }) }
-  if (path !== '' && path !== '/') return `a ${transport}:// address has no path`
-  if (transport === 'tcp' || transport === 'tls') return { transport, host, port, path: '' }
-  return { transport: transport === 'kafka' ? 'tcp' : 'tls', host, port, path: '', isKafka: true }
+    return { ...address, ...(path === '' ? { path: `/${protocol}`, anyPath: true } : { path }) }
+  return path === '' || path === '/' ? { ...address, path: '' } : `a ${scheme}:// address has no path`
 }
 
 /** The size of `sun_path` on Linux, less its terminator. Node.js 20 would cut a longer path. */
@@ -89,9 +92,8 @@ export function addressUrl(address: ListenAddress): string {
   return `${schemeOf(address)}://${address.transport === 'unix' ? '' : hostPortText(address)}${address.path}`
 }
 
-export function schemeOf({ transport, isKafka }: ListenAddress): string {
-  if (!isKafka) return transport
-  return transport === 'tls' ? 'kafkas' : 'kafka'
+export function schemeOf(address: ListenAddress): string {
+  return protocolOf(address).schemes.find(([, transport]) => transport === address.transport)?.[0] ?? address.transport
 }
 
 /** Whether only this machine can reach `host`. Unknown spellings count as public, to be safe. */
@@ -102,8 +104,9 @@ export function isLoopback(host: string): boolean {
 function addressFault(text: string): string {
   const example = 'write it like tcp://127.0.0.1:1883'
   if (!text.includes('://')) return `no tcp://, tls://, ws:// or wss:// in front: ${example}`
-  if (!/^(tcp|tls|ws|wss|kafkas?):/i.test(text))
-    return `listeners are tcp://, tls://, ws://, wss://, kafka:// or kafkas://: ${example}`
+  const schemes = allSchemes().map(({ scheme }) => `${scheme}:`)
+  if (!schemes.some((scheme) => text.toLowerCase().startsWith(scheme)))
+    return `listeners are ${schemes.slice(0, -1).join('//, ')}// or ${schemes.at(-1)}//: ${example}`
   if (/^[a-z]+:\/\/[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*$/i.test(text))
     return 'an IPv6 address goes in brackets: tcp://[::1]:1883'
   return `no listener address: ${example}`

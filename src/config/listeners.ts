@@ -15,6 +15,7 @@ import { isEncrypted, type KeyPair } from '../platform/tls/contexts.ts'
 import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
 import type { Problem } from './problem.ts'
+import { protocolKeys, protocolOf, protocols } from './protocols.ts'
 
 /** A requested listener, and its place in the configuration for messages. */
 export interface RequestedListener extends Omit<FileListener, 'url'> {
@@ -71,10 +72,17 @@ export function openListener(
   if (socketMode !== undefined && address.transport !== 'unix') wrong('socketMode', `${url} is not a Unix socket`)
   if (origins && !address.transport.startsWith('ws'))
     wrong('origins', `${url} is not a WebSocket address: only WebSockets have origins`)
-  if (advertise && !address.isKafka) wrong('advertise', `${url} is not a Kafka listener`)
-  if (autoCreateTopics && !address.isKafka) wrong('autoCreateTopics', `${url} is not a Kafka listener`)
-  if (address.isKafka && /^[0.:]+$/.test((advertise ?? address).host))
-    wrong('url', `${url} must tell Kafka clients an address that they can reach: set advertise: HOST:PORT in the file`)
+  const { title, keys = [] } = protocolOf(address)
+  for (const key of protocolKeys) {
+    if (!wanted[key] || keys.includes(key)) continue
+    const titles = Object.values(protocols).flatMap((other) => (other.keys?.includes(key) ? other.title : []))
+    wrong(key, `${url} is not a ${titles.join(' or ')} listener`)
+  }
+  if (keys.includes('advertise') && /^[0.:]+$/.test((advertise ?? address).host))
+    wrong(
+      'url',
+      `${url} must tell ${title} clients an address that they can reach: set advertise: HOST:PORT in the file`,
+    )
   const secure = address.transport === 'tls' || address.transport === 'wss'
   if (tls && secure) return { ...listener, tls: openTls(tls, wanted, readFile, problems) }
   const secureScheme = schemeOf({ ...address, transport: address.transport === 'tcp' ? 'tls' : 'wss' })

@@ -1,5 +1,6 @@
 import type { BrokerParts } from '../broker/parts.ts'
 import { checkClient, type Peer } from '../connections/peer.ts'
+import type { ProtocolListener } from '../connections/protocol-server.ts'
 import type { Bytes, ByteStream, StreamEvents } from '../host.ts'
 import type { Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
@@ -9,13 +10,6 @@ import type { Durability } from '../store/port.ts'
 import { AnswerMemory } from './answer-memory.ts'
 import { RequestFrames } from './wire/request-frames.ts'
 import type { RefusalFacts } from '../message/reason.ts'
-
-export interface KafkaListener {
-  /** See `KafkaBrokers`. */
-  readonly name: string
-  readonly rules: ListenerRules
-  readonly durability?: Durability | undefined
-}
 
 /** The place of a request in the order of the answers. */
 export interface OpenRequest {
@@ -87,7 +81,7 @@ export class KafkaConnection implements Peer, StreamEvents {
   #isScheduled = false
   #lastSeenMs: number
 
-  constructor(stream: ByteStream, listener: KafkaListener, parts: BrokerParts, events: KafkaConnectionEvents) {
+  constructor(stream: ByteStream, listener: ProtocolListener, parts: BrokerParts, events: KafkaConnectionEvents) {
     this.transport = stream
     this.listener = listener.rules
     this.listenerName = listener.name

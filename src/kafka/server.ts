@@ -1,5 +1,6 @@
 import type { Broker } from '../broker/broker.ts'
 import { addressOf, checkClient } from '../connections/peer.ts'
+import type { ProtocolListener, ProtocolServer } from '../connections/protocol-server.ts'
 import type { ByteStream } from '../host.ts'
 import { cutText } from '../message/own-text.ts'
 import { MqttError, Reason, reasonName } from '../message/reason.ts'
@@ -8,7 +9,7 @@ import { LogThrottle } from '../util/log-throttle.ts'
 import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
 import { KafkaBrokers } from './brokers.ts'
 import { shownClientId } from './client-id.ts'
-import { KafkaConnection, type KafkaConnectionEvents, type KafkaListener, type OpenRequest } from './connection.ts'
+import { KafkaConnection, type KafkaConnectionEvents, type OpenRequest } from './connection.ts'
 import { missingApis } from './missing-apis.ts'
 import { RequestGate } from './request-gate.ts'
 import { RequestMemory } from './request-memory.ts'
@@ -30,7 +31,7 @@ const oldRecords = {
 }
 
 /** Decodes the requests of Kafka clients, and passes them to their handlers. Build it before the broker is restored. */
-export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
+export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectionEvents {
   readonly broker: Broker
   readonly brokers: KafkaBrokers
   readonly topics: KafkaTopics
@@ -60,13 +61,14 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     ]
     this.#handlers = new Map([...Object.values(missingApis), ...handlers].map((each) => [each.api.key, each]))
     this.apis = handlers.map(({ api }) => api).sort((a, b) => a.key - b.key)
-    broker.onTick = (nowMs) => {
-      this.gate.tick()
-      for (const service of this.#services) service.tick?.(nowMs)
-    }
   }
 
-  accept(stream: ByteStream, listener: KafkaListener): KafkaConnection {
+  tick(nowMs: number): void {
+    this.gate.tick()
+    for (const service of this.#services) service.tick?.(nowMs)
+  }
+
+  accept(stream: ByteStream, listener: ProtocolListener): KafkaConnection {
     const peer = new KafkaConnection(stream, listener, this.broker.parts, this)
     if (!this.broker.peers.open(peer, stream.openedMs)) peer.close(Reason.serverShuttingDown)
     return peer
@@ -141,7 +143,7 @@ export class KafkaServer implements KafkaContext, KafkaConnectionEvents {
     peer.clientId = shownClientId(sent, this.broker.parts.limits.clientIdBytes)
   }
 
-  /** Kafka's clients try again several times a second. */
+  /** Throttles the warning, because Kafka's clients try again several times a second. */
   #warn(peer: KafkaConnection, { reason, message }: Pick<MqttError, 'reason' | 'message'>): void {
     this.#log.log(`${addressOf(peer)} ${message}`, (more) =>
       this.broker.parts.host.log.warn({ ...logFields(peer), reason: reasonName(reason), ...more }, message),

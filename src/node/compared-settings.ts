@@ -7,6 +7,7 @@ import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchang
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'
 import type { Listener } from '../config/listener.ts'
+import { protocolNameOf, protocols } from '../config/protocols.ts'
 import { comparableTarget } from '../outputs/definition.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 
@@ -17,6 +18,13 @@ type SettingRow = readonly [key: string, effect: SettingEffect, value: unknown]
 
 /** With more queues or outputs, they are compared as a whole, so that the frame stays small. */
 const maxNames = 1000
+
+function listenerRows(listeners: readonly Listener[]): SettingRow[] {
+  return Object.entries(protocols).map(([name, { title, isOnAllNodes }]) => {
+    const transports = listeners.filter((one) => protocolNameOf(one) === name).map(({ transport }) => transport)
+    return [`the ${title} listeners`, other, isOnAllNodes && transports.length > 0 && transports]
+  })
+}
 
 /**
  * What the nodes of a cluster must agree on. Addresses of listeners and names of files are left out, and so is the order of users
@@ -32,7 +40,6 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     config.connectors ?? [],
     ([name, { to }]) => [`connectors.${name}`, comparableTarget(to)] as const,
   )
-  const kafka = listeners.filter(({ isKafka }) => isKafka).map(({ transport }) => transport)
   const sections: Record<string, readonly SettingRow[]> = {
     'log-in': yield* logInRows(config, entrances, hooks),
     permissions: yield* permissionRows(config, entrances, hooks),
@@ -42,8 +49,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       ['limits.queueMessages', other, limits.queueMessages],
       ['limits.queueBytes', other, limits.queueBytes],
     ],
-    // Only its own node serves a partition to Kafka clients.
-    listeners: [['the Kafka listeners', other, kafka.length > 0 && kafka]],
+    listeners: listenerRows(listeners),
     formats: [['formats', other, config.formats?.map(({ filter, format }) => [filter, format.name, format.settings])]],
     outputs: named(
       'outputs and bridges',

@@ -5,6 +5,7 @@ import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
 import type { Config } from '../config/config.ts'
 import { addressUrl, type Listener, schemeOf } from '../config/listener.ts'
 import { isOriginAllowed } from '../config/origins.ts'
+import { protocolNameOf } from '../config/protocols.ts'
 import type { Host, ByteStream, StreamEvents } from '../host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { extraStoreFiles } from '../platform/process/descriptors.ts'
@@ -22,14 +23,13 @@ import { TlsContexts } from '../platform/tls/contexts.ts'
 import { expiriesOf, type Expiry } from '../platform/tls/expiry.ts'
 import { watchRenewal } from '../platform/tls/renewal.ts'
 import type { Peer } from '../connections/peer.ts'
-import type { KafkaServer } from '../kafka/server.ts'
+import type { ProtocolServer } from '../connections/protocol-server.ts'
 import { ListenError } from './listen-error.ts'
 import { disconnectRevoked } from './revoked-certificates.ts'
 
 export interface ClientListenersOptions {
+  /** `Broker.protocols` must have a server for each listener. */
   readonly broker: Broker
-  /** Present if a listener is for Kafka. */
-  readonly kafka?: KafkaServer | undefined
   readonly host: Host
   readonly pending: PendingConnections
   readonly config: Pick<Config, 'threads' | 'listeners' | 'maxConnections'> & Partial<Pick<Config, 'memory'>>
@@ -40,13 +40,14 @@ const extraClosingSockets = 64
 
 /** The clients of a listener. */
 interface Clients {
-  /** Its scheme, and its number among those with that scheme. Kafka listeners with one name on several nodes belong together. */
+  readonly protocol: ProtocolServer
+  /** See `ProtocolListener.name`. */
   readonly name: string
   readonly rules: ListenerRules
-  /** Those that the broker has ended and their peers have not closed yet, oldest first. */
+  /** The streams that the broker has ended and their peers have not closed yet, oldest first. */
   readonly closing: Set<ByteStream>
   tls: TlsContexts | undefined
-  /** With the changes of reloads. */
+  /** The listener with the changes of reloads. */
   listener: Listener
 }
 
@@ -66,7 +67,7 @@ interface ClientListener {
   settings: ListenSettings
   stopWatching?: () => void
   expiries?: readonly Expiry[]
-  /** Why its changed TLS files cannot be loaded. */
+  /** Why the changed TLS files of the listener cannot be loaded. */
   renewalFault?: string | undefined
 }
 
@@ -76,7 +77,7 @@ export class ClientListeners {
   readonly #endedSockets: EndedSockets
   readonly #threads: IoThreads
   readonly #servers: ClientListener[] = []
-  /** Also of closed listeners. */
+  /** The clients of all listeners, also of closed ones. */
   readonly #clients: Clients[] = []
   /** All open streams, each with its place in `#arriving` if it has one. */
   readonly #streams = new Map<ByteStream, Link<Arriving> | undefined>()
@@ -84,7 +85,7 @@ export class ClientListeners {
   #reloadFault: string | undefined
   readonly #shares: ConnectionShares
   readonly #arriving = new LinkedQueue<Arriving>()
-  /** The broker divides them into shares. */
+  /** The limits on connections and sockets, which the broker divides into shares. */
   readonly #limits: ConnectionShares['limits']
   /** Callers of `empty` that still wait. */
   readonly #whenEmpty = new Set<() => void>()
@@ -165,11 +166,12 @@ export class ClientListeners {
   }
 
   async #open(listener: Listener): Promise<Pick<ClientListener, 'server' | 'settings' | 'clients'>> {
-    const { host, pending, kafka } = this.#options
-    const { probeSeconds } = this.#options.broker.parts.limits
+    const { broker, host, pending } = this.#options
+    const { probeSeconds } = broker.parts.limits
     const settings = await settingsOf(listener, host)
     const scheme = schemeOf(listener)
     const clients: Clients = {
+      protocol: broker.protocols.get(protocolNameOf(listener))!,
       name: `${scheme}-${this.inUse.filter((other) => schemeOf(other) === scheme).length}`,
       rules: rulesOf(listener),
       closing: new Set(),
@@ -190,26 +192,23 @@ export class ClientListeners {
     if (server.probeSeconds !== probeSeconds && listener.transport !== 'unix')
       host.log.warn({ url: listener.url }, 'limits.probeSeconds has no effect on this platform, or in a worker thread')
     const advertised = listener.advertise ?? listener
-    if (listener.isKafka) kafka!.brokers.advertise(clients.name, advertised.host, advertised.port || server.port)
+    clients.protocol.brokers?.advertise(clients.name, advertised.host, advertised.port || server.port)
     return { server, settings, clients }
   }
 
   #accept(
     stream: ByteStream,
-    { url, durability, isKafka }: Listener,
-    { name, rules, tls, listener: { maxConnections } }: Clients,
+    { url, durability }: Listener,
+    { protocol, name, rules, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
-    // Its handshake has begun before the current revocation lists were loaded.
+    // The stream's handshake has begun before the current revocation lists were loaded.
     if (tls?.revokes(stream)) return dropped(stream)
     if (this.#shares.countOf(rules) >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
     if (this.#shares.count >= this.#limits.maxConnections)
       return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
     this.#limits.maxSockets = maxSockets() - extraStoreFiles()
-    const { broker, kafka } = this.#options
-    const client = isKafka
-      ? kafka!.accept(stream, { name, rules, durability })
-      : broker.accept(stream, durability, rules)
+    const client = protocol.accept(stream, { name, rules, durability })
     this.#streams.set(stream, this.#arriving.add({ stream, client, sinceMs: client.lastSeenMs }))
     return client
   }
@@ -220,7 +219,7 @@ export class ClientListeners {
     const latestMs = this.#options.host.clock.now() - minWaitMs
     while (this.#arriving.oldest && this.#arriving.oldest.sinceMs <= latestMs) {
       const { stream, client } = this.#arriving.oldest
-      // Each is examined once.
+      // Each stream is examined once.
       this.#endArrival(stream)
       if (client.state === 'connecting' && client.authenticationMethod === undefined) continue
       stream.destroy()
@@ -343,7 +342,7 @@ export class ClientListeners {
     for (const stream of this.#streams.keys()) stream.destroy()
   }
 
-  /** Call it after `close`, when the clients are disconnected. */
+  /** Ends the I/O threads. Call it after `close`, when the clients are disconnected. */
   stopThreads(): Promise<void> {
     return this.#threads.close()
   }
@@ -363,7 +362,7 @@ export class ClientListeners {
   }
 }
 
-/** False: there is none. */
+/** @returns false if there is no stream to destroy */
 function destroyOldest(streams: Set<ByteStream>): boolean {
   const [oldest] = streams
   if (oldest === undefined) return false

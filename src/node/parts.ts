@@ -2,8 +2,8 @@ import type { LogComponent } from '../api/log-level.ts'
 import { Collections } from '../collections/collections.ts'
 import { storedPeers } from '../cluster/tables.ts'
 import type { Config } from '../config/config.ts'
+import { type CreateServer, loadProtocols } from '../config/protocols.ts'
 import type { Host } from '../host.ts'
-import type { KafkaServer } from '../kafka/server.ts'
 import { TopicTable } from '../message/topic.ts'
 import { NodeAccess, type OpenHasher } from './access.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
@@ -16,7 +16,6 @@ import { version } from '../version.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import { lazyModule } from '../platform/process/descriptors.ts'
 
-const loadKafka = lazyModule(() => import('../kafka/server.ts'))
 const loadTracing = lazyModule(() => import('./tracing.ts'))
 const loadCluster = lazyModule(() => import('./cluster.ts'))
 
@@ -35,8 +34,8 @@ export interface NodeParts extends OpenStore {
   readonly collections: Collections
   readonly tracing: OpenTracing | undefined
   readonly storedOutputs: NodeStoredOutputs
-  /** Loaded only for a Kafka listener. */
-  readonly kafka: { readonly KafkaServer: typeof KafkaServer } | undefined
+  /** The protocols besides MQTT that have a listener, by name. */
+  readonly protocols: ReadonlyMap<string, CreateServer>
 }
 
 /** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
@@ -50,7 +49,7 @@ export async function openParts(
   const topics = new TopicTable(hostOf('broker').random.below(0x1_0000_0000))
   const entryPages = new QueueEntryPages()
   const outputs = await loadOutputs(config.outputs)
-  const kafka = config.listeners.some(({ isKafka }) => isKafka) ? await loadKafka() : undefined
+  const protocols = await loadProtocols(config.listeners)
   const opened = await openStore(config, hostOf('store'), topics, entryPages, standIn, importsDamaged)
   const { store, recovered, closeStore } = opened
   const data = config.store && config.data
@@ -62,7 +61,7 @@ export async function openParts(
     storedOutputs.configure(outputs, config.connectors)
     await storedOutputs.applied()
     if (config.tracing) {
-      // Loaded only when it is needed, like the cluster.
+      // Tracing is loaded only when it is needed, like the cluster.
       const { openTracing } = await loadTracing()
       tracing = openTracing(config.tracing, hostOf('broker'), version, config.cluster?.node)
     }
@@ -88,7 +87,7 @@ export async function openParts(
       collections,
       tracing,
       storedOutputs,
-      kafka,
+      protocols,
     }
     return isMember ? { ...parts, recovered: { ...recovered, sessions: takenFrom(sessions) } } : parts
   } catch (error) {

@@ -7,7 +7,7 @@ const listenerOf = (listener: object) =>
 test('a Kafka listener has a default port and an advertised address', () => {
   expect(listenerOf({ url: 'kafka://0.0.0.0', advertise: 'a.example:19092' })).toMatchObject({
     url: 'kafka://0.0.0.0:9092',
-    isKafka: true,
+    protocol: 'kafka',
     advertise: { host: 'a.example', port: 19_092 },
   })
 })

@@ -22,6 +22,7 @@ export function kafkaOf(broker: Broker): KafkaServer {
   const known = servers.get(broker)
   if (known) return known
   const server = new KafkaServer(broker)
+  broker.protocols.set('kafka', server)
   server.brokers.advertise('kafka', server.brokers.self || 'localhost', 9092)
   servers.set(broker, server)
   return server

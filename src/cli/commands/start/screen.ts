@@ -2,6 +2,7 @@ import { dashboardUrl } from '../../../admin/dashboard/link.ts'
 import type { Config } from '../../../config/config.ts'
 import { hostPortText } from '../../../util/host-port.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../../../config/listener.ts'
+import { protocolNameOf } from '../../../config/protocols.ts'
 import type { RunningNode } from '../../../node.ts'
 import { version } from '../../../version.ts'
 import type { Io } from '../../support/io.ts'
@@ -14,13 +15,13 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   const { replica, auth, listenerAuth } = config
   const { invocation } = io
   const urls = node.listeners.map(({ url }) => url)
-  // For clients that do not know its authority.
+  // The example names the certificate, because clients may not know its authority.
   const certificate = config.listeners.find(({ tls }) => tls)?.tls?.cert.file
   const logIns = auth !== undefined || listenerAuth !== undefined
   // With permission rules, the example cannot name a topic.
   const rules = config.permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
-  const ofMqtt = addresses.filter(({ isKafka }) => !isKafka)
+  const ofMqtt = addresses.filter(isForMqtt)
   const target = brokerFlags(ofMqtt, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
     `godwit ${version}`,
@@ -45,6 +46,10 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   return `${lines.join('\n')}\n\n`
 }
 
+function isForMqtt(address: ListenAddress): boolean {
+  return protocolNameOf(address) === 'mqtt'
+}
+
 /** How to let other machines connect. */
 function localOnlyHint(
   addresses: readonly ListenAddress[],
@@ -57,8 +62,8 @@ function localOnlyHint(
       'Only this machine can connect. For other machines, add a tls:// listener on an address that they can reach.',
     ]
   const hint = 'Only this machine can connect. To accept clients of other machines without a log-in:'
-  // The flag replaces all listeners.
-  if (addresses.length > 1 || addresses.some(({ transport, isKafka }) => isKafka || transport !== 'tcp'))
+  // --listen replaces all listeners.
+  if (addresses.length > 1 || addresses.some((one) => !isForMqtt(one) || one.transport !== 'tcp'))
     return [hint, '  give the listeners an address that those can reach, and add --allow-public']
   const url = `tcp://0.0.0.0:${addresses[0]?.port ?? 1883}`
   // In a cluster only the flags: the complete commands that follow are for other nodes.

@@ -1,0 +1,73 @@
+import type { Broker } from '../broker/broker.ts'
+import type { ProtocolServer } from '../connections/protocol-server.ts'
+import { lazyModule } from '../platform/process/descriptors.ts'
+
+/** How clients reach a listener. */
+export type Transport = 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'
+
+/** The keys of a listener that only some protocols have. */
+export const protocolKeys = ['advertise', 'autoCreateTopics'] as const
+
+/** Builds the server of a protocol, before the broker is restored. */
+export type CreateServer = (broker: Broker) => ProtocolServer
+
+export interface Protocol {
+  /** The name of the protocol in messages. */
+  readonly title: string
+  /** The schemes of listener URLs, in lower case, each with its default port. A transport has at most one scheme. */
+  readonly schemes: readonly (readonly [scheme: string, transport: Exclude<Transport, 'unix'>, port: number])[]
+  readonly keys?: readonly (typeof protocolKeys)[number][]
+  /** The nodes of a cluster must have the same listeners for this protocol, or an alarm begins. */
+  readonly isOnAllNodes?: true
+  /** Imports the code of the protocol, only if a listener needs it. The broker calls the `tick` of the server. */
+  readonly load?: () => Promise<CreateServer>
+}
+
+/** The protocols of clients by name. A further protocol needs a row here, and its server in a folder of its own. */
+export const protocols: Readonly<Record<string, Protocol>> = {
+  // MQTT has no loader, because each broker has its server.
+  mqtt: {
+    title: 'MQTT',
+    schemes: [
+      ['tcp', 'tcp', 1883],
+      ['tls', 'tls', 8883],
+      ['ws', 'ws', 8083],
+      ['wss', 'wss', 8084],
+    ],
+  },
+  kafka: {
+    title: 'Kafka',
+    schemes: [
+      ['kafka', 'tcp', 9092],
+      ['kafkas', 'tls', 9093],
+    ],
+    keys: ['advertise', 'autoCreateTopics'],
+    // Only its own node serves a partition to Kafka clients.
+    isOnAllNodes: true,
+    load: lazyModule(async () => {
+      const { KafkaServer } = await import('../kafka/server.ts')
+      return (broker: Broker) => new KafkaServer(broker)
+    }),
+  },
+}
+
+/** The key of an address in `protocols` and in `Broker.protocols`. */
+export function protocolNameOf({ protocol = 'mqtt' }: { readonly protocol?: string }): string {
+  return protocol
+}
+
+export function protocolOf(address: { readonly protocol?: string }): Protocol {
+  return protocols[protocolNameOf(address)]!
+}
+
+/** Loads the protocols that the listeners use. */
+export async function loadProtocols(
+  listeners: readonly { readonly protocol?: string }[],
+): Promise<ReadonlyMap<string, CreateServer>> {
+  const loaded = new Map<string, CreateServer>()
+  for (const listener of listeners) {
+    const { load } = protocolOf(listener)
+    if (load) loaded.set(protocolNameOf(listener), await load())
+  }
+  return loaded
+}
