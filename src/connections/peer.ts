@@ -11,30 +11,30 @@ import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability } from '../store/port.ts'
 
-/** A connected client of any protocol. The protocol implements it; the broker sets the members that are not `readonly`. */
+/** A connected client of any protocol. A protocol implements it by extending `StreamPeer`; the broker sets the members that are not `readonly`. */
 export interface Peer {
   /** `connecting` from the start of the log-in, `connected` when the client was told that it is accepted. */
   readonly state: 'opened' | 'connecting' | 'connected' | 'closed'
   readonly remote: string
   readonly transport: Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'joinedBytes'>
-  /** The scheme of its listener, if that is not the protocol of `transport`. */
+  /** The scheme of the peer's listener, if that is not the protocol of `transport`. */
   readonly scheme?: string
   readonly listener: ListenerRules
   /** The class of the messages that no rule covers. */
   readonly durability: Durability
   /** The version of MQTT. Other protocols have 5: below that, a receipt cannot carry a refusal. */
   readonly version: ClientInfo['version']
-  /** It has told that it is a bridge of another broker. */
+  /** The client has told that it is a bridge of another broker. */
   readonly bridge?: boolean
 
   clientId: string
   /** What the client claims, until the log-in replaces it. */
   username: string | undefined
-  /** Its log-in is accepted, or it needs none. */
+  /** The client's log-in is accepted, or it needs none. */
   isIdentified?: boolean
-  /** The method of its `PeerLogIn`. */
+  /** The method of the peer's `PeerLogIn`. */
   readonly authenticationMethod: string | undefined
-  /** Undefined: it has no tenant. */
+  /** Undefined: the client has no tenant. */
   topicPrefix: TenantTopicPrefix | undefined
   /** Undefined until the log-in is complete. */
   session: PeerSession | undefined
@@ -60,13 +60,13 @@ export interface Peer {
     readonly writes: number
     readonly traffic?: { messagesIn: number; messagesOut: number }
   }
-  /** 0: it may be idle for ever. */
+  /** 0: the client may be idle for ever. */
   readonly keepAliveSeconds: number
   readonly lastSeenMs: number
 
-  /** Undefined: it does not number its messages. */
+  /** Undefined: the client does not number its messages. */
   readonly producer?: ProducerState | undefined
-  /** For `AckGate`; both begin with 0. */
+  /** `AckGate` counts the receipts that wait for the store, and those that wait for a sync. Both begin with 0. */
   heldAcks: number
   heldSyncs: number
   /** The answer to `PublishPort.publish`. @param reason from 0x80 on, the message is refused */
@@ -82,7 +82,7 @@ export interface Peer {
 /** The permissions, shares and counters of a peer. It is the `publisher` of its messages. */
 export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pick<Session, OnlyOfMqtt>> {
   readonly connection: Peer | undefined
-  /** Its client id is not reserved for its user. Bans and rules for that id restrict it, but allow it nothing. */
+  /** The session's client id is not reserved for its user. Bans and rules for that id restrict it, but allow it nothing. */
   readonly sharesId?: true
   published: number
   refused: number
@@ -105,8 +105,8 @@ export function clientInfo({ clientId, username, topicPrefix, remote, version, s
 
 /**
  * Whether a client must log in, on a listener that has log-ins.
- * @param methods those of its listener
- * @param hasPassword its CONNECT has one
+ * @param methods the log-in methods of the client's listener
+ * @param hasPassword the client has sent a password
  */
 export function needsLogIn(
   { username, transport }: Peer,

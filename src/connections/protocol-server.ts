@@ -7,6 +7,7 @@ import type { Peer } from './peer.ts'
 export interface ProtocolListener {
   /** The scheme of the listener, and its number among those with that scheme. Listeners with one name on several nodes belong together. */
   readonly name: string
+  readonly scheme: string
   readonly rules: ListenerRules
   /** Undefined: the durability of the broker. */
   readonly durability?: Durability | undefined

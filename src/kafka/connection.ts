@@ -1,15 +1,9 @@
-import type { BrokerParts } from '../broker/parts.ts'
-import { checkClient, type Peer } from '../connections/peer.ts'
+import type { Broker } from '../broker/broker.ts'
+import { StreamPeer } from '../broker/stream-peer.ts'
 import type { ProtocolListener } from '../connections/protocol-server.ts'
-import type { Bytes, ByteStream, StreamEvents } from '../host.ts'
-import type { Reason } from '../message/reason.ts'
-import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
-import type { ListenerRules } from '../mqtt/listener-rules.ts'
-import { Output } from '../mqtt/output.ts'
-import type { Durability } from '../store/port.ts'
+import type { ByteStream } from '../host.ts'
 import { AnswerMemory } from './answer-memory.ts'
 import { RequestFrames } from './wire/request-frames.ts'
-import type { RefusalFacts } from '../message/reason.ts'
 
 /** The place of a request in the order of the answers. */
 export interface OpenRequest {
@@ -23,15 +17,13 @@ export interface KafkaConnectionEvents {
   request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void
   beginsLarge(peer: KafkaConnection, head: Buffer): void
   challenge(peer: KafkaConnection, data: Uint8Array | undefined): void
-  /** The last chance to answer. */
+  /** The last chance to answer the client before its connection ends. */
   failing(peer: KafkaConnection, error: Error): void
-  closed(peer: KafkaConnection, error: Error | undefined): void
+  closed(peer: KafkaConnection): void
 }
 
-/** Above these, the next request waits for an answer. */
+/** Above these limits, the next request waits for an answer. */
 const maxOpen = { requests: 256, bytes: 8 * 1024 * 1024 }
-/** While requests wait, the socket is read up to this, so that its end is noticed. */
-const readAheadBytes = 64 * 1024
 /** A request can hold a message of `limits.packetBytes`, or the default batch of a client, with its headers. */
 const requestBytes = { least: 1024 * 1024, headers: 64 * 1024 }
 /** Produce has a batch for each partition, so it may be this many times as large, up to a part of the memory for input. */
@@ -41,232 +33,116 @@ const produceBytes = { factor: 8, inputShare: 1 / 4 }
 const longRequestBytes = 1024
 
 /** The server's side of one Kafka connection. It begins requests while it has space, and sends the answers in their order. */
-export class KafkaConnection implements Peer, StreamEvents {
-  state: Peer['state'] = 'opened'
-  readonly transport: ByteStream
-  readonly listener: ListenerRules
+export class KafkaConnection extends StreamPeer {
+  /** An idle connection is closed after 10 minutes, which Kafka's clients expect. */
+  readonly keepAliveSeconds = 400
   readonly listenerName: string
-  readonly durability: Durability
-  readonly output: Output
-  clientId = ''
   /** The `client.id` as the client has sent it. `clientId` is its form for logs, rules and operators. */
   sentClientId = ''
-  username: Peer['username']
-  isIdentified = false
-  authenticationMethod: Peer['authenticationMethod']
-  topicPrefix: Peer['topicPrefix']
-  session: Peer['session']
-  allowance: Peer['allowance']
-  endedWhileHeld: Peer['endedWhileHeld']
-  ended = false
-  heldAcks = 0
-  heldSyncs = 0
-  /** The handler that publishes sets it. */
-  receipt: Peer['receipt'] = () => {}
-  readonly #parts: BrokerParts
+  protected readonly input: RequestFrames
   readonly #events: KafkaConnectionEvents
-  readonly #frames: RequestFrames
   readonly #open: OpenRequest[] = []
-  /** Continues at once, so that `Pace` sees the time that it takes. */
-  readonly #paced = {
-    release: (): void => {
-      this.#holds--
-      this.#continue(true)
-    },
-  }
   #answerMemory: AnswerMemory | undefined
   #openBytes = 0
-  #holds = 0
-  #isPaused = false
-  #isScheduled = false
-  #lastSeenMs: number
 
-  constructor(stream: ByteStream, listener: ProtocolListener, parts: BrokerParts, events: KafkaConnectionEvents) {
-    this.transport = stream
-    this.listener = listener.rules
+  constructor(stream: ByteStream, listener: ProtocolListener, broker: Broker, events: KafkaConnectionEvents) {
+    super(stream, listener, broker)
     this.listenerName = listener.name
-    this.durability = listener.durability ?? parts.durabilityPolicy.durability
-    this.output = new Output(stream, parts.turn, parts.limits.unsentBytes)
-    this.output.listener = {
-      drained: () => {
-        this.#answerMemory?.drained()
-        this.#continueLater()
-      },
-    }
-    this.#parts = parts
+    this.input = new RequestFrames(broker.parts.turn.input)
     this.#events = events
-    this.#frames = new RequestFrames(parts.turn.input)
-    this.#lastSeenMs = parts.now()
   }
 
-  get remote(): string {
-    return this.transport.remote
+  /** A client that waits for an answer counts as active. */
+  override get lastSeenMs(): number {
+    return this.#open.length > 0 ? this.broker.parts.now() : super.lastSeenMs
   }
 
-  get version(): 5 {
-    return 5
+  override get heldBytes(): number {
+    return super.heldBytes + this.#openBytes
   }
 
-  /** Closes an idle connection after 10 minutes, which Kafka's clients expect. */
-  get keepAliveSeconds(): number {
-    return 400
-  }
-
-  get scheme(): string {
-    return this.transport.protocol === 'tls' ? 'kafkas' : 'kafka'
-  }
-
-  get isHeld(): boolean {
-    return this.#holds > 0
-  }
-
-  /** A client that waits for the broker counts as active. */
-  get lastSeenMs(): number {
-    return this.isHeld || this.#open.length > 0 ? this.#parts.now() : this.#lastSeenMs
-  }
-
-  get unreadBytes(): number {
-    return this.#frames.unreadBytes
-  }
-
-  get inputBytes(): number {
-    return this.#frames.memoryBytes
-  }
-
-  get heldBytes(): number {
-    return this.inputBytes + this.#openBytes + this.output.waitingBytes
-  }
-
-  /** Only a consumer has it, from its first Fetch on. */
+  /** The memory for the answers to Fetch. Only a consumer has it, from its first Fetch on. */
   get answerMemory(): AnswerMemory {
-    return (this.#answerMemory ??= new AnswerMemory(this, this.session!.owner, this.#parts))
-  }
-
-  data(chunk: Bytes): void {
-    if (this.state === 'closed') return
-    this.output.traffic.bytesIn += chunk.length
-    this.#frames.add(chunk)
-    this.#continue()
-    const { input } = this.#parts.turn
-    if (input.bytes > input.maxBytes && this.inputBytes >= readAheadBytes) input.makeSpace()
-  }
-
-  /** Requests that have arrived are still handled: a producer with `acks=0` does not wait for them. */
-  closed(): void {
-    this.ended = true
-    this.output.close()
-    this.#answerMemory?.close()
-    this.endedWhileHeld?.()
-    this.#continue()
-  }
-
-  hold(): void {
-    this.#holds++
-  }
-
-  release(): void {
-    if (--this.#holds === 0) this.#continueLater()
+    return (this.#answerMemory ??= new AnswerMemory(this, this.session!.owner, this.broker.parts))
   }
 
   answer(open: OpenRequest, pieces: readonly Uint8Array[]): void {
     open.answer = pieces
-    this.#lastSeenMs = this.#parts.now()
+    this.activeMs = this.broker.parts.now()
     for (let first = this.#open[0]; first?.answer; first = this.#open[0]) {
       this.#open.shift()
       this.#openBytes -= first.bytes
       if (!this.ended) this.#send(first.answer)
     }
-    this.#continueLater()
+    this.continueLater()
   }
 
-  authenticate(_reason: number, data: Uint8Array | undefined): void {
+  /** Kafka needs no receipts, because Produce does not use `PublishPort.publish`. */
+  receipt(): void {}
+
+  override authenticate(_reason: number, data: Uint8Array | undefined): void {
     this.#events.challenge(this, data)
   }
 
-  close(reason: Reason, why?: string, facts?: RefusalFacts): void {
-    this.fail(new ClosedByBroker(reason, why, facts))
+  override drained(): void {
+    this.#answerMemory?.drained()
+    super.drained()
   }
 
-  fail(error: Error): void {
-    if (this.state === 'closed') return
+  protected override get mustWait(): boolean {
+    return this.#open.at(-1)?.isPipelined === false || super.mustWait
+  }
+
+  protected override get isFull(): boolean {
+    return this.#open.length >= maxOpen.requests || this.#openBytes >= maxOpen.bytes
+  }
+
+  protected nextFrame(): Buffer | undefined {
+    const { packetBytesBeforeConnect } = this.broker.parts.limits
+    const maxBytes = this.#maxRequestBytes()
+    // Without SASL, the first request can be a full batch. The client is logged in before the rest of it is kept.
+    const head = this.state === 'opened' && this.input.largeProduce(packetBytesBeforeConnect, maxBytes)
+    if (head) {
+      if (head.length < packetBytesBeforeConnect) return undefined
+      this.#events.beginsLarge(this, head)
+      if (this.mustWait) return undefined
+    }
+    if (this.input.nextBytes >= longRequestBytes && this.waitsForTurn()) return undefined
+    return this.input.next(this.state === 'connected' ? maxBytes : packetBytesBeforeConnect)
+  }
+
+  protected handle(frame: Buffer): void {
+    const open = { bytes: frame.length, isPipelined: false }
+    this.#open.push(open)
+    this.#openBytes += open.bytes
+    this.#events.request(this, frame, open)
+  }
+
+  protected failing(error: Error): void {
     this.#events.failing(this, error)
-    this.#finish(error)
   }
 
-  destroy(): void {
-    this.transport.destroy()
+  protected override streamEnded(): void {
+    this.#answerMemory?.close()
+  }
+
+  protected override finished(): void {
+    for (const { answer, call } of this.#open.splice(0)) if (!answer) call?.onClosed?.()
+    this.#events.closed(this)
+  }
+
+  /** The size limit for the next request of a client that is logged in. */
+  #maxRequestBytes(): number {
+    const { limits, turn } = this.broker.parts
+    const packetBytes = Math.max(limits.packetBytes, requestBytes.least)
+    const usualBytes = packetBytes + requestBytes.headers
+    if (!this.input.largeProduce(usualBytes, Infinity)) return usualBytes
+    const shareBytes = Math.floor(produceBytes.inputShare * turn.input.maxBytes)
+    return Math.max(usualBytes, Math.min(produceBytes.factor * packetBytes, shareBytes))
   }
 
   #send(pieces: readonly Uint8Array[]): void {
     for (const piece of pieces) this.output.frame(piece)
     this.#answerMemory?.sent(pieces.reduce((sum, { length }) => sum + length, 0))
-  }
-
-  get #mustWait(): boolean {
-    if (this.state === 'closed' || this.isHeld || this.#open.at(-1)?.isPipelined === false) return true
-    return this.#isFull || (this.output.congested && !this.ended)
-  }
-
-  get #isFull(): boolean {
-    return this.#open.length >= maxOpen.requests || this.#openBytes >= maxOpen.bytes
-  }
-
-  /** Not at once, because the caller may be in the middle of a change that the next request would see. */
-  #continueLater(): void {
-    if (this.#isScheduled || (this.unreadBytes === 0 && !this.ended)) return
-    this.#isScheduled = true
-    this.#parts.clock.endOfTurn(() => {
-      this.#isScheduled = false
-      this.#continue()
-    })
-  }
-
-  #continue(hasTurn = false): void {
-    checkClient(this, () => this.#beginRequests(hasTurn))
-    if (this.ended && !this.isHeld && !this.#isFull) this.#finish(undefined)
-    if (this.ended || this.state === 'closed') return
-    const mustPause = this.#mustWait && this.unreadBytes >= readAheadBytes
-    if (mustPause !== this.#isPaused) this.transport.pause((this.#isPaused = mustPause))
-  }
-
-  #beginRequests(hasTurn: boolean): void {
-    const { limits, pace, now, turn } = this.#parts
-    const sinceMs = now()
-    const packetBytes = Math.max(limits.packetBytes, requestBytes.least)
-    const usualBytes = packetBytes + requestBytes.headers
-    const mostBytes = Math.min(
-      produceBytes.factor * packetBytes,
-      Math.floor(produceBytes.inputShare * turn.input.maxBytes),
-    )
-    while (!this.#mustWait) {
-      const maxBytes = this.#frames.largeProduce(usualBytes, Infinity) ? Math.max(usualBytes, mostBytes) : usualBytes
-      // Without SASL, the first request can be a full batch. The client is logged in before the rest of it is kept.
-      const head = this.state === 'opened' && this.#frames.largeProduce(limits.packetBytesBeforeConnect, maxBytes)
-      if (head) {
-        if (head.length < limits.packetBytesBeforeConnect) return
-        this.#events.beginsLarge(this, head)
-        continue
-      }
-      if (!hasTurn && this.#frames.nextBytes >= longRequestBytes && pace.longMustWait(this, this.#paced))
-        return this.hold()
-      hasTurn = false
-      const frame = this.#frames.next(this.state === 'connected' ? maxBytes : limits.packetBytesBeforeConnect)
-      if (frame === undefined) return
-      const open = { bytes: frame.length, isPipelined: false }
-      this.#open.push(open)
-      this.#openBytes += open.bytes
-      this.output.traffic.othersIn++
-      this.#events.request(this, frame, open)
-      if (this.unreadBytes > 0 && !this.#mustWait && pace.mustWait(this, sinceMs, this.#paced)) this.hold()
-    }
-  }
-
-  #finish(error: Error | undefined): void {
-    if (this.state === 'closed') return
-    this.state = 'closed'
-    this.#frames.clear()
-    this.output.end()
-    for (const { answer, call } of this.#open.splice(0)) if (!answer) call?.onClosed?.()
-    this.#events.closed(this, error)
   }
 }

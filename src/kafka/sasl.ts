@@ -45,7 +45,7 @@ export class KafkaLogIns {
 
   withoutSasl(peer: KafkaConnection, then: () => void): void {
     if (this.#exchanges.has(peer)) throw malformedRequest('a request came before the end of SASL', Reason.protocolError)
-    this.#logIn(peer, {}, then)
+    peer.logIn({}, then)
   }
 
   /** Clients open connections in advance. One that begins no SASL exchange is logged in before `limits.connectSeconds` ends. */
@@ -57,8 +57,7 @@ export class KafkaLogIns {
     for (const [peer, sinceMs] of this.#idleSinceMs) {
       if (nowMs - sinceMs < (this.#broker.parts.limits.connectSeconds * 1000) / 2) return
       this.#idleSinceMs.delete(peer)
-      if (peer.state === 'opened' && !this.#exchanges.has(peer))
-        checkClient(peer, () => this.#logIn(peer, {}, () => {}))
+      if (peer.state === 'opened' && !this.#exchanges.has(peer)) checkClient(peer, () => peer.logIn({}, () => {}))
     }
   }
 
@@ -110,7 +109,7 @@ export class KafkaLogIns {
     if (peer.state === 'connecting')
       return this.#broker.peers.authentication.auth(peer, { reason: Reason.continueAuthentication, method, data })
     const sent = method === scramMethod ? { authenticationMethod: method, authenticationData: data } : parsePlain(data)
-    this.#logIn(peer, sent, (last) => {
+    peer.logIn(sent, (last) => {
       this.challenge(peer, last)
       this.#exchanges.delete(peer)
     })
@@ -122,24 +121,6 @@ export class KafkaLogIns {
     const { respond } = exchange
     exchange.respond = undefined
     respond(answer)
-  }
-
-  #logIn(peer: KafkaConnection, sent: Partial<PeerLogIn>, then: (data: Uint8Array | undefined) => void): void {
-    peer.state = 'connecting'
-    peer.authenticationMethod = sent.authenticationMethod
-    peer.transport.identified?.()
-    const request = {
-      clientId: peer.clientId,
-      username: undefined,
-      password: undefined,
-      bytes: peer.heldBytes,
-      ...sent,
-    }
-    this.#broker.peers.logIn(peer, request, (data) => {
-      peer.state = 'connected'
-      peer.output.traffic = peer.session?.tenant?.traffic ?? peer.output.traffic
-      then(data)
-    })
   }
 }
 

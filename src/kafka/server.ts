@@ -2,9 +2,7 @@ import type { Broker } from '../broker/broker.ts'
 import { addressOf, checkClient } from '../connections/peer.ts'
 import type { ProtocolListener, ProtocolServer } from '../connections/protocol-server.ts'
 import type { ByteStream } from '../host.ts'
-import { cutText } from '../message/own-text.ts'
-import { MqttError, Reason, reasonName } from '../message/reason.ts'
-import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
+import { type MqttError, Reason, reasonName } from '../message/reason.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import { type Api, type Call, type Handler, handler, type KafkaContext, type KafkaService } from './api.ts'
 import { KafkaBrokers } from './brokers.ts'
@@ -22,7 +20,6 @@ import { KafkaReader, KafkaWriter } from './wire/bytes.ts'
 import { ErrorCode, malformedRequest } from './wire/errors.ts'
 import { int32 } from './wire/fields.ts'
 
-const maxLoggedIdChars = 256
 /** So many array items of a request count as one message in the rates. */
 const itemsPerMessage = 100
 const oldRecords = {
@@ -69,9 +66,7 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): KafkaConnection {
-    const peer = new KafkaConnection(stream, listener, this.broker.parts, this)
-    if (!this.broker.peers.open(peer, stream.openedMs)) peer.close(Reason.serverShuttingDown)
-    return peer
+    return new KafkaConnection(stream, listener, this.broker, this).open()
   }
 
   request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void {
@@ -126,16 +121,12 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   }
 
   failing(peer: KafkaConnection, error: Error): void {
-    const { log } = this.broker.parts.host
-    if (!(error instanceof MqttError || error instanceof ClosedByBroker))
-      log.error({ ...logFields(peer), err: error }, 'the broker failed; the connection is closed')
     this.#logIns.failing(peer, error)
   }
 
-  closed(peer: KafkaConnection, error: Error | undefined): void {
+  closed(peer: KafkaConnection): void {
     for (const service of this.#services) service.closed?.(peer)
     this.#memory.closed(peer)
-    this.broker.peers.closed(peer, error)
   }
 
   #setClientId(peer: KafkaConnection, sent: string): void {
@@ -146,13 +137,9 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   /** Throttles the warning, because Kafka's clients try again several times a second. */
   #warn(peer: KafkaConnection, { reason, message }: Pick<MqttError, 'reason' | 'message'>): void {
     this.#log.log(`${addressOf(peer)} ${message}`, (more) =>
-      this.broker.parts.host.log.warn({ ...logFields(peer), reason: reasonName(reason), ...more }, message),
+      this.broker.parts.host.log.warn({ ...peer.logFields, reason: reasonName(reason), ...more }, message),
     )
   }
-}
-
-function logFields({ clientId, remote, scheme }: KafkaConnection): object {
-  return { client: cutText(clientId, maxLoggedIdChars), remote, protocol: scheme }
 }
 
 function encodeResponse(api: Api, version: number, correlationId: number, response: unknown): readonly Uint8Array[] {

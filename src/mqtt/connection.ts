@@ -1,7 +1,7 @@
 import type { IConnackPacket, Packet } from 'mqtt-packet'
 import type { Bytes, Clock, Log, ByteStream, StreamEvents } from '../host.ts'
-import type { Allowance } from '../message/allowance.ts'
 import { sameBytes, varintLength } from '../message/bytes.ts'
+import { ConnectionBase } from './connection-base.ts'
 import type { ConnectionEvents } from './connection-events.ts'
 import { handleAuth, handleControlPacket } from './control-packets.ts'
 import { bodyOfSinglePacket, FrameDecoder } from './frame-decoder.ts'
@@ -15,10 +15,9 @@ import { malformed, protocolError } from '../message/reader.ts'
 import type { ProducerState } from '../message/producer-offset.ts'
 import { asError, connackCodes, connackReasons, connectReasons, disconnectReasons } from '../message/reason.ts'
 import { MqttError, Reason, reasonName, allowedReason } from '../message/reason.ts'
-import type { TenantTopicPrefix } from './tenant-topic-prefix.ts'
 import { maxUncountedTopicBytes, TopicAliases } from './topic-aliases.ts'
 import { PacketSender } from './sender.ts'
-import { defaultListenerRules, type ListenerRules, unsupportedBy } from './listener-rules.ts'
+import { unsupportedBy } from './listener-rules.ts'
 import { isTls, wrongProtocol } from './wrong-protocol.ts'
 import type { QoS, Topic, TopicTable } from '../message/topic.ts'
 import { ClosedByBroker, type CloseOptions } from './closed-by-broker.ts'
@@ -36,7 +35,7 @@ export interface ConnectionContext<S> {
   /** Default: creates a `PacketSender`. */
   readonly createSender?:
     ((client: Connection<S>, ...options: ConstructorParameters<typeof PacketSender>) => PacketSender) | undefined
-  /** Replaced by a reload. A connection keeps the limits that it began with, as CONNACK has told them to the client. */
+  /** A reload replaces the limits. A connection keeps the limits that it began with, as CONNACK has told them to the client. */
   limits: {
     readonly packetBytes: number
     readonly packetBytesBeforeConnect: number
@@ -44,11 +43,6 @@ export interface ConnectionContext<S> {
     readonly unsentBytes: number
   }
 }
-
-//  opened ── CONNECT ──▶ connecting ── accept ──▶ connected ── DISCONNECT, error, close ──▶ closed
-//                         │  ▲ AUTH
-//                         └──┘
-type ConnectionState = 'opened' | 'connecting' | 'connected' | 'closed'
 
 /** Why the packets of a connection wait. It exists only while they do, so an idle connection needs no memory for it. */
 class ReadPause {
@@ -64,13 +58,10 @@ class ReadPause {
 /**
  * The server's side of one MQTT connection. It decodes packets and passes them to `ConnectionEvents`, and sends packets
  * to the client. It owns the state that ends with the network connection, such as topic aliases. The session belongs to
- * the broker.
+ * the broker. It does not use the holds of `StreamPeer`, which take memory also while a connection is idle.
  */
-export class Connection<S> implements StreamEvents {
+export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   readonly sender: PacketSender
-  session: S | undefined = undefined
-  /** The client id, for logs; empty before CONNECT. */
-  clientId = ''
   version: ProtocolVersion = 4
   /** An MQTT 3.x client that has identified itself as a bridge of another broker. */
   bridge = false
@@ -78,32 +69,15 @@ export class Connection<S> implements StreamEvents {
   getsOwnRetained = false
   /** Undefined: the client does not number its messages. */
   producer: ProducerState | undefined = undefined
-  username: string | undefined = undefined
-  isIdentified = false
   keepAliveSeconds = 0
   /** The client has asked for a new session. */
   cleanStart = false
-  authenticationMethod: string | undefined = undefined
-  /** Durability of the messages that arrive on the connection's listener. */
-  durability: 'replicated' | 'fsync' | 'os' | 'memory' = 'fsync'
-  listener: ListenerRules = defaultListenerRules
-  /** Sequence number of its CONNECT among all connections. */
+  /** Sequence number of the client's CONNECT among all connections. */
   connectNumber = 0
-  /** Undefined: no rate limit. */
-  allowance: Allowance | undefined = undefined
-  /** Prefix of all topics of the client's tenant. Set after authentication; undefined when the client has no tenant. */
-  topicPrefix: TenantTopicPrefix | undefined = undefined
-  /** Called when the stream ends while the connection is held, so that the broker need not finish what it waits for. */
-  endedWhileHeld: (() => void) | undefined = undefined
-  /** Acknowledgements to this client that wait for the store. */
-  heldAcks = 0
-  /** The number of `heldAcks` that wait for a sync of the disk. */
-  heldSyncs = 0
   readonly #context: ConnectionContext<S>
-  /** Exists only while received data is kept, or a chunk with several packets is handled. */
+  /** The decoder exists only while received data is kept, or a chunk with several packets is handled. */
   #frames: FrameDecoder | undefined = undefined
   readonly #limits: ConnectionContext<S>['limits']
-  #state: ConnectionState = 'opened'
   #unacked = 0
   #pause: ReadPause | undefined = undefined
   /** While a packet is handled, this is its time of arrival. The initial value makes V8 update the number in place. */
@@ -114,6 +88,7 @@ export class Connection<S> implements StreamEvents {
   #topicAliases: TopicAliases | undefined = undefined
 
   constructor(stream: ByteStream, context: ConnectionContext<S>) {
+    super()
     this.#context = context
     this.#limits = context.limits
     const { turn, clock, createSender } = context
@@ -124,26 +99,13 @@ export class Connection<S> implements StreamEvents {
     this.#lastSeenMs = clock.now()
   }
 
-  get remote(): string {
-    return this.sender.stream.remote
-  }
-
   get output(): Output {
     return this.sender
   }
 
-  /** What is known about the client before CONNECT. */
-  get transport(): Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'catchUp' | 'wasReplacedBy'> {
-    return this.sender.stream
-  }
-
-  /** Its packets wait for the broker. */
+  /** Whether the client's packets wait for the broker. */
   get isHeld(): boolean {
     return this.#pause !== undefined && this.#pause.holds > 0
-  }
-
-  get state(): ConnectionState {
-    return this.#state
   }
 
   /** Monotonic milliseconds from which the keep alive counts. A held connection counts as active. */
@@ -174,7 +136,7 @@ export class Connection<S> implements StreamEvents {
    * Handles a chunk from the stream. Errors of the client close the connection with a reason code; nothing is thrown.
    */
   data(chunk: Bytes): void {
-    if (this.#state === 'closed') return
+    if (this.state === 'closed') return
     this.output.traffic.bytesIn += chunk.length
     if (this.output.waitingBytes > 2 * this.output.limitBytes) this.#stopReading()
     // The stream is paused only when more data arrives during a hold: most holds are shorter.
@@ -209,7 +171,7 @@ export class Connection<S> implements StreamEvents {
     else this.#limitInput()
   }
 
-  /** May close this connection. */
+  /** Keeps the input of all clients within its limit, which may close this connection. */
   #limitInput(): void {
     const { input } = this.#context.turn
     if (input.bytes > input.maxBytes && this.inputBytes >= minLimitedInputBytes) input.makeSpace()
@@ -218,7 +180,7 @@ export class Connection<S> implements StreamEvents {
   closed(error?: Error): void {
     this.output.close()
     const ended = error ?? closedWithoutDisconnect
-    if (!this.isHeld && this.#state !== 'closed' && this.#context.pace.endMustWait(this)) this.hold()
+    if (!this.isHeld && this.state !== 'closed' && this.#context.pace.endMustWait(this)) this.hold()
     // Packets that arrived before the end are still handled; one may be a DISCONNECT.
     const pause = this.#pause
     if (pause === undefined || pause.holds === 0) return this.#streamEnded(ended)
@@ -254,7 +216,7 @@ export class Connection<S> implements StreamEvents {
     this.release()
   }
 
-  /** Called by `Output`. */
+  /** `Output` calls this when the socket has taken most of the data. */
   drained(): void {
     this.sender.answerBytes = 0
     this.#continueReading()
@@ -264,7 +226,7 @@ export class Connection<S> implements StreamEvents {
   /** Ends one `hold`. */
   release(): void {
     const pause = this.#pause
-    if (pause === undefined || --pause.holds > 0 || this.#state === 'closed') return
+    if (pause === undefined || --pause.holds > 0 || this.state === 'closed') return
     // Packets that were held count as received now, for the keep alive and the message expiry [MQTT-3.3.2-5].
     this.#lastSeenMs = this.#context.clock.now()
     try {
@@ -282,7 +244,7 @@ export class Connection<S> implements StreamEvents {
   /** Handles one complete packet, `chunk[start, end)`, with its content from `body`. Called by `FrameDecoder`. */
   frame(chunk: Uint8Array, start: number, body: number, end: number): void {
     try {
-      if (chunk[start]! >> 4 === 3 && this.#state === 'connected') {
+      if (chunk[start]! >> 4 === 3 && this.state === 'connected') {
         this.output.traffic.messagesIn++
         this.#publish(chunk, start, body, end)
       } else this.#control(chunk, start, body, end)
@@ -294,23 +256,23 @@ export class Connection<S> implements StreamEvents {
     if (--pace.steps < 0 && end < chunk.length && pace.mustWait(this, this.#lastSeenMs)) this.hold()
   }
 
-  /** Separate from `frame`, which runs for each PUBLISH and must stay small enough for V8 to inline it. */
+  /** Handles the other packets, apart from `frame`, which runs for each PUBLISH and must stay small enough for V8 to inline it. */
   #control(chunk: Uint8Array, start: number, body: number, end: number): void {
     this.output.traffic.othersIn++
-    if (this.#state === 'connected') handleControlPacket(this, this.#context, chunk, start, body, end)
+    if (this.state === 'connected') handleControlPacket(this, this.#context, chunk, start, body, end)
     else this.#beforeConnack(chunk, start, body, end)
   }
 
   /** Checks a packet by its first byte and remaining length, before it is buffered. */
   checkHeader(first: number, length: number, chunk: Uint8Array, body: number): void {
-    if (this.#state !== 'connected' || length + 5 > this.#limits.packetBytes)
+    if (this.state !== 'connected' || length + 5 > this.#limits.packetBytes)
       this.#checkRareHeader(first, length, chunk, body)
   }
 
   #checkRareHeader(first: number, length: number, chunk: Uint8Array, body: number): void {
-    if (this.#state === 'opened' && (first >> 4 !== 1 || isTls(first, length)))
+    if (this.state === 'opened' && (first >> 4 !== 1 || isTls(first, length)))
       throw wrongProtocol(first, length, this.sender.stream.protocol)
-    const isConnected = this.#state === 'connected'
+    const isConnected = this.state === 'connected'
     const limit = isConnected ? this.#limits.packetBytes : this.#limits.packetBytesBeforeConnect
     if (1 + varintLength(length) + length > limit)
       throw withPacketFacts(packetTooLarge(length, limit, isConnected), first, chunk, body, chunk.length)
@@ -318,9 +280,8 @@ export class Connection<S> implements StreamEvents {
 
   #beforeConnack(chunk: Uint8Array, start: number, body: number, end: number): void {
     const first = chunk[start]!
-    if (this.#state === 'opened') {
-      this.#state = 'connecting'
-      this.sender.stream.identified?.()
+    if (this.state === 'opened') {
+      this.beginLogIn()
       // Set the version first, so that a v5 client gets a reason code even when its CONNECT is invalid.
       if (sameBytes(connectV5Start, chunk, body, Math.min(body + connectV5Start.length, end))) this.version = 5
       this.sender.setVersion(this.version)
@@ -336,7 +297,7 @@ export class Connection<S> implements StreamEvents {
       this.#context.events.connect(this, packet)
     } else if (first >> 4 === 15 && this.authenticationMethod !== undefined)
       handleAuth(this, this.#context, chunk, start, body, end)
-    else if (first >> 4 === 14) this.#finish(new Error('the client left before CONNACK'))
+    else if (first >> 4 === 14) this.finish(new Error('the client left before CONNACK'))
     else throw protocolError('MQTT-3.1.2-30', 'only AUTH and DISCONNECT may come before CONNACK')
   }
 
@@ -375,7 +336,7 @@ export class Connection<S> implements StreamEvents {
         const block = this.#context.decoder.publishProperties(chunk, at, end)
         at = block.end
         topic = this.#resolveAlias(topic, block.topicAlias)
-        if (this.#state === 'closed') return
+        if (this.state === 'closed') return
         if (block.messageExpirySeconds >= 0) expiresAtMs = this.#lastSeenMs + block.messageExpirySeconds * 1000
         properties = forwardedProperties(chunk, block)
         if (block.payloadIsText) checkPayloadFormat(chunk.subarray(at, end))
@@ -429,7 +390,7 @@ export class Connection<S> implements StreamEvents {
 
   /** Accepts the client with CONNACK. */
   accept(sessionPresent: boolean, properties: NonNullable<IConnackPacket['properties']>): void {
-    this.#state = 'connected'
+    this.state = 'connected'
     if (this.version === 5) this.#send({ cmd: 'connack', sessionPresent, reasonCode: Reason.success, properties })
     // In MQTT 3.1, the session-present byte is reserved.
     else this.output.frame(sessionPresent && this.version === 4 ? connackV3.resumed : connackV3.new)
@@ -478,13 +439,13 @@ export class Connection<S> implements StreamEvents {
 
   /** Closes the connection because of an error of the client (`MqttError`) or of the broker. */
   fail(error: Error): void {
-    if (this.#state === 'closed') return
+    if (this.state === 'closed') return
     if (error instanceof MqttError) this.#sendRefusal(error.reason, error.peerMessage)
     else {
       this.#logFailure(error)
       this.#sendRefusal(Reason.unspecifiedError, undefined)
     }
-    this.#finish(error)
+    this.finish(error)
   }
 
   /** Logs an error of the broker, because of which the connection ends. */
@@ -497,27 +458,22 @@ export class Connection<S> implements StreamEvents {
   close(reason: Reason, why?: string, options?: CloseOptions): void {
     // Packets that have already arrived are handled first; one may be a DISCONNECT.
     this.#context.pace.runNow(this)
-    if (this.#state === 'closed') return
+    if (this.state === 'closed') return
     this.#sendRefusal(reason, why, options?.serverReference)
-    this.#finish(new ClosedByBroker(reason, why, options))
+    this.finish(new ClosedByBroker(reason, why, options))
   }
 
   /** Closes the connection after a DISCONNECT of the client. */
   disconnected(reason: number): void {
-    this.#finish(reason === Reason.success ? undefined : new Error(`the client left: ${reasonName(reason)}`))
-  }
-
-  /** Closes the connection without sending what is waiting, for a client that does not read. */
-  destroy(): void {
-    this.sender.stream.destroy()
+    this.finish(reason === Reason.success ? undefined : new Error(`the client left: ${reasonName(reason)}`))
   }
 
   #sendRefusal(reason: Reason, why: string | undefined, serverReference?: string): void {
     const properties = { ...this.#reasonStringOf(why), ...(serverReference !== undefined && { serverReference }) }
-    if (this.#state === 'connected') {
+    if (this.state === 'connected') {
       const reasonCode = allowedReason(disconnectReasons, reason)
       if (this.version === 5) this.sender.packet({ cmd: 'disconnect', reasonCode, properties })
-    } else if (this.#state === 'connecting') {
+    } else if (this.state === 'connecting') {
       const reasonCode = allowedReason(connectReasons, connackReasons.get(reason) ?? reason)
       if (this.version === 5)
         return void this.sender.packet({ cmd: 'connack', sessionPresent: false, reasonCode, properties })
@@ -537,21 +493,21 @@ export class Connection<S> implements StreamEvents {
    */
   #send(packet: Packet): void {
     if (this.sender.packet(packet)) return
-    this.#finish(answerTooLarge(packet.cmd))
+    this.finish(answerTooLarge(packet.cmd))
   }
 
   #streamEnded(ended: Error): void {
     if (ended instanceof MqttError) this.fail(ended)
-    else this.#finish(ended)
+    else this.finish(ended)
   }
 
-  #finish(error: Error | undefined): void {
-    if (this.#state === 'closed') return
-    this.#state = 'closed'
+  protected discardInput(): void {
     this.#topicAliases?.close()
     this.#topicAliases = undefined
     this.#frames?.close()
-    this.output.end()
+  }
+
+  protected reportClosed(error: Error | undefined): void {
     try {
       this.#context.events.closed(this, error)
     } catch (failure) {
@@ -571,7 +527,7 @@ const maxUnackedPublishes = 65_535
 /** A client with fewer `inputBytes` causes no disconnects. */
 const minLimitedInputBytes = 64 * 1024
 
-/** Shared, because a stack trace takes longer than the rest of a disconnect. */
+/** All connections share this error, because a stack trace takes longer than the rest of a disconnect. */
 const closedWithoutDisconnect = new Error('the client closed without DISCONNECT')
 
 const noBytes = Buffer.alloc(0)

@@ -43,6 +43,7 @@ interface Clients {
   readonly protocol: ProtocolServer
   /** See `ProtocolListener.name`. */
   readonly name: string
+  readonly scheme: string
   readonly rules: ListenerRules
   /** The streams that the broker has ended and their peers have not closed yet, oldest first. */
   readonly closing: Set<ByteStream>
@@ -173,6 +174,7 @@ export class ClientListeners {
     const clients: Clients = {
       protocol: broker.protocols.get(protocolNameOf(listener))!,
       name: `${scheme}-${this.inUse.filter((other) => schemeOf(other) === scheme).length}`,
+      scheme,
       rules: rulesOf(listener),
       closing: new Set(),
       tls: settings.tls,
@@ -199,7 +201,7 @@ export class ClientListeners {
   #accept(
     stream: ByteStream,
     { url, durability }: Listener,
-    { protocol, name, rules, tls, listener: { maxConnections } }: Clients,
+    { protocol, name, scheme, rules, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
     // The stream's handshake has begun before the current revocation lists were loaded.
     if (tls?.revokes(stream)) return dropped(stream)
@@ -208,7 +210,7 @@ export class ClientListeners {
     if (this.#shares.count >= this.#limits.maxConnections)
       return this.#refuse(stream, 'maxConnections', `the broker may have ${this.#limits.maxConnections} connections`)
     this.#limits.maxSockets = maxSockets() - extraStoreFiles()
-    const client = protocol.accept(stream, { name, rules, durability })
+    const client = protocol.accept(stream, { name, scheme, rules, durability })
     this.#streams.set(stream, this.#arriving.add({ stream, client, sinceMs: client.lastSeenMs }))
     return client
   }

@@ -138,12 +138,14 @@ test('connections with one client id are no reconnect loop', () => {
   }
 })
 
+const listener = { name: '', scheme: 'kafka', rules: defaultListenerRules }
+
 test('pipelined requests are limited, and their answers keep the order', () => {
   const server = new InProcessBroker()
   const begun: OpenRequest[] = []
   const sent: number[] = []
   const stream = { remote: '', write: (bytes: Uint8Array) => sent.push(...bytes), pause() {}, end() {}, destroy() {} }
-  const connection = new KafkaConnection(stream, { name: '', rules: defaultListenerRules }, server.broker.parts, {
+  const connection = new KafkaConnection(stream, listener, server.broker, {
     request: (_peer, _frame, open) => begun.push(Object.assign(open, { isPipelined: true })),
     beginsLarge() {},
     challenge() {},
@@ -168,7 +170,7 @@ test('long requests of many connections take turns, and a short one passes them'
     const stream = { remote: '', write() {}, pause() {}, end() {}, destroy() {} }
     const request = Buffer.alloc(4 + bytes)
     request.writeUInt32BE(bytes)
-    new KafkaConnection(stream, { name: '', rules: defaultListenerRules }, parts, {
+    new KafkaConnection(stream, listener, server.broker, {
       request() {
         spentMs += 100
         if (begun.push(bytes) === 3) parts.clock.endOfTurn(() => send(2))

@@ -165,6 +165,7 @@ test.each([
   const { client, broker } = await start()
   const asked = vi.spyOn(broker.parts.access.logIns!.chain, 'authenticate')
   Object.assign(client.connection.transport, { protocol: transport })
+  Object.assign(client.connection, { scheme: protocol })
   await client.plain()
   expect(asked.mock.calls).toMatchObject([[{ protocol }]])
 })

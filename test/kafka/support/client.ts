@@ -78,7 +78,7 @@ export class KafkaTestClient {
       destroy: close,
     }
     this.#until = until
-    this.connection = server.accept(stream, { name: 'kafka', rules: defaultListenerRules })
+    this.connection = server.accept(stream, { name: 'kafka', scheme: 'kafka', rules: defaultListenerRules })
   }
 
   /** @returns an object that gets the response when it arrives */
