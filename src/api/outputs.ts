@@ -95,9 +95,8 @@ export const sampleFields = {
   properties: messageFields.properties,
   qos: z.literal([0, 1, 2]).default(1),
   retain: z.boolean().default(false),
-  client: publisherFields.client,
+  ...publisherFields,
   birthNote: birthNote.describe('As in a value of a topic.'),
-  user: publisherFields.user,
 }
 const sample = z.strictObject(sampleFields)
 export type OutputSample = z.output<typeof sample>

@@ -4,6 +4,9 @@
  * Add a new fact here, and the type checker shows each place that needs it: its default below, its tag in the store, its value
  * in `PublisherOrigins`, its field in the admin API, and its values in `test/outputs/publisher-facts.test.ts`. That test also
  * asks for its variable in expressions.
+ *
+ * Wills, delayed messages, transactions, samples, previews and the default body of a webhook take the whole record, and need no
+ * change. Some of them keep it as JSON, so a fact must be a string, a number or a boolean.
  */
 export interface PublisherFacts {
   /** The client id. Empty: no client has published the message. */
@@ -57,10 +60,12 @@ export interface Origin extends PublisherFacts, RoutingFacts {
   readonly aboutUser: string | undefined
 }
 
-const noPublisher: PublisherFacts = {
+export const noPublisher: PublisherFacts = {
   client: '',
   user: '',
 }
+
+export const publisherFactNames = Object.keys(noPublisher) as readonly (keyof PublisherFacts)[]
 
 const notRouted: RoutingFacts = {
   output: '',
@@ -79,10 +84,11 @@ const notRouted: RoutingFacts = {
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */
 export const noOrigin: Origin = { ...noPublisher, aboutUser: undefined, ...notRouted }
 
-/** A copy of the facts about the publisher, without the other fields of `source`. */
+/** A copy of the facts about the publisher, without the other fields of `source`. A fact that older JSON lacks gets its default. */
 export function publisherFactsIn(source: PublisherFacts): PublisherFacts {
-  const names = Object.keys(noPublisher) as (keyof PublisherFacts)[]
-  return { ...noPublisher, ...Object.fromEntries(names.map((name) => [name, source[name]])) }
+  const facts: Record<keyof PublisherFacts, unknown> = { ...noPublisher }
+  for (const name of publisherFactNames) facts[name] = source[name] ?? noPublisher[name]
+  return facts as PublisherFacts
 }
 
 /** For a new message that is made from an earlier one: only the `PublisherFacts` and `aboutUser` stay. */

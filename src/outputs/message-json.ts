@@ -3,25 +3,32 @@ import { toJson } from '../expressions/json.ts'
 import { kept } from '../expressions/pausable.ts'
 import { payloadOf } from '../expressions/payload.ts'
 import { type OutputRecord, RecordError } from '../expressions/record.ts'
+import { publisherFactNames, type PublisherFacts } from '../message/origin.ts'
 
 const properties = compileExpression('properties')
 /** Consecutive messages mostly have the same time, and formatting it is slow. */
 let lastTime = { ms: NaN, text: '' }
 
-/** The whole message as a JSON object, for outputs that send it without an expression. It has the line breaks of a JSON payload. */
+/** The whole message as a JSON object, for outputs that send it without an expression. The object keeps the line breaks of a JSON payload. */
 export function messageJson(record: OutputRecord): string {
   const { message, element } = record
-  const { client, user } = message.origin
   const { encoding, json, error } = element ? { encoding: 'json', json: toJson(element.item) } : encodedPayload(record)
   const { topic, qos, retain } = message
   if (record.atMs !== lastTime.ms) lastTime = { ms: record.atMs, text: new Date(record.atMs).toISOString() }
   return (
     `{"id":"${record.id()}","time":"${lastTime.text}","topic":${JSON.stringify(topic.shown)},"qos":${qos},"retain":${retain},` +
-    `"client":${JSON.stringify(client)},"user":${JSON.stringify(user)},` +
+    publisherMembers(message.origin) +
     (error === undefined ? '' : `"error":${JSON.stringify(error)},`) +
     `"encoding":"${encoding}","properties":${message.properties ? toJson(properties.evaluate(record) ?? {}) : '{}'},` +
     `${element ? `"key":${toJson(element.key)},` : ''}"payload":${json}}`
   )
+}
+
+/** One member for each fact, each with a comma after it. */
+function publisherMembers(facts: PublisherFacts): string {
+  let members = ''
+  for (const name of publisherFactNames) members += `"${name}":${JSON.stringify(facts[name])},`
+  return members
 }
 
 /** A payload that is JSON stays as it is written, so that large numbers keep their digits. */

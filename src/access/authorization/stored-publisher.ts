@@ -1,12 +1,18 @@
 import { hostOf } from '../address.ts'
 import type { BanTarget } from '../bans/bans.ts'
+import { noPublisher, type PublisherFacts, publisherFactsIn } from '../../message/origin.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { anonymous, ownerOf } from '../../store/quotas.ts'
 import { remedies } from '../../message/remedies.ts'
 
-/** Who has sent a delayed or half message. Stored with it as JSON, so that its permissions can be checked when it is published. */
+/**
+ * Who has sent a delayed or half message, stored with the message as JSON. `facts` becomes the origin of the message. The other
+ * fields serve to check the permissions when the message is published.
+ */
 export interface StoredPublisher {
+  /** Undefined: the message was stored before format 11, or by a node of 0.5.0. */
+  readonly facts?: PublisherFacts | undefined
   /** The session key. */
   readonly client: string
   readonly username: string | undefined
@@ -16,7 +22,7 @@ export interface StoredPublisher {
   readonly remote: string
   /** The address of the connection that has left the will. */
   readonly willRemote?: string | undefined
-  /** See `PastBans.leftMs`. Undefined: it was stored before format 7. */
+  /** See `PastBans.leftMs`. Undefined: the message was stored before format 7. */
   readonly leftMs?: number | undefined
   readonly version: 3 | 4 | 5
   /** `file`: the user is in a users or password file, and must still be there. Undefined: the client counts as anonymous. */
@@ -30,7 +36,15 @@ export interface StoredPublisher {
 }
 
 /** Who has left a will or a stored message. */
-export type LeftBy = Pick<StoredPublisher, 'client' | 'username' | 'account' | 'remote' | 'willRemote' | 'leftMs'>
+export type LeftBy = Pick<
+  StoredPublisher,
+  'facts' | 'client' | 'username' | 'account' | 'remote' | 'willRemote' | 'leftMs'
+>
+
+/** The facts of the connection that has left a message. Without stored facts, only the client id and the user are known. */
+export function publisherFactsOf({ facts, client, username = '' }: LeftBy): PublisherFacts {
+  return facts ? publisherFactsIn(facts) : { ...noPublisher, client: clientIdOf(client), user: username }
+}
 
 /** What a ban is compared with. */
 export function banFactsOf({ client, username = '', remote, willRemote = remote }: LeftBy): BanTarget {

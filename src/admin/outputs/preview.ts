@@ -4,7 +4,7 @@ import type { Definition } from '../../destinations/definition.ts'
 import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../message/topic.ts'
-import { noOrigin } from '../../message/origin.ts'
+import { noOrigin, publisherFactsIn } from '../../message/origin.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
 import { isUnreadable, judge } from '../../outputs/reader/draft.ts'
 import { whyNoValue } from '../../expressions/expression.ts'
@@ -19,7 +19,7 @@ import { parseField } from '../http/problem.ts'
 import { decodedPayload } from '../../expressions/decoded-payload.ts'
 import type { Formats } from '../../formats/formats.ts'
 
-// What an output would do with messages. It needs no broker, so `godwit outputs test` also uses it with a configuration file.
+// What an output would do with messages. A preview needs no broker, so `godwit outputs test` also makes one from a configuration file.
 
 type PreviewOutcome = Pick<OutputPreview['messages'][number], 'result' | 'why' | 'missingFields'>
 
@@ -31,12 +31,12 @@ export function sampleRecord(
   atMs: number,
   formats?: Formats,
 ): OutputRecord {
-  const { topic, qos, retain, client, user } = sample
+  const { topic, qos, retain } = sample
   const prefixed = (): string => (tenant === undefined ? topic : new TenantTopicPrefix(tenant).topic(topic))
   const named = parseField('topic', () => new TopicTable(0).named(prefixed()))
   const payload = payloadOf(sample)
   const message = new Message(named, qos, retain, payload, 0, payload.length, propertiesOf(sample, limits))
-  message.origin = { ...noOrigin, client, user, birth: sample.birthNote }
+  message.origin = { ...noOrigin, ...publisherFactsIn(sample), birth: sample.birthNote }
   return { message, offset: 0, atMs, decoded: decodedPayload(formats, message), id: () => 'sample' }
 }
 

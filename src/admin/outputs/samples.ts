@@ -3,6 +3,7 @@
 import { api, type ApiCall } from '../../api/index.ts'
 import { type DraftPreviewRequest, maxSamples } from '../../api/stored-outputs.ts'
 import type { TopicValue } from '../../api/topics.ts'
+import { noPublisher, publisherFactsIn } from '../../message/origin.ts'
 import { topicMatches } from '../../message/topic.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { HostedOutput } from '../../outputs/control.ts'
@@ -72,9 +73,8 @@ export function bufferSamples(output: HostedOutput): DraftSample[] {
     const { topic, qos, retain, origin, payloadLength } = message
     if (payloadLength <= maxPayloadBytes) {
       const { payload = '', encoding = 'utf8', properties } = contentOf(message)
-      const { client, user, birth: birthNote } = origin
-      const at = timeText(atMs)
-      samples.push({ topic: topic.shown, at, payload, encoding, properties, birthNote, qos, retain, client, user })
+      const content = { payload, encoding, properties, birthNote: origin.birth }
+      samples.push({ topic: topic.shown, at: timeText(atMs), ...content, qos, retain, ...publisherFactsIn(origin) })
     }
     return --left > 0
   })
@@ -98,7 +98,8 @@ export async function outputSamples(name: string, filters: readonly string[], ca
 
 const isWhole = ({ payload, truncated }: TopicValue): boolean => payload !== undefined && !truncated
 
+/** Of the publisher, the explorer and the list of retained messages know only the client id. */
 function sampleOf(topic: string, value: Omit<TopicValue, 'at'> & { readonly at?: string }): DraftSample {
   const { at, payload = '', encoding = 'utf8', properties, birthNote, qos, retain, client = '' } = value
-  return { topic, at, payload, encoding, properties, birthNote, qos: qos as 0 | 1 | 2, retain, client, user: '' }
+  return { topic, at, payload, encoding, properties, birthNote, qos: qos as 0 | 1 | 2, retain, ...noPublisher, client }
 }

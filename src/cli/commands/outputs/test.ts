@@ -2,6 +2,7 @@ import { type Command, Option } from 'commander'
 import { api } from '../../../api/index.ts'
 import type { OutputPreview, OutputSample } from '../../../api/outputs.ts'
 import { withSuggestion } from '../../../expressions/fields.ts'
+import { noPublisher } from '../../../message/origin.ts'
 import { type AdminFlags, callAdmin } from '../../support/admin/client.ts'
 import { parsePosition, positionRule } from '../../support/destinations/position.ts'
 import { integer, qos, topicName } from '../../support/flags.ts'
@@ -62,7 +63,7 @@ async function previewOf(name: string, flags: TestFlags, io: Io): Promise<Output
     if (needsTopic.some((flag) => flag in flags)) throw usageError('give --topic for a sample message')
     return callAdmin(flags, io, api.outputs.preview, { name, node, from, limit })
   }
-  const defaults = { payload: '', encoding: 'utf8', user: '' } as const
+  const defaults = { payload: '', encoding: 'utf8', ...noPublisher } as const
   const sample: OutputSample = { ...defaults, ...sampleOf(flags), topic, client, retain, qos: flags.qos ?? 1 }
   if (config === undefined) return callAdmin(flags, io, api.outputs.test, { ...sample, name, node })
   // The other commands need neither the configuration nor the code of the outputs.
