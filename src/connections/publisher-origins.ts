@@ -1,8 +1,8 @@
-import type { LeftBy } from '../access/authorization/stored-publisher.ts'
+import { type LeftBy, publisherFactsOf } from '../access/authorization/stored-publisher.ts'
 import type { Message } from '../message/message.ts'
-import { noOrigin, type Origin, type PublisherFacts } from '../message/origin.ts'
+import { noOrigin, type Origin, type PublisherFacts, publisherFactsIn } from '../message/origin.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import type { PeerSession } from './peer.ts'
+import type { Peer, PeerSession } from './peer.ts'
 
 interface Births {
   addBirth(message: Message): void
@@ -50,12 +50,17 @@ export class PublisherOrigins {
     message.origin = this.#originOf(session.clientId, session.username)
   }
 
+  /** The facts to store with a message that is published later. An output may exist by then, so they are always needed. */
+  factsToStore(key: string, peer: Peer): PublisherFacts {
+    return publisherFactsIn(this.#originOf(key, peer.username))
+  }
+
   /**
    * For a will, a delayed message or a message of a transaction. The facts come from what was stored with the message, because
    * its session may have another connection by now, or none.
    */
   setStoredOrigin(message: Message, by: LeftBy): void {
-    if (this.#areNeeded) message.origin = this.#originOf(by.client, by.username)
+    if (this.#areNeeded) message.origin = { ...noOrigin, ...publisherFactsOf(by) }
   }
 
   /** The only place that builds the facts about a client. Its parameters have no defaults, so both callers must give each one. */

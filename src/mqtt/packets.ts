@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { type IAuthPacket, type IDisconnectPacket, type ISubscribePacket, type IUnsubscribePacket } from 'mqtt-packet'
 import { asBuffer, copyBytes, sameBytes } from '../message/bytes.ts'
+import type { PublisherFacts } from '../message/origin.ts'
 import {
   CheckedProperties,
   checkProperties,
@@ -31,8 +32,16 @@ export interface WillPacket {
   readonly expirySeconds: number
   /** Encoded MQTT 5 properties that are forwarded unchanged. */
   readonly properties: Uint8Array | undefined
-  /** From where and when it was left, for bans. The broker adds it to an accepted will. A will from before format 7 has none. */
-  readonly left?: { readonly remote: string; readonly atMs: number } | undefined
+  /** The broker adds this field to an accepted will. A will from before format 7 has none. */
+  readonly left?: WillSource | undefined
+}
+
+/** The connection that has left a will. Bans are compared with `remote` and `atMs`. */
+export interface WillSource {
+  readonly remote: string
+  readonly atMs: number
+  /** Undefined: the will was stored before format 11, or has been on a node of 0.5.0. */
+  readonly facts?: PublisherFacts | undefined
 }
 
 export interface ConnectPacket {
