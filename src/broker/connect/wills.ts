@@ -40,7 +40,8 @@ interface DueWill {
 
 const dueWillCodec: Codec<DueWill> = {
   write(writer, { will, publisher }) {
-    writeWill(writer, will)
+    // `publisher` has all fields of `will.left`.
+    writeWill(writer, will, undefined)
     writer.text(JSON.stringify(publisher))
   },
   read: (reader) => ({ will: readWill(reader), publisher: parsePublisher(reader.text())! }),
@@ -79,8 +80,11 @@ export class Wills {
   }
 
   /** The form in which a session keeps the will of its client. */
-  accepted({ clientId: client }: Session, { username, remote }: Client, will: WillPacket): WillPacket {
-    return { ...will, left: { remote, atMs: this.#parts.pastBans.leftMs({ client, username, remote }) } }
+  accepted({ clientId: client }: Session, peer: Client, will: WillPacket): WillPacket {
+    const { pastBans, publisherOrigins } = this.#parts
+    const { username, remote } = peer
+    const atMs = pastBans.leftMs({ client, username, remote })
+    return { ...will, left: { remote, atMs, facts: publisherOrigins.factsToStore(client, peer) } }
   }
 
   /** The client of the session has disconnected without a normal DISCONNECT, and the delay of its will is over. */
@@ -145,7 +149,7 @@ export class Wills {
     // Of a will from before format 7, at most the end of its connection is known.
     const endedMs = endDueMs - expirySeconds * 1000 + clock.wall() - clock.now()
     const leftMs = left?.atMs ?? (Number.isFinite(endedMs) ? endedMs : clock.wall())
-    return { client, username, account, remote: '', willRemote: left?.remote, leftMs }
+    return { facts: left?.facts, client, username, account, remote: '', willRemote: left?.remote, leftMs }
   }
 
   #refuse({ clientId: client, username, tenant }: Session, message: Message, why: MqttError): void {

@@ -1,3 +1,4 @@
+import type { WillPacket } from '../../mqtt/packets.ts'
 import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -5,6 +6,7 @@ import type { FeedProgress } from '../../sessions/stored-feeds.ts'
 import type { SessionHead } from '../../store/port.ts'
 import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { readPublisherFacts, writePublisherFacts } from '../../store/records/origin.ts'
 import { longQueueBytes } from './disk-space.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { encodeRuns } from './serial-set.ts'
@@ -79,7 +81,8 @@ export function writeSessionSnapshot(
   writer.f64(session.endDueMs - nowMs)
   writer.f64(session.willDueMs - nowMs)
   writer.u8(will ? 1 : 0)
-  if (will) writeWill(writer, will, true)
+  // A node of 0.5.0 cannot skip the facts inside a will, so they are at the end of the frame.
+  if (will) writeWill(writer, will, will.left && { ...will.left, facts: undefined })
   // Acknowledged messages are in no queue any more, but the new owner may still receive another copy of them.
   writeLastReceived(writer, [...receivedUpTo])
   writeLastReceived(writer, [...directSince])
@@ -92,6 +95,19 @@ export function writeSessionSnapshot(
   writeRuns(writer, received)
   writer.u8(received.recordsDirect === true ? 1 : 0)
   writer.f64(nowMs - (session.offlineSinceMs ?? nowMs))
+  writeWillFacts(writer, will)
+}
+
+function writeWillFacts(writer: RecordWriter, will: WillPacket | undefined): void {
+  const facts = will?.left?.facts
+  writer.u8(facts ? 1 : 0)
+  if (facts) writePublisherFacts(writer, facts)
+}
+
+/** Returns the will with its facts, unless the frame is from a node of 0.5.0 and ends before them. */
+function readWillFacts(reader: RecordReader, will: WillPacket | undefined): WillPacket | undefined {
+  const facts = reader.left > 0 && reader.u8() === 1 ? readPublisherFacts(reader) : undefined
+  return facts && will?.left ? { ...will, left: { ...will.left, facts } } : will
 }
 
 function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
@@ -204,5 +220,6 @@ export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
     ...readRuns(reader),
     recordsDirect: reader.u8() === 1,
     offlineMs: reader.left > 0 ? reader.f64() : 0,
+    will: readWillFacts(reader, head.will),
   })
 }

@@ -9,7 +9,10 @@ import { type Peer, clientInfo, type PeerSession } from '../../connections/peer.
 import type { Permitted } from '../../sessions/rights.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type PublisherParts = Pick<BrokerServices, 'sessions' | 'permissions' | 'identities' | 'pastBans'>
+export type PublisherParts = Pick<
+  BrokerServices,
+  'sessions' | 'permissions' | 'identities' | 'pastBans' | 'publisherOrigins'
+>
 
 /** The client that a message is published for. */
 export interface MessagePublisher {
@@ -57,6 +60,7 @@ export class Publishers {
     const holder = this.#parts.identities.holderOf(client)
     const { clientId, authName, account } = session
     return {
+      facts: this.#parts.publisherOrigins.factsToStore(clientId, client),
       client: clientId,
       username,
       account,

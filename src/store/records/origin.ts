@@ -1,5 +1,11 @@
-import { type FirstArrival, noOrigin, type Origin } from '../../message/origin.ts'
-import { RecordReader, RecordWriter } from './codec.ts'
+import {
+  type FirstArrival,
+  noOrigin,
+  type Origin,
+  type PublisherFacts,
+  publisherFactsIn,
+} from '../../message/origin.ts'
+import { CorruptRecordError, RecordReader, RecordWriter } from './codec.ts'
 
 // The encoding of an `Origin`, on disk and between nodes:
 //
@@ -45,6 +51,20 @@ export function readOrigin(reader: RecordReader, readOlder: (text: string, reade
   if (!isOrigin(buffer, start, end)) return readOlder(buffer.toString('utf8', start, end), reader)
   if (!isLast(buffer, start, end)) decode(buffer, start, end)
   return lastOrigin
+}
+
+/** Writes the facts as an origin, so that they have the same tags. */
+export function writePublisherFacts(writer: RecordWriter, facts: PublisherFacts): void {
+  writeOrigin(writer, { ...noOrigin, ...facts })
+}
+
+/** @throws CorruptRecordError */
+export function readPublisherFacts(reader: RecordReader): PublisherFacts {
+  return publisherFactsIn(readOrigin(reader, refuseText))
+}
+
+function refuseText(): never {
+  throw new CorruptRecordError('the facts about a publisher are not an origin')
 }
 
 /** Whether the content of a block is an origin, and not a text. */

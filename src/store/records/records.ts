@@ -1,8 +1,9 @@
 import type { Message } from '../../message/message.ts'
-import type { WillPacket } from '../../mqtt/packets.ts'
+import type { WillPacket, WillSource } from '../../mqtt/packets.ts'
 import type { QoS } from '../../message/topic.ts'
 import { Entry, type SessionHead } from '../port.ts'
 import type { RecordReader, RecordWriter } from './codec.ts'
+import { readPublisherFacts, writePublisherFacts } from './origin.ts'
 
 // The format of the log's records, except for messages (`message.ts`). Times are those of the store (`store-time.ts`).
 // `offsetMs` is their difference to the monotonic clock.
@@ -48,7 +49,7 @@ export interface HeadRecord extends Omit<SessionHead, 'endDueMs' | 'willDueMs' |
 }
 
 const Has = { username: 1, will: 2, online: 4, sentTo: 8, authName: 16, account: 32, offlineSince: 64 } as const
-const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16, left: 32 } as const
+const WillHas = { qos: 3, retain: 4, properties: 8, expiry: 16, left: 32, facts: 64 } as const
 
 export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: number): void {
   const { username, will, authName, account, offlineSinceMs } = head
@@ -65,7 +66,7 @@ export function writeHead(writer: RecordWriter, head: SessionHead, offsetMs: num
   writer.f64(head.endDueMs + offsetMs)
   writer.f64(head.willDueMs + offsetMs)
   if (username !== undefined) writer.text(username)
-  if (will) writeWill(writer, will, true)
+  if (will) writeWill(writer, will, will.left)
   if (sentTo !== undefined) writer.varint(sentTo)
   if (authName !== undefined) writer.text(authName)
   if (account !== undefined) writer.text(account)
@@ -93,12 +94,12 @@ export function readHead(reader: RecordReader): HeadRecord {
   }
 }
 
-/** @param withLeft only for readers of store format 7 or wire version 3 */
-export function writeWill(writer: RecordWriter, will: WillPacket, withLeft = false): void {
+/** @param left is written in place of `will.left`. Store format 7 added it, and format 11 its facts. */
+export function writeWill(writer: RecordWriter, will: WillPacket, left: WillSource | undefined): void {
   const { payload, properties, expirySeconds } = will
-  const left = withLeft ? will.left : undefined
+  const source = (left ? WillHas.left : 0) | (left?.facts ? WillHas.facts : 0)
   const has = (will.retain ? WillHas.retain : 0) | (properties ? WillHas.properties : 0)
-  writer.u8(will.qos | has | (expirySeconds >= 0 ? WillHas.expiry : 0) | (left ? WillHas.left : 0))
+  writer.u8(will.qos | has | (expirySeconds >= 0 ? WillHas.expiry : 0) | source)
   writer.text(will.topic)
   writer.f64(will.delaySeconds)
   if (expirySeconds >= 0) writer.f64(expirySeconds)
@@ -107,6 +108,7 @@ export function writeWill(writer: RecordWriter, will: WillPacket, withLeft = fal
   if (!left) return
   writer.text(left.remote)
   writer.f64(left.atMs)
+  if (left.facts) writePublisherFacts(writer, left.facts)
 }
 
 export function readWill(reader: RecordReader): WillPacket {
@@ -119,7 +121,15 @@ export function readWill(reader: RecordReader): WillPacket {
     expirySeconds: has & WillHas.expiry ? reader.f64() : -1,
     properties: has & WillHas.properties ? ownBlock(reader) : undefined,
     payload: ownBlock(reader),
-    left: has & WillHas.left ? { remote: reader.text(), atMs: reader.f64() } : undefined,
+    left: has & WillHas.left ? readWillSource(reader, has) : undefined,
+  }
+}
+
+function readWillSource(reader: RecordReader, has: number): WillSource {
+  return {
+    remote: reader.text(),
+    atMs: reader.f64(),
+    facts: has & WillHas.facts ? readPublisherFacts(reader) : undefined,
   }
 }
 
