@@ -94,7 +94,7 @@ async function makeServices(to: string): Promise<string> {
   let willChecks = 0
   const authorizePublish: Hooks['authorizePublish'] = (_, { will }) =>
     !will || ++willChecks === 1 || new Promise(() => {})
-  const { remote, connect } = await startSite(data, filters, { authorizePublish })
+  const { remote, connect } = await startSite(data, filters, { authorizePublish }, 'other')
   const will = { topic: 'state/a', payload: 'waits for a hook', qos: 1, retain: true }
   await (await connect('lost', { ...persistent, will })).drop()
   await eventually(() => willChecks).toBe(2)
@@ -120,6 +120,9 @@ async function expectServices(golden: string, isFormat7: boolean): Promise<strin
   const data = temporaryFolder()
   cpSync(golden, data, { recursive: true })
   const { site, remote, connect, answerTo } = await startSite(data, ['down/#'], {}, 'other')
+  // Only the store knows the user that the file has lost.
+  expect(site.node.broker.parts.accounts.generationOf('filed')).toBeUndefined()
+  await site.node.deleteMissingUsers(undefined, false)
   if (isFormat7) await eventually(() => site.node.broker.parts.accounts.generationOf('filed')).toBeDefined()
   if (isFormat7) await eventually(() => site.node.broker.parts.retained.get('state/a')?.payloadLength).toBe(16)
   expect([await answerTo('deleted', 'a'), await answerTo('banned', 'a'), await answerTo('ann', 'loop')]).toEqual([
