@@ -23,6 +23,8 @@ export interface Protocol {
   readonly load?: () => Promise<CreateServer>
 }
 
+const loadKafka = lazyModule(() => import('../kafka/server.ts'))
+
 /** The protocols of clients by name. A further protocol needs a row here, and its server in a folder of its own. */
 export const protocols: Readonly<Record<string, Protocol>> = {
   // MQTT has no loader, because each broker has its server.
@@ -44,10 +46,10 @@ export const protocols: Readonly<Record<string, Protocol>> = {
     keys: ['advertise', 'autoCreateTopics'],
     // Only its own node serves a partition to Kafka clients.
     isOnAllNodes: true,
-    load: lazyModule(async () => {
-      const { KafkaServer } = await import('../kafka/server.ts')
+    async load() {
+      const { KafkaServer } = await loadKafka()
       return (broker: Broker) => new KafkaServer(broker)
-    }),
+    },
   },
 }
 
