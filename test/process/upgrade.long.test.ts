@@ -119,8 +119,10 @@ test.skipIf(!hasReleases)('a node of 0.4.0 is refused, and joins with its data a
   await publishing
 
   await upgrade(a)
-  for (const { program } of [a, b])
-    await expect.poll(() => program.out.text + program.err.text, patient).toContain(releaseRefusal('b'))
+  const logOf = ({ program }: Node): string => program.out.text + program.err.text
+  await expect.poll(() => logOf(a), patient).toContain(releaseRefusal('b'))
+  // The old node refuses the link by itself, in its own words.
+  await expect.poll(() => logOf(b), patient).toContain('and b speaks versions 2 to 3')
   expect((await a.status()).nodes.filter(({ version }) => version > 0)).toMatchObject([{ node: 'a' }])
 
   await upgrade(b)
