@@ -1,5 +1,7 @@
 import { type Channel, ChannelKind, type OpenChannel } from '../cluster-port/channel.ts'
+import { writing } from '../cluster-port/wire/fields.ts'
 import type { RecordReader } from '../store/records/codec.ts'
+import { settingsFrames } from './frames.ts'
 
 /** One setting of a node, in a form that can be compared. */
 export interface ComparedSetting {
@@ -31,14 +33,7 @@ export interface SettingsDifference {
   readonly settings: readonly (ComparedSetting & { readonly isOwn: boolean })[]
 }
 
-/** Raise it when a release computes other keys or digests for the same configuration: different versions are not compared. */
-const digestVersion = 1
-
-/**
- * Each node sends its settings to all others, on a new link and after a change.
- *
- *   frame   version u8 · count varint · ( section · key · digest · effect u8 )…
- */
+/** Each node sends its settings to all others, on a new link and after a change. */
 export class SettingsExchange {
   readonly #channel: Channel
   readonly #linked = new Set<string>()
@@ -76,26 +71,14 @@ export class SettingsExchange {
   }
 
   #send(node: string): void {
-    const own = this.#own
-    if (own === undefined) return
-    this.#channel.send(node, (writer) => {
-      writer.u8(digestVersion)
-      writer.list(own, ({ section, key, digest, effect }) => {
-        for (const text of [section, key, digest]) writer.text(text)
-        writer.u8(effect)
-      })
-    })
+    const settings = this.#own
+    if (settings !== undefined) this.#channel.send(node, writing(settingsFrames, { type: 'settings', settings }))
   }
 
   #receive(node: string, reader: RecordReader): void {
-    if (reader.u8() !== digestVersion) return
-    const read = (): ComparedSetting => ({
-      section: reader.text(),
-      key: reader.text(),
-      digest: reader.text(),
-      effect: reader.u8() as SettingEffect,
-    })
-    this.#others.set(node, reader.list(read))
+    const frame = settingsFrames.read(reader)
+    if (frame === undefined) return
+    this.#others.set(node, frame.settings)
     this.#compare(node)
   }
 

@@ -2,7 +2,8 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { localCalls } from '../../src/admin/http/requests.ts'
 import { adminMethods } from '../../src/admin/methods.ts'
 import { api } from '../../src/api/index.ts'
-import { readSessionSnapshot, writeSessionSnapshot } from '../../src/cluster/handover/snapshot-frame.ts'
+import { snapshotFrameOf } from '../../src/cluster/handover/frames.ts'
+import { snapshotOf } from '../../src/cluster/handover/snapshot-frame.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { PublisherOrigins } from '../../src/connections/publisher-origins.ts'
 import { publisherVariables } from '../../src/expressions/cel/variables.ts'
@@ -11,7 +12,6 @@ import { loadOutputs } from '../../src/outputs/definition.ts'
 import { messageJson } from '../../src/outputs/message-json.ts'
 import { Outputs } from '../../src/outputs/outputs.ts'
 import { RecordReader, RecordWriter } from '../../src/store/records/codec.ts'
-import { writePublisherFacts } from '../../src/store/records/origin.ts'
 import type { SessionOptions, TestClient } from '../cluster/support/client.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
@@ -150,18 +150,18 @@ test.each(afterCrash)('%s without a record, as from 0.5.0, has its client id and
   expect(await factsAtOutput(publish)).toEqual([{ ...noPublisher, client: first.client, user: first.user }])
 })
 
-test('the snapshot of a session has the facts of its will only in trailing fields', () => {
+test('the snapshot of a session has the facts of its will, except for a node of 0.5.0', () => {
   const cluster = new TestCluster(['a'])
   connect(cluster, first, will)
   const session = cluster.machine('a').broker.sessions.get(first.client)!
-  const [frame, facts] = [new RecordWriter(), new RecordWriter()]
-  writeSessionSnapshot(frame, session, [], [], { ranges: [], runs: [] }, 0)
-  writePublisherFacts(facts, first)
-  const leftIn = (end: number) => readSessionSnapshot(new RecordReader().over(frame.buffer, 0, end)).will?.left
-  expect(leftIn(frame.at)).toEqual({ ...session.will!.left, facts: first })
-  // A node of 0.5.0 neither writes nor reads the offline time, the flag for the facts, and the facts.
-  const trailingBytes = 8 + 1 + facts.at
-  expect(leftIn(frame.at - trailingBytes)).toEqual({ ...session.will!.left, facts: undefined })
+  const snapshot = snapshotOf(session, [], [], { ranges: [], runs: [] }, 0)
+  const leftIn = (wireVersion: number) => {
+    const [frame, writer] = [snapshotFrameOf(wireVersion), new RecordWriter()]
+    frame.body.write(writer, { id: 1, snapshot })
+    return frame.read(new RecordReader().over(writer.buffer, 0, writer.at)).snapshot.will?.left
+  }
+  expect(leftIn(5)).toEqual({ ...session.will!.left, facts: first })
+  expect(leftIn(4)).toEqual({ ...session.will!.left, facts: undefined })
 })
 
 test('samples from the buffer of an output, and previews, have the facts', async () => {

@@ -78,6 +78,77 @@ export function trailing<Value, Absent = Value>(field: Codec<Value>, absent: Abs
   }
 }
 
+/** Four bytes with a sign, such as a hash. */
+export const i32: Codec<number> = { write: (writer, value) => writer.u32(value), read: (reader) => reader.u32() | 0 }
+
+/** Up to eight flags in one byte, from the lowest bit on. */
+export function bits<const Name extends string>(names: readonly Name[]): Codec<Readonly<Record<Name, boolean>>> {
+  return {
+    write: (writer, flags) => writer.u8(names.reduce((byte, name, at) => byte | (Number(flags[name]) << at), 0)),
+    read(reader) {
+      const byte = reader.u8()
+      return Object.fromEntries(names.map((name, at) => [name, (byte & (1 << at)) !== 0])) as Record<Name, boolean>
+    },
+  }
+}
+
+/** Like `struct`, for values that are kept as an array. */
+export function row<Values extends readonly unknown[]>(
+  ...fields: { [At in keyof Values]: Codec<Values[At]> }
+): Codec<Readonly<Values>> {
+  return {
+    write: (writer, values) => fields.forEach((field, at) => field.write(writer, values[at])),
+    read: (reader) => fields.map((field) => field.read(reader)) as readonly unknown[] as Values,
+  }
+}
+
+/** A flag, and the value if there is one. */
+export function flagged<Value>(field: Codec<Value>): Codec<Value | undefined> {
+  return {
+    write(writer, value) {
+      flag.write(writer, value !== undefined)
+      if (value !== undefined) field.write(writer, value)
+    },
+    read: (reader) => (flag.read(reader) ? field.read(reader) : undefined),
+  }
+}
+
+/** Items up to the end of the frame, so no field can follow them. */
+export function remaining<Item>(item: Codec<Item>): Codec<readonly Item[]> {
+  return {
+    write: (writer, items) => items.forEach((value) => item.write(writer, value)),
+    read(reader) {
+      const items: Item[] = []
+      while (reader.left > 0) items.push(item.read(reader))
+      return items
+    },
+  }
+}
+
+/** A value that has another form on the wire. */
+export function converted<Wire, Value>(
+  field: Codec<Wire>,
+  toWire: (value: Value) => NoInfer<Wire>,
+  fromWire: (wire: Wire) => Value,
+): Codec<Value> {
+  return {
+    write: (writer, value) => field.write(writer, toWire(value)),
+    read: (reader) => fromWire(field.read(reader)),
+  }
+}
+
+/** @param check gets each value that was read, and throws if it is not allowed */
+export function checked<Value>(field: Codec<Value>, check: (value: Value) => void): Codec<Value> {
+  return {
+    write: (writer, value) => field.write(writer, value),
+    read(reader) {
+      const value = field.read(reader)
+      check(value)
+      return value
+    },
+  }
+}
+
 /** A text with JSON, which is checked when it is read. */
 export function json<Value>(shape: Shape<Value>): Codec<Value> {
   return {

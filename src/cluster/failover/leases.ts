@@ -6,6 +6,7 @@ import type { KnownNodes } from '../known-nodes.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { ClusterModule, NodeId, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
+import { leaseFrames } from './frames.ts'
 
 /** A node runs its outputs for this time without a majority. Its successor waits as long. */
 const majorityMs = 10_000
@@ -29,9 +30,9 @@ interface PeerLease {
   grantedMs: number
   /** When the peer last counted as alive. */
   aliveMs: number
-  /** When its process was seen to end. Undefined: it may run. */
+  /** When the process of the peer was seen to end. Undefined: it may run. */
   endedMs: number | undefined
-  /** When it was last known not to run. It may have started again since. */
+  /** When the peer was last known not to run, although it may have started again since. */
   absentMs: number
   /** Until this time, its last linked process acknowledges nothing that its copy lacks. */
   currentUntilMs: number
@@ -135,15 +136,17 @@ export class Leases implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
-    const { clock, membership } = this.#parts
+    const { clock, membership, peers, replica } = this.#parts
     if (type === FrameType.leaseGrant) {
+      const { requestedMs, currentForMs } = leaseFrames.grant.read(reader)
       const lease = this.#of(from)
-      lease.heldSinceMs = reader.f64()
-      if (reader.left > 0) lease.currentUntilMs = lease.heldSinceMs + reader.f64()
+      lease.heldSinceMs = requestedMs
+      if (currentForMs !== undefined) lease.currentUntilMs = requestedMs + currentForMs
       this.#count()
     } else if (type === FrameType.leaseRequest && !membership.isEvicted(from) && !this.isReplacing(from)) {
       this.#of(from).grantedMs = clock.now()
-      this.#send(from, FrameType.leaseGrant, reader.f64())
+      const { requestedMs } = leaseFrames.request.read(reader)
+      leaseFrames.grant.send(peers, from, { requestedMs, currentForMs: replica?.currentForMs ?? 0 })
     }
   }
 
@@ -167,7 +170,8 @@ export class Leases implements ClusterModule {
   #request(nowMs: number): void {
     this.#isNeeded = false
     this.#requestedMs = nowMs
-    for (const node of this.#parts.peers.linked()) this.#send(node, FrameType.leaseRequest, nowMs)
+    const { peers } = this.#parts
+    for (const node of peers.linked()) leaseFrames.request.send(peers, node, { requestedMs: nowMs })
   }
 
   #count(): void {
@@ -195,15 +199,6 @@ export class Leases implements ClusterModule {
       this.#leases.set(node, (lease = { ...times, absentMs: -Infinity, currentUntilMs: -Infinity }))
     }
     return lease
-  }
-
-  #send(to: NodeId, type: FrameType, requestedMs: number): void {
-    const { peers, replica } = this.#parts
-    const writer = peers.begin(to, type)
-    if (writer === undefined) return
-    writer.f64(requestedMs)
-    if (type === FrameType.leaseGrant) writer.f64(replica?.currentForMs ?? 0)
-    peers.end()
   }
 }
 

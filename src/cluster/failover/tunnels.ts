@@ -1,11 +1,13 @@
 import type { Bytes, Clock, Net, ByteStream, StreamEvents } from '../../host.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { writing } from '../../cluster-port/wire/fields.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
+import { tunnelFrames } from './frames.ts'
 
-// A frame: type u8 · it comes from the end that has opened the tunnel u8 · number varint · block (the node's name, or data)
-const Frame = { open: 1, data: 2, close: 3 } as const
+type TunnelFrameType = 'open' | 'data' | 'close'
+
 const noBytes = new Uint8Array(0)
 
 /**
@@ -46,35 +48,34 @@ export class Tunnels {
         const node = address === ownAddress ? this.#channel.self : members.find((one) => one.address === address)?.node
         if (node === undefined) return failed(new Error(`node ${this.#channel.self} has no link to ${address}`))
         const number = ++this.#number
-        this.#send(node, Frame.open, true, number, Buffer.from(standsFor))
+        this.#send(node, 'open', true, number, Buffer.from(standsFor))
         this.#addEnd(node, true, number, (stream) => opened(stream, node))
       },
     }
   }
 
   #frame(from: NodeId, reader: RecordReader): void {
-    const type = reader.u8()
-    const isOpener = reader.u8() === 0
-    const number = reader.varint()
-    const bytes = Buffer.from(reader.block())
-    const key = keyOf(from, isOpener, number)
-    if (type === Frame.data) this.#ends.get(key)?.events?.data(bytes)
-    else if (type === Frame.close) this.#closed(key)
-    else if (type === Frame.open)
-      this.#addEnd(from, false, number, (stream) => this.#cluster.links.accept(stream, bytes.toString()))
+    const frame = tunnelFrames.read(reader)
+    if (frame === undefined) return
+    const { type, isFromOpener, number } = frame
+    const bytes = Buffer.from(frame.bytes)
+    const key = keyOf(from, !isFromOpener, number)
+    if (type === 'data') this.#ends.get(key)?.events?.data(bytes)
+    else if (type === 'close') this.#closed(key)
+    else this.#addEnd(from, false, number, (stream) => this.#cluster.links.accept(stream, bytes.toString()))
   }
 
   #addEnd(node: NodeId, isOpener: boolean, number: number, connect: (stream: ByteStream) => StreamEvents): void {
     const key = keyOf(node, isOpener, number)
     const end = { node, events: undefined as StreamEvents | undefined }
     // In a later step, because a link may write while a frame of the outer link is being encoded.
-    const send = (type: number, bytes: Bytes, then: () => void): void =>
+    const send = (type: TunnelFrameType, bytes: Bytes, then: () => void): void =>
       this.#later(() => {
         if (this.#ends.get(key) === end) this.#send(node, type, isOpener, number, bytes)
         then()
       })
-    const close = (): void => send(Frame.close, noBytes, () => this.#ends.get(key) === end && this.#closed(key))
-    const write: ByteStream['write'] = (bytes, written) => send(Frame.data, bytes, written)
+    const close = (): void => send('close', noBytes, () => this.#ends.get(key) === end && this.#closed(key))
+    const write: ByteStream['write'] = (bytes, written) => send('data', bytes, written)
     this.#ends.set(key, end)
     // Links have their own flow control, and never pause.
     end.events = connect({ remote: `through node ${node}`, write, pause() {}, end: close, destroy: close })
@@ -94,13 +95,8 @@ export class Tunnels {
     end?.events?.closed()
   }
 
-  #send(node: NodeId, type: number, isOpener: boolean, number: number, bytes: Bytes): void {
-    const write = (writer: RecordWriter): void => {
-      writer.u8(type)
-      writer.u8(isOpener ? 1 : 0)
-      writer.varint(number)
-      writer.block(bytes, 0, bytes.length)
-    }
+  #send(node: NodeId, type: TunnelFrameType, isOpener: boolean, number: number, bytes: Bytes): void {
+    const write = writing(tunnelFrames, { type, isFromOpener: isOpener, number, bytes })
     if (node !== this.#channel.self) return void this.#channel.send(node, write)
     const writer = new RecordWriter(bytes.length + 32)
     write(writer)

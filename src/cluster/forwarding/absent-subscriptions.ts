@@ -1,15 +1,15 @@
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { type ValueOf, writing } from '../../cluster-port/wire/fields.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClusterNode } from '../cluster.ts'
 import { isSubscriptionKey, KeyKind } from '../gossip/keys.ts'
 import { compareReplicas, type TableVersion } from '../gossip/remote-tables.ts'
 import type { NodeId } from '../transport/peers.ts'
+import { absentSubscriptionFrames } from './frames.ts'
 
 type Parts = Pick<ClusterNode, 'channel' | 'gossip' | 'membership' | 'nodes' | 'persistedTables' | 'whenReady'>
 type Apply = (node: NodeId, key: string, value: number, before: number) => void
-
-const Frame = { versions: 0, subscription: 1, end: 2, member: 3 } as const
 
 /**
  * Passes unreachable nodes and their stored subscriptions to a node that has missed them. Gossip does that only after a while, and not at
@@ -32,13 +32,7 @@ export class AbsentSubscriptions {
     this.#apply = apply
     this.#channel = parts.channel(ChannelKind.absentSubscriptions, {
       linked: (node) => this.#ask(node),
-      frame: (from, reader) => {
-        const type = reader.u8()
-        if (type === Frame.versions) this.#answer(from, new Map(reader.list(() => readVersion(reader))))
-        else if (type === Frame.subscription) this.#learn(...readVersion(reader), reader.text(), reader.varint())
-        else if (type === Frame.member) this.#remember(...readVersion(reader), reader.text())
-        else if (type === Frame.end) this.#answered.add(from)
-      },
+      frame: (from, reader) => this.#frame(from, reader),
     })
   }
 
@@ -66,12 +60,23 @@ export class AbsentSubscriptions {
     this.#learned.delete(node)
   }
 
+  #frame(from: NodeId, reader: RecordReader): void {
+    const frame = absentSubscriptionFrames.read(reader)
+    if (frame?.type === 'versions')
+      this.#answer(from, new Map(frame.tables.map(({ node, version }) => [node, version])))
+    else if (frame?.type === 'subscription') this.#learn(frame.node, frame.version, frame.key, frame.value)
+    else if (frame?.type === 'member') this.#remember(frame.node, frame.version, frame.address)
+    else if (frame?.type === 'end') this.#answered.add(from)
+  }
+
+  #send(to: NodeId, frame: ValueOf<typeof absentSubscriptionFrames>): void {
+    this.#channel.send(to, writing(absentSubscriptionFrames, frame))
+  }
+
   #ask(other: NodeId): void {
     const { persistedTables } = this.#parts
-    this.#channel.send(other, (writer) => {
-      writer.u8(Frame.versions)
-      writer.list([...persistedTables.nodes()], (node) => writeVersion(writer, node, persistedTables.versionOf(node)))
-    })
+    const tables = Array.from(persistedTables.nodes(), (node) => ({ node, version: persistedTables.versionOf(node) }))
+    this.#send(other, { type: 'versions', tables })
   }
 
   #answer(other: NodeId, theirs: ReadonlyMap<NodeId, TableVersion>): void {
@@ -80,21 +85,12 @@ export class AbsentSubscriptions {
     for (const node of persistedTables.nodes()) {
       const version = persistedTables.versionOf(node)
       if (present.includes(node) || !isNewer(version, theirs.get(node))) continue
-      this.#channel.send(other, (writer) => {
-        writer.u8(Frame.member)
-        writeVersion(writer, node, version)
-        writer.text(this.#addresses.get(node) ?? '')
-      })
+      this.#send(other, { type: 'member', node, version, address: this.#addresses.get(node) ?? '' })
       for (const key of persistedTables.keysOf(node, ''))
         if (isSubscriptionKey(key) || key.startsWith(KeyKind.claim))
-          this.#channel.send(other, (writer) => {
-            writer.u8(Frame.subscription)
-            writeVersion(writer, node, version)
-            writer.text(key)
-            writer.varint(persistedTables.get(node, key))
-          })
+          this.#send(other, { type: 'subscription', node, version, key, value: persistedTables.get(node, key) })
     }
-    this.#channel.send(other, (writer) => writer.u8(Frame.end))
+    this.#send(other, { type: 'end' })
   }
 
   /** Until this node is ready, it may still hear that the other one is alive. */
@@ -118,14 +114,4 @@ export class AbsentSubscriptions {
 
 function isNewer({ incarnation, version }: TableVersion, other: TableVersion | undefined): boolean {
   return other === undefined || compareReplicas(incarnation, version, other) > 0
-}
-
-function writeVersion(writer: RecordWriter, node: NodeId, { incarnation, version }: TableVersion): void {
-  writer.text(node)
-  writer.varint(incarnation)
-  writer.varint(version)
-}
-
-function readVersion(reader: RecordReader): [NodeId, TableVersion] {
-  return [reader.text(), { incarnation: reader.varint(), version: reader.varint() }]
 }

@@ -1,5 +1,6 @@
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { FrameType, WireError } from '../transport/wire.ts'
+import { WireError } from '../transport/wire.ts'
+import { forwardingFrames } from './frames.ts'
 
 /**
  * @param hasPassed false: the link broke before
@@ -15,12 +16,10 @@ export type BarrierListener = (hasPassed: boolean, serial: number) => void
 export type BarrierExtent = 'sent' | 'withdrawn' | 'move'
 
 /**
- * The barriers that this node has started. The `NodeQueue` of the other node answers one when its earlier messages are durable here.
- *
- *   barrier         id (varint) · 0 for `withdrawn`, or else 1 (u8) · 1 for `move`, or else nothing (u8)
- *   barrierPassed   id (varint) · serial (varint)
+ * The barriers that this node has requested from others. The `NodeQueue` of the other node answers one when its earlier messages are
+ * durable here.
  */
-export class OpenBarriers {
+export class BarrierRequests {
   readonly #peers: Peers
   readonly #open = new Map<number, { readonly node: NodeId; readonly then: BarrierListener }>()
   #nextId = 1
@@ -30,14 +29,10 @@ export class OpenBarriers {
   }
 
   start(node: NodeId, extent: BarrierExtent, then: BarrierListener): void {
-    const writer = this.#peers.begin(node, FrameType.barrier)
-    if (writer === undefined) return then(false, 0)
     const id = this.#nextId++
     this.#open.set(id, { node, then })
-    writer.varint(id)
-    writer.u8(extent === 'withdrawn' ? 0 : 1)
-    if (extent === 'move') writer.u8(1)
-    this.#peers.end()
+    const barrier = { id, isOfSent: extent !== 'withdrawn', isMove: extent === 'move' || undefined }
+    if (!forwardingFrames.barrier.send(this.#peers, node, barrier)) this.take(node, id)(false, 0)
   }
 
   /** Removes a barrier that a node has answered. @throws WireError */

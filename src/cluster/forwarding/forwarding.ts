@@ -21,12 +21,13 @@ import { isOfNode, type NodeDelivery, type RemoteSubscriptions } from './subscri
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { keepForOthers } from './eviction.ts'
+import { forwardingFrames } from './frames.ts'
 import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
 import { pickMember } from './pick-member.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { UnservedMessages } from './unserved.ts'
 import { FrameType } from '../transport/wire.ts'
-import { type BarrierExtent, type BarrierListener, OpenBarriers } from './barriers.ts'
+import { type BarrierExtent, type BarrierListener, BarrierRequests } from './barriers.ts'
 import { delayMs, DelayedUnsubscribes } from './delayed-unsubscribes.ts'
 
 export interface ForwardingParts extends Pick<NodeQueueContext, 'barrierLsn' | 'exportedAt'> {
@@ -85,7 +86,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
   /** The shared subscriptions of the current message, by the node that was selected for them. */
   readonly #groupsByNode = new Map<NodeQueue, SelectedGroups>()
-  readonly #barriers: OpenBarriers
+  readonly #barriers: BarrierRequests
   #serial: number
   #expireAtMs = 0
   readonly #stopTicking: () => void
@@ -114,7 +115,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       lost: () => void this.unserved++,
     })
     this.#parts = parts
-    this.#barriers = new OpenBarriers(parts.peers)
+    this.#barriers = new BarrierRequests(parts.peers)
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
     // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
     this.#serial = incarnation * 1024
@@ -482,28 +483,28 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   frame(from: NodeId, type: number, reader: RecordReader): void {
     switch (type) {
       case FrameType.streams:
-        return this.#receiverOf(from).streams(reader)
+        return this.#receiverOf(from).streams(forwardingFrames.streams.read(reader))
       case FrameType.publish:
         return this.#receiverOf(from).publish(reader)
       case FrameType.acknowledged:
         return this.queueTo(from).acknowledged(reader.varint(), reader.varint())
       case FrameType.unserved:
-        return this.#onUnserved(from, reader.varint(), reader.varint(), reader.text())
+        return this.#onUnserved(from, reader)
       case FrameType.fullSubscriptions:
-        return this.subscriptions.full.read(this.queueTo(from), reader)
+        return this.subscriptions.full.update(this.queueTo(from), forwardingFrames.fullSubscriptions.read(reader))
       case FrameType.stalled:
-        return this.queueTo(from).setStalled(reader.u8() === 1)
+        return this.queueTo(from).setStalled(forwardingFrames.stalled.read(reader))
       case FrameType.barrier: {
-        const id = reader.varint()
-        const isOfSent = reader.u8() === 1
-        return isOfSent ? this.queueTo(from).barrier(id, reader.left > 0) : this.#delayedUnsubscribes.barrier(from, id)
+        const { id, isOfSent, isMove } = forwardingFrames.barrier.read(reader)
+        return isOfSent ? this.queueTo(from).barrier(id, isMove === true) : this.#delayedUnsubscribes.barrier(from, id)
       }
       case FrameType.barrierPassed:
-        return this.#onBarrierPassed(from, reader.varint(), reader.varint())
+        return this.#onBarrierPassed(from, reader)
     }
   }
 
-  #onBarrierPassed(from: NodeId, id: number, serial: number): void {
+  #onBarrierPassed(from: NodeId, reader: RecordReader): void {
+    const { id, serial } = forwardingFrames.barrierPassed.read(reader)
     const then = this.#barriers.take(from, id)
     this.#receiverOf(from).receivedUpTo(serial)
     then(true, serial)
@@ -516,7 +517,8 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** A node had no member left for a shared subscription. */
-  #onUnserved(node: NodeId, index: number, seq: number, name: string): void {
+  #onUnserved(node: NodeId, reader: RecordReader): void {
+    const { index, seq, group: name } = forwardingFrames.unserved.read(reader)
     const queue = this.queueTo(node)
     const stream = queue.streamAt(index)
     // The node repeats this frame after a new link.

@@ -7,23 +7,18 @@ import { SubscriptionTree } from '../../routing/tree.ts'
 import type { BrokerSide } from '../../cluster-port/cluster-port.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { RecordReader } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
+import { forwardingFrames } from './frames.ts'
 import { DurabilityCode } from './publish-frame.ts'
-import { FrameType } from '../transport/wire.ts'
 
 // With `overflow: reject`, a node tells the others which of its subscriptions have a full queue, so that they refuse the publishers.
 // Messages that they have accepted before are queued above the limit. With the other policies, it tells them only of shared
 // subscriptions whose members are offline and full, so that they prefer another node. With each policy, it tells them of shared
 // subscriptions that have no connected member, so that they prefer a node that has one.
-//
-//   a `fullSubscriptions` frame:   filter text · `Rejects` u8 · filter text · …      0: it has space again
-//
-// A link begins with all of them.
 
 /** Which messages the queue of a subscription rejects. */
 export const Rejects = {
-  /** It rejects messages of the class `memory`. */
+  /** The queue rejects messages of the class `memory`. */
   memory: 1,
   stored: 2,
   /** The session is persistent, so it is still full while its node is unreachable. */
@@ -184,13 +179,7 @@ export class LocalFullSubscriptions {
 
   #send(node: NodeId, changes: readonly (readonly [filter: string, rejects: number])[]): void {
     for (let at = 0; at < changes.length; at += filtersPerFrame) {
-      const writer = this.#peers.begin(node, FrameType.fullSubscriptions)
-      if (writer === undefined) return
-      for (const [filter, rejects] of changes.slice(at, at + filtersPerFrame)) {
-        writer.text(filter)
-        writer.u8(rejects)
-      }
-      this.#peers.end()
+      if (!forwardingFrames.fullSubscriptions.send(this.#peers, node, changes.slice(at, at + filtersPerFrame))) return
     }
   }
 }
@@ -259,9 +248,9 @@ export class RemoteFullSubscriptions<P extends RemoteNode> {
     return { isFull: (node) => this.isFull(node, group, kind), isOffline: (node) => this.isOffline(node, group) }
   }
 
-  /** Reads a `fullSubscriptions` frame. @throws CorruptRecordError */
-  read(node: P, reader: RecordReader): void {
-    while (reader.left > 0) this.#set(node, reader.text(), reader.u8())
+  /** Applies a `fullSubscriptions` frame. */
+  update(node: P, changes: readonly (readonly [filter: string, rejects: number])[]): void {
+    for (const [filter, rejects] of changes) this.#set(node, filter, rejects)
   }
 
   /** For a new link, and for a node that was removed. */

@@ -8,6 +8,7 @@ import { type Lsn, type RecoveredSession, skipsWaiting, type Store, whyFull } fr
 import { nothingReserved, type ReservedAhead } from '../../store/reservations.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
+import { forwardingFrames } from './frames.ts'
 import { type HandoffLimits, HandoffShares } from './handoff-shares.ts'
 import { DurabilityCode, type StreamPosition, PublishWriter, type PublishRecipients } from './publish-frame.ts'
 import { OutgoingStream, type StreamLink, StreamDeliveryOptions } from './stream.ts'
@@ -292,17 +293,11 @@ export class NodeQueue implements StreamLink {
   }
 
   #announceStreams(): void {
-    const { peers } = this.#context
-    const writer = peers.begin(this.node, FrameType.streams)
-    if (writer === undefined) return
-    const streams = [...this.streams, ...this.#ending]
-    writer.varint(streams.length)
-    streams.forEach((stream, index) => {
-      stream.index = index
-      writer.varint(stream.id)
-      writer.varint(stream.resendFrom)
+    forwardingFrames.streams.sendIfLinked(this.#context.peers, this.node, () => {
+      const streams = [...this.streams, ...this.#ending]
+      for (const [index, stream] of streams.entries()) stream.index = index
+      return streams
     })
-    peers.end()
   }
 
   linkDown(): void {
@@ -328,11 +323,8 @@ export class NodeQueue implements StreamLink {
 
   #reportStall(): void {
     const { peers, store } = this.#context
-    const writer = this.linked ? peers.begin(this.node, FrameType.stalled) : undefined
-    if (writer === undefined) return
-    this.#reportedStall = cannotStore(store)
-    writer.u8(this.#reportedStall ? 1 : 0)
-    peers.end()
+    const isStalled = cannotStore(store)
+    if (this.linked && forwardingFrames.stalled.send(peers, this.node, isStalled)) this.#reportedStall = isStalled
   }
 
   tick(): void {
@@ -446,12 +438,7 @@ export class NodeQueue implements StreamLink {
   }
 
   #answer({ id, serial }: PendingBarrier): void {
-    const { peers } = this.#context
-    const writer = peers.begin(this.node, FrameType.barrierPassed)
-    if (writer === undefined) return
-    writer.varint(id)
-    writer.varint(serial)
-    peers.end()
+    forwardingFrames.barrierPassed.send(this.#context.peers, this.node, { id, serial })
   }
 
   #releasePublishers(): void {

@@ -5,6 +5,7 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import { type ClusterTables, rowKey } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { ForwardingParts } from './forwarding.ts'
+import { forwardingFrames, type StreamList } from './frames.ts'
 import { decodeDurability, movedSessions, PublishReader } from './publish-frame.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
@@ -176,12 +177,12 @@ export class ForwardReceiver {
     this.#listed = []
   }
 
-  /** The first frame of a link: all streams of the sender. Others have ended. @throws WireError */
-  streams(reader: RecordReader): void {
+  /** Takes the list of all streams of the sender. Others have ended. */
+  streams(streams: StreamList): void {
     this.#listed = []
-    for (let left = reader.varint(); left > 0; left--) {
-      const stream = this.stream(reader.varint())
-      stream.begin(reader.varint())
+    for (const { id, resendFrom } of streams) {
+      const stream = this.stream(id)
+      stream.begin(resendFrom)
       this.#listed.push(stream)
     }
     this.#endUnlisted()
@@ -270,18 +271,9 @@ export class ForwardReceiver {
     for (const seq of stream.unanswered) {
       if (seq > stream.durable) return
       stream.unanswered.delete(seq)
-      for (const group of stream.unservedGroups(seq)) this.#sendUnserved(index, seq, group)
+      for (const group of stream.unservedGroups(seq))
+        forwardingFrames.unserved.send(this.#context.peers, this.node, { index, seq, group })
     }
-  }
-
-  #sendUnserved(index: number, seq: number, group: string): void {
-    const { peers } = this.#context
-    const writer = peers.begin(this.node, FrameType.unserved)
-    if (writer === undefined) return
-    writer.varint(index)
-    writer.varint(seq)
-    writer.text(group)
-    peers.end()
   }
 
   #acknowledgeSoon(): void {

@@ -1,25 +1,16 @@
 import type { Clock, Random } from '../../host.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { FrameType, WireError } from '../transport/wire.ts'
+import { digestOf, type DigestRange, gossipFrames, type TableDigest } from './frames.ts'
 import type { GossipReceiver } from './receiver.ts'
-import { compareReplicas, type RemoteTable, type RemoteTables, type TableVersion } from './remote-tables.ts'
-import { type TableDigest, readTableDigest, writeTableDigest } from './table-digest.ts'
+import {
+  compareReplicas,
+  type RemoteTable,
+  type RemoteTables,
+  type SetHash,
+  type TableVersion,
+} from './remote-tables.ts'
 import { Verifications, type TableComparison } from './verification.ts'
-
-/** Kinds of digest frames. */
-const Kind = {
-  /** The checksum over all tables. */
-  checksum: 0,
-  /** The digests of all tables, by hash, after a checksum that differed. The receiver answers with `newer`. */
-  all: 1,
-  /** Digests of tables of which the sender has a newer version. */
-  newer: 2,
-  /** Requests all digests to verify them. */
-  verify: 3,
-  /** The answer to `verify`. */
-  verified: 4,
-} as const
 
 const digestsPerFrame = 500
 
@@ -60,84 +51,56 @@ export class AntiEntropy {
   }
 
   frame(from: NodeId, reader: RecordReader): void {
-    const kind = reader.u8()
-    if (kind === Kind.checksum) this.#compareChecksum(from, reader)
-    else if (kind === Kind.all) this.#compareAll(from, reader)
-    else if (kind === Kind.newer)
-      for (let left = reader.varint(); left > 0; left--) this.#requestIfNewer(from, readTableDigest(reader))
-    else if (kind === Kind.verify) this.#sendAll(from, Kind.verified, reader.varint())
-    else if (kind === Kind.verified) this.#verified(from, reader)
+    const frame = gossipFrames.digest.read(reader)
+    if (frame?.type === 'checksum') this.#compareChecksum(from, frame)
+    else if (frame?.type === 'all') this.#compareAll(from, frame)
+    else if (frame?.type === 'newer') for (const digest of frame.digests) this.#requestIfNewer(from, digest)
+    else if (frame?.type === 'verify') this.#sendAll(from, 'verified', frame.round)
+    else if (frame?.type === 'verified') this.#verified(from, frame)
   }
 
   // ── sending ────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #sendChecksum(to: NodeId): void {
-    const writer = this.#begin(to, Kind.checksum)
-    if (writer === undefined) return
     const { low, high } = this.#replicas.checksum()
-    writer.u32(low)
-    writer.u32(high)
-    this.#peers.end()
+    gossipFrames.digest.send(this.#peers, to, { type: 'checksum', low, high })
   }
 
   #requestVerification(to: NodeId, round: number): void {
-    const writer = this.#begin(to, Kind.verify)
-    if (writer === undefined) return
-    writer.varint(round)
-    this.#peers.end()
+    gossipFrames.digest.send(this.#peers, to, { type: 'verify', round })
   }
 
-  #begin(to: NodeId, kind: number): RecordWriter | undefined {
-    const writer = this.#peers.begin(to, FrameType.tableDigest)
-    writer?.u8(kind)
-    return writer
-  }
-
-  /** Sends all digests. Each frame covers the hashes in (after, until]. @param round of the verification; else 0 */
-  #sendAll(to: NodeId, kind: number, round: number): void {
+  /** Sends all digests, in several frames if there are many. */
+  #sendAll(to: NodeId, type: 'all' | 'verified', round: number): void {
     const replicas = this.#replicas.sorted.filter(isKnown)
     let after = 0
     let from = 0
     do {
-      const part = replicas.slice(from, from + digestsPerFrame)
+      const digests = replicas.slice(from, from + digestsPerFrame).map(digestOf)
       from += digestsPerFrame
-      const writer = this.#begin(to, kind)
-      if (writer === undefined) return
-      const until = from < replicas.length ? part.at(-1)!.nodeHash : Number.MAX_SAFE_INTEGER
-      writer.varint(round)
-      writer.varint(after)
-      writer.varint(until)
-      this.#endWithDigests(writer, part)
+      const until = from < replicas.length ? digests.at(-1)!.nodeHash : Number.MAX_SAFE_INTEGER
+      if (!gossipFrames.digest.send(this.#peers, to, { type, round, after, until, digests })) return
       after = until
     } while (from < replicas.length)
   }
 
   #sendNewer(to: NodeId, replicas: readonly RemoteTable[]): void {
     for (let from = 0; from < replicas.length; from += digestsPerFrame) {
-      const writer = this.#begin(to, Kind.newer)
-      if (writer === undefined) return
-      this.#endWithDigests(writer, replicas.slice(from, from + digestsPerFrame))
+      const digests = replicas.slice(from, from + digestsPerFrame).map(digestOf)
+      if (!gossipFrames.digest.send(this.#peers, to, { type: 'newer', digests })) return
     }
-  }
-
-  #endWithDigests(writer: RecordWriter, replicas: readonly RemoteTable[]): void {
-    writer.list(replicas, (replica) => writeTableDigest(writer, replica))
-    this.#peers.end()
   }
 
   // ── comparing ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #compareChecksum(from: NodeId, reader: RecordReader): void {
-    const low = reader.u32() | 0
-    const high = reader.u32() | 0
+  #compareChecksum(from: NodeId, { low, high }: SetHash): void {
     const own = this.#replicas.checksum()
-    if (own.low !== low || own.high !== high) this.#sendAll(from, Kind.all, 0)
+    if (own.low !== low || own.high !== high) this.#sendAll(from, 'all', 0)
   }
 
-  #compareAll(from: NodeId, reader: RecordReader): void {
+  #compareAll(from: NodeId, range: DigestRange): void {
     const newer: RemoteTable[] = []
-    reader.varint()
-    this.#forEachPair(reader, (replica, digest) => {
+    this.#forEachPair(range, (replica, digest) => {
       if (digest === undefined) {
         if (replica!.version > 0) newer.push(replica!)
       } else if (replica === undefined || !isKnown(replica)) this.#requestIfNewer(from, digest)
@@ -147,10 +110,10 @@ export class AntiEntropy {
     if (newer.length > 0) this.#sendNewer(from, newer)
   }
 
-  #verified(from: NodeId, reader: RecordReader): void {
-    const round = reader.varint()
+  #verified(from: NodeId, range: DigestRange): void {
+    const { round } = range
     const comparison = this.#verifications.comparison(from, round)
-    const isLast = this.#forEachPair(reader, (replica, digest) => {
+    const isLast = this.#forEachPair(range, (replica, digest) => {
       if (comparison !== undefined) addResult(comparison, replica, digest)
     })
     if (isLast) this.#verifications.answered(from, round)
@@ -158,21 +121,14 @@ export class AntiEntropy {
 
   /** Joins the digests of a frame with our replicas in its range. Returns whether the frame is the last one. */
   #forEachPair(
-    reader: RecordReader,
+    { after, until, digests }: DigestRange,
     handle: (replica: RemoteTable | undefined, digest: TableDigest | undefined) => void,
   ): boolean {
-    const after = reader.varint()
-    const until = reader.varint()
-    const count = reader.varint()
     const replicas = this.#replicas.sorted.filter(
       (replica) => isKnown(replica) && (replica.nodeHash > after || after === 0) && replica.nodeHash <= until,
     )
     let at = 0
-    let last = -1
-    for (let left = count; left > 0; left--) {
-      const digest = readTableDigest(reader)
-      if (digest.nodeHash <= last) throw new WireError('digests are out of order')
-      last = digest.nodeHash
+    for (const digest of digests) {
       while (at < replicas.length && replicas[at]!.nodeHash < digest.nodeHash) handle(replicas[at++], undefined)
       const isPair = replicas[at]?.nodeHash === digest.nodeHash
       handle(isPair ? replicas[at++] : undefined, digest)

@@ -4,11 +4,11 @@ import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { AntiEntropy } from './anti-entropy.ts'
 import { Confirmations } from './confirmations.ts'
+import { gossipFrames } from './frames.ts'
 import { KeyedHash } from '../../util/keyed-hash.ts'
 import { type GossipCounts, type GossipListener, GossipReceiver } from './receiver.ts'
 import { compareReplicas, RemoteTables, RemoteTable, type ReplicaView, type TableVersion } from './remote-tables.ts'
-import { GossipSender, readTableRequest, type GossipSenderSettings } from './sender.ts'
-import { readIncarnation } from './table-digest.ts'
+import { GossipSender, type GossipSenderSettings } from './sender.ts'
 import { RecentChanges, ReplicatedTable } from './table.ts'
 import { TimeSlice } from '../../util/time-slice.ts'
 import type { TableComparison } from './verification.ts'
@@ -225,7 +225,7 @@ export class Gossip implements ClusterModule {
   }
 
   #requested(from: NodeId, reader: RecordReader): void {
-    const request = readTableRequest(reader)
+    const request = gossipFrames.request.read(reader)
     const { own } = this.#replicas
     const replica = this.#replicas.byHash(request.nodeHash)
     if (replica === undefined || replica.isEvicted) return
@@ -236,10 +236,8 @@ export class Gossip implements ClusterModule {
   }
 
   #confirmedBy(from: NodeId, reader: RecordReader): void {
-    const replica = this.#replicas.byHash(reader.varint())
-    const incarnation = readIncarnation(reader)
-    const version = reader.varint()
-    const frames = reader.varint()
+    const { nodeHash, incarnation, version, frames } = gossipFrames.confirmation.read(reader)
+    const replica = this.#replicas.byHash(nodeHash)
     if (replica === undefined) return
     this.#sender.confirm(from, replica, incarnation, version, frames)
     if (replica === this.#replicas.own) this.#confirmations.check()

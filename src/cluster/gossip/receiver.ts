@@ -1,9 +1,9 @@
 import { RecordReader } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { FrameType, WireError } from '../transport/wire.ts'
+import { FrameType } from '../transport/wire.ts'
+import { type ChangesHeader, checkEntries, digestOf, gossipFrames, type SnapshotHeader, tableEntry } from './frames.ts'
 import type { IncomingSnapshot, FrameConfirmation, RemoteTable, RemoteTables, SetHash } from './remote-tables.ts'
-import { SnapshotFlags, type GossipSender } from './sender.ts'
-import { readIncarnation, writeTableDigest } from './table-digest.ts'
+import type { GossipSender } from './sender.ts'
 import { positions } from './table.ts'
 import type { TimeSlice } from '../../util/time-slice.ts'
 
@@ -46,6 +46,8 @@ export class GossipCounts {
 const framesPerConfirmation = 16
 const requestIntervalMs = 1000
 const maxEvicted = 10_000
+/** In a confirmation, these values tell the sender to stop. */
+const stopSending = { incarnation: 0, version: 0 }
 
 /**
  * Applies the tables that other nodes send: their own, and those of third nodes.
@@ -74,15 +76,18 @@ export class GossipReceiver {
   /** Takes a frame with changes or a part of a snapshot. @throws WireError, CorruptRecordError */
   frame(from: NodeId, type: FrameType, reader: RecordReader): void {
     const start = reader.at
-    const { replica, incarnation } = this.#readHeader(type, reader)
+    const header = readHeader(type, reader)
+    checkEntries(reader, header)
+    const { node, incarnation } = header
+    const replica = this.#acceptedReplica(node, incarnation)
     const { own } = this.#parts.replicas
-    if (replica === undefined) return this.#reject(from, start, reader)
+    if (replica === undefined) return this.#reject(from, node)
     if (replica === own) {
       if (incarnation > own.incarnation) this.raiseIncarnation(incarnation)
       return
     }
     this.#parts.timeSlice.begin()
-    if (!isBusy(replica) && !this.#parts.timeSlice.isOver) return this.#apply(from, type, replica, incarnation, reader)
+    if (!isBusy(replica) && !this.#parts.timeSlice.isOver) return this.#apply(from, replica, header, reader)
     if (this.#pendingBytes > 0 && this.#pendingBytes + reader.end - start > this.#parts.maxPendingBytes) {
       this.counts.overruns++
       return this.#confirm(from, replica)
@@ -130,25 +135,17 @@ export class GossipReceiver {
   requestMissing(to: NodeId, replica: RemoteTable): void {
     const nowMs = this.#parts.now()
     if (replica.isEvicted || (replica.requestedFrom === to && nowMs - replica.requestedMs < requestIntervalMs)) return
-    const writer = this.#parts.peers.begin(to, FrameType.tableRequest)
-    if (writer === undefined) return
+    const { position = 0, version: changes = 0 } = replica.snapshot ?? {}
+    if (!gossipFrames.request.send(this.#parts.peers, to, { position, changes, ...digestOf(replica) })) return
     replica.requestedFrom = to
     replica.requestedMs = nowMs
     this.counts.requests++
-    writeTableDigest(writer, replica)
-    writer.varint(replica.snapshot?.position ?? 0)
-    writer.varint(replica.snapshot?.version ?? 0)
-    this.#parts.peers.end()
   }
 
   /** Requests a table of which nothing is known here. */
   requestAll(to: NodeId, nodeHash: number): void {
-    const writer = this.#parts.peers.begin(to, FrameType.tableRequest)
-    if (writer === undefined) return
-    writeTableDigest(writer, { nodeHash, incarnation: 0, version: 0, table: { low: 0, high: 0 } })
-    writer.varint(0)
-    writer.varint(0)
-    this.#parts.peers.end()
+    const request = { nodeHash, incarnation: 0, version: 0, low: 0, high: 0, position: 0, changes: 0 }
+    gossipFrames.request.send(this.#parts.peers, to, request)
   }
 
   /** False also if the snapshot has made no progress for some time. */
@@ -179,25 +176,15 @@ export class GossipReceiver {
     const { to, replica, frames } = confirmation
     if (replica.confirmation === confirmation) replica.confirmation = undefined
     const { snapshot, isEvicted } = replica
-    // The incarnation 0 tells the sender to stop.
     const stops = isEvicted || (snapshot !== undefined && snapshot.from !== to)
-    this.#writeConfirmation(to, replica.nodeHash, stops ? 0 : replica.incarnation, stops ? 0 : replica.version, frames)
+    const { incarnation, version } = stops ? stopSending : replica
+    gossipFrames.confirmation.send(this.#parts.peers, to, { nodeHash: replica.nodeHash, incarnation, version, frames })
   }
 
-  #writeConfirmation(to: NodeId, nodeHash: number, incarnation: number, version: number, frames: number): void {
-    const writer = this.#parts.peers.begin(to, FrameType.tableConfirmation)
-    if (writer === undefined) return
-    writer.varint(nodeHash)
-    writer.varint(incarnation)
-    writer.varint(version)
-    writer.varint(frames)
-    this.#parts.peers.end()
-  }
-
-  /** The table belongs to an evicted node or exceeds `maxOwners`: the sender shall stop. */
-  #reject(from: NodeId, start: number, reader: RecordReader): void {
-    reader.at = start
-    this.#writeConfirmation(from, this.#parts.replicas.hashOf(reader.text()), 0, 0, 1)
+  /** The table of `owner` belongs to an evicted node or exceeds `maxOwners`: the sender shall stop. */
+  #reject(from: NodeId, owner: NodeId): void {
+    const { peers, replicas } = this.#parts
+    gossipFrames.confirmation.send(peers, from, { nodeHash: replicas.hashOf(owner), ...stopSending, frames: 1 })
   }
 
   // ── evicted nodes and incarnations ─────────────────────────────────────────────────────────────────────────────
@@ -249,19 +236,13 @@ export class GossipReceiver {
 
   // ── applying frames ────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Checks the whole frame. The replica is undefined if the table must be rejected. */
-  #readHeader(type: FrameType, reader: RecordReader): { replica: RemoteTable | undefined; incarnation: number } {
-    const node = reader.text()
-    const incarnation = readIncarnation(reader)
-    if (node === '') throw new WireError('a table without an owner')
-    if (incarnation === 0) throw new WireError('a table without an incarnation')
-    checkBody(type, reader)
-    if (this.#evicted.size > 0 && this.isEvicted(this.#parts.replicas.hashOf(node), incarnation))
-      return { replica: undefined, incarnation }
+  /** Undefined if the table must be rejected. */
+  #acceptedReplica(node: NodeId, incarnation: number): RemoteTable | undefined {
+    if (this.#evicted.size > 0 && this.isEvicted(this.#parts.replicas.hashOf(node), incarnation)) return undefined
     let replica = this.#parts.replicas.get(node)
     if (replica === undefined && this.isFull) this.counts.rejectedOwners++
     else replica ??= this.#parts.replicas.getOrCreate(node)
-    return { replica: replica?.isEvicted ? undefined : replica, incarnation }
+    return replica?.isEvicted ? undefined : replica
   }
 
   /** Continues a sweep, or applies the next pending frame. */
@@ -272,19 +253,18 @@ export class GossipReceiver {
     if (frame === undefined) return
     this.#pendingBytes -= frame.bytes.length
     const reader = this.#reader.over(frame.bytes, 0, frame.bytes.length)
-    reader.text()
-    this.#apply(frame.from, frame.type, replica, reader.varint(), reader)
+    this.#apply(frame.from, replica, readHeader(frame.type, reader), reader)
   }
 
-  #apply(from: NodeId, type: FrameType, replica: RemoteTable, incarnation: number, reader: RecordReader): void {
-    if (type === FrameType.tableChanges) this.#applyChanges(from, replica, incarnation, reader)
-    else this.#applyChunk(from, replica, incarnation, reader)
+  /** @param reader stands at the first entry */
+  #apply(from: NodeId, replica: RemoteTable, header: ChangesHeader | SnapshotHeader, reader: RecordReader): void {
+    if ('since' in header) this.#applyChanges(from, replica, header, reader)
+    else this.#applyChunk(from, replica, header, reader)
     this.#confirm(from, replica)
   }
 
-  #applyChanges(from: NodeId, replica: RemoteTable, incarnation: number, reader: RecordReader): void {
-    const since = reader.varint()
-    const count = reader.varint()
+  #applyChanges(from: NodeId, replica: RemoteTable, header: ChangesHeader, reader: RecordReader): void {
+    const { incarnation, since, count } = header
     if (incarnation < replica.incarnation) return
     const { snapshot } = replica
     // If both tables were empty, all changes together are the whole table, and no snapshot is necessary.
@@ -295,7 +275,10 @@ export class GossipReceiver {
     else if (snapshot !== undefined) {
       if (from !== snapshot.from) return
       if (since !== snapshot.version) return this.requestMissing(from, replica)
-      for (let left = count; left > 0; left--) this.#set(replica, reader.text(), reader.varint())
+      for (let left = count; left > 0; left--) {
+        const { key, value } = tableEntry.read(reader)
+        this.#set(replica, key, value)
+      }
       snapshot.version += count
       return
     }
@@ -315,8 +298,7 @@ export class GossipReceiver {
   /** Applies those of `count` changes after `since` that are new here. */
   #applyNewer(replica: RemoteTable, since: number, count: number, reader: RecordReader): void {
     for (let version = since + 1; version <= since + count; version++) {
-      const key = reader.text()
-      const value = reader.varint()
+      const { key, value } = tableEntry.read(reader)
       if (version <= replica.version) continue
       this.#set(replica, key, value)
       replica.recentChanges.push(key, value)
@@ -325,16 +307,10 @@ export class GossipReceiver {
   }
 
   /** Applies a frame of a snapshot, which contains the positions from `start` to `end`. */
-  #applyChunk(from: NodeId, replica: RemoteTable, incarnation: number, reader: RecordReader): void {
-    const version = reader.varint()
-    const begins = (reader.u8() & SnapshotFlags.begins) !== 0
-    const size = reader.varint()
-    const start = reader.varint()
-    const end = reader.varint()
-    const hash = { low: reader.u32() | 0, high: reader.u32() | 0 }
-    const count = reader.varint()
+  #applyChunk(from: NodeId, replica: RemoteTable, header: SnapshotHeader, reader: RecordReader): void {
+    const { incarnation, version, flags, size, start, end, hash, count } = header
     if (incarnation < replica.incarnation) return
-    const snapshot = begins ? this.#beginSnapshot(from, replica, incarnation, version, start) : replica.snapshot
+    const snapshot = flags.begins ? this.#beginSnapshot(from, replica, incarnation, version, start) : replica.snapshot
     if (snapshot === undefined || snapshot.from !== from || incarnation !== replica.incarnation) return
     if (snapshot.position !== start || snapshot.version !== version) return this.requestMissing(from, replica)
     replica.requestedMs = this.#parts.now()
@@ -358,10 +334,10 @@ export class GossipReceiver {
   ): Set<string> | undefined {
     const next = receivedKeys && end > start ? new Set<string>() : undefined
     for (let left = count; left > 0; left--) {
-      const key = reader.text()
+      const { key, value } = tableEntry.read(reader)
       if (receivedKeys !== undefined)
         (next !== undefined && replica.table.position(key) >= end ? next : receivedKeys).add(key)
-      this.#set(replica, key, reader.varint())
+      this.#set(replica, key, value)
     }
     return next
   }
@@ -468,32 +444,6 @@ function* keysBetween(
   }
 }
 
-/** Checks what follows owner and incarnation, so that no part of a malformed frame is applied. */
-function checkBody(type: FrameType, reader: RecordReader): void {
-  const start = reader.at
-  const version = reader.varint()
-  if (type === FrameType.tableSnapshot) checkRange(reader)
-  const count = reader.varint()
-  if (type === FrameType.tableChanges && version + count > Number.MAX_SAFE_INTEGER)
-    throw new WireError('a version of more than 53 bits')
-  checkEntries(reader, count, type === FrameType.tableSnapshot ? 1 : 0)
-  reader.at = start
-}
-
-function checkRange(reader: RecordReader): void {
-  reader.u8()
-  reader.varint()
-  const from = reader.varint()
-  const to = reader.varint()
-  if (from > to || to > positions) throw new WireError('invalid positions in a snapshot')
-  reader.bytes(8)
-}
-
-function checkEntries(reader: RecordReader, count: number, minValue: number): void {
-  for (let left = count; left > 0; left--) {
-    const length = reader.varint()
-    if (length > reader.left) throw new WireError('a key is longer than its frame')
-    reader.at += length
-    if (reader.varint() < minValue) throw new WireError('an absent key in a snapshot')
-  }
+function readHeader(type: FrameType, reader: RecordReader): ChangesHeader | SnapshotHeader {
+  return (type === FrameType.tableChanges ? gossipFrames.changes : gossipFrames.snapshot).read(reader)
 }

@@ -1,27 +1,9 @@
-import { type RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { RecordWriter } from '../../store/records/codec.ts'
 import type { NodeId, Peers } from '../transport/peers.ts'
-import { FrameType } from '../transport/wire.ts'
+import { gossipFrames, tableEntry, type TableRequest } from './frames.ts'
 import type { RemoteTable, RemoteTables } from './remote-tables.ts'
-import { type TableDigest, readTableDigest } from './table-digest.ts'
 import { positions, type ReplicatedTable } from './table.ts'
 import type { TimeSlice } from '../../util/time-slice.ts'
-
-/** A node asks for the changes that follow the version that it has. */
-export interface TableRequest extends TableDigest {
-  /** For an interrupted snapshot: keys below this position are complete, with all changes up to `changes`. 0: there is none. */
-  readonly position: number
-  readonly changes: number
-}
-
-export function readTableRequest(reader: RecordReader): TableRequest {
-  return { ...readTableDigest(reader), position: reader.varint(), changes: reader.varint() }
-}
-
-/** Flags of a snapshot frame. */
-export const SnapshotFlags = {
-  /** The first frame: it replaces earlier snapshots of the sender. */
-  begins: 1,
-} as const
 
 /** How far a snapshot has been sent. */
 interface SnapshotCursor {
@@ -105,7 +87,7 @@ export class GossipSender {
     feed.unconfirmedFrames = Math.max(0, feed.unconfirmedFrames - frames)
     if (incarnation === replica.incarnation && incarnation === feed.incarnation) {
       feed.confirmedVersion = Math.max(feed.confirmedVersion, version)
-      // It may have received newer changes from another node.
+      // The node may have received newer changes from another node.
       if (feed.cursor !== undefined && version > feed.cursor.version) feed.cursor = undefined
       if (feed.cursor === undefined && version > feed.sentVersion) feed.sentVersion = Math.min(version, replica.version)
     }
@@ -245,14 +227,9 @@ export class GossipSender {
   #sendChanges(feed: ReplicaFeed): boolean {
     const { replica } = feed
     const until = this.#encodeChanges(replica, feed.sentVersion)
-    const writer = this.#peers.begin(feed.to, FrameType.tableChanges)
-    if (writer === undefined) return false
-    writer.text(replica.node)
-    writer.varint(replica.incarnation)
-    writer.varint(feed.sentVersion)
-    writer.varint(until - feed.sentVersion)
-    writer.bytes(this.#body.buffer, 0, this.#body.at)
-    this.#peers.end()
+    const since = feed.sentVersion
+    const header = { node: replica.node, incarnation: replica.incarnation, since, count: until - since }
+    if (!gossipFrames.changes.send(this.#peers, feed.to, header, this.#body.view())) return false
     feed.sentVersion = until
     feed.unconfirmedFrames++
     return true
@@ -268,8 +245,7 @@ export class GossipSender {
     let until = since
     while (until < version && body.at < this.#settings.frameBytes) {
       until++
-      body.text(recentChanges.key(until))
-      body.varint(recentChanges.value(until))
+      tableEntry.write(body, { key: recentChanges.key(until), value: recentChanges.value(until) })
     }
     this.#bodySince = isOwn ? since : -1
     this.#bodyUntil = until
@@ -287,28 +263,26 @@ export class GossipSender {
     const { replica } = feed
     const { table } = replica
     if (cursor.isUnsharded !== table.isUnsharded) {
-      // The table was sharded meanwhile. It was small, so the snapshot starts again.
+      // The table was sharded meanwhile. An unsharded table is small, so the snapshot starts again.
       feed.cursor = newCursor(replica, 0)
       return this.#sendChunk(feed, feed.cursor)
     }
-    const from = cursor.position
+    const start = cursor.position
     this.#body.clear()
     this.#bodySince = -1
     const count = feed.sentVersion === replica.version ? this.#encodeEntries(cursor, table) : 0
-    const writer = this.#peers.begin(feed.to, FrameType.tableSnapshot)
-    if (writer === undefined) return false
-    writer.text(replica.node)
-    writer.varint(replica.incarnation)
-    writer.varint(feed.sentVersion)
-    writer.u8(cursor.isFirst ? SnapshotFlags.begins : 0)
-    writer.varint(table.size)
-    writer.varint(from)
-    writer.varint(cursor.position)
-    writer.u32(table.low)
-    writer.u32(table.high)
-    writer.varint(count)
-    writer.bytes(this.#body.buffer, 0, this.#body.at)
-    this.#peers.end()
+    const header = {
+      node: replica.node,
+      incarnation: replica.incarnation,
+      version: feed.sentVersion,
+      flags: { begins: cursor.isFirst },
+      size: table.size,
+      start,
+      end: cursor.position,
+      hash: { low: table.low, high: table.high },
+      count,
+    }
+    if (!gossipFrames.snapshot.send(this.#peers, feed.to, header, this.#body.view())) return false
     cursor.isFirst = false
     feed.unconfirmedFrames++
     if (cursor.position === positions) feed.cursor = undefined
@@ -322,8 +296,7 @@ export class GossipSender {
     while (cursor.position < positions) {
       cursor.entries ??= table.shard(cursor.position)[Symbol.iterator]()
       for (let next = cursor.entries.next(); !next.done; next = cursor.entries.next()) {
-        body.text(next.value[0])
-        body.varint(next.value[1])
+        tableEntry.write(body, { key: next.value[0], value: next.value[1] })
         count++
         if (body.at >= this.#settings.frameBytes) return count
       }

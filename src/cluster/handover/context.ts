@@ -5,7 +5,6 @@ import { Reason } from '../../message/reason.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Sessions } from '../../sessions/sessions.ts'
-import type { RecordWriter } from '../../store/records/codec.ts'
 import type { KnownNodes } from '../known-nodes.ts'
 import { beats, claimedEpoch, relayKeyOf, type SessionClaim, type SessionClaims } from './claims.ts'
 import type { Epochs } from './epochs.ts'
@@ -13,7 +12,8 @@ import type { MissedMoves } from './missed-moves.ts'
 import { SessionRowTable } from './session-rows.ts'
 import type { ReceivedRow } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { FrameType } from '../transport/wire.ts'
+import type { LinkFrame } from '../transport/link-frame.ts'
+import { handoverFrames } from './frames.ts'
 import { DuplicateFilter } from './duplicate-filter.ts'
 import type { Gossip } from '../gossip/gossip.ts'
 import { backlogKey } from '../gossip/keys.ts'
@@ -156,18 +156,12 @@ export class HandoverContext {
   }
 
   /** False without a link. */
-  send(to: NodeId, type: FrameType, id: number, fields?: (writer: RecordWriter) => void): boolean {
-    const { peers } = this.parts
-    const writer = peers.begin(to, type)
-    if (writer === undefined) return false
-    writer.varint(id)
-    fields?.(writer)
-    peers.end()
-    return true
+  send<Body>(to: NodeId, frame: LinkFrame<Body>, body: NoInfer<Body>): boolean {
+    return frame.send(this.parts.peers, to, body)
   }
 
   refuse(to: NodeId, id: number, reason: number): void {
-    this.send(to, FrameType.refused, id, (writer) => writer.u8(reason))
+    this.send(to, handoverFrames.refused, { id, reason })
   }
 
   /**
@@ -176,7 +170,7 @@ export class HandoverContext {
    */
   sendCommitted(to: NodeId, id: number, confirmed: boolean): void {
     const isKnown = confirmed && this.unreachable().length === 0
-    this.send(to, FrameType.committed, id, (writer) => writer.u8(isKnown ? 1 : 0))
+    this.send(to, handoverFrames.committed, { id, isKnown })
   }
 
   /** The claims of other nodes for a client id, also those of sessions that have ended. */
@@ -254,7 +248,7 @@ export class HandoverContext {
 
   /**
    * True if the session gets the message directly from its publisher's node, or got it before it moved: a relayed copy is redundant.
-   * It holds only for a message that was meant for this session, because another one of its client had other subscriptions.
+   * The result holds only for a message that was meant for this session, because another one of its client had other subscriptions.
    */
   comesDirectly(session: Session, message: Message): boolean {
     const { firstNode = this.parts.peers.self, qos, serial } = message

@@ -3,6 +3,7 @@ import { packetIdCount } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
 import { Entry, type Lsn, type StoredCopy } from '../../store/port.ts'
 import { emptyMessage, EntryWriter, groupOf, noOptions } from './entry-frame.ts'
+import { handoverFrames } from './frames.ts'
 import { ExportStatus } from './states.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -164,14 +165,12 @@ export class ExportedSession {
   }
 
   #complete(): void {
-    const writer = this.#context.parts.peers.begin(this.to, FrameType.complete)
-    if (writer === undefined) return
-    this.state.advance('sentAll')
-    this.unreachable = [...new Set([...this.unreachable, ...this.#context.unreachable()])]
-    writer.varint(this.id)
-    writer.u8(this.unreachable.length > 0 ? 1 : 0)
-    writer.list(this.unreachable, (node) => writer.text(node))
-    this.#context.parts.peers.end()
+    const isSent = handoverFrames.complete.sendIfLinked(this.#context.parts.peers, this.to, () => {
+      this.state.advance('sentAll')
+      this.unreachable = [...new Set([...this.unreachable, ...this.#context.unreachable()])]
+      return { id: this.id, unreachable: this.unreachable }
+    })
+    if (!isSent) return
     this.completedTo = this.#next
     this.#completed(this)
   }

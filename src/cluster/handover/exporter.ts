@@ -1,16 +1,15 @@
 import { assert } from '../../message/reason.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
-import { writeHeldIds } from './held-packet-ids.ts'
+import { handoverFrames, snapshotFrameOf } from './frames.ts'
 import { resumedEpoch } from './epochs.ts'
 import { SessionRowTable, SessionRows } from './session-rows.ts'
-import { writeSessionSnapshot } from './snapshot-frame.ts'
+import { snapshotOf } from './snapshot-frame.ts'
 import { confirmTimeoutMs, type HandoverContext, HandoverRefusal, progressTimeoutMs, transferKey } from './context.ts'
 import { ExportedSession, type ExportProgress } from './exported-session.ts'
-import { isForeign, type RequiredOwner, writeOwner } from './owner-field.ts'
+import { isForeign, type RequiredOwner } from './owner-field.ts'
 import type { ExportRow } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { FrameType } from '../transport/wire.ts'
 
 interface PendingInvitation {
   readonly to: NodeId
@@ -140,7 +139,7 @@ export class SessionExporter {
   invite(session: Session, to: NodeId): boolean {
     if (this.#bySession.has(session) || this.#invitations.has(session) || this.#effects.isBusy(session)) return false
     const id = this.#context.nextId(to)
-    if (!this.#context.send(to, FrameType.invite, id, (writer) => writer.text(session.clientId))) return false
+    if (!this.#context.send(to, handoverFrames.invite, { id, clientId: session.clientId })) return false
     this.#invitations.set(session, { to, id, deadlineMs: this.#context.now + invitationMs })
     return true
   }
@@ -155,12 +154,9 @@ export class SessionExporter {
     // This node may have been replaced. Its queues then have messages that no copy has, which their publishers will send again.
     if (this.#context.parts.store.replica?.mayFailOver === true) return undefined
     const id = this.#context.nextId(to)
-    const isSent = this.#context.send(to, FrameType.offer, id, (writer) => {
-      writer.text(clientId)
-      writer.u8(isRelayed ? 1 : 0)
-      if (this.#context.parts.broker().requiresLogIn && session.username !== undefined)
-        writeOwner(writer, { user: session.username, account: session.account })
-    })
+    const hasOwner = this.#context.parts.broker().requiresLogIn && session.username !== undefined
+    const owner = hasOwner ? { user: session.username, account: session.account } : undefined
+    const isSent = this.#context.send(to, handoverFrames.offer, { id, clientId, isRelayed, owner })
     return isSent
       ? new ExportedSession({ to, id, session, isOffer: true }, this.#context, this.#storeResult)
       : undefined
@@ -168,7 +164,7 @@ export class SessionExporter {
 
   onRequest(from: NodeId, id: number, clientId: string, clean: boolean, owner: RequiredOwner): void {
     const known = this.#context.sessions.get(clientId)
-    // It has moved or ended since the other node read the claim.
+    // The session has moved or ended since the other node read the claim.
     if (known === undefined) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // Before a clean start: another user must not end the session either.
     if (isForeign(known, owner)) return this.#context.refuse(from, id, HandoverRefusal.foreign)
@@ -187,7 +183,7 @@ export class SessionExporter {
     // After a crash, a session whose end is not durable would be merged into the new one.
     const { store } = this.#context.parts
     const lsn = known.persistent ? store.sync() : 0
-    store.whenDurable(lsn, () => this.#context.send(from, FrameType.complete, id))
+    store.whenDurable(lsn, () => this.#context.send(from, handoverFrames.complete, { id, unreachable: undefined }))
   }
 
   /** A session whose departure is not written would be here again after a restart. */
@@ -198,20 +194,13 @@ export class SessionExporter {
   #export(session: Session, to: NodeId, id: number): void {
     this.resume(session)
     this.#invitations.delete(session)
-    const { duplicates, now } = this.#context
+    const { duplicates, now, parts } = this.#context
     const receivedUpTo = this.#receivedUpTo(session)
-    this.#context.send(to, FrameType.snapshot, id, (writer) =>
-      writeSessionSnapshot(
-        writer,
-        session,
-        receivedUpTo,
-        this.#context.directSinceOf(session),
-        duplicates.summaryOf(session),
-        now,
-      ),
-    )
+    const directSince = this.#context.directSinceOf(session)
+    const snapshot = snapshotOf(session, receivedUpTo, directSince, duplicates.summaryOf(session), now)
+    this.#context.send(to, snapshotFrameOf(parts.peers.version(to)), { id, snapshot })
     const heldIds = this.#context.heldIds.of(session)
-    if (heldIds.length > 0) this.#context.send(to, FrameType.heldIds, id, (writer) => writeHeldIds(writer, heldIds))
+    if (heldIds.length > 0) this.#context.send(to, handoverFrames.heldIds, { id, heldIds })
     const exported = new ExportedSession({ to, id, session, isOffer: false }, this.#context, this.#storeResult)
     exported.receivedUpTo = receivedUpTo
     this.add(exported)
@@ -297,7 +286,7 @@ export class SessionExporter {
       lsn = sessions.handOver(session, result.completedTo)
     }
     if (exported === undefined || exported.isOffer) return
-    parts.store.whenDurable(lsn, () => this.#context.send(exported.to, FrameType.released, exported.id))
+    parts.store.whenDurable(lsn, () => this.#context.send(exported.to, handoverFrames.released, { id: exported.id }))
   }
 
   /**

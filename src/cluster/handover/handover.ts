@@ -9,7 +9,8 @@ import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
 import { creationIdOf, isLater, movedEpoch } from './epochs.ts'
 import { SessionExporter } from './exporter.ts'
-import { readSessionSnapshot } from './snapshot-frame.ts'
+import { handoverFrames, snapshotFrameOf } from './frames.ts'
+import { withConditions } from './snapshot-frame.ts'
 import {
   type HandoverParts,
   HandoverContext,
@@ -22,12 +23,10 @@ import {
   refusedUnmerged,
   type WaitingClient,
 } from './context.ts'
-import type { ExportProgress } from './exported-session.ts'
 import { endedClaimKey } from './ended-sessions.ts'
-import { type HeldPacketIds, readHeldIds } from './held-packet-ids.ts'
-import { readOfferedState } from './offered-state.ts'
+import type { HeldPacketIds } from './held-packet-ids.ts'
 import { SessionMerger } from './merger.ts'
-import { isForeign, readOwner } from './owner-field.ts'
+import { isForeign } from './owner-field.ts'
 import { LateMessageRelay } from './late-messages.ts'
 import { WaitingClients } from './waiting-clients.ts'
 import type { NodeId, ClusterModule } from '../transport/peers.ts'
@@ -71,25 +70,6 @@ import { oddReadingOf } from '../older-formats/creation-ids.ts'
 
 /** How long a client waits for a missing table of another node. */
 const tableWaitMs = 1000
-
-/** Only the progress of a merge says for how much there is space. */
-function readProgress(reader: RecordReader): ExportProgress {
-  return {
-    entries: reader.varint(),
-    bytes: reader.varint(),
-    confirmed: reader.u8() === 1,
-    uninformed: reader.list(() => reader.text()),
-    spaceBytes: reader.left > 0 ? reader.varint() : Infinity,
-  }
-}
-
-/** The nodes that the exporting node could not reach. A `complete` without a session has no such list. */
-function readUnreachable(reader: RecordReader): readonly NodeId[] {
-  if (reader.left === 0) return []
-  // Whether there are any.
-  reader.u8()
-  return reader.list(() => reader.text())
-}
 
 /**
  * Gives each client id one session in the cluster.
@@ -368,43 +348,57 @@ export class Handover implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
-    if (type > FrameType.offeredState) return
-    const id = reader.varint()
     switch (type) {
-      case FrameType.invite:
-        return this.#onInvite(from, id, reader.text())
-      case FrameType.sessionRequest:
-        return this.#exporter.onRequest(from, id, reader.text(), reader.u8() === 1, readOwner(reader))
-      case FrameType.offer:
-        return this.#merger.onOffer(from, id, reader.text(), reader.u8() === 1, readOwner(reader))
+      case FrameType.invite: {
+        const { id, clientId } = handoverFrames.invite.read(reader)
+        return this.#onInvite(from, id, clientId)
+      }
+      case FrameType.sessionRequest: {
+        const { id, clientId, clean, owner } = handoverFrames.sessionRequest.read(reader)
+        return this.#exporter.onRequest(from, id, clientId, clean, owner)
+      }
+      case FrameType.offer: {
+        const { id, clientId, isRelayed, owner } = handoverFrames.offer.read(reader)
+        return this.#merger.onOffer(from, id, clientId, isRelayed, owner)
+      }
       case FrameType.snapshot: {
+        const { id, snapshot } = snapshotFrameOf(this.#parts.peers.version(from)).read(reader)
         const pending = this.#importer.find(from, id)
-        return pending && this.#importer.onSnapshot(pending, readSessionSnapshot(reader))
+        return pending && this.#importer.onSnapshot(pending, withConditions(snapshot))
       }
       case FrameType.heldIds: {
+        const { id, heldIds } = handoverFrames.heldIds.read(reader)
         const pending = this.#importer.find(from, id)
-        return pending && void (pending.heldIds = readHeldIds(reader))
+        return pending && void (pending.heldIds = heldIds)
       }
       case FrameType.offeredState: {
+        const { id, state } = handoverFrames.offeredState.read(reader)
         const offer = this.#merger.find(from, id)
-        return offer && this.#merger.onState(offer, readOfferedState(reader))
+        return offer && this.#merger.onState(offer, withConditions(state))
       }
       case FrameType.entry:
-        return this.#onEntry(from, id, reader)
+        return this.#onEntry(from, reader.varint(), reader)
       case FrameType.progress: {
-        const exported = this.#exporter.find(from, id)
-        return exported && this.#exporter.onProgress(exported, readProgress(reader))
+        const progress = handoverFrames.progress.read(reader)
+        const exported = this.#exporter.find(from, progress.id)
+        return exported && this.#exporter.onProgress(exported, progress)
       }
-      case FrameType.complete:
-        return this.#onComplete(from, id, reader)
-      case FrameType.committed:
-        return this.#onCommitted(from, id, reader.u8() === 1)
+      case FrameType.complete: {
+        const { id, unreachable = [] } = handoverFrames.complete.read(reader)
+        return this.#onComplete(from, id, unreachable)
+      }
+      case FrameType.committed: {
+        const { id, isKnown } = handoverFrames.committed.read(reader)
+        return this.#onCommitted(from, id, isKnown)
+      }
       case FrameType.released: {
-        const pending = this.#importer.find(from, id)
+        const pending = this.#importer.find(from, handoverFrames.released.read(reader).id)
         return pending && this.#importer.onReleased(pending)
       }
-      case FrameType.refused:
-        return this.#onRefused(from, id, reader.u8())
+      case FrameType.refused: {
+        const { id, reason } = handoverFrames.refused.read(reader)
+        return this.#onRefused(from, id, reason)
+      }
     }
   }
 
@@ -426,12 +420,12 @@ export class Handover implements ClusterModule {
     if (offer) this.#merger.onEntry(offer, reader)
   }
 
-  #onComplete(from: NodeId, id: number, reader: RecordReader): void {
+  #onComplete(from: NodeId, id: number, unreachable: readonly NodeId[]): void {
     const offer = this.#merger.find(from, id)
     if (offer) return this.#merger.onComplete(offer)
     const pending = this.#importer.find(from, id)
     if (pending === undefined) return
-    this.#importer.onComplete(pending, readUnreachable(reader))
+    this.#importer.onComplete(pending, unreachable)
   }
 
   /** @param isKnown all nodes know the claim of the new owner */

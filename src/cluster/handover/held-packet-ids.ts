@@ -3,10 +3,8 @@ import type { TopicTable } from '../../message/topic.ts'
 import { checksum } from '../../platform/files/checksum.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { parseRowKey, rowKey } from '../tables.ts'
-import { WireError } from '../transport/wire.ts'
 import { emptyMessage } from './entry-frame.ts'
 
 /** A packet id with the checksum of its message (0: not known), plus `mergedBit`. */
@@ -116,18 +114,4 @@ export class HeldPacketIds {
 /** Not of the properties: a client may change the expiry when it repeats a message. */
 function digestOf({ topic: { bytes }, source, payloadStart, payloadEnd }: Message): number {
   return checksum(source, payloadStart, payloadEnd, checksum(bytes, 0, bytes.length, 0)) & 0x3fff_fffe || 2
-}
-
-export function writeHeldIds(writer: RecordWriter, ids: readonly HeldId[]): void {
-  writer.list(ids, ([packetId, digest]) => {
-    writer.u16(packetId)
-    writer.varint(digest)
-  })
-}
-
-/** @throws WireError, CorruptRecordError */
-export function readHeldIds(reader: RecordReader): HeldId[] {
-  const ids = reader.list(() => [reader.u16(), reader.varint()] as const)
-  if (ids.some(([packetId]) => packetId === 0)) throw new WireError('a session holds the packet id 0')
-  return ids
 }

@@ -20,12 +20,11 @@ import {
   type WaitingClient,
 } from './context.ts'
 import type { HeldId } from './held-packet-ids.ts'
-import { writeOwner } from './owner-field.ts'
 import { ImportStatus } from './states.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { FrameType } from '../transport/wire.ts'
+import { handoverFrames } from './frames.ts'
 import { ImportWindow } from './import-window.ts'
 
 interface PendingImport {
@@ -135,13 +134,8 @@ export class SessionImporter {
     assert(!this.#imports.has(clientId), 'a client id has two imports')
     if (this.full) return false
     const id = this.#context.nextId(node)
-    const isSent = this.#context.send(node, FrameType.sessionRequest, id, (writer) => {
-      writer.text(clientId)
-      writer.u8(waiting?.request.clean === true ? 1 : 0)
-      const claimant = waiting?.request.claimant
-      if (claimant) writeOwner(writer, claimant)
-    })
-    if (!isSent) return false
+    const request = { id, clientId, clean: waiting?.request.clean === true, owner: waiting?.request.claimant }
+    if (!this.#context.send(node, handoverFrames.sessionRequest, request)) return false
     const pending: PendingImport = {
       from: node,
       id,
@@ -331,12 +325,13 @@ export class SessionImporter {
   }
 
   #sendProgress(pending: PendingImport): void {
-    this.#context.send(pending.from, FrameType.progress, pending.id, (writer) => {
-      writer.varint(pending.progress.entries)
-      writer.varint(pending.progress.bytes)
-      writer.u8(pending.state.is('confirmed') ? 1 : 0)
-      const uninformed = this.#uninformedNodes(pending)
-      writer.list(uninformed, (node) => writer.text(node))
+    this.#context.send(pending.from, handoverFrames.progress, {
+      id: pending.id,
+      entries: pending.progress.entries,
+      bytes: pending.progress.bytes,
+      confirmed: pending.state.is('confirmed'),
+      uninformed: this.#uninformedNodes(pending),
+      spaceBytes: Infinity,
     })
   }
 

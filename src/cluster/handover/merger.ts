@@ -11,11 +11,11 @@ import { delayMs } from '../forwarding/delayed-unsubscribes.ts'
 import { isUndecided, needsLateMessage } from './late-recipients.ts'
 import { longQueueBytes, mergeSpaceBytes } from './disk-space.ts'
 import { mergeEntry } from './merged-entries.ts'
-import { mergeOfferedState, type OfferedState, writeOfferedState } from './offered-state.ts'
+import { mergeOfferedState, type OfferedState, offeredStateOf } from './offered-state.ts'
 import { isForeign, type RequiredOwner } from './owner-field.ts'
 import { TransferProgress } from './transfer-progress.ts'
 import type { NodeId } from '../transport/peers.ts'
-import { FrameType } from '../transport/wire.ts'
+import { handoverFrames } from './frames.ts'
 import { continuesTarget, type RelayTarget } from './relay-target.ts'
 
 /** More than the window of an export. */
@@ -170,9 +170,10 @@ export class SessionMerger {
     if (this.#exporter.bySession(session)) return
     const exported = this.#exporter.sendOffer(session, node, session.clientId, false)
     if (exported === undefined) return
-    this.#context.send(node, FrameType.offeredState, exported.id, (writer) =>
-      writeOfferedState(writer, session, this.#context),
-    )
+    this.#context.send(node, handoverFrames.offeredState, {
+      id: exported.id,
+      state: offeredStateOf(session, this.#context),
+    })
     this.#context.sessions.pauseTimers(session)
     exported.awaitSpace()
     this.#exporter.add(exported)
@@ -233,7 +234,7 @@ export class SessionMerger {
     const { claims, nodes, store } = this.#context.parts
     if (!this.#isOpen(offer)) return this.#refuse(offer)
     if (!session.persistent) {
-      // It would end with all that it has got. Its client connects again, and then finds the other session.
+      // The session would end with all messages that it has received. Its client connects again, and then finds the other session.
       this.#refuse(offer)
       return this.#context.sessions.closeFor(from, session)
     }
@@ -294,13 +295,14 @@ export class SessionMerger {
         'the merge of a session waits for disk space; the rest of its queue stays on the other node',
       )
     }
-    this.#context.send(from, FrameType.progress, id, (writer) => {
-      writer.varint(entries)
-      writer.varint(bytes)
-      writer.u8(uninformed ? 1 : 0)
-      writer.varint(uninformed?.length ?? 0)
-      for (const node of uninformed ?? []) writer.text(node)
-      writer.varint(spaceBytes)
+    const confirmed = uninformed !== undefined
+    this.#context.send(from, handoverFrames.progress, {
+      id,
+      entries,
+      bytes,
+      confirmed,
+      uninformed: uninformed ?? [],
+      spaceBytes,
     })
   }
 
@@ -312,7 +314,7 @@ export class SessionMerger {
     counts.merged++
     parts.store.whenDurable(sessions.record(session), () => {
       if (sessions.get(session.clientId) === session) parts.claims.claim(session)
-      this.#context.send(from, FrameType.committed, id, (writer) => writer.u8(1))
+      this.#context.send(from, handoverFrames.committed, { id, isKnown: true })
     })
   }
 

@@ -1,13 +1,11 @@
 import { parseFilter } from '../../message/topic.ts'
 import { packGrant, unpackGrant } from '../../routing/delivery.ts'
-import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
+import { withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { readGrant, writeSubscription } from '../../store/records/records.ts'
 import type { HandoverContext } from './context.ts'
 import { movedEpoch } from './epochs.ts'
-import { type HeldId, readHeldIds, writeHeldIds } from './held-packet-ids.ts'
+import type { HeldId } from './held-packet-ids.ts'
 import type { SessionSnapshot } from './snapshot-frame.ts'
 
 /** What a session brings into a merge besides its queue. */
@@ -16,31 +14,21 @@ export interface OfferedState extends Pick<
   'subscriptions' | 'conditions' | 'expirySeconds' | 'endLeftMs'
 > {
   readonly heldIds: readonly HeldId[]
-  /** Its epoch, and those that it has inherited. */
+  /** The epoch of the session, and those that it has inherited. */
   readonly epochs: readonly number[]
 }
 
-export function writeOfferedState(
-  writer: RecordWriter,
+/** The state as its frame has it, with the conditions among the subscriptions. */
+export function offeredStateOf(
   session: Session,
   { duplicates, heldIds, now }: HandoverContext,
-): void {
-  const subscriptions = withPropertyEntries(session)
-  writer.list(subscriptions, ([filter, grant]) => writeSubscription(writer, filter, grant))
-  writer.f64(session.expirySeconds)
-  writer.f64(session.endDueMs - now)
-  writeHeldIds(writer, heldIds.of(session))
-  writer.list([session.epoch, ...duplicates.inheritedBy(session)], (epoch) => writer.f64(epoch))
-}
-
-/** @throws WireError, CorruptRecordError */
-export function readOfferedState(reader: RecordReader): OfferedState {
+): Omit<OfferedState, 'conditions'> {
   return {
-    ...splitPropertyEntries(reader.list(() => [reader.text(), readGrant(reader)] as const)),
-    expirySeconds: reader.f64(),
-    endLeftMs: reader.f64(),
-    heldIds: readHeldIds(reader),
-    epochs: reader.list(() => reader.f64()),
+    subscriptions: withPropertyEntries(session),
+    expirySeconds: session.expirySeconds,
+    endLeftMs: session.endDueMs - now,
+    heldIds: heldIds.of(session),
+    epochs: [session.epoch, ...duplicates.inheritedBy(session)],
   }
 }
 

@@ -1,12 +1,26 @@
+import {
+  converted,
+  f64,
+  flag,
+  flagged,
+  i32,
+  list,
+  row,
+  struct,
+  text,
+  u8,
+  type ValueOf,
+  varint,
+} from '../../cluster-port/wire/fields.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Conditions } from '../../sessions/property-filters.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { FeedProgress } from '../../sessions/stored-feeds.ts'
 import type { SessionHead } from '../../store/port.ts'
-import { readGrant, readWill, writeSubscription, writeWill } from '../../store/records/records.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import { readPublisherFacts, writePublisherFacts } from '../../store/records/origin.ts'
+import { readWill, writeWill } from '../../store/records/records.ts'
+import type { Codec } from '../../store/tables/table.ts'
+import { inheritedEpochOf, inheritedPrefix } from '../older-formats/inherited-epochs.ts'
 import { longQueueBytes } from './disk-space.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { encodeRuns } from './serial-set.ts'
@@ -39,7 +53,7 @@ export interface SessionSnapshot
   readonly conditions: ReadonlyMap<string, Conditions>
   /** Undefined: no retained messages are left to send. */
   readonly feeds?: FeedProgress | undefined
-  /** The size of a long queue. 0: it is short. */
+  /** The size of a long queue. 0: the queue is short. */
   readonly queueBytes: number
   /** QoS 2 packet ids that the client has sent and not released. */
   readonly incoming: readonly number[]
@@ -58,168 +72,115 @@ export interface SessionSnapshot
   readonly directSince: readonly LastReceived[]
 }
 
-/** A byte of the frame that has no meaning. */
-const unusedField = 0
 const noFeeds: FeedProgress = { positions: [], updated: [] }
 
+/** Filters with their grants, and the entries of `withPropertyEntries`. */
+export const subscriptionList = list(row(text, i32))
+
+const will: Codec<WillPacket> = { write: (writer, packet) => writeWill(writer, packet, packet.left), read: readWill }
+const textUnlessEmpty = converted(
+  text,
+  (value: string | undefined) => value ?? '',
+  (value) => value || undefined,
+)
+const feeds = converted(
+  struct({
+    positions: list(struct({ id: varint, filter: text, grant: i32, after: text })),
+    updated: list(row(text, varint)),
+  }),
+  (progress: FeedProgress | undefined) => progress ?? noFeeds,
+  ({ positions, updated }) => (positions.length > 0 ? { positions: [...positions], updated: [...updated] } : undefined),
+)
+
+const leadingFields = {
+  epoch: varint,
+  expirySeconds: f64,
+  username: flagged(text),
+  subscriptions: subscriptionList,
+  incoming: list(varint),
+  queueNext: varint,
+  perhapsSent: varint,
+  endLeftMs: f64,
+  willLeftMs: f64,
+  will: flagged(will),
+  receivedUpTo: list(row(text, varint)),
+  directSince: list(row(text, varint)),
+}
+const furtherFields = {
+  ranges: list(row(text, varint, varint)),
+  authName: textUnlessEmpty,
+  account: textUnlessEmpty,
+  feeds,
+  queueBytes: varint,
+  runs: list(row(text, text)),
+  recordsDirect: flag,
+}
+
+/** `SessionSnapshot` explains the fields. */
+export const snapshotFields = struct({ ...leadingFields, ...furtherFields, inherited: list(f64), offlineMs: f64 })
+
+type SnapshotFields = ValueOf<typeof snapshotFields>
+
+/**
+ * The snapshot of 0.5.0 has a byte of padding, no offline time, and no facts in its will. Each inherited epoch is an item of `runs`,
+ * with the serial 1.
+ */
+export const snapshotFieldsOfVersion4 = converted(
+  struct({ ...leadingFields, padding: u8, ...furtherFields }),
+  ({ will, runs, inherited, ...fields }: SnapshotFields) => ({
+    padding: 0,
+    will: will?.left ? { ...will, left: { ...will.left, facts: undefined } } : will,
+    runs: [...runs, ...inherited.map((epoch): ReceivedRuns => [inheritedPrefix + epoch, encodeRuns([1, 1])])],
+    ...fields,
+  }),
+  ({ padding: _, runs, ...fields }): SnapshotFields => ({
+    runs: runs.filter(([node]) => inheritedEpochOf(node) === undefined),
+    inherited: runs.flatMap(([node]) => inheritedEpochOf(node) ?? []),
+    offlineMs: 0,
+    ...fields,
+  }),
+)
+
 /** Due times are sent as the time left, since the clocks of two nodes differ. */
-export function writeSessionSnapshot(
-  writer: RecordWriter,
+export function snapshotOf(
   session: Session,
   receivedUpTo: Iterable<LastReceived>,
   directSince: Iterable<LastReceived>,
-  received: ReceivedSummary,
+  { ranges, runs, inherited = [], recordsDirect = false }: ReceivedSummary,
   nowMs: number,
-): void {
-  const { outbox, will } = session
-  writeSubscriptions(writer, session)
-  const incoming = [...session.incoming()]
-  writer.list(incoming, (packetId) => writer.varint(packetId))
-  writer.varint(outbox?.next ?? 0)
-  // Entries sent since the queue was recovered are marked as sent themselves.
-  writer.varint(outbox ? Math.min(outbox.recoveredTo, outbox.sentTo) : 0)
-  writer.f64(session.endDueMs - nowMs)
-  writer.f64(session.willDueMs - nowMs)
-  writer.u8(will ? 1 : 0)
-  // A node of 0.5.0 cannot skip the facts inside a will, so they are at the end of the frame.
-  if (will) writeWill(writer, will, will.left && { ...will.left, facts: undefined })
-  // Acknowledged messages are in no queue any more, but the new owner may still receive another copy of them.
-  writeLastReceived(writer, [...receivedUpTo])
-  writeLastReceived(writer, [...directSince])
-  writer.u8(unusedField)
-  writeRanges(writer, received.ranges)
-  writer.text(session.authName ?? '')
-  writer.text(session.account ?? '')
-  writeFeeds(writer, session.retainedProgress ?? noFeeds)
-  writer.varint(outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : 0)
-  writeRuns(writer, received)
-  writer.u8(received.recordsDirect === true ? 1 : 0)
-  writer.f64(nowMs - (session.offlineSinceMs ?? nowMs))
-  writeWillFacts(writer, will)
-}
-
-function writeWillFacts(writer: RecordWriter, will: WillPacket | undefined): void {
-  const facts = will?.left?.facts
-  writer.u8(facts ? 1 : 0)
-  if (facts) writePublisherFacts(writer, facts)
-}
-
-/** Returns the will with its facts, unless the frame is from a node of 0.5.0 and ends before them. */
-function readWillFacts(reader: RecordReader, will: WillPacket | undefined): WillPacket | undefined {
-  const facts = reader.left > 0 && reader.u8() === 1 ? readPublisherFacts(reader) : undefined
-  return facts && will?.left ? { ...will, left: { ...will.left, facts } } : will
-}
-
-function writeFeeds(writer: RecordWriter, { positions, updated }: FeedProgress): void {
-  writer.list(positions, ({ id, filter, grant, after }) => {
-    writer.varint(id)
-    writeSubscription(writer, filter, grant)
-    writer.text(after)
-  })
-  writer.list(updated, ([topic, lastId]) => {
-    writer.text(topic)
-    writer.varint(lastId)
-  })
-}
-
-function readFeeds(reader: RecordReader): FeedProgress | undefined {
-  const feeds: FeedProgress = {
-    positions: reader.list(() => ({
-      id: reader.varint(),
-      filter: reader.text(),
-      grant: readGrant(reader),
-      after: reader.text(),
-    })),
-    updated: reader.list(() => [reader.text(), reader.varint()]),
-  }
-  return feeds.positions.length > 0 ? feeds : undefined
-}
-
-function writeSubscriptions(writer: RecordWriter, session: Session): void {
-  const { epoch, expirySeconds, username } = session
-  const subscriptions = withPropertyEntries(session)
-  writer.varint(epoch)
-  writer.f64(expirySeconds)
-  writer.u8(username === undefined ? 0 : 1)
-  if (username !== undefined) writer.text(username)
-  writer.list(subscriptions, ([filter, grant]) => writeSubscription(writer, filter, grant))
-}
-
-function writeLastReceived(writer: RecordWriter, all: readonly LastReceived[]): void {
-  writer.list(all, ([node, serial]) => {
-    writer.text(node)
-    writer.varint(serial)
-  })
-}
-
-function readLastReceived(reader: RecordReader): LastReceived[] {
-  return reader.list(() => [reader.text(), reader.varint()] as const)
-}
-
-/** The list of runs also has an item for each inherited epoch: this prefix and the epoch in place of a node, and the serial 1. */
-const inheritedPrefix = '\0inherited/'
-
-/** Undefined: it is the name of a node. */
-export function inheritedEpochOf(node: string): number | undefined {
-  return node.startsWith(inheritedPrefix) ? Number(node.slice(inheritedPrefix.length)) : undefined
-}
-
-function writeRuns(writer: RecordWriter, { runs, inherited = [] }: ReceivedSummary): void {
-  const epochs = inherited.map((epoch): ReceivedRuns => [inheritedPrefix + epoch, encodeRuns([1, 1])])
-  writer.list([...runs, ...epochs], ([node, text]) => {
-    writer.text(node)
-    writer.text(text)
-  })
-}
-
-function readRuns(reader: RecordReader): Pick<ReceivedSummary, 'runs' | 'inherited'> {
-  const all = reader.list(() => [reader.text(), reader.text()] as const)
+): SnapshotFields {
+  const { outbox } = session
   return {
-    runs: all.filter(([node]) => inheritedEpochOf(node) === undefined),
-    inherited: all.flatMap(([node]) => inheritedEpochOf(node) ?? []),
+    epoch: session.epoch,
+    expirySeconds: session.expirySeconds,
+    username: session.username,
+    subscriptions: withPropertyEntries(session),
+    incoming: [...session.incoming()],
+    queueNext: outbox?.next ?? 0,
+    // Entries sent since the queue was recovered are marked as sent themselves.
+    perhapsSent: outbox ? Math.min(outbox.recoveredTo, outbox.sentTo) : 0,
+    endLeftMs: session.endDueMs - nowMs,
+    willLeftMs: session.willDueMs - nowMs,
+    will: session.will,
+    // Acknowledged messages are in no queue any more, but the new owner may still receive another copy of them.
+    receivedUpTo: [...receivedUpTo],
+    directSince: [...directSince],
+    ranges,
+    authName: session.authName,
+    account: session.account,
+    feeds: session.retainedProgress,
+    queueBytes: outbox && outbox.bytes >= longQueueBytes ? outbox.bytes : 0,
+    runs,
+    recordsDirect,
+    inherited,
+    offlineMs: nowMs - (session.offlineSinceMs ?? nowMs),
   }
 }
 
-function writeRanges(writer: RecordWriter, all: readonly SerialRange[]): void {
-  writer.list(all, ([node, after, upTo]) => {
-    writer.text(node)
-    writer.varint(after)
-    writer.varint(upTo)
-  })
-}
-
-function readRanges(reader: RecordReader): SerialRange[] {
-  return reader.list(() => [reader.text(), reader.varint(), reader.varint()] as const)
-}
-
-/** @throws CorruptRecordError */
-export function readSessionSnapshot(reader: RecordReader): SessionSnapshot {
-  const head = {
-    epoch: reader.varint(),
-    expirySeconds: reader.f64(),
-    username: reader.u8() === 1 ? reader.text() : undefined,
-    ...splitPropertyEntries(reader.list(() => [reader.text(), readGrant(reader)] as const)),
-    incoming: reader.list(() => reader.varint()),
-    queueNext: reader.varint(),
-    perhapsSent: reader.varint(),
-    endLeftMs: reader.f64(),
-    willLeftMs: reader.f64(),
-    will: reader.u8() === 1 ? readWill(reader) : undefined,
-    receivedUpTo: readLastReceived(reader),
-    directSince: readLastReceived(reader),
-  }
-  // `unusedField`
-  reader.u8()
+/** Separates the conditions from the subscriptions in the fields of a frame that was read. */
+export function withConditions<Fields extends Pick<SessionSnapshot, 'subscriptions'>>(
+  fields: Fields,
+): Fields & Pick<SessionSnapshot, 'conditions'> {
   // A literal that begins with a spread would leave new hidden classes in the old generation for each session.
-  return Object.assign(head, {
-    ranges: readRanges(reader),
-    authName: reader.text() || undefined,
-    account: reader.text() || undefined,
-    feeds: readFeeds(reader),
-    queueBytes: reader.varint(),
-    ...readRuns(reader),
-    recordsDirect: reader.u8() === 1,
-    offlineMs: reader.left > 0 ? reader.f64() : 0,
-    will: readWillFacts(reader, head.will),
-  })
+  return Object.assign(fields, splitPropertyEntries(fields.subscriptions))
 }

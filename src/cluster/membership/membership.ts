@@ -1,12 +1,13 @@
 import type { Clock, Random } from '../../host.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { RecordReader } from '../../store/records/codec.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
 import { BroadcastQueue } from './broadcast-queue.ts'
+import { type MembershipBody, membershipFrames } from './frames.ts'
 import { MemberListSync, type ListSyncSettings } from './list-sync.ts'
 import { RunningTime, LocalHealth } from './local-health.ts'
 import { MemberTable } from './member-table.ts'
-import { type MemberUpdate, MemberRecord, type NodeMember, maxAccusers, readUpdates, writeUpdate } from './member.ts'
+import { type MemberUpdate, MemberRecord, type NodeMember, maxAccusers } from './member.ts'
 import { Prober, type ProberSettings } from './prober.ts'
 import type { SuspicionTimeouts } from './suspicion.ts'
 
@@ -84,9 +85,7 @@ export interface MembershipListener {
 }
 
 /** Content of a frame beside the pending updates. */
-interface MembershipFrame {
-  /** For an ack: the pinged node has answered. */
-  readonly isAlive?: boolean
+interface FrameContent {
   /** A member whose record must be included. */
   readonly subject?: MemberRecord | undefined
   /** Includes the whole member list. */
@@ -156,10 +155,9 @@ export class Membership implements ClusterModule {
     return new Prober(parts, {
       isLinked: (node) => this.#linked.has(node),
       busyBytes: this.#busyBytes,
-      ping: (to, seq) => this.#send(to, FrameType.ping, seq),
+      ping: (to, seq) => this.#ping(to, seq),
       requestPing: (helper, seq, target) => this.#requestPing(helper, seq, target),
-      report: (to, seq, target, isAlive) =>
-        this.#send(to, FrameType.ack, seq, { isAlive, subject: this.#table.get(target) }),
+      report: (to, seq, target, isAlive) => this.#ack(to, seq, isAlive, { subject: this.#table.get(target) }),
       helpers: (count, except) => this.#randomLinked(count, except),
       suspect: (member) => this.#suspect(member),
     })
@@ -212,7 +210,8 @@ export class Membership implements ClusterModule {
   /** Tells the other nodes that this one leaves the cluster. */
   leave(): void {
     this.#table.removeSelf('left', this.#clock.now())
-    for (const node of this.#linked) this.#send(node, FrameType.leaving, 0)
+    for (const node of this.#linked)
+      membershipFrames.leaving.sendIfLinked(this.#peers, node, () => this.#bodyFor(node, 0, {}))
     this.stop()
   }
 
@@ -246,7 +245,7 @@ export class Membership implements ClusterModule {
 
   /** Sends our own record, which the node may not know, and what we believe of the node if it is not alive for us. */
   #introduce(node: NodeId): void {
-    this.#send(node, FrameType.ping, this.#prober.nextSeq(), { subject: this.#self })
+    this.#ping(node, this.#prober.nextSeq(), { subject: this.#self })
   }
 
   unlinked(node: NodeId): void {
@@ -257,23 +256,39 @@ export class Membership implements ClusterModule {
   }
 
   frame(from: NodeId, type: number, reader: RecordReader): void {
-    if (type < FrameType.ping || type > FrameType.leaving) return
-    const seq = reader.varint()
-    const sender = { node: from, address: '', incarnation: reader.varint(), refutation: reader.varint() }
-    const digest = { hash: reader.u32(), deadHash: reader.u32(), size: reader.varint() }
-    const isAlive = type === FrameType.ack && reader.u8() === 1
-    const target = type === FrameType.pingRequest ? reader.text() : ''
-    const isFullList = reader.u8() === 1
-    const updates = readUpdates(reader)
-    this.#receive({ ...sender, status: 'alive', accusers: [], removedSecondsAgo: 0 }, from, false)
+    switch (type) {
+      case FrameType.ping: {
+        const ping = membershipFrames.ping.read(reader)
+        return this.#receiveFrame(from, ping, ping.seq > 0)
+      }
+      case FrameType.ack: {
+        const ack = membershipFrames.ack.read(reader)
+        this.#receiveFrame(from, ack, false)
+        return this.#prober.acked(from, ack.seq, ack.isAlive)
+      }
+      case FrameType.pingRequest: {
+        const request = membershipFrames.pingRequest.read(reader)
+        this.#receiveFrame(from, request, false)
+        return this.#prober.probeFor(from, request.seq, request.target, this.#time.nowMs)
+      }
+      case FrameType.leaving:
+        return this.#receiveFrame(from, membershipFrames.leaving.read(reader), false)
+    }
+  }
+
+  /** Handles the fields that all frames have. */
+  #receiveFrame(from: NodeId, body: MembershipBody, wantsAck: boolean): void {
+    const { seq, incarnation, refutation, digest, isFullList, updates } = body
+    this.#receive(
+      { node: from, address: '', incarnation, refutation, status: 'alive', accusers: [], removedSecondsAgo: 0 },
+      from,
+      false,
+    )
     this.#receiveAll(updates, from, isFullList)
     // After the updates, because they may have made the lists equal.
     const needsList = this.#listSync.needsList(from, digest, this.#time.nowMs, this.#settings.probeIntervalMs)
-    if (type === FrameType.ping && seq > 0)
-      this.#send(from, FrameType.ack, seq, { isAlive: true, isFullList: needsList })
-    else if (needsList) this.#send(from, FrameType.ping, 0, { isFullList: true })
-    if (type === FrameType.ack) this.#prober.acked(from, seq, isAlive)
-    if (type === FrameType.pingRequest) this.#prober.probeFor(from, seq, target, this.#time.nowMs)
+    if (wantsAck) this.#ack(from, seq, true, { isFullList: needsList })
+    else if (needsList) this.#ping(from, 0, { isFullList: true })
   }
 
   // ── updates ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -328,7 +343,7 @@ export class Membership implements ClusterModule {
     if (update.address === '' || update.removedSecondsAgo >= forgetSeconds || this.#table.size >= maxMembers) return
     const member = this.#table.add(update.node)
     this.#update(member, update)
-    // It has left while this node was down, and the store may still have its subscriptions.
+    // The member has left while this node was down, and the store may still have its subscriptions.
     if (member.status === 'left')
       for (const listener of this.#listeners) listener.dead?.(member.node, true, member.incarnation)
     // A few nodes that broadcast it are enough then.
@@ -360,7 +375,7 @@ export class Membership implements ClusterModule {
     // The others must know of an eviction before its effects, such as a queue that is created again: they would send a message both to
     // the new queue and to the old one, whose messages are kept.
     if (member.status === 'evicted' && !wasRemoved)
-      for (const node of this.#linked) this.#send(node, FrameType.ping, 0, { subject: member })
+      for (const node of this.#linked) this.#ping(node, 0, { subject: member })
     for (const listener of this.#listeners) {
       const { node, isAlive, isRemoved } = member
       if (!isRemoved && (wasRemoved || member.address !== address)) listener.discovered?.(node, member.address)
@@ -412,7 +427,7 @@ export class Membership implements ClusterModule {
     const { broadcastIntervalMs, fanout } = this.#settings
     this.#nextBroadcastMs = nowMs + broadcastIntervalMs
     this.#listSync.refill(broadcastIntervalMs)
-    if (this.#broadcasts.size > 0) for (const node of this.#randomLinked(fanout)) this.#send(node, FrameType.ping, 0)
+    if (this.#broadcasts.size > 0) for (const node of this.#randomLinked(fanout)) this.#ping(node, 0)
   }
 
   /** Up to `count` different linked nodes. */
@@ -432,36 +447,24 @@ export class Membership implements ClusterModule {
   // ── frames ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Returns false without a link. */
-  #send(to: NodeId, type: FrameType, seq: number, content: MembershipFrame = {}): boolean {
-    const writer = this.#beginFrame(to, type, seq)
-    if (!writer) return false
-    if (type === FrameType.ack) writer.u8(content.isAlive ? 1 : 0)
-    this.#endFrame(to, writer, content)
-    return true
+  #ping(to: NodeId, seq: number, content: FrameContent = {}): boolean {
+    return membershipFrames.ping.sendIfLinked(this.#peers, to, () => this.#bodyFor(to, seq, content))
+  }
+
+  #ack(to: NodeId, seq: number, isAlive: boolean, content: FrameContent): boolean {
+    return membershipFrames.ack.sendIfLinked(this.#peers, to, () => ({ isAlive, ...this.#bodyFor(to, seq, content) }))
   }
 
   #requestPing(helper: NodeId, seq: number, target: MemberRecord): boolean {
-    const writer = this.#beginFrame(helper, FrameType.pingRequest, seq)
-    if (!writer) return false
-    writer.text(target.node)
-    // The helper passes the suspicion on, so that the target can refute it.
-    this.#endFrame(helper, writer, { subject: target })
-    return true
+    return membershipFrames.pingRequest.sendIfLinked(this.#peers, helper, () => ({
+      target: target.node,
+      // The helper passes the suspicion on, so that the target can refute it.
+      ...this.#bodyFor(helper, seq, { subject: target }),
+    }))
   }
 
-  #beginFrame(to: NodeId, type: FrameType, seq: number): RecordWriter | undefined {
-    const writer = this.#peers.begin(to, type)
-    if (!writer) return undefined
-    writer.varint(seq)
-    writer.varint(this.#self.incarnation)
-    writer.varint(this.#self.refutation)
-    writer.u32(this.#table.hash)
-    writer.u32(this.#table.deadHash)
-    writer.varint(this.#table.activeCount)
-    return writer
-  }
-
-  #endFrame(to: NodeId, writer: RecordWriter, { subject, isFullList = false }: MembershipFrame): void {
+  /** The pending updates in the result count as sent. */
+  #bodyFor(to: NodeId, seq: number, { subject, isFullList = false }: FrameContent): MembershipBody {
     const members = isFullList ? new Set([this.#self, ...this.#table.all()]) : this.#pendingUpdates()
     if (subject) members.add(subject)
     const receiver = this.#table.get(to)
@@ -469,10 +472,10 @@ export class Membership implements ClusterModule {
     if (receiver && receiver.status !== 'alive') members.add(receiver)
     if (this.#self.isRemoved) members.add(this.#self)
     const nowMs = this.#clock.now()
-    writer.u8(isFullList ? 1 : 0)
-    writer.varint(members.size)
-    for (const member of members) writeUpdate(writer, member.toUpdate(nowMs))
-    this.#peers.end()
+    const { incarnation, refutation } = this.#self
+    const { hash, deadHash, activeCount: size } = this.#table
+    const updates = Array.from(members, (member) => member.toUpdate(nowMs))
+    return { seq, incarnation, refutation, digest: { hash, deadHash, size }, isFullList, updates }
   }
 
   #pendingUpdates(): Set<MemberRecord> {

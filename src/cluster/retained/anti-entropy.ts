@@ -1,22 +1,18 @@
 import { isNewer } from '../../message/stamp.ts'
-import type { RecordReader } from '../../store/records/codec.ts'
 import type { BucketAgreements } from './agreements.ts'
 import { bucketCount, type RetainedBuckets } from './buckets.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { RetainedFlowControl } from './flow-control.ts'
 import {
-  type RetainedDigest,
   BucketListing,
-  ListFlags,
+  type BucketPart,
+  type BucketRequest,
+  type RetainedDigest,
+  retainedFrames,
   topicsPerFrame,
-  readBucket,
-  readNames,
-  writeDigest,
-  writeListed,
 } from './frames.ts'
 import type { RetainedOptions } from './options.ts'
-import type { DurabilityBarrier } from '../handover/durability-barrier.ts'
-import { FrameType } from '../transport/wire.ts'
+import type { DurableChanges } from './durable-changes.ts'
 
 /** Limits for buckets whose comparison is under way, and for their topics. */
 const maxOpenBuckets = 8
@@ -30,7 +26,7 @@ export interface RetainedAntiEntropyParts {
   readonly options: RetainedOptions
   readonly buckets: RetainedBuckets
   readonly agreements: BucketAgreements
-  readonly durability: DurabilityBarrier
+  readonly durability: DurableChanges
   /** The limits are reached: there is no space for new topics. */
   readonly isFull: () => boolean
 }
@@ -165,10 +161,7 @@ export class RetainedAntiEntropy {
     this.#parts.durability.whenSettled((durable) => {
       // The receipt is only valid for its link.
       if (this.#nodes.get(node) !== other) return
-      const writer = this.#options.peers.begin(node, FrameType.retainedDigest)
-      if (writer === undefined) return
-      writeDigest(writer, { ...digest, durable })
-      this.#options.peers.end()
+      retainedFrames.digest.send(this.#options.peers, node, { ...digest, durable })
     })
   }
 
@@ -255,19 +248,14 @@ export class RetainedAntiEntropy {
     const { buckets, isFull } = this.#parts
     const names = [...buckets.names(bucket)]
     for (let at = 0; at === 0 || at < names.length; at += topicsPerFrame) {
-      const writer = peers.begin(node, FrameType.retainedBucket)
-      if (writer === undefined) return
-      writer.u16(bucket)
-      writer.u8((at + topicsPerFrame >= names.length ? ListFlags.last : 0) | (isFull() ? ListFlags.full : 0))
-      for (const name of names.slice(at, at + topicsPerFrame)) writeListed(writer, name, retained.stampOf(name)!)
-      peers.end()
+      const flags = { isLast: at + topicsPerFrame >= names.length, isFull: isFull() }
+      const topics = names.slice(at, at + topicsPerFrame).map((name) => [name, retained.stampOf(name)!] as const)
+      if (!retainedFrames.bucket.send(peers, node, { bucket, flags, topics })) return
     }
   }
 
-  /** The other node requests these topics of a bucket, and has sent its newer messages before. @throws CorruptRecordError */
-  requested(from: NodeId, reader: RecordReader): void {
-    const bucket = readBucket(reader)
-    const names = readNames(reader)
+  /** The other node requests these topics of a bucket, and has sent its newer messages before. */
+  requested(from: NodeId, { bucket, names }: BucketRequest): void {
     const comparison = this.#comparison
     const topics = comparison?.node === from ? comparison.open.get(bucket) : undefined
     if (comparison === undefined || topics === undefined) return
@@ -282,18 +270,16 @@ export class RetainedAntiEntropy {
 
   // ── other node ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** The leader sends a part of the list of a bucket. @throws CorruptRecordError, WireError */
-  listed(from: NodeId, reader: RecordReader): void {
+  /** The leader sends a part of the list of a bucket. @throws WireError */
+  listed(from: NodeId, { bucket, flags, topics }: BucketPart): void {
     const other = this.#nodes.get(from)
     if (other === undefined) return
-    const bucket = readBucket(reader)
-    const flags = reader.u8()
     if (other.list?.bucket !== bucket) other.list = new BucketListing(bucket)
     const { list } = other
-    list.read(reader)
-    if ((flags & ListFlags.last) === 0) return
+    list.add(topics)
+    if (!flags.isLast) return
     other.list = undefined
-    this.#answer(from, other.flow, list, (flags & ListFlags.full) !== 0)
+    this.#answer(from, other.flow, list, flags.isFull)
   }
 
   #answer(node: NodeId, flow: RetainedFlowControl, { bucket, stamps }: BucketListing, isLeaderFull: boolean): void {
@@ -308,12 +294,6 @@ export class RetainedAntiEntropy {
     }
     for (const name of buckets.names(bucket))
       if (!stamps.has(name) && !(isLeaderFull && retained.get(name) !== undefined)) newer.push(name)
-    flow.enqueue(newer, () => {
-      const writer = peers.begin(node, FrameType.retainedRequest)
-      if (writer === undefined) return
-      writer.u16(bucket)
-      for (const name of requested) writer.text(name)
-      peers.end()
-    })
+    flow.enqueue(newer, () => void retainedFrames.request.send(peers, node, { bucket, names: requested }))
   }
 }

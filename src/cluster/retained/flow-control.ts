@@ -2,7 +2,7 @@ import type { Message } from '../../message/message.ts'
 import { clearingMessage } from '../../retain/tombstones.ts'
 import { writeBody } from '../../store/records/message.ts'
 import type { NodeId } from '../transport/peers.ts'
-import type { LinkReceipt } from './frames.ts'
+import { type LinkReceipt, retainedFrames } from './frames.ts'
 import type { RetainedCounts, RetainedOptions } from './options.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
@@ -155,10 +155,7 @@ export class RetainedFlowControl {
       this.#options.store.behind
     )
       return
-    const writer = this.#options.peers.begin(this.#node, FrameType.retainedApplied)
-    if (writer === undefined) return
-    this.#reportedBytes = this.#handledBytes
-    writer.varint(this.#handledBytes)
-    this.#options.peers.end()
+    if (retainedFrames.applied.send(this.#options.peers, this.#node, this.#handledBytes))
+      this.#reportedBytes = this.#handledBytes
   }
 }

@@ -1,24 +1,29 @@
+import {
+  bits,
+  checked,
+  i32,
+  remaining,
+  row,
+  struct,
+  text,
+  trailing,
+  u16,
+  type ValueOf,
+  varint,
+} from '../../cluster-port/wire/fields.ts'
 import type { Stamp } from '../../message/stamp.ts'
 import { readStamp, writeStamp } from '../../store/records/message.ts'
-import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import type { Codec } from '../../store/tables/table.ts'
+import { LinkFrame } from '../transport/link-frame.ts'
+import { FrameType, WireError } from '../transport/wire.ts'
 import { bucketCount } from './buckets.ts'
-import { WireError } from '../transport/wire.ts'
 
-// Frames for the replication of retained messages:
-//
-//   retained          a message as in a record of the store, with its stamp; its expiry is the remaining time in ms
-//   retainedDigest    flags u8 · number of topics varint · root (2 × u32) · [hashes of all buckets] · `LinkReceipt` (2 varints)
-//   retainedBucket    bucket u16 · flags u8 (`ListFlags`) · ( topic · stamp )…
-//   retainedRequest   bucket u16 · topics…
-//   retainedApplied   bytes of `retained` frames on this link that were handled, varint
-//   retainedRestamped topic: its last `retained` frame has only given a new stamp to a message
-
-const Flags = { wantsAnswer: 1, durable: 2, wantsBuckets: 4, buckets: 8 } as const
+// A `retained` frame is a message as in a record of the store, with its stamp. Its expiry is the remaining time in ms.
 
 /** What a node has done with the `retained` frames of a link. Both are positions in the bytes of their messages. */
 export interface LinkReceipt {
   readonly handled: number
-  /** The end of the last one that it had no space for. */
+  /** The end of the last frame that the node had no space for. */
   readonly refused: number
 }
 
@@ -37,53 +42,64 @@ export interface RetainedDigest {
   readonly receipt: LinkReceipt | undefined
 }
 
-export function writeDigest(
-  writer: RecordWriter,
-  { wantsAnswer, wantsBuckets, durable, topics, root, buckets, receipt }: RetainedDigest,
-): void {
-  writer.u8(
-    (wantsAnswer ? Flags.wantsAnswer : 0) |
-      (durable ? Flags.durable : 0) |
-      (wantsBuckets ? Flags.wantsBuckets : 0) |
-      (buckets ? Flags.buckets : 0),
-  )
-  writer.varint(topics)
-  for (let i = 0; i < 2; i++) writer.u32(root[i]!)
-  if (buckets) for (let i = 0; i < 2 * bucketCount; i++) writer.u32(buckets[i]!)
-  if (receipt) for (const bytes of [receipt.handled, receipt.refused]) writer.varint(bytes)
-}
-
-/** @throws CorruptRecordError */
-export function readDigest(reader: RecordReader): RetainedDigest {
-  const flags = reader.u8()
-  const topics = reader.varint()
-  const root = words(reader, 2)
+/** A hash takes two words. */
+function hashes(count: number): Codec<ArrayLike<number>> {
   return {
-    wantsAnswer: (flags & Flags.wantsAnswer) !== 0,
-    wantsBuckets: (flags & Flags.wantsBuckets) !== 0,
-    durable: (flags & Flags.durable) !== 0,
-    topics,
-    root,
-    buckets: flags & Flags.buckets ? words(reader, 2 * bucketCount) : undefined,
-    receipt: reader.left > 0 ? { handled: reader.varint(), refused: reader.varint() } : undefined,
+    write(writer, words) {
+      for (let at = 0; at < 2 * count; at++) i32.write(writer, words[at]!)
+    },
+    read: (reader) => new Int32Array(2 * count).map(() => i32.read(reader)),
   }
 }
 
-function words(reader: RecordReader, count: number): Int32Array {
-  const all = new Int32Array(count)
-  for (let i = 0; i < count; i++) all[i] = reader.u32()
-  return all
+const digestHead = struct({
+  flags: bits(['wantsAnswer', 'durable', 'wantsBuckets', 'hasBuckets']),
+  topics: varint,
+  root: hashes(1),
+})
+const bucketHashes = hashes(bucketCount)
+const linkReceipt = trailing(struct({ handled: varint, refused: varint }), undefined)
+
+/** A flag in the head says whether the hashes of the buckets follow it. */
+const digest: Codec<RetainedDigest> = {
+  write(writer, { topics, root, buckets, receipt, ...flags }) {
+    digestHead.write(writer, { flags: { hasBuckets: buckets !== undefined, ...flags }, topics, root })
+    if (buckets !== undefined) bucketHashes.write(writer, buckets)
+    linkReceipt.write(writer, receipt)
+  },
+  read(reader) {
+    const { flags, topics, root } = digestHead.read(reader)
+    const { wantsAnswer, wantsBuckets, durable } = flags
+    const buckets = flags.hasBuckets ? bucketHashes.read(reader) : undefined
+    return { wantsAnswer, wantsBuckets, durable, topics, root, buckets, receipt: linkReceipt.read(reader) }
+  },
 }
 
-/** @throws CorruptRecordError, WireError */
-export function readBucket(reader: RecordReader): number {
-  const bucket = reader.u16()
-  if (bucket >= bucketCount) throw new WireError(`there is no bucket ${bucket}`)
-  return bucket
-}
+const bucket = checked(u16, (number) => {
+  if (number >= bucketCount) throw new WireError(`there is no bucket ${number}`)
+})
+const stamp: Codec<Stamp> = { write: writeStamp, read: readStamp }
 
-/** `last`: the list of the bucket is complete. `full`: the sender has no space for further topics. */
-export const ListFlags = { last: 1, full: 2 } as const
+const bucketPart = struct({
+  bucket,
+  /** `isLast`: the list of the bucket is complete. `isFull`: the sender has no space for further topics. */
+  flags: bits(['isLast', 'isFull']),
+  topics: remaining(row(text, stamp)),
+})
+const bucketRequest = struct({ bucket, names: remaining(text) })
+
+export type BucketPart = ValueOf<typeof bucketPart>
+export type BucketRequest = ValueOf<typeof bucketRequest>
+
+export const retainedFrames = {
+  digest: new LinkFrame(FrameType.retainedDigest, digest),
+  bucket: new LinkFrame(FrameType.retainedBucket, bucketPart),
+  request: new LinkFrame(FrameType.retainedRequest, bucketRequest),
+  /** The bytes of `retained` frames on this link that were handled. */
+  applied: new LinkFrame(FrameType.retainedApplied, varint),
+  /** A topic whose last `retained` frame has only given a new stamp to a message. */
+  restamped: new LinkFrame(FrameType.retainedRestamped, text),
+}
 
 /** Longest list in one frame: about 32 KiB. */
 export const topicsPerFrame = 512
@@ -95,20 +111,9 @@ export class BucketListing {
 
   constructor(readonly bucket: number) {}
 
-  /** @throws CorruptRecordError, WireError */
-  read(reader: RecordReader): void {
-    while (reader.left > 0) this.stamps.set(reader.text(), readStamp(reader))
+  /** @throws WireError */
+  add(topics: BucketPart['topics']): void {
+    for (const [name, listed] of topics) this.stamps.set(name, listed)
     if (this.stamps.size > maxTopicsPerBucket) throw new WireError('too many topics in a bucket')
   }
-}
-
-export function writeListed(writer: RecordWriter, name: string, stamp: Stamp): void {
-  writer.text(name)
-  writeStamp(writer, stamp)
-}
-
-export function readNames(reader: RecordReader): string[] {
-  const names: string[] = []
-  while (reader.left > 0) names.push(reader.text())
-  return names
 }

@@ -12,12 +12,12 @@ import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { RetainedAntiEntropy } from './anti-entropy.ts'
 import { Departures } from './departures.ts'
 import { RetainedDrain } from './drain.ts'
-import { readDigest } from './frames.ts'
+import { retainedFrames } from './frames.ts'
 import { RetainedFlowControl } from './flow-control.ts'
 import { RetainedCounts, type RetainedOptions } from './options.ts'
 import { TombstoneCollector } from './tombstone-gc.ts'
 import { isOfNode } from '../forwarding/subscriptions.ts'
-import { DurabilityBarrier } from '../handover/durability-barrier.ts'
+import { DurableChanges } from './durable-changes.ts'
 import { HybridClock } from '../../collections/hybrid-clock.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 
@@ -57,7 +57,7 @@ export class RetainedReplication implements ClusterModule {
   readonly #clock: HybridClock
   readonly #buckets = new RetainedBuckets()
   readonly #agreements = new BucketAgreements()
-  readonly #durability: DurabilityBarrier
+  readonly #durability: DurableChanges
   readonly #antiEntropy: RetainedAntiEntropy
   readonly #tombstones: TombstoneCollector
   readonly #flows = new Map<NodeId, RetainedFlowControl>()
@@ -75,7 +75,7 @@ export class RetainedReplication implements ClusterModule {
     this.#options = options
     this.departures = new Departures(options)
     this.#clock = new HybridClock(self, clock)
-    this.#durability = new DurabilityBarrier(store, clock)
+    this.#durability = new DurableChanges(store, clock)
     const parts = {
       options,
       buckets: this.#buckets,
@@ -230,18 +230,18 @@ export class RetainedReplication implements ClusterModule {
       case FrameType.retained:
         return this.#receive(flow, reader)
       case FrameType.retainedDigest: {
-        const digest = readDigest(reader)
+        const digest = retainedFrames.digest.read(reader)
         this.#antiEntropy.digest(from, digest)
         return this.#drain?.digest(from, flow, digest)
       }
       case FrameType.retainedBucket:
-        return this.#antiEntropy.listed(from, reader)
+        return this.#antiEntropy.listed(from, retainedFrames.bucket.read(reader))
       case FrameType.retainedRequest:
-        return this.#antiEntropy.requested(from, reader)
+        return this.#antiEntropy.requested(from, retainedFrames.request.read(reader))
       case FrameType.retainedApplied:
-        return flow.applied(reader.varint())
+        return flow.applied(retainedFrames.applied.read(reader))
       case FrameType.retainedRestamped:
-        return this.#options.corrections?.restamped(reader.text())
+        return this.#options.corrections?.restamped(retainedFrames.restamped.read(reader))
     }
   }
 
@@ -322,12 +322,7 @@ export class RetainedReplication implements ClusterModule {
     if (!this.#apply(kept, kept.stamp)) return
     this.#send(kept, () => false)
     corrections?.restamped(name)
-    for (const node of this.#flows.keys()) {
-      const writer = peers.begin(node, FrameType.retainedRestamped)
-      if (writer === undefined) continue
-      writer.text(name)
-      peers.end()
-    }
+    for (const node of this.#flows.keys()) retainedFrames.restamped.send(peers, node, name)
   }
 
   #isNewer(name: string, stamp: Stamp): boolean {

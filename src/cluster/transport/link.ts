@@ -3,7 +3,9 @@ import { CorruptRecordError, RecordReader, type RecordWriter } from '../../store
 import type { DialTarget } from './dialer.ts'
 import { LinkFrameDecoder, type LinkFrameSink } from './frame-decoder.ts'
 import { type FramePagePool, LinkFrameEncoder } from './frame-encoder.ts'
+import { transportFrames } from './frames.ts'
 import { type Hello, maxHelloBytes, readHello } from './hello.ts'
+import type { LinkFrame } from './link-frame.ts'
 import type { NodeId } from './peers.ts'
 import { FrameType, isUrgent, versionWithParts, WireError } from './wire.ts'
 
@@ -219,9 +221,8 @@ export class Link implements StreamEvents, LinkFrameSink {
   }
 
   #goodbye(reader: RecordReader): void {
-    const end = reader.text()
-    const why = reader.text()
-    if (end === 'refused' && reader.left > 0) this.#owner.refusedAfter(reader.varint())
+    const { end, why, laterStart } = transportFrames.goodbye.read(reader)
+    if (end === 'refused' && laterStart !== undefined) this.#owner.refusedAfter(laterStart)
     if (end === 'refused') this.abort('refused', `${this.node} refuses us: ${why}`)
     else this.abort(end === 'duplicate' || end === 'itself' ? end : 'closed', why)
   }
@@ -272,8 +273,7 @@ export class Link implements StreamEvents, LinkFrameSink {
     this.welcomedMs = nowMs
     // Both ends use the smaller window. Otherwise one could report too rarely, and the other would wait for credit forever.
     this.#windowBytes = Math.min(this.hello.creditBytes, this.#owner.creditBytes)
-    this.begin(FrameType.welcome)
-    this.end()
+    this.#send(transportFrames.welcome, {})
   }
 
   /**
@@ -282,17 +282,18 @@ export class Link implements StreamEvents, LinkFrameSink {
    */
   refuse(end: LinkEnd, why: string, laterStart?: number): void {
     if (this.state === 'over') return
-    const writer = this.begin(FrameType.goodbye)
-    writer.text(end)
-    writer.text(why)
-    if (laterStart !== undefined) writer.varint(laterStart)
-    this.end()
+    this.#send(transportFrames.goodbye, { end, why, laterStart })
     this.#end(end, why, true)
   }
 
   /** Closes the link at once. */
   abort(end: LinkEnd, why: string): void {
     if (this.state !== 'over') this.#end(end, why)
+  }
+
+  #send<Body>(frame: LinkFrame<Body>, body: Body): void {
+    frame.body.write(this.begin(frame.type), body)
+    this.end()
   }
 
   #end(end: LinkEnd, why: string, inOrder = false): void {

@@ -1,6 +1,6 @@
 // What two nodes send over their link:
 //
-//   length (u32, of the rest) · hello                     once in each direction, see `hello.ts`
+//   length (u32, of the rest) · hello                     once in each direction, see `frames.ts`
 //   length (u32, of the rest) · type (u8) · body          then frames; the first one is `welcome` or `goodbye`
 //
 // A node sends further frames only after it has received `welcome`, so a refused node never counts as linked on either side.

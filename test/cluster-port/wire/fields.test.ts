@@ -3,12 +3,13 @@ import { readerOf } from '../../../src/cluster-port/node-calls.ts'
 import * as field from '../../../src/cluster-port/wire/fields.ts'
 import * as shape from '../../../src/cluster-port/wire/shapes.ts'
 import { CorruptRecordError } from '../../../src/store/records/codec.ts'
+import type { Codec } from '../../../src/store/tables/table.ts'
 
-const bytesOf = (codec, value) => {
+const bytesOf = (codec: Codec<unknown>, value: unknown) => {
   const reader = readerOf(field.writing(codec, value))
   return [...reader.bytes(reader.left)]
 }
-const read = (codec, bytes: number[]) =>
+const read = (codec: Codec<unknown>, bytes: number[]) =>
   codec.read(readerOf((writer) => writer.bytes(Uint8Array.from(bytes), 0, bytes.length)))
 
 const frames = field.variants({
@@ -26,6 +27,13 @@ describe('declared fields', () => {
     [field.list(field.varint), [1, 300], [2, 1, 172, 2]],
     [field.struct({ b: field.u8, a: field.text }), { a: 'x', b: 9 }, [9, 1, 120]],
     [field.json(shape.array(shape.number)), [1], [3, 91, 49, 93]],
+    [field.i32, -2, [254, 255, 255, 255]],
+    [field.bits(['a', 'b', 'c']), { a: true, b: false, c: true }, [5]],
+    [field.row(field.text, field.u8), ['x', 9], [1, 120, 9]],
+    [field.flagged(field.text), '', [1, 0]],
+    [field.flagged(field.text), undefined, [0]],
+    [field.remaining(field.u8), [7, 8], [7, 8]],
+    [field.converted(field.u8, (text: string) => Number(text), String), '7', [7]],
     [frames, { type: 'ask', id: 5 }, [3, 5]],
     [frames, { type: 'answer', id: 5, reason: undefined }, [4, 5]],
     [frames, { type: 'answer', id: 5, reason: 'x' }, [4, 5, 1, 120]],

@@ -3,20 +3,20 @@ import { type Durability, lowerDurability, type Lsn, type Store } from '../../st
 
 const timeoutMs = 1000
 
-interface PendingBarrier {
+interface PendingWait {
   readonly sinceMs: number
   readonly run: (durable: boolean) => void
 }
 
-/** Tells when all changes so far are on disk, each as its durability class requires. */
-export class DurabilityBarrier {
+/** Tells when all changes of retained messages so far are on disk, each as its durability class requires. */
+export class DurableChanges {
   readonly #store: Store
   readonly #clock: Clock
   /** The last change with the store's highest durability, and the last one with its lower durability. */
   #lastHighest: Lsn = 0
   #lastLower: Lsn = 0
   /** In the order of `sinceMs`. */
-  readonly #pending = new Set<PendingBarrier>()
+  readonly #pending = new Set<PendingWait>()
 
   constructor(store: Store, clock: Clock) {
     this.#store = store

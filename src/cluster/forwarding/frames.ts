@@ -1,0 +1,45 @@
+import {
+  flag,
+  list,
+  remaining,
+  row,
+  struct,
+  text,
+  trailing,
+  u8,
+  type ValueOf,
+  variants,
+  varint,
+} from '../../cluster-port/wire/fields.ts'
+import { LinkFrame } from '../transport/link-frame.ts'
+import { FrameType } from '../transport/wire.ts'
+
+const streamList = list(struct({ id: varint, resendFrom: varint }))
+
+export type StreamList = ValueOf<typeof streamList>
+
+export const forwardingFrames = {
+  /** The first frame of a link: all streams of the sender. Other frames name a stream by its index in this list. */
+  streams: new LinkFrame(FrameType.streams, streamList),
+  /** Returns a message, because its shared subscription has no member left on the sender. */
+  unserved: new LinkFrame(FrameType.unserved, struct({ index: varint, seq: varint, group: text })),
+  /** The flags stand for a `BarrierExtent`: `withdrawn` has neither, `sent` the first, and `move` both. */
+  barrier: new LinkFrame(FrameType.barrier, struct({ id: varint, isOfSent: flag, isMove: trailing(flag, undefined) })),
+  barrierPassed: new LinkFrame(FrameType.barrierPassed, struct({ id: varint, serial: varint })),
+  /** Filters with their `Rejects`; 0: the subscription has space again. A link begins with all full subscriptions. */
+  fullSubscriptions: new LinkFrame(FrameType.fullSubscriptions, remaining(row(text, u8))),
+  /** Whether the sender cannot store messages. */
+  stalled: new LinkFrame(FrameType.stalled, flag),
+}
+
+/** The version of the table of a third node that the sender has stored. */
+const storedTable = { node: text, version: struct({ incarnation: varint, version: varint }) }
+
+/** The channel of `AbsentSubscriptions`. It uses no `NodeCalls`, because an answer takes any number of frames. */
+export const absentSubscriptionFrames = variants({
+  versions: [0, struct({ tables: list(struct(storedTable)) })],
+  subscription: [1, struct({ ...storedTable, key: text, value: varint })],
+  end: [2, struct({})],
+  /** The address is empty if it is not known. */
+  member: [3, struct({ ...storedTable, address: text })],
+})

@@ -1,0 +1,91 @@
+import {
+  checked,
+  converted,
+  f64,
+  flag,
+  flagged,
+  list,
+  row,
+  struct,
+  text,
+  trailing,
+  u8,
+  u16,
+  varint,
+} from '../../cluster-port/wire/fields.ts'
+import type { Codec } from '../../store/tables/table.ts'
+import { LinkFrame } from '../transport/link-frame.ts'
+import { FrameType, WireError } from '../transport/wire.ts'
+import type { RequiredOwner } from './owner-field.ts'
+import { snapshotFields, snapshotFieldsOfVersion4, subscriptionList } from './snapshot-frame.ts'
+
+// `handover.ts` shows the order of the frames. Each one begins with the id of its transfer.
+const id = varint
+
+/** This field is left out if clients need not log in. */
+const owner: Codec<RequiredOwner> = trailing(
+  struct({ user: flagged(text), account: trailing(text, undefined) }),
+  undefined,
+)
+
+/** See `HeldId`. */
+const heldIds = checked(list(row(u16, varint)), (ids) => {
+  if (ids.some(([packetId]) => packetId === 0)) throw new WireError('a session holds the packet id 0')
+})
+
+/** Only the progress of a merge has this field. */
+const spaceBytes = converted(
+  trailing(varint, undefined),
+  (bytes: number) => (bytes === Infinity ? undefined : bytes),
+  (bytes) => bytes ?? Infinity,
+)
+
+/** The nodes that the exporting node could not reach. A `complete` without a session leaves the field out. */
+const unreachable = trailing(
+  converted(
+    struct({ hasAny: flag, nodes: list(text) }),
+    (nodes: readonly string[]) => ({ hasAny: nodes.length > 0, nodes }),
+    ({ nodes }) => nodes,
+  ),
+  undefined,
+)
+
+export const handoverFrames = {
+  invite: new LinkFrame(FrameType.invite, struct({ id, clientId: text })),
+  sessionRequest: new LinkFrame(FrameType.sessionRequest, struct({ id, clientId: text, clean: flag, owner })),
+  /** `isRelayed`: the queue contains late messages for the session of the receiver. */
+  offer: new LinkFrame(FrameType.offer, struct({ id, clientId: text, isRelayed: flag, owner })),
+  snapshot: new LinkFrame(FrameType.snapshot, struct({ id, snapshot: snapshotFields })),
+  snapshotOfVersion4: new LinkFrame(FrameType.snapshot, struct({ id, snapshot: snapshotFieldsOfVersion4 })),
+  heldIds: new LinkFrame(FrameType.heldIds, struct({ id, heldIds })),
+  /** See `OfferedState`. */
+  offeredState: new LinkFrame(
+    FrameType.offeredState,
+    struct({
+      id,
+      state: struct({
+        subscriptions: subscriptionList,
+        expirySeconds: f64,
+        endLeftMs: f64,
+        heldIds,
+        epochs: list(f64),
+      }),
+    }),
+  ),
+  /** See `ExportProgress`. */
+  progress: new LinkFrame(
+    FrameType.progress,
+    struct({ id, entries: varint, bytes: varint, confirmed: flag, uninformed: list(text), spaceBytes }),
+  ),
+  complete: new LinkFrame(FrameType.complete, struct({ id, unreachable })),
+  /** `isKnown`: all nodes know the claim of the new owner. */
+  committed: new LinkFrame(FrameType.committed, struct({ id, isKnown: flag })),
+  released: new LinkFrame(FrameType.released, struct({ id })),
+  /** The reason is a `HandoverRefusal`. */
+  refused: new LinkFrame(FrameType.refused, struct({ id, reason: u8 })),
+}
+
+/** The declaration of the snapshot frame on a link with this wire version. */
+export function snapshotFrameOf(wireVersion: number): typeof handoverFrames.snapshot {
+  return wireVersion === 4 ? handoverFrames.snapshotOfVersion4 : handoverFrames.snapshot
+}
