@@ -117,7 +117,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.#parts = parts
     this.#barriers = new BarrierRequests(parts.peers)
     // The incarnation is the start time in milliseconds, so serials stay above those of earlier starts below a million messages per
-    // second. If the clock was set back, each start still has 1,024 serials. They fit into 53 bits until the year 2248.
+    // second. If the clock was set back, each start still has 1,024 serials. Serials fit into 53 bits until the year 2248.
     this.#serial = incarnation * 1024
     this.#stopTicking = clock.every(tickMs, () => this.#tick())
     parts.store.onCommit(() => {
@@ -200,7 +200,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /**
    * Drops everything for a node that will not return, except what `keepForOthers` saves. Returns what was dropped.
-   * @param unknown a node whose table is not current. It gets what has no known member, and returns that if it has none either
+   * @param unknown a node whose table is not current. This node gets messages without a known member, and returns them if it has none either
    */
   evict(node: NodeId, unknown?: NodeId): QueueLoss {
     const fallback = unknown === undefined ? undefined : this.queueTo(unknown)
@@ -223,7 +223,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /**
-   * A value of a node's table has changed. It may be applied late, see `DelayedUnsubscribes`.
+   * A value of a node's table has changed. The change may be applied late, see `DelayedUnsubscribes`.
    * @param before the previous value; 0: apply the change at once
    * @throws MqttError if the key has an invalid filter
    */

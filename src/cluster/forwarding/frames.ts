@@ -35,7 +35,7 @@ export const forwardingFrames = {
 /** The version of the table of a third node that the sender has stored. */
 const storedTable = { node: text, version: struct({ incarnation: varint, version: varint }) }
 
-/** The channel of `AbsentSubscriptions`. It uses no `NodeCalls`, because an answer takes any number of frames. */
+/** The channel of `AbsentSubscriptions`. `NodeCalls` does not fit, because an answer takes any number of frames. */
 export const absentSubscriptionFrames = variants({
   versions: [0, struct({ tables: list(struct(storedTable)) })],
   subscription: [1, struct({ ...storedTable, key: text, value: varint })],

@@ -48,7 +48,7 @@ export class LocalFullSubscriptions {
   readonly #sessions = new Map<string, FullSession>()
   /** By filter: the number of full sessions for each bit of `Rejects`. */
   readonly #counts = new Map<string, number[]>()
-  /** The filters in `#counts` that are shared subscriptions. They also depend on the members that have space. */
+  /** The filters in `#counts` that are shared subscriptions, whose state also depends on the members that have space. */
   readonly #groups = new Set<string>()
   /** The shared subscriptions without a connected member. */
   #offlineGroups = new Set<string>()

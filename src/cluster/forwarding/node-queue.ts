@@ -68,7 +68,7 @@ export class NodeQueue implements StreamLink {
   reachable = false
   /** New messages are stored here, and sent from the store. */
   storing = true
-  /** The node has reported a full disk or an unreachable replica. It still delivers messages, but acknowledges none that it must store. */
+  /** The node has reported a full disk or an unreachable replica. Such a node still delivers messages, but acknowledges none that it must store. */
   isStalled = false
   /** The node was evicted: it gets nothing. */
   isEvicted = false
@@ -362,7 +362,7 @@ export class NodeQueue implements StreamLink {
   }
 
   /**
-   * Answers the node when all messages that are queued now are acknowledged. It also relies on this node's copy of its table, so that
+   * Answers the node when all messages that are queued now are acknowledged. The other node also relies on this node's copy of its table, so that
    * must be durable before.
    * @param isForMove see `BarrierExtent`
    */

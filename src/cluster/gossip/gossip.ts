@@ -100,7 +100,7 @@ export class Gossip implements ClusterModule {
     return { ...this.#receiver.counts, missed: this.#confirmations.missed }
   }
 
-  /** The table of `node`, which may be this one. It changes with each update. */
+  /** The table of `node`, which may be this one. The view changes with each update. */
   replica(node: NodeId): ReplicaView | undefined {
     const replica = this.#replicas.get(node)
     return replica?.isEvicted ? undefined : replica
@@ -112,12 +112,12 @@ export class Gossip implements ClusterModule {
       if (replica !== this.#replicas.own && !replica.isEvicted) yield replica.node
   }
 
-  /** This node knew that version of a table before its start. It does not request an older one from a third node. */
+  /** This node knew that version of a table before its start, so no older version is requested from a third node. */
   requireVersion(node: NodeId, version: TableVersion): void {
     this.#antiEntropy.minVersions.set(this.#replicas.hashOf(node), version)
   }
 
-  /** Nodes get our table up to now as a snapshot. They would take the first of its changes for a complete table. */
+  /** Nodes get our table up to now as a snapshot. Otherwise nodes would take the first of its changes for a complete table. */
   dropOwnChanges(): void {
     const { own } = this.#replicas
     own.recentChanges.restart(own.version)

@@ -48,7 +48,7 @@ export interface HandoverParts extends Pick<
   readonly evictedSenders: EvictedSenders
 }
 
-/** A transfer without progress ends after this time. It is shorter than the limit for CONNECT, so the client gets the reason. */
+/** A transfer without progress ends after this time, which is shorter than the limit for CONNECT, so the client gets the reason. */
 export const progressTimeoutMs = 8000
 export const confirmTimeoutMs = 5000
 /** With a replica, a node that is missing at our start has returned or was taken over after this time. */

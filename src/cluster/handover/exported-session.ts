@@ -27,7 +27,7 @@ export interface ExportProgress {
 }
 
 /**
- * The queue of a session that is sent to another node, with what is added meanwhile. It stays here until the other node has all of it
+ * The queue of a session that is sent to another node, with what is added meanwhile. The queue stays here until the other node has all of it
  * on disk.
  */
 export class ExportedSession {

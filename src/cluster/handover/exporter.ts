@@ -17,7 +17,7 @@ interface PendingInvitation {
   readonly deadlineMs: number
 }
 
-/** The claim of a session that was handed over. It stays until all nodes know that of the new owner. */
+/** The claim of a session that was handed over. The claim stays until all nodes know the claim of the new owner. */
 interface HeldClaim {
   readonly owner: NodeId
   /** Undefined if the owner got the session from another node. */

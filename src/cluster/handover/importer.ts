@@ -71,7 +71,7 @@ export class SessionImporter {
   /** By client id, and by `transferKey`. */
   readonly #imports = new Map<string, PendingImport>()
   readonly #transfers = new Map<string, PendingImport>()
-  /** Adopted sessions that are not durable yet. They are claimed afterwards. */
+  /** Adopted sessions that are not durable yet. A session is claimed once it is durable. */
   readonly #undurable = new Set<Session>()
   readonly #window = new ImportWindow()
 

@@ -89,7 +89,8 @@ const feeds = converted(
     updated: list(row(text, varint)),
   }),
   (progress: FeedProgress | undefined) => progress ?? noFeeds,
-  ({ positions, updated }) => (positions.length > 0 ? { positions: [...positions], updated: [...updated] } : undefined),
+  // The arrays were just read, so their new owner may change them.
+  (progress) => (progress.positions.length > 0 ? (progress as FeedProgress) : undefined),
 )
 
 const leadingFields = {

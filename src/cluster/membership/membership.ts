@@ -78,7 +78,7 @@ export interface MembershipListener {
   dead?(node: NodeId, left: boolean, incarnation: number): void
   /** There is a new node or a new address to dial. */
   discovered?(node: NodeId, address: string): void
-  /** A node was evicted. It may be this one: then it must be restarted. */
+  /** A node was evicted. If that is this node, it must be restarted. */
   evicted?(node: NodeId, incarnation: number): void
   /** Another node knows this higher incarnation of ours, and so ignores what this start says about itself. */
   superseded?(incarnation: number): void

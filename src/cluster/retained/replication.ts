@@ -143,7 +143,7 @@ export class RetainedReplication implements ClusterModule {
     return [...this.#options.members(), ...this.#flows.keys()].every((node) => this.#antiEntropy.hasAllOf(node, atMs))
   }
 
-  /** The stamp for a change that is made here. It is newer than that of the current message. */
+  /** The stamp for a change that is made here, newer than the stamp of the current message. */
   stampFor({ topic }: Message): Stamp {
     return this.#clock.next(this.#options.retained.stampOf(topic.name))
   }
