@@ -1,7 +1,8 @@
 import type { BrokerServices } from '../broker-services.ts'
-import { CorruptRecordError, RecordReader, RecordWriter } from '../store/records/codec.ts'
-import { parseJson } from '../util/attempt.ts'
+import { RecordReader, RecordWriter } from '../store/records/codec.ts'
 import type { Channel, ChannelKind, ChannelListener } from './channel.ts'
+import { json, struct, text, trailing, u8, variants, varint, writing } from './wire/fields.ts'
+import { checkedJson, type Shape } from './wire/shapes.ts'
 
 export type NodeCallsContext = Pick<BrokerServices, 'cluster' | 'wheel' | 'clock'>
 
@@ -18,14 +19,21 @@ export type WriteCall = (writer: RecordWriter, node: string) => void
 /** Undefined: the node has not answered. It may have handled the call. */
 type Answered = (code: number | undefined, text?: string) => void
 
-export const CallFrame = { call: 0, answer: 1 } as const
+/** A call whose content and answer are JSON. */
+export interface JsonCall<Request, Response> {
+  readonly request: Shape<Request>
+  readonly response: Shape<Response>
+}
+
+const callFrame = variants({
+  /** The content of the call follows. */
+  call: [0, struct({ number: varint })],
+  answer: [1, struct({ number: varint, code: u8, text: trailing(text, undefined) })],
+})
 
 /**
  * Calls of a feature to the same feature on a node, which may be this one. Calls to one node keep their order. A call ends with its
  * answer, its time limit or the end of the link.
- *
- *   call     0 (u8) · number of the call (varint) · content
- *   answer   1 (u8) · number of the call (varint) · code (u8) · optional text
  */
 export class NodeCalls {
   readonly channel: Channel
@@ -69,13 +77,22 @@ export class NodeCalls {
       timer.discard()
       then(code, text)
     })
-    if (!this.#send(node, CallFrame.call, number, write)) open.get(number)?.(undefined)
+    const isSent = this.#send(node, (writer) => {
+      callFrame.write(writer, { type: 'call', number })
+      write(writer, node)
+    })
+    if (!isSent) open.get(number)?.(undefined)
   }
 
   /** Calls a listener that was made with `servingJson`. @param then gets undefined if the node has not answered */
-  callJson(node: string, timeoutMs: number, request: object, then: (response: unknown) => void): void {
-    const write = (writer: RecordWriter): void => writer.text(JSON.stringify(request))
-    this.call(node, timeoutMs, write, (_code, text) => then(text === undefined ? undefined : parseJson(text)))
+  callJson<Request, Response>(
+    node: string,
+    timeoutMs: number,
+    shapes: JsonCall<Request, Response>,
+    request: NoInfer<Request>,
+    then: (response: NoInfer<Response> | undefined) => void,
+  ): void {
+    this.call(node, timeoutMs, writing(json(shapes.request), request), readingJson(shapes.response, then))
   }
 
   /** Calls several nodes. The answers have their order. */
@@ -100,12 +117,7 @@ export class NodeCalls {
     return node === this.channel.self ? this.#callsToSelf : this.#links.get(node)
   }
 
-  #send(node: string, type: number, number: number, writeContent: WriteCall): boolean {
-    const write = (writer: RecordWriter): void => {
-      writer.u8(type)
-      writer.varint(number)
-      writeContent(writer, node)
-    }
+  #send(node: string, write: (writer: RecordWriter) => void): boolean {
     if (node !== this.channel.self) return this.channel.send(node, write)
     this.#frame(node, readerOf(write))
     return true
@@ -113,17 +125,14 @@ export class NodeCalls {
 
   #frame(from: string, reader: RecordReader): void {
     const open = this.#openCallsTo(from)
-    const type = reader.u8()
-    const number = reader.varint()
-    if (type === CallFrame.answer) return open?.get(number)?.(reader.u8(), reader.left > 0 ? reader.text() : undefined)
-    if (type !== CallFrame.call) return
+    const frame = callFrame.read(reader)
+    if (frame === undefined) return
+    const { number } = frame
+    if (frame.type === 'answer') return open?.get(number)?.(frame.code, frame.text)
     const answer = (code: number, text?: string): void => {
       // A node that has restarted uses the numbers again.
       if (this.#openCallsTo(from) !== open) return
-      this.#send(from, CallFrame.answer, number, (writer) => {
-        writer.u8(code)
-        if (text !== undefined) writer.text(text)
-      })
+      this.#send(from, writing(callFrame, { type: 'answer', number, code, text }))
     }
     this.#called(reader, answer, from)
   }
@@ -137,18 +146,31 @@ export class NodeCalls {
   }
 }
 
-/** Serves `NodeCalls.callJson`: the content of the call and the text of the answer are JSON. */
-export function servingJson(
-  serve: (request: object, answer: (response: object) => void, from: string) => void,
+/** Serves `NodeCalls.callJson`. A request with another shape closes the link. */
+export function servingJson<Request, Response>(
+  shapes: JsonCall<Request, Response>,
+  serve: (request: Request, answer: (response: Response) => void, from: string) => void,
 ): Called {
-  return (reader, answer, from) => serve(readJson(reader), (response) => answer(0, JSON.stringify(response)), from)
+  const request = json(shapes.request)
+  return (reader, answer, from) => serve(request.read(reader), (response) => answer(0, JSON.stringify(response)), from)
 }
 
-/** @throws CorruptRecordError */
-export function readJson(reader: RecordReader): object {
-  const value = parseJson(reader.text())
-  if (typeof value === 'object' && value !== null) return value
-  throw new CorruptRecordError('a call of another node is not a JSON object')
+/**
+ * Reads an answer whose text is JSON. An answer with another shape closes the link, and the call ends as if it had no answer.
+ * @param then gets undefined if the node has not answered, or has sent no text
+ */
+export function readingJson<Response>(
+  shape: Shape<Response>,
+  then: (response: Response | undefined) => void,
+): Answered {
+  return (_code, text) => {
+    let response: Response | undefined
+    try {
+      if (text !== undefined) response = checkedJson(shape, text)
+    } finally {
+      then(response)
+    }
+  }
 }
 
 /** A reader of what `write` writes. */

@@ -1,6 +1,8 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../cluster-port/node-calls.ts'
 import { hashOf } from '../util/hash.ts'
+import { topicCall, type TopicRequest } from './admin/topic-call.ts'
+import type { Done, Outcome } from './admin/topic-changes.ts'
 
 export interface KafkaEndpoint {
   readonly nodeId: number
@@ -21,7 +23,7 @@ export class KafkaBrokers {
   /** The name of this node; empty without a cluster. */
   readonly self: string
   /** Answers the `call` of another node. */
-  onCall: ((request: unknown, answer: (response: object) => void) => void) | undefined
+  onCall: ((request: TopicRequest, answer: Done) => void) | undefined
   readonly #calls: NodeCalls
   readonly #channel: Channel
   /** By listener and node. */
@@ -30,7 +32,7 @@ export class KafkaBrokers {
 
   constructor(context: NodeCallsContext) {
     this.#calls = new NodeCalls(ChannelKind.kafkaBrokers, context, {
-      called: servingJson((request, answer) => this.onCall?.(request, answer)),
+      called: servingJson(topicCall, (request, answer) => this.onCall?.(request, answer)),
       announced: (node, key, port) => this.#note(node, key, port),
     })
     this.#channel = this.#calls.channel
@@ -66,8 +68,8 @@ export class KafkaBrokers {
   }
 
   /** @param then gets undefined if the node does not answer */
-  call(node: string, request: object, timeoutMs: number, then: (response: unknown) => void): void {
-    if (this.nodes().includes(node)) this.#calls.callJson(node, timeoutMs, request, then)
+  call(node: string, request: TopicRequest, timeoutMs: number, then: (outcome: Outcome | undefined) => void): void {
+    if (this.nodes().includes(node)) this.#calls.callJson(node, timeoutMs, topicCall, request, then)
     else then(undefined)
   }
 

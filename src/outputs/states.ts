@@ -1,4 +1,7 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
+import { encoded } from '../cluster-port/composites.ts'
+import { json } from '../cluster-port/wire/fields.ts'
+import { anything, array, boolean, number, object, string, tuple } from '../cluster-port/wire/shapes.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
@@ -14,7 +17,7 @@ export interface OutputState {
 
 /** Of two copies of a state, the one with the greater `run`, `node` and `change` wins. */
 interface StateVersion {
-  /** The id of the cluster in which it was written; empty without one. */
+  /** The id of the cluster in which the state was written; empty without one. */
   readonly cluster: string
   /** The identity of the buffer or stream from which the output ran. */
   readonly stream: string
@@ -35,6 +38,15 @@ interface StateFrame {
   readonly rows: readonly StateRow[]
 }
 
+const stateFrame = json(
+  object<StateFrame>({
+    name: string,
+    version: object<StateVersion>({ cluster: string, stream: string, run: number, node: string, change: number }),
+    isWhole: boolean,
+    rows: array(tuple(string, anything)),
+  }),
+)
+
 /** The version is the row with this key. */
 const versionKey = ''
 
@@ -47,8 +59,8 @@ const versionKey = ''
  * A move needs no step of its own: its frames follow these on the same link. Nothing is sent before it is durable, because a copy must
  * not name a message that a crash can still remove.
  *
- * It is no `ReplicatedTable`, because the rows of a state cannot be merged one by one. They are only valid together, and a bridge
- * deletes rows for its messages so often that the deletions cannot be kept.
+ * A `ReplicatedTable` does not fit, because the rows of a state cannot be merged one by one. The rows are only valid together, and a
+ * bridge deletes rows for its messages so often that the deletions cannot be kept.
  */
 export class OutputStates {
   /** Another node has written a later version. The output must start again from it. */
@@ -67,7 +79,7 @@ export class OutputStates {
     this.#parts = parts
     this.#rows = parts.store.table('output-states', jsonCodec<unknown>())
     this.#channel = parts.cluster.channel(ChannelKind.outputStates, {
-      frame: (_from, reader) => this.#receive(JSON.parse(reader.text()) as StateFrame),
+      frame: (_from, reader) => this.#receive(stateFrame.read(reader)),
       linked: (node) => {
         this.#flush()
         this.#linked.add(node)
@@ -155,11 +167,11 @@ export class OutputStates {
   }
 
   #send(frame: StateFrame, nodes: readonly string[], lsn: number): void {
-    const text = JSON.stringify(frame)
+    const write = encoded(stateFrame, frame)
     this.#waiting++
     this.#parts.store.whenDurable(lsn, () => {
       this.#waiting--
-      for (const node of nodes) this.#channel.send(node, (writer) => writer.text(text))
+      for (const node of nodes) this.#channel.send(node, write)
     })
   }
 

@@ -1,7 +1,7 @@
 import { fitQuotas } from '../store/quotas.ts'
 import { type DeadLetters, letterDetailsOf } from '../destinations/dead-letters.ts'
 import type { BrokerServices } from '../broker-services.ts'
-import { ownerOfPublisher, parsePublisher } from '../access/authorization/stored-publisher.ts'
+import { checkedPublisher, ownerOfPublisher } from '../access/authorization/stored-publisher.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 import type { DelayedMessages } from './delayed/delayed.ts'
 import {
@@ -10,9 +10,9 @@ import {
   type MovableItem,
   type AnnotatedMessage,
   readAnnotated,
-  readToEnd,
   writeAnnotated,
 } from '../cluster-port/transfer/movable.ts'
+import { readToEnd } from '../cluster-port/composites.ts'
 
 interface MovableMessagesParts extends Pick<BrokerServices, 'clock' | 'store' | 'topics' | 'ledger'> {
   readonly delayed: DelayedMessages
@@ -57,7 +57,7 @@ export class MovableDelayed implements MovableState {
     const { delayed, store, topics } = this.#parts
     const items = readToEnd(reader, () => {
       const { message, annotation } = readAnnotated(reader, topics, store.offsetMs - shiftMs)
-      const publisher = parsePublisher(annotation)
+      const publisher = checkedPublisher(annotation)
       return { message, publisher, owner: ownerOfPublisher(publisher), bytes: message.bytes }
     })
     const add = (): void => {

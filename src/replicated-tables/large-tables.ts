@@ -1,7 +1,8 @@
 import type { Clock } from '../host.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import type { Cluster, Drainable } from '../cluster-port/cluster-port.ts'
-import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
+import { unnamed } from '../cluster-port/composites.ts'
+import { f64, list, struct, text, u8, type ValueOf, variants, varint, writing } from '../cluster-port/wire/fields.ts'
 import { bucketCount } from '../util/bucket-map.ts'
 import { RowDigest } from './digest.ts'
 import type { ReplicatedTable } from './table.ts'
@@ -15,17 +16,22 @@ import type { ReplicatedTable } from './table.ts'
 //                                          ◀─ rows that have other hashes, answered
 //          pulled ─▶
 
-const Frame = {
-  root: 0,
-  askSums: 1,
-  sums: 2,
-  askRows: 3,
-  rows: 4,
-  answered: 5,
-  changes: 6,
-  applied: 7,
-  pulled: 8,
-} as const
+const numberedRows = list<NumberedRow>(unnamed(u8, text, text))
+const bucketSums = list(struct({ bucket: varint, sum: f64, rows: varint }))
+const bucketHashes = list(struct({ bucket: varint, hashes: list(f64) }))
+
+const syncFrame = variants({
+  root: [0, struct({ root: f64 })],
+  askSums: [1, struct({})],
+  sums: [2, struct({ sums: bucketSums })],
+  askRows: [3, struct({ buckets: bucketHashes })],
+  rows: [4, struct({ rows: numberedRows })],
+  answered: [5, struct({})],
+  changes: [6, struct({ rows: numberedRows })],
+  applied: [7, struct({})],
+  pulled: [8, struct({})],
+})
+type SyncFrame = NonNullable<ValueOf<typeof syncFrame>>
 
 const tickMs = 250
 const confirmTicks = 4
@@ -39,13 +45,13 @@ const maxUnconfirmed = 128
 type NumberedRow = readonly [table: number, key: string, row: string]
 
 interface SyncPeer {
-  /** Undefined: it has sent none yet. */
+  /** Undefined: the peer has sent no root yet. */
   root?: number
   sentRoot?: number
-  /** The own root at the start of its last pull, and of its last complete one. */
+  /** The own root at the start of the peer's last pull, and of its last complete one. */
   askedRoot?: number
   pulledRoot?: number
-  /** Its root has arrived since the last pull began. */
+  /** The peer's root has arrived since the last pull began. */
   isDue: boolean
   /** This node has all rows that the other one had when the link came up. */
   isMerged: boolean
@@ -90,7 +96,7 @@ export class LargeTableSync implements Drainable {
     }
     cluster.onDrain(this)
     this.#channel = cluster.channel(ChannelKind.collections, {
-      frame: (from, reader) => this.#receive(from, reader),
+      frame: (from, reader) => this.#receive(from, syncFrame.read(reader)),
       linked: (node) => {
         this.#unlink(node)
         this.#peers.set(node, { isDue: false, isMerged: false, sent: 0, applied: 0 })
@@ -173,7 +179,7 @@ export class LargeTableSync implements Drainable {
     for (const [node, peer] of this.#peers)
       for (const rows of frames) {
         if (peer.root === undefined || peer.sent - peer.applied >= maxUnconfirmed) break
-        this.#send(node, Frame.changes, (writer) => writeRows(writer, rows))
+        this.#send(node, { type: 'changes', rows })
         peer.sent++
       }
   }
@@ -181,7 +187,7 @@ export class LargeTableSync implements Drainable {
   #sendRoots(): void {
     const { root } = this.#digest
     for (const [node, peer] of this.#peers) {
-      if (peer.sentRoot !== root) this.#send(node, Frame.root, (writer) => writer.f64(root))
+      if (peer.sentRoot !== root) this.#send(node, { type: 'root', root })
       peer.sentRoot = root
     }
   }
@@ -193,64 +199,56 @@ export class LargeTableSync implements Drainable {
       peer.isDue = false
       this.#pull = { node, buckets: undefined }
       this.#progressTick = this.#ticks
-      this.#send(node, Frame.askSums)
+      this.#send(node, { type: 'askSums' })
       // To the end, so that the nodes take turns.
       this.#peers.delete(node)
       this.#peers.set(node, peer)
     }
   }
 
-  #receive(from: string, reader: RecordReader): void {
+  #receive(from: string, frame: SyncFrame | undefined): void {
     const peer = this.#peers.get(from)
-    if (peer === undefined) return
+    if (peer === undefined || frame === undefined) return
     const pull = this.#pull?.node === from ? this.#pull : undefined
-    switch (reader.u8()) {
-      case Frame.root:
-        peer.root = reader.f64()
+    switch (frame.type) {
+      case 'root':
+        peer.root = frame.root
         peer.isDue = true
         if (!peer.isMerged) this.#beginPull()
         break
-      case Frame.askSums:
+      case 'askSums':
         peer.askedRoot = this.#digest.root
         return this.#sendSums(from)
-      case Frame.pulled:
+      case 'pulled':
         peer.pulledRoot = peer.askedRoot!
         break
-      case Frame.sums:
-        if (pull) this.#compare(pull, reader)
+      case 'sums':
+        if (pull) this.#compare(pull, frame.sums)
         break
-      case Frame.askRows:
-        return this.#answer(from, reader)
-      case Frame.rows:
-        return this.#merge(reader)
-      case Frame.answered:
+      case 'askRows':
+        return this.#answer(from, frame.buckets)
+      case 'rows':
+        return this.#merge(frame.rows)
+      case 'answered':
         if (pull?.buckets) this.#askRows(pull.node, pull.buckets)
         break
-      case Frame.changes:
-        this.#merge(reader)
-        return this.#send(from, Frame.applied)
-      case Frame.applied:
+      case 'changes':
+        this.#merge(frame.rows)
+        return this.#send(from, { type: 'applied' })
+      case 'applied':
         peer.applied++
     }
     this.#release()
   }
 
   #sendSums(node: string): void {
-    const { buckets } = this.#digest
-    this.#send(node, Frame.sums, (writer) => {
-      writer.varint(buckets.size)
-      for (const [bucket, { sum, rows }] of buckets) {
-        writer.varint(bucket)
-        writer.f64(sum)
-        writer.varint(rows)
-      }
-    })
+    const sums = Array.from(this.#digest.buckets, ([bucket, { sum, rows }]) => ({ bucket, sum, rows }))
+    this.#send(node, { type: 'sums', sums })
   }
 
-  #compare(pull: RunningPull, reader: RecordReader): void {
-    const theirs = reader.list(() => [reader.varint(), reader.f64(), reader.varint()] as const)
+  #compare(pull: RunningPull, theirs: ValueOf<typeof bucketSums>): void {
     pull.buckets = []
-    for (const [bucket, sum, rows] of theirs) {
+    for (const { bucket, sum, rows } of theirs) {
       const own = this.#digest.buckets.get(bucket)
       // A later release may have more tables.
       const isKnown = bucket < this.#tables.length * bucketCount
@@ -266,28 +264,24 @@ export class LargeTableSync implements Drainable {
     if (buckets.length === 0) {
       const peer = this.#peers.get(node)!
       peer.isMerged = true
-      this.#send(node, Frame.pulled)
+      this.#send(node, { type: 'pulled' })
       this.#pull = undefined
       if ([...this.#peers.values()].some(({ isDue, isMerged }) => isDue && !isMerged)) this.#beginPull()
       return
     }
-    this.#send(node, Frame.askRows, (writer) => {
-      writer.list(buckets, (bucket) => {
-        const rows = this.#rowsOf(bucket)
-        writer.varint(bucket)
-        writer.list(rows, ([, key, row]) => writer.f64(this.#digest.hashOf(key, row)))
-      })
-    })
+    const hashesOf = (bucket: number): number[] =>
+      this.#rowsOf(bucket).map(([, key, row]) => this.#digest.hashOf(key, row))
+    this.#send(node, { type: 'askRows', buckets: buckets.map((bucket) => ({ bucket, hashes: hashesOf(bucket) })) })
   }
 
-  #answer(node: string, reader: RecordReader): void {
-    const missing = reader.list(() => {
-      const rows = this.#rowsOf(reader.varint())
-      const known = new Set(reader.list(() => reader.f64()))
+  #answer(node: string, buckets: ValueOf<typeof bucketHashes>): void {
+    const missing = buckets.map(({ bucket, hashes }) => {
+      const rows = this.#rowsOf(bucket)
+      const known = new Set(hashes)
       return known.size === 0 ? rows : rows.filter(([, key, row]) => !known.has(this.#digest.hashOf(key, row)))
     })
-    for (const rows of inFrames(missing.flat())) this.#send(node, Frame.rows, (writer) => writeRows(writer, rows))
-    this.#send(node, Frame.answered)
+    for (const rows of inFrames(missing.flat())) this.#send(node, { type: 'rows', rows })
+    this.#send(node, { type: 'answered' })
   }
 
   #rowsOf(bucket: number): NumberedRow[] {
@@ -296,16 +290,12 @@ export class LargeTableSync implements Drainable {
     return Array.from(rows, ([key, row]) => [table, key, row])
   }
 
-  #merge(reader: RecordReader): void {
-    for (const [table, key, row] of reader.list(() => [reader.u8(), reader.text(), reader.text()] as const))
-      this.#tables[table]?.receive(key, row)
+  #merge(rows: readonly NumberedRow[]): void {
+    for (const [table, key, row] of rows) this.#tables[table]?.receive(key, row)
   }
 
-  #send(node: string, type: number, write?: (writer: RecordWriter) => void): void {
-    this.#channel.send(node, (writer) => {
-      writer.u8(type)
-      write?.(writer)
-    })
+  #send(node: string, frame: SyncFrame): void {
+    this.#channel.send(node, writing(syncFrame, frame))
   }
 }
 
@@ -318,12 +308,4 @@ function* inFrames(rows: readonly NumberedRow[]): Generator<readonly NumberedRow
     start = at + 1
     chars = 0
   }
-}
-
-function writeRows(writer: RecordWriter, rows: readonly NumberedRow[]): void {
-  writer.list(rows, ([table, key, row]) => {
-    writer.u8(table)
-    writer.text(key)
-    writer.text(row)
-  })
 }

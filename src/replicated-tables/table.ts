@@ -10,11 +10,11 @@ type TablePlace =
   { readonly isStored: true; readonly name: TableName } | { readonly isStored: false; readonly name: string }
 
 export type TableDeclaration<T> = TablePlace & {
-  /** The form of a row on disk and between nodes. */
+  /** The form of a row on disk and between nodes. For JSON, use `json(shape)`, which checks the rows of other nodes. */
   readonly codec: Codec<T>
   /**
    * Combines two versions of a row. The result must not depend on the order of the versions, or on repeats, as with `Math.max`.
-   * It must return `known` itself if `other` adds nothing.
+   * The function must return `known` itself if `other` adds nothing.
    */
   readonly merge: (known: T, other: T, key: string) => T
   /**

@@ -1,15 +1,17 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import type { Cluster } from '../cluster-port/cluster-port.ts'
+import { f64, flag, struct, text } from '../cluster-port/wire/fields.ts'
 import type { Clock } from '../host.ts'
 import { assert } from '../message/reason.ts'
 import type { Store } from '../store/port.ts'
 import type { RecordReader } from '../store/records/codec.ts'
 import { ReplicatedTable, type TableDeclaration } from './table.ts'
 
-// All small tables share one frame:
-//
-//   name of the table (text) · Unix time of the first sender in ms (f64) · is passed on (u8) · ( key (text) · row )…
-
+/**
+ * All small tables share one frame. `sentMs` is the Unix time of the first sender. Up to the end of the frame follow the rows, each
+ * as its key (text) and in the codec of its table.
+ */
+const frameHead = struct({ name: text, sentMs: f64, isPassedOn: flag })
 const frameBytes = 32 * 1024
 
 interface RowsFrame<T> {
@@ -68,10 +70,9 @@ export class ReplicatedTables {
   }
 
   #receive(from: string, reader: RecordReader): void {
-    const table = this.#tables.get(reader.text())
+    const { name, sentMs, isPassedOn } = frameHead.read(reader)
+    const table = this.#tables.get(name)
     if (table === undefined) return
-    const sentMs = reader.f64()
-    const isPassedOn = reader.u8() === 1
     const aheadMs = Math.max(0, sentMs - Math.floor(this.#clock.wall()))
     const rows: [string, unknown][] = []
     while (reader.left > 0) {
@@ -87,9 +88,7 @@ export class ReplicatedTables {
     let at = 0
     for (let isLinked = true; isLinked && at < rows.length;)
       isLinked = this.#channel.send(node, (writer) => {
-        writer.text(name)
-        writer.f64(sentMs)
-        writer.u8(isPassedOn ? 1 : 0)
+        frameHead.write(writer, { name, sentMs, isPassedOn })
         for (let next = rows[at]; next && writer.length < frameBytes; next = rows[++at]) {
           writer.text(next[0])
           codec.write(writer, next[1])

@@ -92,7 +92,7 @@ function threeNodes(
   return { ask, audited }
 }
 
-const asJson = (value: object) => JSON.parse(JSON.stringify(value)) as object
+const asJson = <Value>(value: Value) => JSON.parse(JSON.stringify(value)) as Value
 
 const data = { a: { one: 1, four: 4, seven: 7 }, b: { two: 2, five: 5 }, c: { three: 3, six: 6 } }
 

@@ -19,7 +19,7 @@ function addLetter({ node }: TestBroker, source: string, topic: string, reason: 
 /** The routes of dead letters of two brokers, as those of one cluster. */
 async function twoNodes() {
   const brokers = { a: await startBroker(), b: await startBroker() }
-  const answers = new Map<string, (request: object) => Promise<object>>()
+  const answers = new Map<string, Parameters<OtherNodes['serve']>[0]>()
   const callsOf = (self: 'a' | 'b'): ApiCall => {
     const routes = deadLetterRoutes(brokers[self].node.broker.parts, self)
     const parse = (method: string, target: string, body: Bytes) => {

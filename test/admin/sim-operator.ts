@@ -1,5 +1,5 @@
 import { onTestFinished, vi } from 'vitest'
-import type { OtherNodes } from '../../src/admin/cluster/across-nodes.ts'
+import type { OtherNodes, PeerAnswer, PeerRequest } from '../../src/admin/cluster/across-nodes.ts'
 import { clusterControl } from '../../src/admin/cluster/cluster-control.ts'
 import { DestinationAdmin } from '../../src/admin/destinations/destination-admin.ts'
 import { AdminApi } from '../../src/admin/http/api.ts'
@@ -87,8 +87,8 @@ export class SimOperator {
     return all.filter(({ state }) => !['self', 'left', 'evicted'].includes(state)).map(({ node }) => node)
   }
 
-  async #ask(node: string, request: object): Promise<unknown> {
+  async #ask(node: string, request: PeerRequest): Promise<PeerAnswer | undefined> {
     if (![...this.cluster.node(this.#node).reachable()].includes(node)) return undefined
-    return JSON.parse(JSON.stringify(await this.#adminOf(node).answer(request)))
+    return JSON.parse(JSON.stringify(await this.#adminOf(node).answer(request))) as PeerAnswer
   }
 }

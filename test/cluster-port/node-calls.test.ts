@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest'
 import { ChannelKind } from '../../src/cluster-port/channel.ts'
 import { NodeCalls, servingJson } from '../../src/cluster-port/node-calls.ts'
+import { number, object, string } from '../../src/cluster-port/wire/shapes.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+
+const echo = { request: object({ n: number }), response: object({ n: number, from: string, by: string }) }
 
 /** Nodes `a` and `b`, which hold the answers to all calls in `held`. */
 function twoNodes() {
@@ -9,14 +12,16 @@ function twoNodes() {
   const held: (() => void)[] = []
   const cluster = new TestCluster(['a', 'b'], {
     withBroker: ({ parts }, { name }) => {
-      const called = servingJson((request, answer, from) => held.push(() => answer({ ...request, from, by: name })))
+      const called = servingJson(echo, (request, answer, from) =>
+        held.push(() => answer({ ...request, from, by: name })),
+      )
       calls.set(name, new NodeCalls(ChannelKind.adminRequests, parts, { called }))
     },
   })
   const answers: unknown[] = []
   const call = (node: string, timeoutMs: number, n: number): void =>
-    calls.get('a')?.callJson(node, timeoutMs, { n }, (response) => answers.push([n, response]))
-  return { cluster, held, answers, call }
+    calls.get('a')?.callJson(node, timeoutMs, echo, { n }, (response) => answers.push([n, response]))
+  return { cluster, calls, held, answers, call }
 }
 
 test.each(['a', 'b'])('each call to node %s gets its own answer, in any order', (by) => {
@@ -62,4 +67,22 @@ test('a restarted node does not get the answer to a call of its last start', () 
   for (const answer of held) answer()
   cluster.run(50)
   expect(answers).toEqual([[2, { n: 2, from: 'a', by: 'b' }]])
+})
+
+test('a request with another shape is not served, and closes the link', () => {
+  const { cluster, calls, held, answers } = twoNodes()
+  const other = { ...echo, request: object({ n: string }) }
+  calls.get('a')!.callJson('b', Infinity, other, { n: 'one' }, (response) => answers.push(response))
+  cluster.until(() => answers.length > 0)
+  expect([answers, held]).toEqual([[undefined], []])
+})
+
+test('an answer with another shape ends its call once, as if there were none', () => {
+  const { cluster, calls, held, answers } = twoNodes()
+  const other = { ...echo, response: object({ n: string }) }
+  calls.get('a')!.callJson('b', Infinity, other, { n: 1 }, (response) => answers.push(response))
+  cluster.until(() => held.length > 0)
+  held[0]!()
+  cluster.run(1000)
+  expect(answers).toEqual([undefined])
 })

@@ -1,10 +1,22 @@
 import { hostOf } from '../address.ts'
 import type { BanTarget } from '../bans/bans.ts'
-import { noPublisher, type PublisherFacts, publisherFactsIn } from '../../message/origin.ts'
+import { noPublisher, publisherFactNames, type PublisherFacts, publisherFactsIn } from '../../message/origin.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import { anonymous, ownerOf } from '../../store/quotas.ts'
 import { remedies } from '../../message/remedies.ts'
+import {
+  anything,
+  array,
+  checkedJson,
+  number,
+  object,
+  oneOf,
+  optional,
+  record,
+  type Shape,
+  string,
+} from '../../cluster-port/wire/shapes.ts'
 
 /**
  * Who has sent a delayed or half message, stored with the message as JSON. `facts` becomes the origin of the message. The other
@@ -58,9 +70,40 @@ export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its us
 /** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
 export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 
-/** Undefined: an operator has stored the message, or its format had no publishers. */
+/** For a text in the store. Undefined: an operator has stored the message, or its format had no publishers. */
 export function parsePublisher(text: string | undefined): StoredPublisher | undefined {
   return text ? (JSON.parse(text) as StoredPublisher) : undefined
+}
+
+/** Each fact has the type of its default. The JSON of an older node lacks the newer facts. */
+const factsShape: Shape<PublisherFacts> = {
+  fault(facts) {
+    if (record(anything).fault(facts) !== undefined) return ''
+    const wrong = publisherFactNames.find(
+      (name) => typeof (Reflect.get(facts as object, name) ?? noPublisher[name]) !== typeof noPublisher[name],
+    )
+    return wrong && `.${wrong}`
+  },
+}
+
+const publisherShape = object<StoredPublisher>({
+  facts: optional(factsShape),
+  client: string,
+  username: optional(string),
+  account: optional(string),
+  remote: string,
+  willRemote: optional(string),
+  leftMs: optional(number),
+  version: oneOf(3, 4, 5),
+  verifiedBy: optional(oneOf('file', 'other')),
+  authName: optional(string),
+  groups: optional(array(string)),
+  granted: optional(number),
+})
+
+/** As `parsePublisher`, for a text from another node. Call it before the text is stored. @throws CorruptRecordError */
+export function checkedPublisher(text: string | undefined): StoredPublisher | undefined {
+  return text ? checkedJson(publisherShape, text) : undefined
 }
 
 /** Whose share of a quota the message uses. */

@@ -11,9 +11,9 @@ export interface OtherNodes {
   /** All nodes that should be running, without this one. */
   names(): readonly string[]
   /** Sends a request to a node. Undefined: it has not answered. @param slow no time limit while the link is up */
-  ask(node: string, request: object, slow: boolean): Promise<unknown>
+  ask(node: string, request: PeerRequest, slow: boolean): Promise<PeerAnswer | undefined>
   /** Sets the function that answers such requests, and never rejects. Until then they get no answer. */
-  serve(answer: (request: object) => Promise<object>): void
+  serve(answer: (request: PeerRequest) => Promise<PeerAnswer>): void
 }
 
 export const noOtherNodes: OtherNodes = {
@@ -26,10 +26,10 @@ export const noOtherNodes: OtherNodes = {
 /** A request as one node sends it to another. */
 export type ForwardedRequest = Omit<HttpRequest, 'header'>
 
-type PeerRequest = ForwardedRequest & { readonly body: string }
+export type PeerRequest = ForwardedRequest & { readonly body: string }
 
 /** What a node answers to another one: `value`, or a problem. */
-interface PeerAnswer {
+export interface PeerAnswer {
   readonly value?: unknown
   readonly problem?: { readonly status: number; readonly code: string; readonly detail: string }
 }
@@ -42,8 +42,7 @@ export class AcrossNodes {
 
   constructor(nodes: OtherNodes, answer: (request: ForwardedRequest, body: Bytes) => Promise<unknown>) {
     this.#nodes = nodes
-    nodes.serve((received) => {
-      const { body, ...request } = received as PeerRequest
+    nodes.serve(({ body, ...request }) => {
       const run = () => answer(request, Buffer.from(body))
       return peerAnswer(run)
     })
@@ -93,7 +92,7 @@ export class AcrossNodes {
 
   async #ask(node: string, request: ForwardedRequest, body: Bytes, slow: boolean): Promise<unknown> {
     const sent: PeerRequest = { ...request, body: Buffer.from(body).toString() }
-    const answer = (await this.#nodes.ask(node, sent, slow)) as PeerAnswer | undefined
+    const answer = await this.#nodes.ask(node, sent, slow)
     if (!answer) throw new AdminProblem(504, 'no-answer', `node ${node} did not answer`)
     const { problem, value } = answer
     if (problem?.code === 'not-found' || problem?.code === 'method')

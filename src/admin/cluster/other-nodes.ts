@@ -1,7 +1,16 @@
 import { ChannelKind } from '../../cluster-port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../../cluster-port/node-calls.ts'
+import { anything, number, object, optional, string } from '../../cluster-port/wire/shapes.ts'
 import type { ClusterNode } from '../../cluster/cluster.ts'
-import type { OtherNodes } from './across-nodes.ts'
+import type { OtherNodes, PeerAnswer, PeerRequest } from './across-nodes.ts'
+
+const adminCall = {
+  request: object<PeerRequest>({ method: string, target: string, remote: string, body: string }),
+  response: object<PeerAnswer>({
+    value: anything,
+    problem: optional(object<NonNullable<PeerAnswer['problem']>>({ status: number, code: string, detail: string })),
+  }),
+}
 
 const answerMs = 4000
 
@@ -10,9 +19,9 @@ const answerMs = 4000
  * Call it before the cluster is restored.
  */
 export function otherNodes(cluster: Pick<ClusterNode, 'node' | 'status'>, context: NodeCallsContext): OtherNodes {
-  let answerOf: ((request: object) => Promise<object>) | undefined
+  let answerOf: ((request: PeerRequest) => Promise<PeerAnswer>) | undefined
   const calls = new NodeCalls(ChannelKind.adminRequests, context, {
-    called: servingJson((request, answer) => void answerOf?.(request).then(answer)),
+    called: servingJson(adminCall, (request, answer) => void answerOf?.(request).then(answer)),
   })
   return {
     self: cluster.node,
@@ -22,7 +31,7 @@ export function otherNodes(cluster: Pick<ClusterNode, 'node' | 'status'>, contex
         .filter(({ state }) => state !== 'self' && state !== 'left' && state !== 'evicted')
         .map(({ node }) => node),
     ask: (node, request, slow) =>
-      new Promise((resolve) => calls.callJson(node, slow ? Infinity : answerMs, request, resolve)),
+      new Promise((resolve) => calls.callJson(node, slow ? Infinity : answerMs, adminCall, request, resolve)),
     serve: (answer) => void (answerOf = answer),
   }
 }

@@ -3,16 +3,22 @@ import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
+import { f64, struct, text, trailing, writing } from '../../cluster-port/wire/fields.ts'
 import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
+
+const willCall = struct({
+  sessionKey: text,
+  willFingerprint: text,
+  /** Undefined: only the client's connection counts, and not what the client has retained. */
+  left: trailing(struct({ topic: text, atMs: f64 }), undefined),
+})
 
 const answerMs = 2000
 
 /**
  * Asks the other nodes whether the client of a late retained will is connected there with the same will, or has retained a later
  * message on its topic there. The will would replace that state.
- *
- *   call   session key (text) · fingerprint of the will (text) · [topic (text) · when the will was left (f64)]
  */
 export class RenewedWills {
   readonly #calls: NodeCalls
@@ -21,12 +27,13 @@ export class RenewedWills {
   constructor(parts: NodeCallsContext & Pick<BrokerServices, 'sessions' | 'retained'>) {
     this.#calls = new NodeCalls(ChannelKind.wills, parts, {
       called: (reader, answer) => {
-        const [key, late] = [reader.text(), reader.text()]
-        const session = parts.sessions.get(key)
-        if (session?.online && fingerprintOf(session) === late) return answer(1)
-        const kept = reader.left > 0 ? parts.retained.get(reader.text()) : undefined
+        const { sessionKey, willFingerprint, left } = willCall.read(reader)
+        const session = parts.sessions.get(sessionKey)
+        if (session?.online && fingerprintOf(session) === willFingerprint) return answer(1)
+        if (left === undefined) return answer(0)
+        const kept = parts.retained.get(left.topic)
         if (kept?.stamp?.node !== this.#calls.channel.self) return answer(0)
-        answer(Number(publisherOf(kept) === key && kept.stamp.ms > reader.f64()))
+        answer(Number(publisherOf(kept) === sessionKey && kept.stamp.ms > left.atMs))
       },
     })
   }
@@ -36,17 +43,12 @@ export class RenewedWills {
     const will = session.will!
     if (will.retain && !this.#states.has(will)) {
       this.#states.set(will, 'asked')
+      // A will with a delay may have moved here from the node of its connection.
+      const left = will.delaySeconds > 0 ? undefined : will.left && { topic: will.topic, atMs: will.left.atMs }
       this.#calls.callAll(
         this.#calls.channel.nodes(),
         answerMs,
-        (writer) => {
-          writer.text(session.clientId)
-          writer.text(fingerprintOf(session))
-          // A will with a delay may have moved here from the node of its connection.
-          if (will.delaySeconds > 0 || will.left === undefined) return
-          writer.text(will.topic)
-          writer.f64(will.left.atMs)
-        },
+        writing(willCall, { sessionKey: session.clientId, willFingerprint: fingerprintOf(session), left }),
         (codes) => this.#states.set(will, codes.includes(1) ? 'renewed' : 'due'),
       )
     }

@@ -1,21 +1,33 @@
 import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
+import { byTag } from '../../cluster-port/composites.ts'
+import { f64, json, struct, text, writing } from '../../cluster-port/wire/fields.ts'
+import { array, nullable, number, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Visit } from './event.ts'
 import type { EventSequence } from './event-sequence.ts'
 
-// Each call between nodes is: last sequence number (f64) · caller (text) · changes (JSON).
 type Change =
   | readonly [type: 'online', key: string, visit: Visit]
   /** A `disconnected` event was published for a client of `node`. */
   | readonly [type: 'offline', key: string, node: string]
   /** Forget the caller's clients. Those that are online follow. `run` differs after each start of the caller. */
-  | readonly [type: 'reset', run?: number]
+  | readonly [type: 'reset', run?: number | undefined]
   /** The caller has reported the clients of the called node as disconnected. */
   | readonly [type: 'lost']
   /** Answer when all events that were published so far have arrived. */
   | readonly [type: 'settle']
+
+const changeShape = byTag<Change, 0>(0, 'ignored', {
+  online: tuple(oneOf('online'), string, object<Visit>({ user: nullable(string), address: string })),
+  offline: tuple(oneOf('offline'), string, string),
+  reset: tuple(oneOf('reset'), optional(number)),
+  lost: tuple(oneOf('lost')),
+  settle: tuple(oneOf('settle')),
+})
+
+const presenceCall = struct({ lastSequence: f64, from: text, changes: json<readonly Change[]>(array(changeShape)) })
 
 interface PeersContext extends NodeCallsContext {
   readonly sequence: EventSequence
@@ -171,20 +183,14 @@ export class PresencePeers {
   }
 
   #writerOf(changes: readonly Change[]): (writer: RecordWriter) => void {
-    const text = JSON.stringify(changes)
-    return (writer) => {
-      writer.f64(this.#context.sequence.last)
-      writer.text(this.self)
-      writer.text(text)
-    }
+    return writing(presenceCall, { lastSequence: this.#context.sequence.last, from: this.self, changes })
   }
 
   #called(reader: RecordReader, answer: () => void): void {
-    const [last, from] = [reader.f64(), reader.text()]
-    const changes = JSON.parse(reader.text()) as Change[]
+    const { lastSequence, from, changes } = presenceCall.read(reader)
     const [first] = changes
     // Nodes without presence send only this, and store nothing for it.
-    if (changes.length !== 1 || first?.[0] !== 'reset') this.#context.sequence.observe(last)
+    if (changes.length !== 1 || first?.[0] !== 'reset') this.#context.sequence.observe(lastSequence)
     for (const change of changes) this.#apply(from, change)
     if (first?.[0] !== 'settle') return answer()
     this.#flush()

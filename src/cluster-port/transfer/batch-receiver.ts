@@ -5,8 +5,9 @@ import { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { NodeCalls } from '../node-calls.ts'
-import { TransferAnswer, type TransferBatch, TransferCall } from './batch.ts'
+import { type BatchCall, TransferAnswer, type TransferBatch, transferCall } from './batch.ts'
 import type { MovableState } from './movable.ts'
+import { writing } from '../wire/fields.ts'
 
 export type TransferParts = Pick<BrokerServices, 'clock' | 'store' | 'cluster' | 'wheel' | 'host'>
 
@@ -62,24 +63,22 @@ export class BatchReceiver {
   }
 
   /** Handles an offer or a delivery. @throws CorruptRecordError */
-  receive(call: number, id: string, reader: RecordReader, answer: (code: number) => void): void {
+  receive({ type, id, from, kind, storeMs, items: bytes }: BatchCall, answer: (code: number) => void): void {
     const { store, cluster, clock } = this.#parts
-    const from = reader.text()
-    const kind = reader.u8()
     const movable = this.#kinds.get(kind)
     const receipt = this.#receipts.get(from)
-    const shiftMs = steadyShift(clock.now() + store.offsetMs - reader.f64(), receipt)
+    const shiftMs = steadyShift(clock.now() + store.offsetMs - storeMs, receipt)
     if (receipt?.id !== id) {
       // A sender has one batch at a time, and a delivery follows a sync.
-      if (call === TransferCall.deliver && receipt) this.closed(from, receipt.id)
-      const bytes = reader.buffer.subarray(reader.at, reader.end)
+      if (type === 'deliver' && receipt) this.closed(from, receipt.id)
+      const reader = new RecordReader().over(bytes, 0, bytes.length)
       if (cluster.draining) return answer(TransferAnswer.draining)
       if (store.full) return answer(TransferAnswer.storeFull)
       // Reading fails if a topic is over the limits of this node.
       const items = movable && orRefusal(() => movable.read(reader, shiftMs))
       if (items === undefined || items instanceof MqttError) return answer(TransferAnswer.unreadable)
       if (!items.fit()) return answer(TransferAnswer.overLimit)
-      if (call === TransferCall.offer) return answer(TransferAnswer.yes)
+      if (type === 'offer') return answer(TransferAnswer.yes)
       store.atomically(() => {
         const { count = 0, keys } = items.unpublished ?? {}
         const held = { id, to: from, kind, count, keys: new Set(keys) }
@@ -116,17 +115,9 @@ export class BatchReceiver {
     for (const node of this.openSenders()) {
       const receipt = this.#receipts.get(node)!
       this.askSoon()
-      this.#calls.call(
-        node,
-        10 * askMs,
-        (writer) => {
-          writer.u8(TransferCall.isOpen)
-          writer.text(receipt.id)
-        },
-        (code) => {
-          if (code === TransferAnswer.no) this.closed(node, receipt.id)
-        },
-      )
+      this.#calls.call(node, 10 * askMs, writing(transferCall, { type: 'isOpen', id: receipt.id }), (code) => {
+        if (code === TransferAnswer.no) this.closed(node, receipt.id)
+      })
     }
   }
 }

@@ -1,5 +1,7 @@
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Codec } from '../../store/tables/table.ts'
+import { remainingBytes } from '../composites.ts'
+import { f64, struct, text, u8, type ValueOf, variants } from '../wire/fields.ts'
 
 /** Items of one kind on their way to another node. */
 export interface TransferBatch {
@@ -13,8 +15,19 @@ export interface TransferBatch {
   readonly bytes: Uint8Array
 }
 
+/** `storeMs` is the time of the sender's store. The `MovableState` of the kind reads the items. */
+const batchFields = struct({ id: text, from: text, kind: u8, storeMs: f64, items: remainingBytes })
+
+export const transferCall = variants({
+  offer: [0, batchFields],
+  deliver: [1, batchFields],
+  isOpen: [2, struct({ id: text })],
+  closed: [3, struct({ id: text, from: text })],
+})
+
+export type BatchCall = Extract<ValueOf<typeof transferCall>, { type: 'offer' | 'deliver' }>
+
 // The numbers are on the wire.
-export const TransferCall = { offer: 0, deliver: 1, isOpen: 2, closed: 3 } as const
 export const TransferAnswer = { yes: 0, no: 1, draining: 2, storeFull: 3, overLimit: 4, unreadable: 5 } as const
 
 export const batchCodec: Codec<TransferBatch> = {

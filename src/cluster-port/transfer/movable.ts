@@ -70,9 +70,3 @@ export function readAnnotated(reader: RecordReader, topics: TopicTable, offsetMs
   reader.at = body.payloadEnd
   return { message: body.message(topics, offsetMs).keep(), annotation }
 }
-
-export function readToEnd<T>(reader: RecordReader, read: () => T): T[] {
-  const items: T[] = []
-  while (reader.left > 0) items.push(read())
-  return items
-}

@@ -5,13 +5,14 @@ import { Timer } from '../../sessions/wheel.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { NodeCalls } from '../node-calls.ts'
-import { batchCodec, TransferAnswer, type TransferBatch, TransferCall } from './batch.ts'
+import { type BatchCall, batchCodec, TransferAnswer, type TransferBatch, transferCall } from './batch.ts'
 import { BatchReceiver, type TransferParts } from './batch-receiver.ts'
 import { movableHoldings, type MovableState, type MovableItem } from './movable.ts'
+import { writing } from '../wire/fields.ts'
 
 /** Where one kind of state goes. */
 interface TransferRoute {
-  /** It stays the same until it refuses, because items on different nodes have no order. */
+  /** The target stays the same until it refuses, because items on different nodes have no order. */
   target: string | undefined
   retryMs: number
   /** Why each node has refused the last offer. */
@@ -42,8 +43,6 @@ const openKey = 'open'
  *
  * The sender takes a batch back only if the receiver refuses it, or is no longer a member of the cluster. So the receiver holds
  * items that would be published, until the batch is closed or the sender is no longer a member.
- *
- *   call   type (u8) · id (text) · for offer and deliver: sender (text) · kind (u8) · its store's time (f64) · items
  */
 export class StateTransfer implements Drainable {
   readonly #parts: TransferParts
@@ -59,7 +58,7 @@ export class StateTransfer implements Drainable {
     this.#step()
   })
   #drain = { targets: [] as readonly string[], tickMs: -Infinity }
-  /** It waits for the store or for an answer. */
+  /** The transfer waits for the store or for an answer. */
   #isBusy = false
   #isClosing = false
   #batchNumber = 0
@@ -136,14 +135,13 @@ export class StateTransfer implements Drainable {
 
   #called(reader: RecordReader, answer: (code: number) => void): void {
     const { store } = this.#parts
-    const call = reader.u8()
-    const id = reader.text()
-    if (call === TransferCall.offer || call === TransferCall.deliver) this.#receiver.receive(call, id, reader, answer)
-    else if (call === TransferCall.closed) {
-      this.#receiver.closed(reader.text(), id)
+    const call = transferCall.read(reader)
+    if (call === undefined) answer(TransferAnswer.unreadable)
+    else if (call.type === 'offer' || call.type === 'deliver') this.#receiver.receive(call, answer)
+    else if (call.type === 'closed') {
+      this.#receiver.closed(call.from, call.id)
       answer(TransferAnswer.yes)
-    } else if (call !== TransferCall.isOpen) answer(TransferAnswer.unreadable)
-    else if (this.#open?.id === id) answer(TransferAnswer.yes)
+    } else if (this.#open?.id === call.id) answer(TransferAnswer.yes)
     else store.whenDurable(store.sync(), () => answer(TransferAnswer.no))
   }
 
@@ -170,7 +168,7 @@ export class StateTransfer implements Drainable {
       if (route.target === undefined || !targets.includes(route.target)) route.target = targets[0]!
       const { batch } = this.#pack(kind, route.target)
       if (batch.count === 0) continue
-      return this.#call(TransferCall.offer, batch, offerMs, (code) =>
+      return this.#call('offer', batch, offerMs, (code) =>
         code === TransferAnswer.yes ? this.#begin(kind, batch.to) : this.#refused(batch, code),
       )
     }
@@ -207,7 +205,7 @@ export class StateTransfer implements Drainable {
     this.#isBusy = true
     // Without a timeout a link carries one copy at most, so none can be accepted after a refusal.
     store.whenDurable(store.sync(), () =>
-      this.#call(TransferCall.deliver, batch, Infinity, (code) => {
+      this.#call('deliver', batch, Infinity, (code) => {
         if (code === undefined) return
         if (code !== TransferAnswer.yes) return this.#takeBack(batch, this.#refused(batch, code))
         this.#batches.delete(openKey)
@@ -221,11 +219,7 @@ export class StateTransfer implements Drainable {
   /** Without an answer, the receiver asks by itself. */
   #close({ id, to }: TransferBatch): void {
     const { store } = this.#parts
-    const write = (writer: RecordWriter): void => {
-      writer.u8(TransferCall.closed)
-      writer.text(id)
-      writer.text(this.#calls.channel.self)
-    }
+    const write = writing(transferCall, { type: 'closed', id, from: this.#calls.channel.self })
     this.#isClosing = true
     store.whenDurable(store.sync(), () =>
       this.#calls.call(to, offerMs, write, () => {
@@ -256,15 +250,15 @@ export class StateTransfer implements Drainable {
     return why
   }
 
-  #call(call: number, batch: TransferBatch, timeoutMs: number, then: (code: number | undefined) => void): void {
-    const write = (writer: RecordWriter): void => {
-      writer.u8(call)
-      writer.text(batch.id)
-      writer.text(this.#calls.channel.self)
-      writer.u8(batch.kind)
-      writer.f64(this.#storeMs())
-      writer.bytes(batch.bytes, 0, batch.bytes.length)
-    }
+  #call(
+    type: BatchCall['type'],
+    batch: TransferBatch,
+    timeoutMs: number,
+    then: (code: number | undefined) => void,
+  ): void {
+    const { id, kind, bytes: items } = batch
+    const from = this.#calls.channel.self
+    const write = writing(transferCall, { type, id, from, kind, storeMs: this.#storeMs(), items })
     this.#isBusy = true
     this.#calls.call(batch.to, timeoutMs, write, (code) => {
       this.#isBusy = false

@@ -7,10 +7,11 @@ import type { KafkaContext } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { type ConfigChange, type ConfigEntry, topicConfigs, withChangedConfigs, withConfigs } from './configs.ts'
 import { PartitionLimits } from './limits.ts'
-import { type ReadinessRequest, TopicReadiness } from './topic-readiness.ts'
+import type { TopicRequest } from './topic-call.ts'
+import { TopicReadiness } from './topic-readiness.ts'
 import { outcomeUnknown, unlessOutage } from '../../store/replica-outage.ts'
 
-/** It travels between nodes as JSON, and so does its `Outcome`. */
+/** A command and its `Outcome` travel between nodes as JSON. See `topicCall`. */
 export type TopicCommand = { readonly base: string; readonly owner: string; readonly validatesOnly?: boolean } & (
   | { readonly action: 'create'; readonly count: number; readonly definition: StreamDefinition }
   | { readonly action: 'grow'; readonly count: number }
@@ -57,23 +58,23 @@ export class TopicChanges {
     this.#context = context
     this.#limits = new PartitionLimits(context.broker)
     this.#readiness = new TopicReadiness(context)
-    context.brokers.onCall = (request, answer) => this.#serve(request as TopicCommand | ReadinessRequest, answer)
+    context.brokers.onCall = (request, answer) => this.#serve(request, answer)
   }
 
   run(command: TopicCommand, done: Done): void {
     const { brokers, topics } = this.#context
-    const node = command.action === 'create' ? undefined : topics.leaderOf(command.base)
+    if (command.action === 'create') return this.#create(command, done)
+    const node = topics.leaderOf(command.base)
     if (node === undefined || node === brokers.self) this.#runHere(command, done)
-    else brokers.call(node, command, callMs, (outcome) => done((outcome as Outcome | undefined) ?? unavailable))
+    else brokers.call(node, command, callMs, (outcome) => done(outcome ?? unavailable))
   }
 
-  #serve(request: TopicCommand | ReadinessRequest, done: Done): void {
+  #serve(request: TopicRequest, done: Done): void {
     if (request.action === 'await') this.#readiness.whenReady(request, () => done(success))
     else this.#runHere(request, done)
   }
 
-  #runHere(command: TopicCommand, done: Done): void {
-    if (command.action === 'create') return this.#create(command, done)
+  #runHere(command: Exclude<TopicCommand, { action: 'create' }>, done: Done): void {
     const { broker, topics } = this.#context
     const { destinations, parts } = broker
     const { base, owner } = command

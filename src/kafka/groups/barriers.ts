@@ -1,5 +1,6 @@
 import type { NodeCalls } from '../../cluster-port/node-calls.ts'
 import type { Clock } from '../../host.ts'
+import { offsetCall } from './offset-call.ts'
 
 /** How many of the nodes with a Kafka listener have answered, including this one. */
 export type Reach = 'majority' | 'half' | 'minority'
@@ -41,7 +42,7 @@ export class Barriers {
       const reach = answered > half ? 'majority' : answered === half ? 'half' : 'minority'
       for (const then of waiting.splice(0)) then(reach)
     }
-    for (const node of nodes) this.#calls.callJson(node, answerMs, { type: 'barrier' }, count)
+    for (const node of nodes) this.#calls.callJson(node, answerMs, offsetCall, { type: 'barrier' }, count)
   }
 
   #countVoters(): number {

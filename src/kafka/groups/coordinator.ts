@@ -10,6 +10,7 @@ import { CopiedStreams } from './copied-streams.ts'
 import { Group, type GroupContext } from './group.ts'
 import type { Answer, Joined, JoinRequest } from './member.ts'
 import { groupOfOwner, isOccupied, joinOneOf } from './named-groups.ts'
+import { offsetCall } from './offset-call.ts'
 import { GroupPlacement } from './placement.ts'
 import {
   groupKey,
@@ -56,7 +57,7 @@ export class Coordinator {
       Math.min(maxOpenCallBytes, memory.tableBytes / 4),
     )
     this.#calls = new NodeCalls(ChannelKind.kafkaGroups, context.broker.parts, {
-      called: servingJson((call, answer, from) => this.#offsets.serve(from, call as OffsetCall, answer)),
+      called: servingJson(offsetCall, (call, answer, from) => this.#offsets.serve(from, call, answer)),
       // The key of a group begins with a tenant or a hash.
       announced: (node, key, value) =>
         (key.startsWith('$stream/') ? this.#copied : this.#placement).announced(node, key, value),
@@ -208,7 +209,7 @@ export class Coordinator {
 
   /** Calls the `StoredOffsets` of a node, which may be this one. */
   #call(node: string, call: OffsetCall, then: OffsetAnswer): void {
-    this.#calls.callJson(node, answerMs, call, (result) => then((result as OffsetResult | undefined) ?? tryAgain))
+    this.#calls.callJson(node, answerMs, offsetCall, call, (result) => then(result ?? tryAgain))
   }
 
   /** Counts the memory of a call until it ends. */

@@ -1,7 +1,8 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { Quota } from '../../store/quotas.ts'
-import { jsonCodec } from '../../store/tables/codecs.ts'
+import { json } from '../../cluster-port/wire/fields.ts'
+import { number, object, optional, string } from '../../cluster-port/wire/shapes.ts'
 
 type CopyParts = Pick<BrokerServices, 'replicatedTables' | 'sessions' | 'clock'>
 
@@ -30,6 +31,16 @@ export interface OffsetCopy extends Position {
   readonly revision: number
   readonly node: string
 }
+
+const copyShape = object<OffsetCopy>({
+  offset: optional(number),
+  metadata: string,
+  epoch: number,
+  owner: optional(string),
+  sinceMs: number,
+  revision: number,
+  node: string,
+})
 
 /**
  *   reset      the position begins again, or ends
@@ -60,7 +71,7 @@ export class OffsetCopies {
     this.#rows = parts.replicatedTables.open<OffsetCopy>({
       name: 'offset-copies',
       isStored: true,
-      codec: jsonCodec(),
+      codec: json(copyShape),
       merge: (known, other) => (isLater(other, known) ? other : known),
     })
     for (const [key, row] of this.#rows) this.#quota.take(...chargeOf(key, row))

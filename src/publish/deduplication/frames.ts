@@ -1,6 +1,8 @@
 import { CorruptRecordError, type RecordReader, type RecordWriter } from '../../store/records/codec.ts'
 import type { MeshKey } from './bridge-mesh.ts'
-import type { OffsetFrame } from './producer-offsets.ts'
+import type { AcceptedOffset, OffsetFrame } from './producer-offsets.ts'
+import { json } from '../../cluster-port/wire/fields.ts'
+import { array, byType, number, object, oneOf, string, tuple } from '../../cluster-port/wire/shapes.ts'
 
 // The content of a call between nodes:
 //
@@ -17,10 +19,28 @@ export type DeduplicationFrame =
 
 const Encoding = { messageIds: 0, json: 1 } as const
 
+const jsonFrame = json(
+  byType<DeduplicationFrame>({
+    messageIds: object({ ids: array(tuple(string, number, string)) }),
+    meshKeys: object({ keys: array(tuple(string, oneOf('id', 'origin'))) }),
+    offset: object({
+      key: string,
+      accepted: object<AcceptedOffset>({
+        offset: number,
+        fromMs: number,
+        toMs: number,
+        restores: number,
+        scope: string,
+      }),
+    }),
+    offsetRequest: object({ key: string, by: string }),
+  }),
+)
+
 export function writeFrame(writer: RecordWriter, frame: DeduplicationFrame): void {
   if (frame.type !== 'messageIds') {
     writer.u8(Encoding.json)
-    return writer.text(JSON.stringify(frame))
+    return jsonFrame.write(writer, frame)
   }
   writer.u8(Encoding.messageIds)
   let lastScope = ''
@@ -35,7 +55,7 @@ export function writeFrame(writer: RecordWriter, frame: DeduplicationFrame): voi
 /** @throws CorruptRecordError */
 export function readFrame(reader: RecordReader): DeduplicationFrame {
   const encoding = reader.u8()
-  if (encoding === Encoding.json) return JSON.parse(reader.text()) as DeduplicationFrame
+  if (encoding === Encoding.json) return jsonFrame.read(reader)
   if (encoding !== Encoding.messageIds) throw new CorruptRecordError(`unknown deduplication frame ${encoding}`)
   let scope = ''
   const ids = reader.list((): SharedId => {

@@ -1,12 +1,10 @@
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { RecentKey, RecentKeys } from './recent-keys.ts'
-import {
-  type ArrivingItems,
-  type MovableState,
-  type MovableItem,
-  readToEnd,
-} from '../../cluster-port/transfer/movable.ts'
+import type { ArrivingItems, MovableState, MovableItem } from '../../cluster-port/transfer/movable.ts'
+import { readToEnd } from '../../cluster-port/composites.ts'
+import { f64, struct, text, writing } from '../../cluster-port/wire/fields.ts'
 
+const keyItem = struct({ key: text, expirySeconds: f64, owner: text })
 const keysPerRead = 2000
 
 interface KeyHandlers {
@@ -60,18 +58,17 @@ export class MovableKeys implements MovableState {
     for (const recent of this.#waiting) {
       const [key, expirySeconds, owner] = recent
       yield {
-        write(writer) {
-          writer.text(key)
-          writer.f64(expirySeconds)
-          writer.text(owner)
-        },
+        write: writing(keyItem, { key, expirySeconds, owner }),
         remove: () => this.#waiting.delete(recent),
       }
     }
   }
 
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
-    const keys = readToEnd(reader, (): RecentKey => [reader.text(), reader.f64() + shiftMs / 1000, reader.text()])
+    const keys = readToEnd(reader, (): RecentKey => {
+      const { key, expirySeconds, owner } = keyItem.read(reader)
+      return [key, expirySeconds + shiftMs / 1000, owner]
+    })
     const add = (): void => {
       for (const key of keys) {
         if (key[1] <= this.#keys.nowSeconds) continue

@@ -1,7 +1,9 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
-import { gather, NodeCalls } from '../../cluster-port/node-calls.ts'
-import { attempt, parseJson } from '../../util/attempt.ts'
+import { gather, NodeCalls, readingJson } from '../../cluster-port/node-calls.ts'
+import { list, struct, text, writing } from '../../cluster-port/wire/fields.ts'
+import { array, boolean, number, object } from '../../cluster-port/wire/shapes.ts'
+import { attempt } from '../../util/attempt.ts'
 import { parseFilter } from '../../message/topic.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -24,6 +26,10 @@ interface NodeRoom extends Room {
   /** For each topic of the question: whether a connected member may receive it. */
   readonly allowed: readonly boolean[]
 }
+
+const roomCall = struct({ group: text, topics: list(text) })
+/** The text of the answer. An answer without a text says that no member is connected. */
+const roomShape = object<NodeRoom>({ messages: number, bytes: number, allowed: array(boolean) })
 
 /**
  * A member gets more of a backlog only while its queue is shorter than this, and than half of its limits. So new messages still fit,
@@ -71,9 +77,6 @@ export class RemoteRoom {
 /**
  * Finds the connected members of a shared subscription that can take a message of a backlog. Another node gets only what it has
  * accepted for a connected member, so that no queue overflows there, and no message is passed back and forth.
- *
- *   call     shared subscription (text) · topics (list of texts)
- *   answer   `NodeRoom` as JSON; no text: no member is connected
  */
 export class ConnectedMembers {
   readonly #parts: MemberParts
@@ -122,11 +125,8 @@ export class ConnectedMembers {
         this.#calls.call(
           node,
           answerMs,
-          (writer) => {
-            writer.text(group)
-            writer.list(topics, (name) => writer.text(name))
-          },
-          (_code, text) => answered([node, readRoom(text)]),
+          writing(roomCall, { group, topics }),
+          readingJson(roomShape, (room) => answered([node, room])),
         )
       },
       (rooms) => then(new RemoteRoom(topics, rooms, this.#parts.clock.now() + answerMs)),
@@ -134,10 +134,9 @@ export class ConnectedMembers {
   }
 
   #called(reader: RecordReader, answer: (room: NodeRoom | undefined) => void): void {
-    const group = reader.text()
-    const names = reader.list(() => reader.text())
+    const { group, topics } = roomCall.read(reader)
     // The messages that were sent after the last answer must be in the queues first.
-    this.#calls.channel.whenForwarded(() => answer(this.#roomFor(this.of(group), names)))
+    this.#calls.channel.whenForwarded(() => answer(this.#roomFor(this.of(group), topics)))
   }
 
   #roomFor(members: readonly Member[], names: readonly string[]): NodeRoom | undefined {
@@ -184,11 +183,4 @@ function hasRoom({ messages, bytes }: Room): boolean {
 /** Whether the session has messages in memory, and may have no more. */
 function isCrowded({ outbox }: Session): boolean {
   return outbox !== undefined && outbox.bytes > 0 && outbox.full
-}
-
-function readRoom(text: string | undefined): NodeRoom | undefined {
-  const room = (text === undefined ? undefined : parseJson(text)) as Partial<NodeRoom> | null | undefined
-  const { messages, bytes, allowed } = room ?? {}
-  const isValid = typeof messages === 'number' && typeof bytes === 'number' && Array.isArray(allowed)
-  return isValid ? { messages, bytes, allowed } : undefined
 }

@@ -7,19 +7,35 @@ import {
   type MovableState,
   type MovableItem,
   readAnnotated,
-  readToEnd,
   writeAnnotated,
 } from '../../cluster-port/transfer/movable.ts'
+import { readToEnd } from '../../cluster-port/composites.ts'
+import { json, struct, varint } from '../../cluster-port/wire/fields.ts'
+import { boolean, number, object, oneOf, optional, string } from '../../cluster-port/wire/shapes.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { keyOf, type Transaction, type TransactionState } from './transaction.ts'
+import { checkedPublisher } from '../../access/authorization/stored-publisher.ts'
 
 type MovableTransactionsParts = Pick<BrokerServices, 'store' | 'topics' | 'limits'>
 
-/**
- * Open transactions, each as a whole. One that is committed publishes its messages here.
- *
- *   state (JSON) · number of half messages (varint) · the readable ones, each behind 1 (u8) · 0 (u8)
- */
+const stateShape = object<TransactionState>({
+  scope: string,
+  id: string,
+  client: string,
+  phase: oneOf('open', 'publishing'),
+  checkTopic: string,
+  checkPublisher: optional(string),
+  checks: number,
+  messages: number,
+  published: number,
+  isRelayed: boolean,
+  needsCount: boolean,
+})
+
+/** `count` is the number of half messages. The readable ones follow, each behind 1 (u8), and then 0 (u8). */
+const transactionHead = struct({ state: json(stateShape), count: varint })
+
+/** Open transactions, each as a whole. One that is committed publishes its messages here. */
 export class MovableTransactions implements MovableState {
   readonly nouns = ['open transaction', 'open transactions'] as const
   readonly limits = 'limits.transactions and the other limits of transactions'
@@ -48,10 +64,11 @@ export class MovableTransactions implements MovableState {
   read(reader: RecordReader, shiftMs: number): ArrivingItems {
     const { store, topics, limits } = this.#parts
     const items = readToEnd(reader, () => {
-      const state = JSON.parse(reader.text()) as TransactionState
-      const count = reader.varint()
+      const { state, count } = transactionHead.read(reader)
       const halves = []
       while (reader.u8() === 1) halves.push(readAnnotated(reader, topics, store.offsetMs - shiftMs))
+      checkedPublisher(state.checkPublisher)
+      for (const { annotation } of halves) checkedPublisher(annotation)
       const bytes = halves.reduce((sum, { message }) => sum + message.bytes, 0)
       return { state, count, halves, bytes, owner: state.scope }
     })
@@ -71,8 +88,7 @@ export class MovableTransactions implements MovableState {
   }
 
   #write(writer: RecordWriter, transaction: Transaction): void {
-    writer.text(JSON.stringify(transaction.current))
-    writer.varint(transaction.next)
+    transactionHead.write(writer, { state: transaction.current, count: transaction.next })
     for (const seq of transaction.numbers()) {
       const half = transaction.copyOf(seq, true)
       if (half === undefined) continue

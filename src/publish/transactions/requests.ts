@@ -2,6 +2,8 @@ import type { Message } from '../../message/message.ts'
 import type { TopicTable } from '../../message/topic.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
+import { checkedPublisher } from '../../access/authorization/stored-publisher.ts'
+import { struct, text, u8, varint } from '../../cluster-port/wire/fields.ts'
 
 /** The numbers are on the wire. */
 export const Action = {
@@ -21,11 +23,11 @@ export const TransactionOutcome = {
   aborted: 3,
   /** A node that has or may have the transaction does not answer. */
   unavailable: 4,
-  /** It stays open: a queue or the disk is too full for the commit. */
+  /** The transaction stays open: a queue or the disk is too full for the commit. */
   noCapacity: 5,
-  /** It stays open: it can only be committed with the number of its messages. */
+  /** The transaction stays open: it can only be committed with the number of its messages. */
   needsCount: 6,
-  // This request has aborted it.
+  // This request has aborted the transaction.
   tooMany: 7,
   tooLarge: 8,
   storeFull: 9,
@@ -57,25 +59,27 @@ export interface TransactionRequest {
   readonly checkPublisher?: string | undefined
 }
 
+// A request is its head. For `add`, the message and the publishers follow.
+const head = struct({ action: u8, scope: text, id: text, client: text, checkTopic: text, count: varint })
+const publishers = struct({ publisher: text, checkPublisher: text })
+
 export function writeRequest(writer: RecordWriter, request: TransactionRequest, nowMs: number): void {
-  writer.u8(request.action)
-  for (const text of [request.scope, request.id, request.client, request.checkTopic]) writer.text(text)
-  writer.varint(request.count)
+  head.write(writer, request)
   if (request.action !== Action.add) return
   // The expiry is relative, because the clocks of nodes differ.
   writeBody(writer, request.message!, -nowMs)
-  writer.text(request.publisher ?? '')
-  writer.text(request.checkPublisher ?? '')
+  publishers.write(writer, { publisher: request.publisher ?? '', checkPublisher: request.checkPublisher ?? '' })
 }
 
 /** @throws CorruptRecordError */
 export function readRequest(reader: RecordReader, topics: TopicTable, nowMs: number): TransactionRequest {
-  const action = reader.u8()
-  const [scope, id, client, checkTopic] = [reader.text(), reader.text(), reader.text(), reader.text()]
-  const count = reader.varint()
-  const body = action === Action.add ? new MessageReader().overBody(reader.buffer, reader.at, reader.end) : undefined
-  const request = { action, scope, id, client, checkTopic, count, message: body?.message(topics, -nowMs) }
-  if (body === undefined) return request
+  const request = head.read(reader)
+  if (request.action !== Action.add) return { ...request, message: undefined }
+  const body = new MessageReader().overBody(reader.buffer, reader.at, reader.end)
+  const message = body.message(topics, -nowMs)
   reader.at = body.payloadEnd
-  return { ...request, publisher: reader.text() || undefined, checkPublisher: reader.text() || undefined }
+  const { publisher, checkPublisher } = publishers.read(reader)
+  checkedPublisher(publisher)
+  checkedPublisher(checkPublisher)
+  return { ...request, message, publisher: publisher || undefined, checkPublisher: checkPublisher || undefined }
 }

@@ -2,19 +2,19 @@ import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { RecentKey, RecentKeys, RecentKeysContext } from '../deduplication/recent-keys.ts'
 import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
-import { readToEnd } from '../../cluster-port/transfer/movable.ts'
+import { untilEnd } from '../../cluster-port/composites.ts'
+import { f64, struct, text, writing } from '../../cluster-port/wire/fields.ts'
 import { maxOutcomes } from './transaction.ts'
+
+/** The time is relative, because the clocks of nodes differ. */
+const commitsCall = untilEnd(struct({ outcome: text, secondsLeft: f64, scope: text }))
 
 /** Longest time for which a commit waits until the other nodes have stored it. */
 const confirmMs = 1000
 const catchUpMs = 60_000
 const commitsPerCall = 500
 
-/**
- * Copies commits to all nodes, so that they outlive the data of their own node.
- *
- *   call   ( outcome (text) · seconds left (f64) · scope (text) )…
- */
+/** Copies commits to all nodes, so that they outlive the data of their own node. */
 export class SharedCommits {
   readonly #outcomes: RecentKeys
   readonly #calls: NodeCalls
@@ -25,8 +25,8 @@ export class SharedCommits {
     this.#calls = new NodeCalls(ChannelKind.sharedCommits, context, {
       called: (reader, answer) => {
         const { nowSeconds } = outcomes
-        const commits = readToEnd(reader, (): RecentKey => [reader.text(), nowSeconds + reader.f64(), reader.text()])
-        for (const commit of commits) if (commit[1] > nowSeconds && !outcomes.includes(commit[0])) adopt(commit)
+        for (const { outcome, secondsLeft, scope } of commitsCall.read(reader))
+          if (secondsLeft > 0 && !outcomes.includes(outcome)) adopt([outcome, nowSeconds + secondsLeft, scope])
         store.whenDurable(store.sync(), () => answer(0))
       },
       linked: (node) => this.#catchUp(node),
@@ -55,12 +55,10 @@ export class SharedCommits {
   }
 
   #writer(commits: readonly RecentKey[]): (writer: RecordWriter) => void {
-    return (writer) => {
-      for (const [outcome, expirySeconds, scope] of commits) {
-        writer.text(outcome)
-        writer.f64(expirySeconds - this.#outcomes.nowSeconds)
-        writer.text(scope)
-      }
-    }
+    const { nowSeconds } = this.#outcomes
+    return writing(
+      commitsCall,
+      commits.map(([outcome, expirySeconds, scope]) => ({ outcome, secondsLeft: expirySeconds - nowSeconds, scope })),
+    )
   }
 }

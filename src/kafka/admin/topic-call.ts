@@ -1,0 +1,44 @@
+import { byTag } from '../../cluster-port/composites.ts'
+import type { JsonCall } from '../../cluster-port/node-calls.ts'
+import { array, boolean, nullable, number, object, oneOf, optional, string } from '../../cluster-port/wire/shapes.ts'
+import { errorCodeShape } from '../error-code-shape.ts'
+import type { ConfigChange, ConfigEntry } from './configs.ts'
+import type { Outcome, TopicCommand } from './topic-changes.ts'
+import type { ReadinessRequest } from './topic-readiness.ts'
+
+/** What one node asks another about a topic. A topic is created on the node of the client, so `create` is never sent. */
+export type TopicRequest = Exclude<TopicCommand, { action: 'create' }> | ReadinessRequest
+
+type RequestTo<Action> = Extract<TopicRequest, { action: Action }>
+
+const command = { base: string, owner: string, validatesOnly: optional(boolean) }
+const plainCommand = object<RequestTo<'delete' | 'describe'>>({ ...command, action: oneOf('delete', 'describe') })
+const configChange = object<ConfigChange>({ name: string, value: nullable(string), operation: optional(number) })
+const configEntry = object<ConfigEntry>({
+  name: string,
+  value: string,
+  isReadOnly: boolean,
+  isDefault: boolean,
+  configSource: number,
+  valueType: optional(number),
+})
+
+export const topicCall: JsonCall<TopicRequest, Outcome> = {
+  request: byTag<TopicRequest, 'action'>('action', 'refused', {
+    grow: object<RequestTo<'grow'>>({ ...command, action: oneOf('grow'), count: number }),
+    alter: object<RequestTo<'alter'>>({
+      ...command,
+      action: oneOf('alter'),
+      configs: array(configChange),
+      isIncremental: boolean,
+    }),
+    delete: plainCommand,
+    describe: plainCommand,
+    await: object<ReadinessRequest>({ action: oneOf('await'), base: string, isNew: boolean }),
+  }),
+  response: object<Outcome>({
+    errorCode: errorCodeShape,
+    errorMessage: optional(string),
+    configs: optional(array(configEntry)),
+  }),
+}

@@ -1,0 +1,94 @@
+import { expect, test } from 'vitest'
+import { checkedPublisher } from '../../src/access/authorization/stored-publisher.ts'
+import { byTag, encoded, unnamed, untilEnd } from '../../src/cluster-port/composites.ts'
+import { readerOf } from '../../src/cluster-port/node-calls.ts'
+import { transferCall } from '../../src/cluster-port/transfer/batch.ts'
+import { json, text, u8, writing } from '../../src/cluster-port/wire/fields.ts'
+import { array, checkedJson, number, oneOf, type Shape, tuple } from '../../src/cluster-port/wire/shapes.ts'
+import { topicCall } from '../../src/kafka/admin/topic-call.ts'
+import { offsetCall } from '../../src/kafka/groups/offset-call.ts'
+import { readFrame } from '../../src/publish/deduplication/frames.ts'
+import { CorruptRecordError, type RecordWriter } from '../../src/store/records/codec.ts'
+
+function hexOf(write: (writer: RecordWriter) => void): string {
+  const reader = readerOf(write)
+  return Buffer.from(reader.bytes(reader.left)).toString('hex')
+}
+
+test('items until the end have no count, and unnamed fields keep their order', () => {
+  const field = untilEnd(unnamed(u8, text))
+  const write = writing(field, [
+    [1, 'a'],
+    [2, ''],
+  ])
+  expect([hexOf(write), field.read(readerOf(write)).flat()]).toEqual(['0101610200', [1, 'a', 2, '']])
+})
+
+test('an encoded frame does not change with its value', () => {
+  const field = json(array(number))
+  const value = [1]
+  const write = encoded(field, value)
+  value.push(2)
+  expect([field.read(readerOf(write)), field.read(readerOf(write))]).toEqual([[1], [1]])
+})
+
+test.each([
+  ['ignored', ['count', 1], undefined],
+  ['ignored', ['count', 'one'], '[1]'],
+  ['ignored', ['newer'], undefined],
+  ['refused', ['newer'], '[0]'],
+  ['ignored', null, ''],
+] as const)('with unknown tags %s, the fault of %j is %j', (unknownTags, value, fault) => {
+  const shape = byTag<readonly ['count', number], 0>(0, unknownTags, { count: tuple(oneOf('count'), number) })
+  expect(shape.fault(value)).toBe(fault)
+})
+
+test.each([
+  [{ type: 'offer', id: 'i', from: 'a', kind: 2, storeMs: 1, items: Buffer.of(9) }, '000169016102000000000000f03f09'],
+  [{ type: 'deliver', id: 'i', from: 'a', kind: 2, storeMs: 1, items: Buffer.of() }, '010169016102000000000000f03f'],
+  [{ type: 'isOpen', id: 'i' }, '020169'],
+  [{ type: 'closed', id: 'i', from: 'a' }, '0301690161'],
+] as const)('a call of a transfer has the bytes of release 0.5.0: %j', (call, hex) => {
+  const write = writing(transferCall, call)
+  expect([hexOf(write), transferCall.read(readerOf(write))]).toEqual([hex, call])
+})
+
+const by = (shape: Shape<unknown>) => (sent: string) => checkedJson(shape, sent)
+const readers = {
+  publisher: checkedPublisher,
+  offsetCall: by(offsetCall.request),
+  offsetResult: by(offsetCall.response),
+  topicRequest: by(topicCall.request),
+  deduplication: (sent: string) => readFrame(readerOf(writing(unnamed(u8, text), [1, sent]))),
+}
+const publisher = { client: 'c', remote: '', version: 5 }
+const place = { address: '$stream/s', group: 'g', owner: '' }
+
+test.each([
+  ['publisher', publisher],
+  ['publisher', { ...publisher, facts: { client: 'c', newer: 1 }, leftMs: 1.5, verifiedBy: 'other', groups: ['g'] }],
+  ['offsetCall', { ...place, type: 'fetch' }],
+  ['offsetCall', { type: 'list' }],
+  ['offsetResult', { error: 999 }],
+  [
+    'topicRequest',
+    { action: 'alter', base: 'b', owner: '', isIncremental: true, configs: [{ name: 'n', value: null }] },
+  ],
+  ['deduplication', { type: 'newer' }],
+] as const)('%s accepts %j', (name, value) => {
+  expect(readers[name](JSON.stringify(value))).toEqual(value)
+})
+
+test.each([
+  ['publisher', { ...publisher, client: 1 }, '$.client'],
+  ['publisher', { ...publisher, facts: { user: 1 } }, '$.facts.user'],
+  ['publisher', { ...publisher, groups: 'g' }, '$.groups'],
+  ['offsetCall', { ...place, type: 'commit', offset: '1', metadata: '' }, '$.offset'],
+  ['offsetResult', { error: 0, rows: [['g']] }, '$.rows[0][1]'],
+  ['topicRequest', { action: 'newer', base: 'b', owner: '' }, '$.action'],
+  ['deduplication', { type: 'offset', key: 'k', accepted: {} }, '$.accepted.offset'],
+] as const)('%s refuses %j, and names %s', (name, value, path) => {
+  const read = () => readers[name](JSON.stringify(value))
+  expect(read).toThrow(CorruptRecordError)
+  expect(read).toThrow(path)
+})
