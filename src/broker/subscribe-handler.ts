@@ -10,7 +10,7 @@ import { maxPartitions } from '../destinations/definition.ts'
 import { hideOwnRetainedFilter } from '../routing/bridge-id.ts'
 import { type Grant, packGrant } from '../routing/delivery.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import { maxEntryLength, propertyEntry } from '../sessions/property-entries.ts'
+import { fitsInHandover } from '../sessions/property-entries.ts'
 import { type Conditions, conditionsOf } from '../sessions/property-filters.ts'
 import type { Session } from '../sessions/session.ts'
 import { fullStore, type Lsn, skipsWaiting } from '../store/port.ts'
@@ -309,7 +309,7 @@ function withOptions(
   if (/^\$(queue|stream):/.test(parsed.group ?? '') && !destination?.routesByFilter)
     return invalid('the form is $share/$queue:NAME/FILTER or $share/$stream:NAME[:GROUP]/FILTER, with a valid name')
   const { group } = destination ?? parsed
-  if (conditions !== undefined && propertyEntry(filter, conditions).length > maxEntryLength)
+  if (conditions !== undefined && !fitsInHandover(filter, conditions))
     return invalid('the filter and its match: properties are too long')
   if (conditions !== undefined && (group !== undefined || destination?.kind === 'queue'))
     return invalid('match: properties are not possible where subscribers share messages')

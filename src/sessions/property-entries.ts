@@ -2,14 +2,14 @@ import type { Codec } from '../store/tables/table.ts'
 import type { Conditions, PropertyConditions } from './property-filters.ts'
 import type { Session } from './session.ts'
 
-// The encodings of the conditions of a subscription.
+// The encodings of `Conditions`. Stored data and nodes of 0.5.0 need these forms; in memory, conditions have typed fields.
 //
 //   in a row        pairs of name and value as JSON. The partition is a pair with a name that no client can send
 //   in a handover   one more subscription: `$match/` and [filter, pairs] as JSON in base64url. Stores of format 4 also have these
 
 const partitionName = '\0partition'
 const prefix = '$match/'
-export const maxEntryLength = 16_384
+const maxEntryLength = 16_384
 
 type FilterGrant = readonly [filter: string, grant: number]
 
@@ -28,15 +28,20 @@ export const conditionsCodec: Codec<Conditions> = {
   read: (reader) => fromPairs(JSON.parse(reader.text()) as PropertyConditions),
 }
 
+/** Clients cannot subscribe to such a filter, because a handover would take it for the conditions of another one. */
 export function isPropertyEntry(filter: string): boolean {
   return filter.startsWith(prefix)
 }
 
-export function propertyEntry(filter: string, conditions: Conditions): string {
+export function fitsInHandover(filter: string, conditions: Conditions): boolean {
+  return propertyEntry(filter, conditions).length <= maxEntryLength
+}
+
+function propertyEntry(filter: string, conditions: Conditions): string {
   return prefix + Buffer.from(JSON.stringify([filter, toPairs(conditions)])).toString('base64url')
 }
 
-/** Undefined for an ordinary filter. In earlier releases it could have the prefix, too. */
+/** Undefined for an ordinary filter. In earlier releases such a filter could have the prefix, too. */
 export function parsePropertyEntry(entry: string): readonly [filter: string, conditions: Conditions] | undefined {
   if (!isPropertyEntry(entry)) return undefined
   try {
