@@ -3,9 +3,9 @@ import { Message } from '../message/message.ts'
 import { noOrigin, type Origin } from '../message/origin.ts'
 import { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Broker } from '../broker/broker.ts'
-import type { PeerSession } from '../connections/peer.ts'
 import { bridgeClientId } from '../outputs/definition.ts'
 import type { LoopTag } from './loop-tag.ts'
+import type { Publisher } from '../message/publisher.ts'
 
 /**
  * What an incoming message is to this broker.
@@ -25,7 +25,7 @@ export class ImportedMessages {
   readonly #broker: Broker
   readonly #tag: LoopTag
   /** Stands for a session. */
-  readonly #publisher: { readonly clientId: string; readonly connection: object }
+  readonly #publisher: Publisher
   /** Keeps the messages out of the buffer of this bridge. */
   readonly #origin: Origin
 
@@ -66,12 +66,12 @@ export class ImportedMessages {
 
   /** Whether the result of `formOf` would be retained. */
   hasCapacityFor(message: Message): boolean {
-    const { tenant } = message.publisher as Pick<PeerSession, 'tenant'>
+    const tenant = message.publisher?.tenant
     return message.payloadLength === 0 || !this.#broker.parts.retained.refusal(message, tenant?.limits.retained)
   }
 
   /** The limit of a tenant for retained messages also holds for those of its bridge. */
-  #publisherIn(tenantPrefix: string): object {
+  #publisherIn(tenantPrefix: string): Publisher {
     const publisher = { ...this.#publisher, tenant: this.#broker.tenants.get(TenantTopicPrefix.tenantOf(tenantPrefix)) }
     this.#broker.parts.mesh.addPublisher(publisher)
     return publisher

@@ -131,7 +131,6 @@ export function createParts(
     limits,
     clock,
     wheel,
-    fullQueues,
     memoryLimitBytes: () => memory.limitBytes,
     isClustered: !cluster.alone,
   })

@@ -10,6 +10,7 @@ import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability } from '../store/port.ts'
+import type { Publisher } from '../message/publisher.ts'
 
 /** A connected client of any protocol. A protocol implements it by extending `StreamPeer`; the broker sets the members that are not `readonly`. */
 export interface Peer {
@@ -93,6 +94,15 @@ export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pic
 
 type OfEveryProtocol = 'clientId' | 'username' | 'account' | 'authName' | 'tenant' | 'owner' | 'rights' | 'mayPublish'
 type OnlyOfMqtt = 'will' | 'persistent' | 'number' | 'addIncoming' | 'acks'
+
+/** The connection of a publisher that is a client, and not a bridge or another node. */
+export function peerOf(publisher: Publisher | undefined): Peer | undefined {
+  return isPeerSession(publisher) ? publisher.connection : undefined
+}
+
+function isPeerSession(publisher: Publisher | undefined): publisher is PeerSession {
+  return publisher !== undefined && 'mayPublish' in publisher
+}
 
 /** What rules and hooks need to know about a peer. */
 export type ClientFacts = Pick<Peer, 'clientId' | 'username' | 'topicPrefix' | 'remote' | 'version' | 'session'>

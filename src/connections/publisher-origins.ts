@@ -2,13 +2,13 @@ import { type LeftBy, publisherFactsOf } from '../access/authorization/stored-pu
 import type { Message } from '../message/message.ts'
 import { noOrigin, type Origin, type PublisherFacts, publisherFactsIn } from '../message/origin.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import type { Peer, PeerSession } from './peer.ts'
+import type { Peer } from './peer.ts'
 
 interface Births {
   addBirth(message: Message): void
 }
 
-/** Its type has no `PublisherFacts`, so an origin that is made from it must name each of them. */
+/** The type of this value has no `PublisherFacts`, so an origin that is made from it must name each of them. */
 const withoutPublisher: Omit<Origin, keyof PublisherFacts> = noOrigin
 
 /** Gives each message of a client the facts about its publisher, while the cluster has an output. */
@@ -45,7 +45,7 @@ export class PublisherOrigins {
    * For a message that a client publishes now. Call it before the record of the message begins. An origin that the message has
    * already stays.
    */
-  setOrigin(message: Message, session = message.publisher as Partial<PeerSession> | undefined): void {
+  setOrigin(message: Message, session = message.publisher): void {
     if (!this.#areNeeded || session?.clientId === undefined || message.origin !== noOrigin) return
     message.origin = this.#originOf(session.clientId, session.username)
   }

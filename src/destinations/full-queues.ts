@@ -29,8 +29,6 @@ interface LocalShares {
 export class FullQueues {
   /** A field, because each PUBLISH reads it. */
   any = false
-  /** True while a message is routed that cannot be refused: a full queue or stream drops it. */
-  dropsAll = false
   /** Messages up to this size need no `shareRefusal`. A field, because each PUBLISH reads it. */
   smallBytes = Infinity
   /** The shares of the buffers on this node, by address. They replace the announced figures, which are rounded up and arrive late. */

@@ -246,12 +246,12 @@ export class HostedDestination extends InternalSubscriber {
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
     if (isHeld !== undefined) return isHeld
-    const { ledger, store, fullQueues } = this.#context.parts
+    const { ledger, store } = this.#context.parts
     ledger.copies++
     // Other messages were accepted by the node of their publisher, or cannot be refused.
     if (
       this.#isFull || this.destination.isFullFor(message)
-        ? message.qos === 0 || fullQueues.dropsAll || this.#dropsMatch(message)
+        ? message.qos === 0 || message.skipsFullQueues || this.#dropsMatch(message)
         : message.qos === 0 && store.full
     ) {
       ledger.lose('queue-full', this.destination, message)

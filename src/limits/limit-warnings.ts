@@ -6,10 +6,10 @@ import type { RetainedStore } from '../retain/retained.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Sessions } from '../sessions/sessions.ts'
-import type { Tenant } from '../sessions/tenant.ts'
 import type { EventLog } from '../monitoring/events.ts'
 import type { MemoryGuard } from './memory.ts'
 import type { Tenants } from './tenants.ts'
+import type { PublisherTenant } from '../message/publisher.ts'
 
 export interface LimitWarningParts {
   readonly log: Log
@@ -61,7 +61,7 @@ export class LimitWarnings {
   queueFull(clientId: string, message: Message | undefined, isKept = false): void {
     this.#queues.log(clientId, (more) => {
       const limit = this.#parts.sessions.get(clientId)?.outbox?.limitReached
-      // It is a queue of the cluster for another node.
+      // The full queue is one that the cluster keeps for another node.
       if (limit === undefined) return
       const fields = { client: clientIdOf(clientId), topic: message?.topic.shown, limit: `limits.${limit}` }
       if (isKept) this.#warn({ ...fields, ...more }, 'the queue of a client is full: messages become dead letters')
@@ -129,11 +129,11 @@ export class LimitWarnings {
   }
 
   notRetained(message: Message): void {
-    // Undefined for messages of the host program and of other nodes.
-    const publisher = message.publisher as Session | undefined
-    this.#retained.log(publisher?.clientId ?? '', (more) => {
-      const client = publisher && clientIdOf(publisher.clientId)
-      const fields = { client, topic: message.topic.shown, limit: this.#retainedLimit(message, publisher?.tenant) }
+    // Messages of the host program have no publisher, and those of other nodes have no tenant.
+    const { clientId, tenant } = message.publisher ?? {}
+    this.#retained.log(clientId ?? '', (more) => {
+      const client = clientId === undefined ? undefined : clientIdOf(clientId)
+      const fields = { client, topic: message.topic.shown, limit: this.#retainedLimit(message, tenant) }
       const why = fields.limit === diskLimit ? 'the disk is full' : 'there are too many'
       this.#warn({ ...fields, ...more }, `a message is not retained: ${why}`)
     })
@@ -144,7 +144,7 @@ export class LimitWarnings {
     this.#parts.log.warn(fields, text)
   }
 
-  #retainedLimit(message: Message, tenant: Tenant | undefined): string {
+  #retainedLimit(message: Message, tenant: PublisherTenant | undefined): string {
     const { retained, tenants, memory } = this.#parts
     if (memory.refusesNew) return 'memory.limitBytes'
     const refusal = retained.refusal(message, tenant?.limits.retained)

@@ -2,12 +2,17 @@ import { copyBytes, RepeatedCopy } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
 import type { QoS, Topic } from './topic.ts'
 import { noOrigin, type Origin } from './origin.ts'
+import type { Publisher } from './publisher.ts'
 
 /**
  * Estimated memory of a message in addition to its bytes. It counts for all byte limits, so that they also limit tiny
  * messages.
  */
 export const overheadBytes = 120
+
+// The bits of `Message.#flags`, which share a field for the same reason as `RareFields`.
+const ownCopyBit = 1
+const skipsFullQueuesBit = 2
 
 class RareFields {
   stamp: Stamp | undefined = undefined
@@ -35,7 +40,7 @@ export class Message {
   persistent = false
   /** Fields that only a cluster, an output or a retained message needs. One more field in each message would make a single broker 1 % slower. */
   #rare: RareFields | undefined = undefined
-  #isOwnCopy = false
+  #flags = 0
 
   // Without `declare`, each field would first be set to undefined. Two need that: V8 would allocate a number for `expiresAtMs`, and
   // discard optimized code at the first message without a `publisher`.
@@ -50,8 +55,8 @@ export class Message {
   declare readonly properties: Uint8Array | undefined
   /** Monotonic milliseconds; Infinity: never. */
   readonly expiresAtMs: number
-  /** The publishing session, for No Local; undefined when the broker itself publishes. */
-  readonly publisher: object | undefined
+  /** Undefined: the broker itself publishes, or the message was read from the store. */
+  readonly publisher: Publisher | undefined
 
   /** The arguments are positional, because an options object would be a second allocation for each PUBLISH. */
   constructor(
@@ -63,7 +68,7 @@ export class Message {
     payloadEnd = source.length,
     properties?: Uint8Array,
     expiresAtMs = Infinity,
-    publisher?: object,
+    publisher?: Publisher,
   ) {
     this.topic = topic
     this.qos = qos
@@ -103,7 +108,7 @@ export class Message {
     if (serial !== this.serial) (this.#rare ??= new RareFields()).serial = serial
   }
 
-  /** Who has published it, and what has happened to it since. It names a client only while the cluster has an output. */
+  /** Who has published the message, and what has happened to it since. The origin names a client only while the cluster has an output. */
   get origin(): Origin {
     return this.#rare === undefined ? noOrigin : this.#rare.origin
   }
@@ -113,6 +118,18 @@ export class Message {
     const rare = (this.#rare ??= new RareFields())
     rare.origin = origin
     rare.birthBytes = origin.birth === undefined ? 0 : origin.birth.length
+  }
+
+  /**
+   * Nobody could be told of a refusal, as for a will, so a full queue or stream drops the message. The fact ends with the routing of
+   * the message: a copy that a queue has accepted is as safe as any other when it moves. It is neither stored nor forwarded.
+   */
+  get skipsFullQueues(): boolean {
+    return (this.#flags & skipsFullQueuesBit) !== 0
+  }
+
+  set skipsFullQueues(skips: boolean) {
+    this.#flags = skips ? this.#flags | skipsFullQueuesBit : this.#flags & ~skipsFullQueuesBit
   }
 
   get payloadLength(): number {
@@ -135,7 +152,7 @@ export class Message {
   get isPlain(): boolean {
     const hasMore =
       this.retain || this.properties !== undefined || this.expiresAtMs !== Infinity || this.#rare !== undefined
-    return !hasMore && !this.#isOwnCopy && this.payloadLength <= maxSlabPayloadBytes
+    return !hasMore && (this.#flags & ownCopyBit) === 0 && this.payloadLength <= maxSlabPayloadBytes
   }
 
   /** The payload as a view, which must not be changed. */
@@ -150,8 +167,8 @@ export class Message {
    * of its own
    */
   keep(slab?: Slab): this {
-    if (!this.#isOwnCopy) {
-      this.#isOwnCopy = true
+    if ((this.#flags & ownCopyBit) === 0) {
+      this.#flags |= ownCopyBit
       this.frameStart = -1
       if (slab) slab.store(this)
       else copyPayload(this)
@@ -161,7 +178,7 @@ export class Message {
 
   /** Declares that `source` never changes and contains little else, so that `keep` need not copy it. */
   markKept(): void {
-    this.#isOwnCopy = true
+    this.#flags |= ownCopyBit
   }
 
   /** Remaining lifetime in whole seconds, at least 0 [MQTT-3.3.2-6]; -1: never expires. */

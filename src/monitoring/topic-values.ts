@@ -33,7 +33,7 @@ export function seenValue(message: Message, atMs: number, mostBytes: number, wit
     start: hasSpace ? latin1(source, payloadStart, Math.min(bytes, mostBytes)) : undefined,
     properties: properties && properties.length <= mostBytes ? latin1(properties, 0, properties.length) : undefined,
     birthNote: hasSpace && bytes <= mostBytes ? message.origin.birth : undefined,
-    publisher: hasSpace ? (message.publisher as { readonly clientId: string } | undefined)?.clientId : undefined,
+    publisher: hasSpace ? message.publisher?.clientId : undefined,
   }
 }
 

@@ -13,7 +13,8 @@ import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { Session } from '../sessions/session.ts'
 import { Entry, type Store } from '../store/port.ts'
 import type { Client } from '../connections/mqtt-client.ts'
-import type { PeerSession, Peer } from '../connections/peer.ts'
+import { type Peer, peerOf } from '../connections/peer.ts'
+import type { Publisher } from '../message/publisher.ts'
 
 export const traceKinds = ['client', 'topic', 'ip'] as const
 
@@ -199,7 +200,7 @@ export class Tracing {
    * Call it before a message is routed, and call its result afterwards, which records what has happened to each recipient.
    * @param from undefined: the broker itself or another node
    */
-  beginRoute(message: Message, from: PeerSession | undefined, match: Match<LocalSubscriber>): () => void {
+  beginRoute(message: Message, from: Publisher | undefined, match: Match<LocalSubscriber>): () => void {
     const { topic, qos, retain, payloadLength, firstNode } = message
     const recipients: TracedRecipient[] = []
     for (const { subscriber, own, qos: granted } of match.deliveries) {
@@ -217,7 +218,7 @@ export class Tracing {
     const traces = [...this.#traces.values()].filter(
       (trace) => wants(trace, from, topic.shown) || involved.some((session) => wants(trace, session, topic.shown)),
     )
-    const add = (session: PeerSession | undefined, fields: Omit<StepFields, 'topic' | 'qos'>): void => {
+    const add = (session: Publisher | undefined, fields: Omit<StepFields, 'topic' | 'qos'>): void => {
       for (const trace of traces) this.#append(trace, clientFieldsOf(session), { ...common, ...fields }, message)
     }
     add(from, {
@@ -326,13 +327,13 @@ function keyOf({ kind, value }: TraceTarget): string {
   return `${kind} ${value}`
 }
 
-function wants(trace: Trace, session: PeerSession | undefined, topic: string): boolean {
-  const { connection } = session ?? {}
-  return trace.wants(session ? clientIdOf(session.clientId) : '', connection && hostOf(connection), topic)
+function wants(trace: Trace, session: Publisher | undefined, topic: string): boolean {
+  const connection = peerOf(session)
+  return trace.wants(clientIdOf(session?.clientId ?? ''), connection && hostOf(connection), topic)
 }
 
-function clientFieldsOf(session: PeerSession | undefined): Pick<TraceStep, 'client' | 'remote'> {
-  return { client: session ? clientIdOf(session.clientId) : '', remote: session?.connection?.remote }
+function clientFieldsOf(session: Publisher | undefined): Pick<TraceStep, 'client' | 'remote'> {
+  return { client: clientIdOf(session?.clientId ?? ''), remote: peerOf(session)?.remote }
 }
 
 function recipientOf(session: Session, qos: number): TracedRecipient {

@@ -18,6 +18,7 @@ import { type CapacityParts, withoutFullGroups } from './capacity.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import { type LocalDelivery, Outcome } from './local-delivery.ts'
 import { PartitionCopies } from './partition-copies.ts'
+import type { Publisher } from '../message/publisher.ts'
 
 export interface RouterParts
   extends
@@ -111,9 +112,7 @@ export class MessageRouter {
         repeatedBy = 'record'
       } else message = admitted
     }
-    const endTrace = packetTrace.active
-      ? this.#beginTrace(message, message.publisher as PeerSession | undefined)
-      : undefined
+    const endTrace = packetTrace.active ? this.#beginTrace(message, message.publisher) : undefined
 
     // Partition, and then run the other stages.
     const targets = partitionRoutes.any ? partitionRoutes.targetsOf(message) : undefined
@@ -122,6 +121,7 @@ export class MessageRouter {
         ? this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, 0)
         : this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, targets)
 
+    message.skipsFullQueues = false
     endTrace?.()
     if (meshKey !== undefined) mesh.remember(meshKey)
     return awaited
@@ -309,7 +309,7 @@ export class MessageRouter {
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
     if (message.payloadLength === 0) return retained.clear(message.topic, message.stamp)
     // Messages of other nodes and of the host program have no publisher here. The other node has checked the tenant's limits.
-    const tenant = (message.publisher as PeerSession | undefined)?.tenant
+    const tenant = message.publisher?.tenant
     if (retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
     this.#reportUnretained(message, publisher)
@@ -365,7 +365,7 @@ export class MessageRouter {
     return Math.max(lsn, this.#parts.deadLetters.recordNew())
   }
 
-  #beginTrace(message: Message, publisher: PeerSession | undefined): () => void {
+  #beginTrace(message: Message, publisher: Publisher | undefined): () => void {
     const { packetTrace, tree } = this.#parts
     return packetTrace.beginRoute(message, publisher, tree.match(message.topic))
   }

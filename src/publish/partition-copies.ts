@@ -54,10 +54,16 @@ export class PartitionCopies {
           lsn = Math.max(lsn, store.endMessage(copy, durability))
         continue
       }
-      if (local !== undefined)
-        lsn = Math.max(lsn, this.#delivery.inOwnRecord(unwrap(copy, this.#parts.topics), local, durability))
+      if (local !== undefined) {
+        const own = unwrap(copy, this.#parts.topics)
+        own.skipsFullQueues = message.skipsFullQueues
+        lsn = Math.max(lsn, this.#delivery.inOwnRecord(own, local, durability))
+        own.skipsFullQueues = false
+      }
+      copy.skipsFullQueues = message.skipsFullQueues
       // A receipt waits for one counter, so further copies are stored here.
       const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
+      copy.skipsFullQueues = false
       ledger.copiesElsewhere += sent.nodes
       wait ??= sent.wait
       if (sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))

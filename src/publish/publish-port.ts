@@ -2,7 +2,7 @@ import type { Message } from '../message/message.ts'
 import { MqttError, Reason, assert, errorOf } from '../message/reason.ts'
 import type { Peer, PeerSession } from '../connections/peer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
-import { type Durability, type Lsn, whyFull } from '../store/port.ts'
+import { type Lsn, whyFull } from '../store/port.ts'
 import { type Address, beginsWithDollar } from './admission/address.ts'
 import { Admission, withoutBrokerProperties, type AdmissionRules } from './admission/admission.ts'
 import { publishActions } from './admission/permission-checks.ts'
@@ -135,7 +135,10 @@ export class PublishPort {
     if (address.kind === 'delayed' && ingress !== 'will') this.#parts.births.withheld(undefined, address.topic)
     if (address.kind === 'delayed') return this.delayed.submit(message, options?.publisher, durability)
     assert(address.kind === 'plain', 'only peers have transactions')
-    if (ingresses[ingress].whenFull === 'skip') return this.#routePastFull(message, durability)
+    if (ingresses[ingress].whenFull === 'skip') {
+      message.skipsFullQueues = true
+      return router.inject(message, durability)
+    }
     // All overdue messages arrive at the start, and they can wait.
     if (ingress === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
       return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
@@ -146,16 +149,6 @@ export class PublishPort {
     }
     const isOnce = ingress === 'delayed' || ingress === 'output' || (ingress === 'bridge' && message.qos === 2)
     return router.inject(message, durability, isOnce ? 'record' : 'nobody')
-  }
-
-  #routePastFull(message: Message, durability: Durability): Lsn {
-    const { fullQueues } = this.#parts
-    fullQueues.dropsAll = true
-    try {
-      return this.router.inject(message, durability)
-    } finally {
-      fullQueues.dropsAll = false
-    }
   }
 
   #admit(from: Peer, message: Message, id: number): void {
@@ -171,7 +164,7 @@ export class PublishPort {
     else this.#authorize(from, message, id, address)
   }
 
-  /** It needs no permission, because it concerns only messages that the client has. */
+  /** Extending deadlines needs no permission, because it concerns only messages that the client has. */
   #extend(from: Peer, message: Message, id: number): void {
     const seconds = parseExtension(message.topic)
     if (seconds instanceof MqttError) return this.receipts.deny(from, message, id, seconds)

@@ -7,7 +7,7 @@ import { publisherOf } from '../store/records/records.ts'
 
 /** The owner of the session that has published a message. */
 export function publishingOwner({ publisher }: Message): string | undefined {
-  return (publisher as { readonly owner?: string } | undefined)?.owner
+  return publisher?.owner
 }
 
 /**

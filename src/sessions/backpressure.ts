@@ -1,3 +1,4 @@
+import type { PausableConnection, Publisher } from '../message/publisher.ts'
 import type { SessionDelivery } from './session-delivery.ts'
 import { Timer, type TimingWheel } from './wheel.ts'
 
@@ -8,12 +9,7 @@ const noHoldMs = 30_000
 /** Publishers continue only while the subscriber is not full, but all of them after this time, so that each is served. */
 const maxTurnMs = 50
 
-interface PausableConnection {
-  hold(): void
-  release(): void
-}
-
-/** The publisher of a message, as far as it can be paused: a session, or another node. */
+/** A publisher that can only be paused, such as another node. */
 export interface HeldPublisher {
   readonly connection: PausableConnection | undefined
 }
@@ -58,7 +54,7 @@ export class Backpressure {
    * Pauses the publisher of a message that does not fit into `full`. True when it is paused and the message should be
    * queued.
    */
-  hold(full: SessionDelivery, publisher: HeldPublisher | undefined): boolean {
+  hold(full: SessionDelivery, publisher: Publisher | undefined): boolean {
     const connection = publisher?.connection
     // A client that waits for itself would never continue.
     if (connection === undefined || publisher === full || full.connection === undefined) return false
@@ -75,7 +71,7 @@ export class Backpressure {
   }
 
   /** Whether `hold` would pause a publisher. @param publisher undefined: any other client */
-  accepts(full: SessionDelivery, publisher: HeldPublisher | undefined): boolean {
+  accepts(full: SessionDelivery, publisher: Publisher | undefined): boolean {
     if (publisher === full || full.connection === undefined) return false
     if (publisher !== undefined && publisher.connection === undefined) return false
     return this.#subscribers.get(full)?.timedOut !== true

@@ -1,6 +1,7 @@
 import { Message, type Slab } from '../message/message.ts'
 import type { QoS, Topic } from '../message/topic.ts'
 import { emptySlots, unrolled } from './slots.ts'
+import type { Publisher } from '../message/publisher.ts'
 
 /** The layout of the number that has the remaining fields of a copy. It stays below 2^30, so V8 stores it in the array itself. */
 const Field = {
@@ -18,7 +19,7 @@ const Field = {
  */
 export class PlainCopies {
   #topics: (Topic | undefined)[]
-  #publishers: (object | undefined)[]
+  #publishers: (Publisher | undefined)[]
   #pages: (Uint8Array | undefined)[]
   #fields: (number | undefined)[]
 

@@ -46,10 +46,10 @@ interface RetainedFeed {
   position: FeedPosition
   /** The last topic that was sent. `position` moves only with messages that are queued. */
   reached: string
-  /** Its position is stored, and it continues after a restart or on another node. */
+  /** The feed's position is stored, and the feed continues after a restart or on another node. */
   readonly isDurable: boolean
   isResumed: boolean
-  /** Its messages go to the queue, without a client. */
+  /** The feed's messages go to the queue, without a client. */
   isQueued?: true
   readonly delivery: Delivery<LocalSubscriber>
   /** Yields undefined when the search should continue in another turn. */
@@ -85,7 +85,7 @@ export class RetainedFeeds {
     this.#context = context
   }
 
-  /** Its size in `limits.sessionBytes`. */
+  /** The feed's size in `limits.sessionBytes`. */
   get bytes(): number {
     return this.#updatedBytes + retainedFeedSize * (this.#feeds.length + this.#markers.length)
   }
@@ -273,7 +273,7 @@ export class RetainedFeeds {
     const { clientId, connection } = this.#session
     const hidesOwn = feed.delivery.own === undefined && connection?.getsOwnRetained !== true
     if (hidesOwn && isPublishedBy(clientId, message)) return false
-    // It may have expired since the search began [MQTT-3.3.2-5].
+    // The message may have expired since the search began [MQTT-3.3.2-5].
     return message.expiresAtMs > nowMs
   }
 
@@ -322,5 +322,5 @@ function updateBytes(topic: string): number {
 }
 
 function isPublishedBy(clientId: string, message: Message): boolean {
-  return (message.publisher as Session | undefined)?.clientId === clientId
+  return message.publisher?.clientId === clientId
 }

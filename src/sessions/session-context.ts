@@ -58,8 +58,6 @@ export interface SessionContext extends OutboxContext {
   readonly wheel: TimingWheel
   readonly backpressure: Backpressure
   readonly messageMemory: MessageMemory
-  /** `dropsAll` is true while a message is routed whose origin cannot be refused, such as a will. */
-  readonly fullQueues: { readonly dropsAll: boolean }
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds

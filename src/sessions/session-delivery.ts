@@ -6,7 +6,6 @@ import { remedies } from '../message/remedies.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { AdaptiveWindow, backlogWindow, startWindow } from './adaptive-window.ts'
-import type { HeldPublisher } from './backpressure.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { type Outbox, PushResult } from './outbox.ts'
@@ -203,9 +202,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * Whether a message is queued although the queue is full. With `reject`, the publisher was told that it has arrived: by another node,
    * or before the message moved to this session.
    */
-  #exceeds(outbox: Outbox, { persistent }: Message): boolean {
-    const { limits, fullQueues } = this.context
-    if (limits.overflow !== 'reject' || fullQueues.dropsAll) return false
+  #exceeds(outbox: Outbox, { persistent, skipsFullQueues }: Message): boolean {
+    if (this.context.limits.overflow !== 'reject' || skipsFullQueues) return false
     return (persistent && outbox.keepUntilAcked) || !outbox.isMemoryOverrun
   }
 
@@ -406,7 +404,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** Pauses the publisher until this session is no longer full. False when it cannot be paused. */
   #holdPublisher(message: Message): boolean {
-    return this.context.backpressure.hold(this, message.publisher as HeldPublisher | undefined)
+    return this.context.backpressure.hold(this, message.publisher)
   }
 
   #pumpIfBehind(): void {

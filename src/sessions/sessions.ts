@@ -27,7 +27,6 @@ export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' 
   readonly wheel: TimingWheel
   /** Shared with the store, so that queue entries that it has read are not in memory twice. */
   readonly entryPages?: QueueEntryPages | undefined
-  readonly fullQueues?: SessionContext['fullQueues']
   /** The memory limit of the process; Infinity: it is not known. */
   readonly memoryLimitBytes?: () => number
   readonly isClustered?: boolean
@@ -68,7 +67,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly limits: SessionLimits
   readonly backpressure: Backpressure
   readonly messageMemory: MessageMemory
-  readonly fullQueues: SessionContext['fullQueues']
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds
@@ -109,7 +107,6 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.wheel = wheel
     this.messageMemory = new MessageMemory(() => (options.memoryLimitBytes?.() ?? Infinity) / 8)
     this.backpressure = new Backpressure(wheel, this.now)
-    this.fullQueues = options.fullQueues ?? { dropsAll: false }
     this.effects = effects
     this.conditions = new StoredConditions(store)
     this.feeds = new StoredFeeds(store)
@@ -372,7 +369,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.#schedule(session)
   }
 
-  /** Its will is due, and waits for the next tick or for `canRouteWills`. */
+  /** The session's will is due, and waits for the next tick or for `canRouteWills`. */
   hasDueWill({ will, willDueMs, endDueMs }: Session): boolean {
     return will !== undefined && Math.min(willDueMs, endDueMs) <= this.now()
   }

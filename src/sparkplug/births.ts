@@ -2,7 +2,7 @@
 // origin, which stays with the message in buffers, streams and dead letters, and on other nodes.
 
 import type { BrokerServices } from '../broker-services.ts'
-import type { Peer, PeerSession } from '../connections/peer.ts'
+import { type Peer, peerOf, type PeerSession } from '../connections/peer.ts'
 import type { AckSender } from '../connections/ack-gate.ts'
 import { sparkplugFormat } from '../formats/formats.ts'
 import type { EdgeNode } from '../formats/sparkplug/edge-nodes.ts'
@@ -99,12 +99,11 @@ export class SparkplugBirths {
     if (!this.#store.edges.all.has(topic.edge) && !this.#parts.formats.coversEdge(topic.edge)) return
     // An output has copied it with its names.
     if ((origin.birth !== undefined || origin.isDeletion) && topic.kind !== 'BIRTH') return
-    const source = (message.publisher as PeerSession | undefined)?.connection
-    // The connection of a bridge is no peer.
-    const connection = source?.state === undefined ? undefined : source
-    const isLate = this.#late.has(message) || (retain && source === undefined)
+    const { publisher } = message
+    const connection = peerOf(publisher)
+    const isLate = this.#late.has(message) || (retain && publisher?.connection === undefined)
     const edge = this.#store.edges.all.get(topic.edge)
-    const client = connection?.clientId ?? (message.publisher as PeerSession | undefined)?.clientId
+    const client = connection?.clientId ?? publisher?.clientId
     // A will or a delayed message does not come through the present connection of its session.
     const isForeign = edge !== undefined && this.#isForeign(edge, isLate ? undefined : connection, client)
     let birth: string | undefined = outOfOrderJson

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { Message } from '../../src/message/message.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 
 test.each([
@@ -21,5 +22,18 @@ test.each([
     { step: 'sent', topic: 't/2', qos: 1 },
     { step: 'queued', topic: 't/3' },
     { step: 'PUBACK', topic: 't/2' },
+  ])
+})
+
+test('a trace shows the message of a bridge, whose connection has no address', () => {
+  const { broker } = new InProcessBroker()
+  const { packetTrace, topics } = broker.parts
+  const bridge = { clientId: '$bridge/site', connection: { hold() {}, release() {} } }
+  const message = new Message(topics.named('t/a'), 0, false, Buffer.from('x'), 0, 1, undefined, Infinity, bridge)
+  packetTrace.start({ kind: 'topic', value: 't/#' }, 60, false)
+  broker.publishing.submit('bridge', message)
+  expect(packetTrace.read({ kind: 'topic', value: 't/#' }, 0).steps).toMatchObject([
+    { step: 'PUBLISH', client: '$bridge/site' },
+    { step: 'routed' },
   ])
 })

@@ -12,7 +12,9 @@ test('messages are built again after their chunk has changed and the ring has gr
   const slab = new Slab()
   const expected = sizes.map((size, at) => {
     const chunk = Buffer.alloc(size + 2, at + 1)
-    const message = new Message(topic, at % 2 ? 2 : 1, false, chunk, 2, size + 2, undefined, Infinity, { at })
+    const message = new Message(topic, at % 2 ? 2 : 1, false, chunk, 2, size + 2, undefined, Infinity, {
+      clientId: `c${at}`,
+    })
     message.persistent = at % 3 === 0
     expect(message.isPlain).toBe(true)
     copies.set((at + 3) % 8, message, slab)

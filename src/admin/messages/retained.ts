@@ -161,7 +161,7 @@ export class RetainedAdmin {
   #show(stored: PackedRetained, payload: boolean): RetainedItem {
     const message = this.#services.retained.unpack(stored)
     const { topic, qos, payloadLength } = message
-    const publisher = message.publisher as { readonly clientId: string } | undefined
+    const key = message.publisher?.clientId
     return {
       topic: topic.shown,
       ...(topic.hiddenBytes > 0 && { tenant: TenantTopicPrefix.tenantOf(stored.name.slice(0, topic.hiddenBytes)) }),
@@ -169,7 +169,7 @@ export class RetainedAdmin {
       bytes: payloadLength,
       ageSeconds: Math.floor(this.#ageMs(stored) / 1000),
       ...expiryField(this.#services.clock, stored.expiresAtMs),
-      ...(publisher && { client: clientIdOf(publisher.clientId) }),
+      ...(key !== undefined && { client: clientIdOf(key) }),
       ...(payload && contentOf(message)),
     }
   }

@@ -29,6 +29,7 @@ import { missing, parseField } from '../http/problem.ts'
 import { subscriptionOptions } from '../sessions/sessions.ts'
 import { consumerCheck } from '../destinations/why.ts'
 import { hasOriginal } from '../../message/original-topic.ts'
+import { peerOf } from '../../connections/peer.ts'
 
 /** A message that might be published. */
 export interface PossibleMessage {
@@ -163,7 +164,7 @@ function* spaceChecks(broker: Broker, publisher: Session, message: Message): Gen
 
 /** As `Message.persistent` will be. */
 function isStorable(broker: Broker, { topic, publisher }: Message): boolean {
-  const connection = (publisher as Session | undefined)?.connection
+  const connection = peerOf(publisher)
   return broker.parts.store.hasDisk && broker.publishing.router.durabilityOf(topic, connection?.durability) !== 'memory'
 }
 
@@ -386,7 +387,7 @@ function* transferChecks(
   const { connection } = session
   const qos = Math.min(message.qos, granted) as QoS
   yield* sizeChecks(session, message, qos, subscriptionIds)
-  const isHeld = broker.sessions.backpressure.accepts(session, message.publisher as Session | undefined)
+  const isHeld = broker.sessions.backpressure.accepts(session, message.publisher)
   const { limits } = broker.parts
   if (qos > 0) return yield* queueChecks(broker, session, qos, isStorable(broker, message), isHeld)
   const change = message.qos === 0 ? 'publish with QoS 1' : 'subscribe with QoS 1'

@@ -8,7 +8,6 @@ import type { SharedGroup } from '../../routing/shared.ts'
 import { Ledger } from '../../sessions/ledger.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { OutboxContext } from '../../sessions/outbox-context.ts'
-import type { Session } from '../../sessions/session.ts'
 import { QueueEntryPages } from '../../store/queue-entry-pages.ts'
 import { type Durability, type Lsn, type RecoveredSession, type Store } from '../../store/port.ts'
 import type { ReservedAhead } from '../../store/reservations.ts'
@@ -320,7 +319,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     if (delivery.hasOthers || groups.length > 0)
       queue.sendQos0(message, { durabilityCode, plain: true, groups, isSplit: true })
     if (queue.pushAwaited(message)) this.#forwarded.recorded = true
-    queue.slowDown((message.publisher as Session | undefined)?.connection)
+    queue.slowDown(message.publisher?.connection)
   }
 
   /** Sends the message to selected nodes that have no other subscribers. */
@@ -369,7 +368,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // Sessions that end with their connection do not exist any more when the node returns.
     if (!queue.reachable && !options.persistent) return queue.lose('offline', message)
     // Wills and events have not passed `refusal`.
-    if (this.broker.sessions.fullQueues.dropsAll && queue.isFullFor(message)) return queue.lose('queue-full', message)
+    if (message.skipsFullQueues && queue.isFullFor(message)) return queue.lose('queue-full', message)
     forwarded.nodes++
     const awaitsNode =
       repeatedBy === 'publisher' &&
@@ -379,7 +378,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       !(queue.storing && message.persistent)
     if (awaitsNode) forwarded.wait ??= new RemoteAckCounter()
     if (queue.push(message, options, awaitsNode ? forwarded.wait : undefined, repeatedBy)) forwarded.recorded = true
-    queue.slowDown((message.publisher as Session | undefined)?.connection)
+    queue.slowDown(message.publisher?.connection)
   }
 
   /** Selects a node for each shared subscription without a member on this node. */

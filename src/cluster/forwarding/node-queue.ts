@@ -1,9 +1,8 @@
 import type { BrokerSide, RemoteAckCounter, RepeatedBy } from '../../cluster-port/cluster-port.ts'
-import type { Connection } from '../../mqtt/connection.ts'
+import type { PausableConnection } from '../../message/publisher.ts'
 import { type Message, overheadBytes } from '../../message/message.ts'
 import type { QoS } from '../../message/topic.ts'
 import type { OutboxContext } from '../../sessions/outbox-context.ts'
-import type { Session } from '../../sessions/session.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting, type Store, whyFull } from '../../store/port.ts'
 import { nothingReserved, type ReservedAhead } from '../../store/reservations.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
@@ -92,9 +91,9 @@ export class NodeQueue implements StreamLink {
   /** Undefined without a link. */
   #frames: PublishWriter | undefined = undefined
   /** Publishers whose connections are not read until less waits. */
-  readonly #slowed: Connection<Session>[] = []
+  readonly #slowed: PausableConnection[] = []
   /** Publishers that have sent a QoS 0 message while the link was congested, and when their pause ends. */
-  readonly #paused: Connection<Session>[] = []
+  readonly #paused: PausableConnection[] = []
   #pauseEndMs = Infinity
   readonly #barriers: PendingBarrier[] = []
 
@@ -180,7 +179,7 @@ export class NodeQueue implements StreamLink {
 
   /** One large message fills the link, which must not cost the messages behind it. Each publisher may exceed the credit by one. */
   #pausePublisher(message: Message): boolean {
-    const publisher = (message.publisher as Session | undefined)?.connection
+    const publisher = message.publisher?.connection
     const nowMs = this.#context.now()
     if (publisher === undefined || nowMs >= this.#pauseEndMs) return false
     this.#pauseEndMs = Math.min(this.#pauseEndMs, nowMs + maxPauseMs)
@@ -250,7 +249,7 @@ export class NodeQueue implements StreamLink {
   }
 
   /** Stops reading from a publisher while too much waits in memory. */
-  slowDown(publisher: Connection<Session> | undefined): void {
+  slowDown(publisher: PausableConnection | undefined): void {
     if (publisher === undefined || this.storing || this.#waitingBytes() < slowBytes) return
     publisher.hold()
     this.#slowed.push(publisher)

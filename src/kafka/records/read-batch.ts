@@ -11,10 +11,11 @@ import { decompressRecords } from './compression.ts'
 import { crc32c } from './crc32c.ts'
 import { RecordProperties } from './record-properties.ts'
 import { type RecordFault, RecordFaults, RefusedBatch } from './refused-batch.ts'
+import type { Publisher } from '../../message/publisher.ts'
 
 export interface BatchContext {
   readonly topic: Topic
-  readonly publisher: object | undefined
+  readonly publisher: Publisher | undefined
   readonly limits: Pick<Limits, 'packetBytes' | 'payloadBytes'>
   readonly budget: Budget
   /** The messages stay in memory, so each needs properties in a buffer of their own. */

@@ -15,6 +15,7 @@ import { noOrigin } from '../../message/origin.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { RecentKeys } from './recent-keys.ts'
+import type { Publisher } from '../../message/publisher.ts'
 
 type MeshParts = Pick<BrokerServices, 'host' | 'store' | 'clock' | 'wheel' | 'tree' | 'retained'>
 
@@ -69,7 +70,7 @@ export class BridgeMesh {
   }
 
   /** @param clientId that of a bridge of another broker; undefined for an own bridge */
-  addPublisher(publisher: object, clientId?: string): void {
+  addPublisher(publisher: Publisher, clientId?: string): void {
     this.#publishers.add(publisher)
     if (clientId !== undefined && this.#clientIds.size < 2) this.#clientIds.add(clientId)
     this.isActive = true

@@ -312,7 +312,7 @@ export class DelayedMessages extends StoredMessages {
     const tenant = topic.hiddenBytes === 0 ? undefined : TenantTopicPrefix.tenantOf(topic.tenantPrefix)
     return {
       clientId: publisher?.client ?? sessionKey(tenant, undefined, ''),
-      tenant: tenant && this.#context.tenants.get(tenant),
+      tenant: tenant ? this.#context.tenants.get(tenant) : undefined,
       username: publisher?.username,
       owner: publisher && ownerOfPublisher(publisher),
     }

@@ -377,7 +377,7 @@ export class LocalTransactions {
     const tenant = tenantOf(client)
     const publisher = sessions.get(client) ?? {
       clientId: client,
-      tenant: tenant && tenants.get(tenant),
+      tenant: tenant ? tenants.get(tenant) : undefined,
       owner: ownerOfScope(scope),
     }
     const message = withTopic(half, half.topic, half.expiresAtMs, publisher)

@@ -10,6 +10,7 @@ import { type MessagePacker, PackedRetained } from './packed-message.ts'
 import { RecipientReader } from './recipients.ts'
 import { publisherOf } from './records.ts'
 import { RecordReader, type RecordWriter } from './codec.ts'
+import type { Publisher } from '../../message/publisher.ts'
 
 // The format of messages in the log. The index contains only the bodies of retained messages.
 //
@@ -186,7 +187,7 @@ export class MessageReader {
     to.bytes(this.#reader.buffer, start, this.payloadEnd)
   }
 
-  #message(topics: TopicTable, offsetMs: number, publisher: object | undefined): Message {
+  #message(topics: TopicTable, offsetMs: number, publisher: Publisher | undefined): Message {
     const { qos, retain, payloadStart, payloadEnd } = this
     const source = this.#reader.buffer
     const expiresAtMs = this.expiryStoreMs - offsetMs

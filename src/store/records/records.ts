@@ -182,8 +182,7 @@ function forRanges(sorted: readonly number[], range: (start: number, length: num
 
 /** Client id of the publisher, for the option No Local [MQTT-3.8.3-3]. */
 export function publisherOf(message: Message): string | undefined {
-  const clientId = (message.publisher as { readonly clientId?: unknown } | undefined)?.clientId
-  return typeof clientId === 'string' ? clientId : undefined
+  return message.publisher?.clientId
 }
 
 /** The bits of an `Entry` that are stored with the recipient. */
