@@ -1,6 +1,5 @@
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
-import { encoded } from '../cluster-port/composites.ts'
-import { json } from '../cluster-port/wire/fields.ts'
+import { encoded, json } from '../cluster-port/wire/fields.ts'
 import { anything, array, boolean, number, object, string, tuple } from '../cluster-port/wire/shapes.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'

@@ -12,7 +12,7 @@ import {
   readAnnotated,
   writeAnnotated,
 } from '../cluster-port/transfer/movable.ts'
-import { readToEnd } from '../cluster-port/composites.ts'
+import { readToEnd } from '../cluster-port/wire/fields.ts'
 
 interface MovableMessagesParts extends Pick<BrokerServices, 'clock' | 'store' | 'topics' | 'ledger'> {
   readonly delayed: DelayedMessages

@@ -1,8 +1,18 @@
 import type { Clock } from '../host.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import type { Cluster, Drainable } from '../cluster-port/cluster-port.ts'
-import { unnamed } from '../cluster-port/composites.ts'
-import { f64, list, struct, text, u8, type ValueOf, variants, varint, writing } from '../cluster-port/wire/fields.ts'
+import {
+  f64,
+  list,
+  row,
+  struct,
+  text,
+  u8,
+  type ValueOf,
+  variants,
+  varint,
+  writing,
+} from '../cluster-port/wire/fields.ts'
 import { bucketCount } from '../util/bucket-map.ts'
 import { RowDigest } from './digest.ts'
 import type { ReplicatedTable } from './table.ts'
@@ -16,7 +26,7 @@ import type { ReplicatedTable } from './table.ts'
 //                                          ◀─ rows that have other hashes, answered
 //          pulled ─▶
 
-const numberedRows = list<NumberedRow>(unnamed(u8, text, text))
+const numberedRows = list<NumberedRow>(row(u8, text, text))
 const bucketSums = list(struct({ bucket: varint, sum: f64, rows: varint }))
 const bucketHashes = list(struct({ bucket: varint, hashes: list(f64) }))
 

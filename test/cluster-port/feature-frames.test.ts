@@ -1,10 +1,9 @@
 import { expect, test } from 'vitest'
 import { checkedPublisher } from '../../src/access/authorization/stored-publisher.ts'
-import { byTag, encoded, unnamed, untilEnd } from '../../src/cluster-port/composites.ts'
 import { readerOf } from '../../src/cluster-port/node-calls.ts'
 import { transferCall } from '../../src/cluster-port/transfer/batch.ts'
-import { json, text, u8, writing } from '../../src/cluster-port/wire/fields.ts'
-import { array, checkedJson, number, oneOf, type Shape, tuple } from '../../src/cluster-port/wire/shapes.ts'
+import { encoded, json, remaining, row, text, u8, writing } from '../../src/cluster-port/wire/fields.ts'
+import { array, byTag, checkedJson, number, oneOf, type Shape, tuple } from '../../src/cluster-port/wire/shapes.ts'
 import { topicCall } from '../../src/kafka/admin/topic-call.ts'
 import { offsetCall } from '../../src/kafka/groups/offset-call.ts'
 import { readFrame } from '../../src/publish/deduplication/frames.ts'
@@ -16,7 +15,7 @@ function hexOf(write: (writer: RecordWriter) => void): string {
 }
 
 test('items until the end have no count, and unnamed fields keep their order', () => {
-  const field = untilEnd(unnamed(u8, text))
+  const field = remaining(row(u8, text))
   const write = writing(field, [
     [1, 'a'],
     [2, ''],
@@ -59,7 +58,7 @@ const readers = {
   offsetCall: by(offsetCall.request),
   offsetResult: by(offsetCall.response),
   topicRequest: by(topicCall.request),
-  deduplication: (sent: string) => readFrame(readerOf(writing(unnamed(u8, text), [1, sent]))),
+  deduplication: (sent: string) => readFrame(readerOf(writing(row(u8, text), [1, sent]))),
 }
 const publisher = { client: 'c', remote: '', version: 5 }
 const place = { address: '$stream/s', group: 'g', owner: '' }

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { conditionsOf } from '../../src/cluster/handover/snapshot-frame.ts'
 import { conditionsCodec, splitPropertyEntries, withPropertyEntries } from '../../src/sessions/property-entries.ts'
 import { RecordReader, RecordWriter } from '../../src/store/records/codec.ts'
 import { DestinationBroker } from '../destinations/kit.ts'
@@ -83,7 +84,8 @@ test('a start converts the entry of format 4, and keeps an ordinary filter with 
 })
 
 test('a handover sends and accepts the entry of earlier releases', () => {
-  const sent = withPropertyEntries(setUp('a').session())
+  const session = setUp('a').session()
+  const sent = withPropertyEntries({ subscriptions: [...session.subscriptions], conditions: conditionsOf(session) })
   expect(sent.map(([filter]) => filter)).toEqual(['t/#', entry])
   expect(splitPropertyEntries(sent)).toEqual({
     subscriptions: [sent[0]],

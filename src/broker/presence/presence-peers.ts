@@ -1,8 +1,17 @@
 import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
 import { ChannelKind } from '../../cluster-port/channel.ts'
-import { byTag } from '../../cluster-port/composites.ts'
 import { f64, json, struct, text, writing } from '../../cluster-port/wire/fields.ts'
-import { array, nullable, number, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
+import {
+  array,
+  byTag,
+  nullable,
+  number,
+  object,
+  oneOf,
+  optional,
+  string,
+  tuple,
+} from '../../cluster-port/wire/shapes.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Visit } from './event.ts'

@@ -1,7 +1,6 @@
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import type { Codec } from '../../store/tables/table.ts'
-import { remainingBytes } from '../composites.ts'
-import { f64, struct, text, u8, type ValueOf, variants } from '../wire/fields.ts'
+import { f64, remainingBytes, struct, text, u8, type ValueOf, variants } from '../wire/fields.ts'
 
 /** Items of one kind on their way to another node. */
 export interface TransferBatch {

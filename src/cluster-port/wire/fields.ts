@@ -3,7 +3,7 @@
 //   const grant = struct({ id: varint, nodes: list(text), isRenewal: flag, reason: trailing(text, '') })
 //
 // Reading throws CorruptRecordError for a malformed frame, which closes the link. Bytes after the last field are ignored.
-import { CorruptRecordError, type RecordWriter } from '../../store/records/codec.ts'
+import { CorruptRecordError, type RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { numberCodec, textCodec } from '../../store/tables/codecs.ts'
 import type { Codec } from '../../store/tables/table.ts'
 import { checkedJson, type Shape } from './shapes.ts'
@@ -117,12 +117,20 @@ export function flagged<Value>(field: Codec<Value>): Codec<Value | undefined> {
 export function remaining<Item>(item: Codec<Item>): Codec<readonly Item[]> {
   return {
     write: (writer, items) => items.forEach((value) => item.write(writer, value)),
-    read(reader) {
-      const items: Item[] = []
-      while (reader.left > 0) items.push(item.read(reader))
-      return items
-    },
+    read: (reader) => readToEnd(reader, () => item.read(reader)),
   }
+}
+
+export function readToEnd<Item>(reader: RecordReader, read: () => Item): Item[] {
+  const items: Item[] = []
+  while (reader.left > 0) items.push(read())
+  return items
+}
+
+/** The bytes up to the end of the frame, without their length. What is read is a view of the frame. */
+export const remainingBytes: Codec<Uint8Array> = {
+  write: (writer, bytes) => writer.bytes(bytes, 0, bytes.length),
+  read: (reader) => reader.bytes(reader.left),
 }
 
 /** A value that has another form on the wire. */
@@ -181,4 +189,11 @@ export function variants<Table extends Variants>(table: Table): Codec<Variant<Ta
 /** The content for `Channel.send` or `NodeCalls.call`. */
 export function writing<Value>(field: Codec<Value>, value: NoInfer<Value>): (writer: RecordWriter) => void {
   return (writer) => field.write(writer, value)
+}
+
+/** As `writing`, but the value is encoded once and at once. So the frame can be sent later, and to several nodes. */
+export function encoded<Value>(field: Codec<Value>, value: NoInfer<Value>): (writer: RecordWriter) => void {
+  const content = new RecordWriter()
+  field.write(content, value)
+  return (writer) => remainingBytes.write(writer, content.view())
 }

@@ -75,6 +75,27 @@ export function byType<Value extends { readonly type: string }>(shapes: {
   }
 }
 
+/**
+ * Values that are told apart by one property, or by one position of a tuple.
+ * @param unknownTags `refused` if the receiver cannot ignore a value whose tag it does not know
+ */
+export function byTag<Value extends object, Key extends keyof Value>(
+  key: Key,
+  unknownTags: 'ignored' | 'refused',
+  shapes: Readonly<Record<Value[Key] & string, Shape<Value>>>,
+): Shape<Value> {
+  const known = new Map<unknown, Shape<Value>>(Object.entries(shapes))
+  const path = typeof key === 'number' ? `[${key}]` : `.${String(key)}`
+  return {
+    fault(value) {
+      if (typeof value !== 'object' || value === null) return ''
+      const shape = known.get(Reflect.get(value, key))
+      if (shape !== undefined) return shape.fault(value)
+      return unknownTags === 'refused' ? path : undefined
+    },
+  }
+}
+
 /** @throws CorruptRecordError, which names the wrong part */
 export function checkedJson<Value>(shape: Shape<Value>, text: string): Value {
   const value = parseJson(text)

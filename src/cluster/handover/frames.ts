@@ -11,13 +11,15 @@ import {
   trailing,
   u8,
   u16,
+  type ValueOf,
   varint,
 } from '../../cluster-port/wire/fields.ts'
+import { splitPropertyEntries, withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Codec } from '../../store/tables/table.ts'
 import { LinkFrame } from '../transport/link-frame.ts'
 import { FrameType, WireError } from '../transport/wire.ts'
 import type { RequiredOwner } from './owner-field.ts'
-import { snapshotFields, snapshotFieldsOfVersion4, subscriptionList } from './snapshot-frame.ts'
+import { conditionList, snapshotFields, snapshotFieldsOfVersion4, subscriptionList } from './snapshot-frame.ts'
 
 // `handover.ts` shows the order of the frames. Each one begins with the id of its transfer.
 const id = varint
@@ -50,6 +52,24 @@ const unreachable = trailing(
   undefined,
 )
 
+const offeredFields = {
+  subscriptions: subscriptionList,
+  expirySeconds: f64,
+  endLeftMs: f64,
+  heldIds,
+  epochs: list(f64),
+}
+
+/** `OfferedState` explains the fields. */
+const offeredState = struct({ ...offeredFields, conditions: conditionList })
+
+/** For 0.5.0, the conditions are among the subscriptions. */
+const offeredStateOfVersion4 = converted(
+  struct(offeredFields),
+  (state: ValueOf<typeof offeredState>) => ({ ...state, subscriptions: withPropertyEntries(state) }),
+  (fields) => ({ ...fields, ...splitPropertyEntries(fields.subscriptions) }),
+)
+
 export const handoverFrames = {
   invite: new LinkFrame(FrameType.invite, struct({ id, clientId: text })),
   sessionRequest: new LinkFrame(FrameType.sessionRequest, struct({ id, clientId: text, clean: flag, owner })),
@@ -58,20 +78,8 @@ export const handoverFrames = {
   snapshot: new LinkFrame(FrameType.snapshot, struct({ id, snapshot: snapshotFields })),
   snapshotOfVersion4: new LinkFrame(FrameType.snapshot, struct({ id, snapshot: snapshotFieldsOfVersion4 })),
   heldIds: new LinkFrame(FrameType.heldIds, struct({ id, heldIds })),
-  /** See `OfferedState`. */
-  offeredState: new LinkFrame(
-    FrameType.offeredState,
-    struct({
-      id,
-      state: struct({
-        subscriptions: subscriptionList,
-        expirySeconds: f64,
-        endLeftMs: f64,
-        heldIds,
-        epochs: list(f64),
-      }),
-    }),
-  ),
+  offeredState: new LinkFrame(FrameType.offeredState, struct({ id, state: offeredState })),
+  offeredStateOfVersion4: new LinkFrame(FrameType.offeredState, struct({ id, state: offeredStateOfVersion4 })),
   /** See `ExportProgress`. */
   progress: new LinkFrame(
     FrameType.progress,
@@ -88,4 +96,9 @@ export const handoverFrames = {
 /** The declaration of the snapshot frame on a link with this wire version. */
 export function snapshotFrameOf(wireVersion: number): typeof handoverFrames.snapshot {
   return wireVersion === 4 ? handoverFrames.snapshotOfVersion4 : handoverFrames.snapshot
+}
+
+/** The declaration of the frame with the offered state on a link with this wire version. */
+export function offeredStateFrameOf(wireVersion: number): typeof handoverFrames.offeredState {
+  return wireVersion === 4 ? handoverFrames.offeredStateOfVersion4 : handoverFrames.offeredState
 }

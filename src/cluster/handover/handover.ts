@@ -9,8 +9,7 @@ import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
 import { creationIdOf, isLater, movedEpoch } from './epochs.ts'
 import { SessionExporter } from './exporter.ts'
-import { handoverFrames, snapshotFrameOf } from './frames.ts'
-import { withConditions } from './snapshot-frame.ts'
+import { handoverFrames, offeredStateFrameOf, snapshotFrameOf } from './frames.ts'
 import {
   type HandoverParts,
   HandoverContext,
@@ -364,7 +363,7 @@ export class Handover implements ClusterModule {
       case FrameType.snapshot: {
         const { id, snapshot } = snapshotFrameOf(this.#parts.peers.version(from)).read(reader)
         const pending = this.#importer.find(from, id)
-        return pending && this.#importer.onSnapshot(pending, withConditions(snapshot))
+        return pending && this.#importer.onSnapshot(pending, snapshot)
       }
       case FrameType.heldIds: {
         const { id, heldIds } = handoverFrames.heldIds.read(reader)
@@ -372,9 +371,9 @@ export class Handover implements ClusterModule {
         return pending && void (pending.heldIds = heldIds)
       }
       case FrameType.offeredState: {
-        const { id, state } = handoverFrames.offeredState.read(reader)
+        const { id, state } = offeredStateFrameOf(this.#parts.peers.version(from)).read(reader)
         const offer = this.#merger.find(from, id)
-        return offer && this.#merger.onState(offer, withConditions(state))
+        return offer && this.#merger.onState(offer, state)
       }
       case FrameType.entry:
         return this.#onEntry(from, reader.varint(), reader)

@@ -1,12 +1,11 @@
 import { parseFilter } from '../../message/topic.ts'
 import { packGrant, unpackGrant } from '../../routing/delivery.ts'
-import { withPropertyEntries } from '../../sessions/property-entries.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { HandoverContext } from './context.ts'
 import { movedEpoch } from './epochs.ts'
 import type { HeldId } from './held-packet-ids.ts'
-import type { SessionSnapshot } from './snapshot-frame.ts'
+import { conditionsOf, type SessionSnapshot } from './snapshot-frame.ts'
 
 /** What a session brings into a merge besides its queue. */
 export interface OfferedState extends Pick<
@@ -18,13 +17,10 @@ export interface OfferedState extends Pick<
   readonly epochs: readonly number[]
 }
 
-/** The state as its frame has it, with the conditions among the subscriptions. */
-export function offeredStateOf(
-  session: Session,
-  { duplicates, heldIds, now }: HandoverContext,
-): Omit<OfferedState, 'conditions'> {
+export function offeredStateOf(session: Session, { duplicates, heldIds, now }: HandoverContext): OfferedState {
   return {
-    subscriptions: withPropertyEntries(session),
+    subscriptions: [...session.subscriptions],
+    conditions: conditionsOf(session),
     expirySeconds: session.expirySeconds,
     endLeftMs: session.endDueMs - now,
     heldIds: heldIds.of(session),

@@ -72,10 +72,22 @@ export interface SessionSnapshot
   readonly directSince: readonly LastReceived[]
 }
 
+const noConditions: ReadonlyMap<string, Conditions> = new Map()
 const noFeeds: FeedProgress = { positions: [], updated: [] }
 
-/** Filters with their grants, and the entries of `withPropertyEntries`. */
+/** Filters with their grants. */
 export const subscriptionList = list(row(text, i32))
+
+/** The conditions of subscriptions, by their filter. */
+export const conditionList: Codec<ReadonlyMap<string, Conditions>> = converted(
+  list(row<[string, Conditions]>(text, struct({ properties: list(row(text, text)), partition: flagged(varint) }))),
+  (conditions) => [...conditions],
+  (entries) => (entries.length === 0 ? noConditions : new Map(entries)),
+)
+
+export function conditionsOf({ propertyFilters }: Session): ReadonlyMap<string, Conditions> {
+  return propertyFilters?.conditions ?? noConditions
+}
 
 const will: Codec<WillPacket> = { write: (writer, packet) => writeWill(writer, packet, packet.left), read: readWill }
 const textUnlessEmpty = converted(
@@ -118,26 +130,34 @@ const furtherFields = {
 }
 
 /** `SessionSnapshot` explains the fields. */
-export const snapshotFields = struct({ ...leadingFields, ...furtherFields, inherited: list(f64), offlineMs: f64 })
+export const snapshotFields = struct({
+  ...leadingFields,
+  ...furtherFields,
+  inherited: list(f64),
+  offlineMs: f64,
+  conditions: conditionList,
+})
 
 type SnapshotFields = ValueOf<typeof snapshotFields>
 
 /**
  * The snapshot of 0.5.0 has a byte of padding, no offline time, and no facts in its will. Each inherited epoch is an item of `runs`,
- * with the serial 1.
+ * with the serial 1, and the conditions are among the subscriptions.
  */
 export const snapshotFieldsOfVersion4 = converted(
   struct({ ...leadingFields, padding: u8, ...furtherFields }),
-  ({ will, runs, inherited, ...fields }: SnapshotFields) => ({
+  ({ will, runs, inherited, subscriptions, conditions, ...fields }: SnapshotFields) => ({
     padding: 0,
+    subscriptions: withPropertyEntries({ subscriptions, conditions }),
     will: will?.left ? { ...will, left: { ...will.left, facts: undefined } } : will,
     runs: [...runs, ...inherited.map((epoch): ReceivedRuns => [inheritedPrefix + epoch, encodeRuns([1, 1])])],
     ...fields,
   }),
-  ({ padding: _, runs, ...fields }): SnapshotFields => ({
+  ({ padding: _, runs, subscriptions, ...fields }): SnapshotFields => ({
     runs: runs.filter(([node]) => inheritedEpochOf(node) === undefined),
     inherited: runs.flatMap(([node]) => inheritedEpochOf(node) ?? []),
     offlineMs: 0,
+    ...splitPropertyEntries(subscriptions),
     ...fields,
   }),
 )
@@ -155,7 +175,8 @@ export function snapshotOf(
     epoch: session.epoch,
     expirySeconds: session.expirySeconds,
     username: session.username,
-    subscriptions: withPropertyEntries(session),
+    subscriptions: [...session.subscriptions],
+    conditions: conditionsOf(session),
     incoming: [...session.incoming()],
     queueNext: outbox?.next ?? 0,
     // Entries sent since the queue was recovered are marked as sent themselves.
@@ -176,12 +197,4 @@ export function snapshotOf(
     inherited,
     offlineMs: nowMs - (session.offlineSinceMs ?? nowMs),
   }
-}
-
-/** Separates the conditions from the subscriptions in the fields of a frame that was read. */
-export function withConditions<Fields extends Pick<SessionSnapshot, 'subscriptions'>>(
-  fields: Fields,
-): Fields & Pick<SessionSnapshot, 'conditions'> {
-  // A literal that begins with a spread would leave new hidden classes in the old generation for each session.
-  return Object.assign(fields, splitPropertyEntries(fields.subscriptions))
 }

@@ -1,6 +1,15 @@
-import { byTag } from '../../cluster-port/composites.ts'
 import type { JsonCall } from '../../cluster-port/node-calls.ts'
-import { array, boolean, nullable, number, object, oneOf, optional, string } from '../../cluster-port/wire/shapes.ts'
+import {
+  array,
+  boolean,
+  byTag,
+  nullable,
+  number,
+  object,
+  oneOf,
+  optional,
+  string,
+} from '../../cluster-port/wire/shapes.ts'
 import { errorCodeShape } from '../error-code-shape.ts'
 import type { ConfigChange, ConfigEntry } from './configs.ts'
 import type { Outcome, TopicCommand } from './topic-changes.ts'

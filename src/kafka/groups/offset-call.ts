@@ -1,6 +1,5 @@
-import { byTag } from '../../cluster-port/composites.ts'
 import type { JsonCall } from '../../cluster-port/node-calls.ts'
-import { array, number, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
+import { array, byTag, number, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
 import { errorCodeShape } from '../error-code-shape.ts'
 import type { OffsetCall, OffsetResult } from './stored-offsets.ts'
 

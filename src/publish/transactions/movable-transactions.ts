@@ -9,8 +9,7 @@ import {
   readAnnotated,
   writeAnnotated,
 } from '../../cluster-port/transfer/movable.ts'
-import { readToEnd } from '../../cluster-port/composites.ts'
-import { json, struct, varint } from '../../cluster-port/wire/fields.ts'
+import { json, readToEnd, struct, varint } from '../../cluster-port/wire/fields.ts'
 import { boolean, number, object, oneOf, optional, string } from '../../cluster-port/wire/shapes.ts'
 import type { LocalTransactions } from './local-transactions.ts'
 import { keyOf, type Transaction, type TransactionState } from './transaction.ts'

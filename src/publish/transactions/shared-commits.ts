@@ -2,12 +2,11 @@ import { ChannelKind } from '../../cluster-port/channel.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { RecentKey, RecentKeys, RecentKeysContext } from '../deduplication/recent-keys.ts'
 import { NodeCalls, type NodeCallsContext } from '../../cluster-port/node-calls.ts'
-import { untilEnd } from '../../cluster-port/composites.ts'
-import { f64, struct, text, writing } from '../../cluster-port/wire/fields.ts'
+import { f64, remaining, struct, text, writing } from '../../cluster-port/wire/fields.ts'
 import { maxOutcomes } from './transaction.ts'
 
 /** The time is relative, because the clocks of nodes differ. */
-const commitsCall = untilEnd(struct({ outcome: text, secondsLeft: f64, scope: text }))
+const commitsCall = remaining(struct({ outcome: text, secondsLeft: f64, scope: text }))
 
 /** Longest time for which a commit waits until the other nodes have stored it. */
 const confirmMs = 1000
