@@ -176,7 +176,7 @@ export class AbsentDestinations implements DestinationBacklog {
   }
 
   /**
-   * Keeps a forwarded message for the destinations that this node is to create. It gets some when it has replaced a node of its name.
+   * Keeps a forwarded message for the destinations that this node is to create. Such messages come when it has replaced a node of its name.
    * Also gives it to those that no longer subscribe to its topic.
    * @param awaited as in `ForwardedMessage`
    * @returns true when the message was added to the store's record, which must not have begun before
@@ -241,8 +241,7 @@ export class AbsentDestinations implements DestinationBacklog {
   /** The subscription of a destination on this node, if it takes messages. */
   hosted(key: string): Delivery<LocalSubscriber> | undefined {
     const hosted = this.#broker.destinations.hosted.get(clientIdOf(key))
-    // A move relies on both nodes getting each message.
-    return hosted === undefined || hosted.isMoving || hosted.state.isRetired ? undefined : hosted.delivery
+    return hosted?.life.allows('take-direct-message') ? hosted.delivery : undefined
   }
 
   /** Call it when the nodes or the definition of a destination have changed. */
@@ -324,7 +323,7 @@ export class AbsentDestinations implements DestinationBacklog {
     if (filters === undefined) return []
     const node = directory.nodesOf(address)[0]!
     this.#hosts.add(node)
-    // That node would delete the messages with its partition.
+    // The host would delete the messages with its partition.
     if (this.#isDeletedOnHost(address)) {
       const why = this.#broker.destinations.moves.reaches(node)
         ? undefined

@@ -27,6 +27,8 @@ import { LetterCounts } from './letter-counts.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
+import { checkedJson, object, string } from '../cluster-port/wire/shapes.ts'
+import { quantity, storedField } from './shapes.ts'
 
 /** Which lost deliveries are kept, and for how long. */
 export interface DeadLetterPolicy {
@@ -427,6 +429,11 @@ export class DeadLetters extends StoredMessages {
   }
 }
 
+const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
+  owner: storedField(string),
+  seconds: storedField(quantity),
+})
+
 /** @param copy a result of `DeadLetters.copyOf`, here or on another node */
 export function letterDetailsOf({
   message,
@@ -436,7 +443,7 @@ export function letterDetailsOf({
   annotation: string | undefined
 }): LetterDetails {
   if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
-  const { owner, seconds } = JSON.parse(annotation) as Omit<LetterDetails, 'origin'>
+  const { owner, seconds } = checkedJson(letterAnnotation, annotation)
   return { owner, seconds, origin: message.origin }
 }
 

@@ -24,11 +24,13 @@ import { FormerFilters } from './former-filters.ts'
 import { rankedNodes } from '../util/hash.ts'
 import { ProducerSequences } from './log/producer-sequences.ts'
 import { LaterAttachment } from './later-attachment.ts'
+import { type StoredState, withLife } from './life/codec.ts'
+import { Life } from './life/life.ts'
 import { Moves } from './move/moves.ts'
 import { attachReader } from './stream/identity.ts'
 import { KnownReaders } from './stream/known-readers.ts'
 import { SessionPositions } from './stream/session-positions.ts'
-import { addressOfKey, type DestinationOrigin, destinationPrefix, type DestinationState } from './tables.ts'
+import { addressOfKey, type DestinationOrigin, destinationPrefix } from './tables.ts'
 import type { Tasks } from '../util/tasks.ts'
 import { type RecoveredSession, fullStore } from '../store/port.ts'
 import { anonymous } from '../store/quotas.ts'
@@ -228,7 +230,8 @@ export class Destinations {
     const createdSeconds = Math.floor(this.clock.wall() / 1000)
     const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
     this.earlyMessages.created(address)
-    const hosted = this.#host(address, { definition, origin, owner, createdSeconds, isRetired: false, ...range }, [])
+    const state = withLife({ definition, origin, owner, createdSeconds, ...range }, Life.created)
+    const hosted = this.#host(address, state, [])
     this.formerHosts.end(address)
     this.#reserveOffsets(hosted)
     return hosted
@@ -241,7 +244,7 @@ export class Destinations {
     // Another part may go on using offsets.
     if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
       this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
-    if (hosted?.state.isRetired === false) this.formerHosts.deleted(address)
+    if (hosted?.life.is('current')) this.formerHosts.deleted(address)
     hosted?.delete()
     this.earlyMessages.deleted(address)
     this.#conditionSinceMs.delete(address)
@@ -287,6 +290,12 @@ export class Destinations {
     return this.directory.nodesOf(address)[0] ?? this.formerHosts.of(address)[0] ?? this.#votes.claimantOf(address)
   }
 
+  /** Whether consumers and changes must wait for a move from or to this node. */
+  isMoving(address: string): boolean {
+    const hosted = this.hosted.get(address)
+    return hosted ? !hosted.life.allows('serve') : this.moves.has(address)
+  }
+
   /** Undefined: the node is not reachable. @throws MqttError */
   attach(node: string, consumer: Consumer, asked: AttachRequest, attached: Attached): Attachment | undefined {
     const request = this.#positions.withSession(asked)
@@ -307,7 +316,7 @@ export class Destinations {
     this.#positions.tick(nowMs)
     const wallMs = this.clock.wall()
     for (const hosted of this.#nextToTick()) {
-      if (hosted.isLeaving) continue
+      if (!hosted.life.allows('serve')) continue
       hosted.correctCreation(wallMs)
       hosted.checkRank()
       this.#reserveOffsets(hosted)
@@ -366,7 +375,7 @@ export class Destinations {
     const known = this.hosted.get(address)
     // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
     const isCopied = known?.destination instanceof MessageStream && this.directory.isCopied(address)
-    if (isCopied || (known?.isLeaving ?? this.moves.has(address))) {
+    if (isCopied || this.isMoving(address)) {
       // During a move, a consumer tries again with each tick.
       this.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
       return new LaterAttachment(attached)
@@ -483,8 +492,7 @@ export class Destinations {
     const { ranges } = this.#votes
     const { generation = 0 } = state
     ranges.reserve(destination.address, generation, destination.log.end)
-    if (!state.isSuperseded && ranges.of(destination.address)!.generation > generation)
-      hosted.update({ isSuperseded: true })
+    if (hosted.life.is('newest') && ranges.of(destination.address)!.generation > generation) hosted.advance('supersede')
   }
 
   /** Messages that wait for an unreachable node with a part of the destination are kept if that node is evicted. */
@@ -501,20 +509,19 @@ export class Destinations {
 
   /** Two nodes have a destination after an evicted node has returned with it, or if its store is from before format 7. */
   #resolveRank(hosted: HostedDestination): void {
-    const { destination, state } = hosted
-    const isOutranked = this.directory.isOutranked(destination.address, state)
-    const mayRetire = isOutranked && !state.isRetired && this.#channel.reachesAll()
+    const { destination, life } = hosted
+    const isOutranked = this.directory.isOutranked(destination.address, hosted)
+    const mayRetire = isOutranked && life.is('current') && this.#channel.reachesAll()
     if (this.#hasHeldFor(destination.address, mayRetire, announceMs)) this.#retire(hosted)
-    else if (state.isRetired && !isOutranked) hosted.update({ isRetired: false })
-    else if (state.isRetired && isSpent(destination)) this.delete(destination.address)
+    else if (life.is('retired') && !isOutranked) hosted.advance('reinstate')
+    else if (life.is('retired') && isSpent(destination)) this.delete(destination.address)
   }
 
   /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
   #retire(hosted: HostedDestination): void {
     const { address } = hosted.destination
     this.#channel.whenForwarded(() => {
-      if (this.hosted.get(address) === hosted && this.directory.isOutranked(address, hosted.state))
-        hosted.update({ isRetired: true })
+      if (this.hosted.get(address) === hosted && this.directory.isOutranked(address, hosted)) hosted.advance('retire')
     })
   }
 
@@ -533,7 +540,7 @@ export class Destinations {
     return rankedNodes([this.self, ...this.#channel.nodes()], address)
   }
 
-  #host(address: string, state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination {
+  #host(address: string, state: StoredState, sessions: readonly RecoveredSession[]): HostedDestination {
     const hosted = new HostedDestination(address, { ...state, id: state.id ?? this.#newId() }, this.#context, sessions)
     this.hosted.set(address, hosted)
     return hosted

@@ -5,7 +5,8 @@ import type { Channel } from '../cluster-port/channel.ts'
 import { FilterIndex } from '../routing/filter-index.ts'
 import { filtersOf } from './address.ts'
 import type { HostedDestination } from './hosted-destination.ts'
-import type { DestinationState, FormerFilter } from './tables.ts'
+import type { Part } from './life/codec.ts'
+import type { FormerFilter } from './tables.ts'
 
 /** From when to when messages of a node have entered through a former filter. Unix times. */
 export interface LateArrival {
@@ -15,7 +16,7 @@ export interface LateArrival {
   readonly toMs: number
 }
 
-/** Then another attempt begins: a link may have ended. */
+/** After this time another attempt begins, because a link may have ended. */
 const attemptMs = 1000
 
 /**
@@ -38,9 +39,9 @@ export class FormerFilters {
     this.#parts = parts
   }
 
-  /** Those that a destination has when its subscriptions change to `current`. */
-  after(address: string, state: DestinationState, current: readonly string[]): readonly FormerFilter[] | undefined {
-    if (this.#parts.cluster.alone || state.isRetired) return state.formerFilters
+  /** The former filters that a destination has when its subscriptions change to `current`. */
+  after(address: string, { state, life }: Part, current: readonly string[]): readonly FormerFilter[] | undefined {
+    if (this.#parts.cluster.alone || !life.allows('subscribe')) return state.formerFilters
     const before = filtersOf(address, state.definition).map((filter) => ({ filter, done: [] }))
     const former = [...(state.formerFilters ?? []), ...before].filter(({ filter }) => !current.includes(filter))
     return former.length > 0 ? former : undefined

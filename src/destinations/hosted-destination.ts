@@ -4,6 +4,8 @@ import type { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerFilters } from './former-filters.ts'
 import type { FullQueues } from './full-queues.ts'
 import type { Destination } from './destination.ts'
+import { readLife, type StoredState, withLife } from './life/codec.ts'
+import type { Life, LifeEvent } from './life/life.ts'
 import type { DestinationState } from './tables.ts'
 import { sizeOf } from './log/message-log.ts'
 import { isTombstone } from '../formats/kafka-record.ts'
@@ -59,12 +61,11 @@ const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId
 export class HostedDestination extends InternalSubscriber {
   readonly destination: Destination
   readonly attachments = new OpenAttachments()
-  state: DestinationState
-  /** It is being copied to another node, and serves no consumers. */
-  isLeaving = false
   /** A move sees each message first. With a result, as that of `deliver`, it has taken the message. */
   intercept: ((message: Message) => boolean | undefined) | undefined = undefined
   readonly #context: HostContext
+  #row: StoredState
+  #life: Life
   /** The size of its messages in the store. */
   readonly #stored = { bytes: 0 }
   /** The part of it that `#share` has counted. */
@@ -80,10 +81,11 @@ export class HostedDestination extends InternalSubscriber {
   #usedMs: number
 
   /** @param sessions those of its logs */
-  constructor(address: string, state: DestinationState, context: HostContext, sessions: readonly RecoveredSession[]) {
+  constructor(address: string, state: StoredState, context: HostContext, sessions: readonly RecoveredSession[]) {
     super(destinationKey(address), true)
     this.#context = context
-    this.state = state
+    this.#row = state
+    this.#life = readLife(state)
     this.#usedMs = context.parts.now()
     const destinations = { ...context.destinations, queues: { ...context.destinations.queues, queued: this.#stored } }
     const { definition } = state
@@ -95,14 +97,22 @@ export class HostedDestination extends InternalSubscriber {
           : new OutputBuffer(address, definition, destinations, sessions, this.#bufferHost())
     for (const [at, log] of this.destination.logs.entries()) log.skipTo(state.firstOffsets?.[at] ?? state.first ?? 0)
     // A move copies the messages before the gaps first.
-    if (state.gaps && state.arrival?.phase !== 'copying') this.destination.logs[0]!.skipTo(state.gaps.at(-1)![1])
+    if (state.gaps && !this.#life.is('copying')) this.destination.logs[0]!.skipTo(state.gaps.at(-1)![1])
     if (this.destination instanceof WorkQueue || this.destination instanceof OutputBuffer)
       this.destination.sizeChanged = () => this.checkFull()
     if (this.destination instanceof MessageStream) this.#connectStream(this.destination)
     this.update({})
   }
 
-  /** For a message that is for it alone. */
+  get state(): DestinationState {
+    return this.#row
+  }
+
+  get life(): Life {
+    return this.#life
+  }
+
+  /** For a message that is for this destination alone. */
   get delivery(): Delivery<LocalSubscriber> {
     return { ...grant, subscriber: this, subscriptionIds: undefined, own: undefined, group: undefined }
   }
@@ -122,13 +132,9 @@ export class HostedDestination extends InternalSubscriber {
     return shareUsedUp(this.shareOwner, this.#context.space.key)
   }
 
-  /** It refuses messages. */
+  /** Whether the destination refuses messages. */
   get isFull(): boolean {
     return this.#isFull
-  }
-
-  get isMoving(): boolean {
-    return this.isLeaving || this.state.arrival !== undefined
   }
 
   /** Whether an offset that it lacks was stored in an earlier stream with its address. */
@@ -179,12 +185,19 @@ export class HostedDestination extends InternalSubscriber {
   checkRank(): void {
     const { state, destination } = this
     // Parts that were not configured may have different filters.
-    this.#hasRival = state.origin === 'configuration' && this.#context.directory.isOutranked(destination.address, state)
+    this.#hasRival = state.origin === 'configuration' && this.#context.directory.isOutranked(destination.address, this)
   }
 
   /** A consumer may leave again before the next call of `isAbandoned`. */
   markUsed(): void {
     this.#usedMs = this.#context.parts.now()
+  }
+
+  /** Applies an event of `lifeTable`, and stores the new life together with the changes. */
+  advance(event: LifeEvent, changes?: Partial<DestinationState>): void {
+    this.#life = this.#life.after(event)
+    if (changes !== undefined || JSON.stringify(withLife(this.#row, this.#life)) !== JSON.stringify(this.#row))
+      this.update(changes ?? {})
   }
 
   update(changes: Partial<DestinationState>): void {
@@ -193,22 +206,22 @@ export class HostedDestination extends InternalSubscriber {
     this.#releaseShares()
     const { formerFilters, partitions } = this.#context
     const { states } = destination.context.tables
-    const isNew = !states.has(destination.address) && this.state.arrival === undefined
+    const isNew = !states.has(destination.address) && !this.#life.is('copying')
     const given = changes.definition ?? (isNew ? this.state.definition : undefined)
-    this.state = { ...this.state, ...changes, ...(given && this.#defined(given)) }
-    const { definition, isRetired } = this.state
-    partitions.follow(destination.address, this.state, isNew ? 'created' : given ? 'defined' : 'other')
+    this.#row = withLife({ ...this.#row, ...changes, ...(given && this.#defined(given)) }, this.#life)
+    const { definition } = this.state
+    partitions.follow(destination.address, this, isNew ? 'created' : given ? 'defined' : 'other')
     if (definition.partitions !== undefined && this.state.layoutRevision === undefined)
-      this.state = { ...this.state, layoutRevision: partitions.revisionOf(destination.address) }
+      this.#row = { ...this.#row, layoutRevision: partitions.revisionOf(destination.address) }
     formerFilters.changed(this)
     if (destination instanceof MessageStream) destination.copies = this.state.copies
     destination.logs[0]!.gaps = this.state.gaps ?? []
     this.#takeShares()
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
-    if (JSON.stringify(this.state) !== JSON.stringify(states.get(destination.address)))
-      states.set(destination.address, this.state)
-    this.#subscribeTo(isRetired ? [] : filtersOf(destination.address, definition))
-    this.#context.directory.publish(destination.address, this.state)
+    if (JSON.stringify(this.#row) !== JSON.stringify(states.get(destination.address)))
+      states.set(destination.address, this.#row)
+    this.#subscribeTo(this.#life.allows('subscribe') ? filtersOf(destination.address, definition) : [])
+    this.#context.directory.publish(destination.address, this)
     this.checkFull()
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
   }
@@ -219,7 +232,7 @@ export class HostedDestination extends InternalSubscriber {
     const { address } = this.destination
     const definition = withTopicFields(partitions.withExisting(address, given), partitions.definitionOf(address))
     const filters = filtersOf(address, definition)
-    return { definition, formerFilters: formerFilters.after(address, this.state, filters) }
+    return { definition, formerFilters: formerFilters.after(address, this, filters) }
   }
 
   /** The definition is deleted first. After a crash, a start deletes what is left. */
@@ -231,7 +244,7 @@ export class HostedDestination extends InternalSubscriber {
     this.#context.directory.publish(this.destination.address, undefined)
     this.destination.context.tables.states.delete(this.destination.address)
     // Newer rows may have replaced those of its readers.
-    if (this.destination instanceof MessageStream && !(this.state.arrival ?? this.state.departure))
+    if (this.destination instanceof MessageStream && this.#life.allows('change-shared-rows'))
       for (const { key } of this.destination.readers) if (key !== undefined) this.destination.storedChanged(key, true)
     this.destination.delete()
     this.#countBytes()
@@ -301,13 +314,13 @@ export class HostedDestination extends InternalSubscriber {
     stream.trimmedTo = this.state.trimmedTo ?? 0
     stream.saveTrimmed = (trimmedTo) => {
       if (trimmedTo <= (this.state.trimmedTo ?? 0)) return
-      this.state = { ...this.state, trimmedTo }
-      stream.context.tables.states.set(stream.address, this.state)
+      this.#row = { ...this.#row, trimmedTo }
+      stream.context.tables.states.set(stream.address, this.#row)
     }
   }
 
   get #takesMessages(): boolean {
-    return this.subscriptions.size > 0 && this.state.arrival === undefined
+    return this.subscriptions.size > 0 && this.#life.allows('take-message')
   }
 
   #bufferHost(): BufferHost {

@@ -14,8 +14,8 @@ const learnMs = 2000
 /**
  * A store from a backup or a replica may be older than what clients and other nodes have seen. So its streams continue after a gap, and
  * its queues and streams rank below those of other nodes until it is known that they have not moved since.
- * A failover needs the gap too, because a database can lose commits without a trace. It keeps the ranks, because the failed node may
- * never be reachable again.
+ * A failover needs the gap too, because a database can lose commits without a trace. The ranks stay as they are, because the failed
+ * node may never be reachable again.
  */
 export class RestoredDestinations {
   /** Set before the start. */
@@ -50,7 +50,7 @@ export class RestoredDestinations {
     for (const hosted of all) {
       if (hosted === undefined) continue
       const { kind } = hosted.state.definition
-      if (mayHaveMoved && kind !== 'buffer') hosted.update({ isRestored: true })
+      if (mayHaveMoved && kind !== 'buffer') hosted.advance('restore')
       if (kind === 'stream' || (kind === 'buffer' && replica)) skipOffsets(hosted, offsetAfter)
     }
     const waits = mayHaveMoved ? ', and serve Kafka clients once all nodes are reachable' : ''
@@ -63,13 +63,12 @@ export class RestoredDestinations {
 
   /** Call it regularly while the cluster is ready. */
   confirm(hosted: HostedDestination, nowMs: number): void {
-    const { destination, state } = hosted
-    if (!state.isRestored) return
-    if (!this.#channel.reachesAll() || this.#directory.isOutranked(destination.address, state))
+    if (!hosted.life.is('restored')) return
+    if (!this.#channel.reachesAll() || this.#directory.isOutranked(hosted.destination.address, hosted))
       return void this.#firstSinceMs.delete(hosted)
     const sinceMs = this.#firstSinceMs.get(hosted) ?? nowMs
     this.#firstSinceMs.set(hosted, sinceMs)
-    if (nowMs - sinceMs >= learnMs || this.#parts.cluster.alone) hosted.update({ isRestored: undefined })
+    if (nowMs - sinceMs >= learnMs || this.#parts.cluster.alone) hosted.advance('confirm')
   }
 }
 

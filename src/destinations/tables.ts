@@ -3,6 +3,7 @@ import type { Store } from '../store/port.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
 import type { Definition } from './definition.ts'
+import type { StoredState } from './life/codec.ts'
 
 // What the store has of a queue or stream. The client id of an internal session is `destinationPrefix` and the key.
 //
@@ -42,8 +43,7 @@ export interface MoveAttempt {
 }
 
 /** A move to this node that has not ended. */
-interface ArrivalState extends MoveAttempt {
-  readonly phase: 'copying' | 'complete' | 'appending'
+export interface ArrivalState extends MoveAttempt {
   /** Applies when the copy is complete. */
   readonly definition: Definition
   /** The held messages before this offset were appended. */
@@ -70,6 +70,7 @@ export interface PartCopies {
 /** Who has defined a destination. */
 export type DestinationOrigin = 'configuration' | 'api' | 'client'
 
+/** What is stored of a part besides its `Life`. */
 export interface DestinationState {
   readonly definition: Definition
   readonly origin: DestinationOrigin
@@ -77,8 +78,6 @@ export interface DestinationState {
   readonly owner?: string | undefined
   /** Unix time. */
   readonly createdSeconds: number
-  /** Another node takes the new messages. This one keeps those that it has until they are gone. */
-  readonly isRetired: boolean
   /** Differs from that of an earlier destination with the same address. A move keeps it. */
   readonly id?: string | undefined
   /** For a stream: how often one with this address was created before, and its first offset. Both are 0 if absent. */
@@ -86,19 +85,15 @@ export interface DestinationState {
   readonly first?: number | undefined
   /** For a stream or a buffer: see `gaps.ts`. */
   readonly gaps?: readonly OffsetRange[] | undefined
-  /** It is from a backup, and may have moved to another node since. See `RestoredDestinations`. */
-  readonly isRestored?: true | undefined
   /** For a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
   readonly passedOn?: readonly number[] | undefined
   /** See `MessageStream.trimmedTo`. */
   readonly trimmedTo?: number | undefined
-  /** The stream was created again while its node was evicted, so the other one takes the new messages. */
-  readonly isSuperseded?: true | undefined
   readonly copies?: PartCopies | undefined
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
   readonly firstOffsets?: readonly number[] | undefined
-  /** For a partition: the revision of its first layout. It tells it from the partitions of a later destination with this address. */
+  /** For a partition: the revision of its first layout, which tells it from the partitions of a later destination with this address. */
   readonly layoutRevision?: number | undefined
   readonly formerFilters?: readonly FormerFilter[] | undefined
   /** For the buffer of a stored output: see `BufferDefinition.lineage`. */
@@ -106,7 +101,7 @@ export interface DestinationState {
   /** For a buffer: see `HostedDestination.beginRun`. */
   readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined
   readonly arrival?: ArrivalState | undefined
-  /** It belongs to that node, which has not confirmed it yet. */
+  /** The move that was decided, and that the new node has not confirmed yet. */
   readonly departure?: MoveAttempt | undefined
 }
 
@@ -145,7 +140,7 @@ export interface OutputPeriod {
   readonly generation: number
   /** Names the target. */
   readonly place: string
-  /** It got the offsets [from, to). `to` is undefined while the period lasts. */
+  /** The target got the offsets [from, to). `to` is undefined while the period lasts. */
   readonly from: number
   readonly to?: number | undefined
   /** What it had lost of earlier periods, and got again first. */
@@ -165,7 +160,7 @@ export interface OutputRow {
   readonly periods?: readonly OutputPeriod[] | undefined
   /** The last rewind. Messages before `end` are sent even if another source has given them to the output. */
   readonly rewind?: { readonly generation: number; readonly from?: number; readonly end: number } | undefined
-  /** The target of the last period may have messages from `offset` on. It is durable before a batch is sent. */
+  /** The target of the last period may have messages from `offset` on. The flag is durable before a batch is sent. */
   readonly isSending?: boolean | undefined
   readonly isPaused: boolean
   /** Later messages that have become dead letters. */
@@ -225,7 +220,7 @@ const failureCodec: Codec<FailureRow> = {
 }
 
 export interface DestinationTables {
-  readonly states: Table<DestinationState>
+  readonly states: Table<StoredState>
   readonly offsets: Table<StoredOffset>
   readonly failures: Table<FailureRow>
   readonly segments: Table<SegmentRow>
@@ -235,7 +230,7 @@ export interface DestinationTables {
 
 export function openDestinationTables(store: Store): DestinationTables {
   return {
-    states: store.table('destinations', jsonCodec<DestinationState>()),
+    states: store.table('destinations', jsonCodec<StoredState>()),
     offsets: store.table('stream-offsets', jsonCodec<StoredOffset>()),
     failures: store.table('delivery-counts', failureCodec),
     segments: store.table('segments', segmentCodec),

@@ -147,7 +147,7 @@ test.each(['a', 'b', 'c'])(
     cluster.run(1000)
     cluster.send('a', ['old'])
     cluster.heal()
-    cluster.until(() => cluster.machine('a').broker.destinations.hosted.get(queue)!.state.isRetired, 60_000)
+    cluster.until(() => cluster.machine('a').broker.destinations.hosted.get(queue)!.life.is('retired'), 60_000)
     cluster.run(1000)
     cluster.crash('d')
     cluster.run(3000)

@@ -216,7 +216,7 @@ test('a queue that moves has the state "moved", and a change is refused with 409
   cluster.send('a', ['kept'])
   const { broker } = cluster.machine('a')
   const admin = new DestinationAdmin('queue', adminServices(broker), 'a')
-  cluster.configure(queue, { node: 'b' }, 0).until(() => broker.destinations.hosted.get(queue)!.isLeaving)
+  cluster.configure(queue, { node: 'b' }, 0).until(() => broker.destinations.isMoving(queue))
   expect(admin.show('q').state).toBe('moved')
   await expect(admin.change('q', () => broker.destinations.delete(queue))).rejects.toMatchObject({
     status: 409,

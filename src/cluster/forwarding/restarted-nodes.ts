@@ -8,8 +8,8 @@ import type { NodeId } from '../transport/peers.ts'
 type RestartParts = Pick<ClusterNode, 'links' | 'gossip' | 'forwarding' | 'persistedTables' | 'lostRelays'>
 
 /**
- * A node may start again without a configured queue, stream or buffer: with an empty directory, or from a backup. It would discard the
- * messages that wait here for that destination, so they are also kept in its backlog, as at an eviction. `LostRelays` does the
+ * A node may start again without a configured queue, stream or buffer: with an empty directory, or from a backup. That node would discard
+ * the messages that wait here for that destination, so they are also kept in its backlog, as at an eviction. `LostRelays` does the
  * like for sessions that have moved away from it. A backup may also have a stored output with former filters, so the messages wait until
  * both nodes apply the same definitions.
  *

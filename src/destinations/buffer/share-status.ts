@@ -1,3 +1,6 @@
+import { byType, nullable, object, oneOf, string } from '../../cluster-port/wire/shapes.ts'
+import { both, quantity } from '../shapes.ts'
+
 /** What is left of a user's share of a buffer. */
 export interface ShareLeft {
   /** Null stands for each user that has no figure of its own. */
@@ -10,4 +13,15 @@ export interface ShareLeft {
 /** What all nodes learn about a user's share of a buffer, once for each filter of the buffer. Its JSON is the key of the announcement. */
 export type ShareStatus = { readonly address: string; readonly filter: string } & (
   { readonly type: 'usedUp'; readonly user: string } | ({ readonly type: 'left' } & ShareLeft)
+)
+
+const place = { address: string, filter: string }
+
+export const shareStatusShape = both(
+  // A status of an unknown type would count as a share that is used up.
+  object({ type: oneOf('usedUp', 'left') }),
+  byType<ShareStatus>({
+    usedUp: object({ ...place, user: string }),
+    left: object({ ...place, user: nullable(string), bytes: quantity, smallBytes: quantity }),
+  }),
 )

@@ -13,19 +13,19 @@ interface SpanPart {
   next: number
 }
 
-/** Consecutive messages. They count until the last of them is confirmed. */
+/** Consecutive messages, which count until the last of them is confirmed. */
 interface MessageSpan {
   end: number
   bytes: number
   /** The part of each user. */
   readonly parts: Map<string, SpanPart>
+  /** The sum of the users that have too little for a part of their own. */
+  smallUsers: Omit<SpanPart, 'next'> | undefined
 }
 
 const spansPerBuffer = 256
 /** Users with less than this part of a complete span are counted together, which bounds the memory. */
 const partsPerSpan = 64
-/** The owner of the small users, and their key in a span. */
-const smallUsers = '$\0'
 /** The counting begins when the backlog is this part of the largest share. */
 const countedFrom = 1 / 32
 /** Messages of the usual sizes are never checked, however small the buffer is. */
@@ -41,14 +41,14 @@ const maxExcessBytes = 256 * 1024 * 1024
  *
  *   [ confirmed ] [ older spans ─▶ not read yet ] [ newer spans ] ◀── added
  *
- * A buffer has the messages of one tenant, so the user name is enough. It is empty for all anonymous publishers.
+ * A buffer has the messages of one tenant, so the user name is enough. The name is empty for all anonymous publishers.
  */
 export class BufferShares {
   /** A user has used up its share, or may publish again. */
   onFull = (_user: string, _isFull: boolean): void => {}
   /** The result of `left` may have changed. */
   onLeftChanged = (): void => {}
-  /** What was accepted beyond a share, for example by other nodes before they knew that it was used up. It takes no space from the other users. */
+  /** What was accepted beyond a share, for example by other nodes before they knew that it was used up. The excess takes no space from the other users. */
   excessBytes = 0
   readonly #log: MessageLog
   readonly #quota: Quota
@@ -63,6 +63,8 @@ export class BufferShares {
   readonly #newer: MessageSpan[] = []
   /** The offsets that are not read yet. Undefined: nothing is counted. */
   #unread: { next: number; readonly end: number } | undefined = undefined
+  /** The share in which the small users of all spans are counted, while a span has some. */
+  #smallShare: Share | undefined = undefined
   #confirmed = 0
   #bytesUntilReview = 0
   #isReviewed = false
@@ -148,7 +150,7 @@ export class BufferShares {
     const { limit, used, shares } = this.#quota
     const left = [rounded(null, ((limit - used) * this.#quota.percentOf(anonymous)) / 100)]
     for (const share of shares)
-      if (share.used >= (smallBytes / countedFrom) * announcedFrom && share.owner !== smallUsers)
+      if (share.used >= (smallBytes / countedFrom) * announcedFrom && share !== this.#smallShare)
         left.push(rounded(userOfOwner(share.owner), share.limit - share.used))
     return left
   }
@@ -214,12 +216,12 @@ export class BufferShares {
 
   /**
    * The unsent messages of the user that has most, oldest first. Each counts as removed when it is given. Undefined stands for a
-   * message of another user. It ends early when the disk must be read.
+   * message of another user. The sequence ends early when the disk must be read.
    * @returns undefined if no user stands out from the others
    */
   ofLargest(): Iterable<readonly [offset: number, message: Message] | undefined> | undefined {
     const share = this.#quota.owners > 1 ? this.#quota.largest() : undefined
-    return share && share.owner !== smallUsers ? this.#messagesOf(share) : undefined
+    return share && share !== this.#smallShare ? this.#messagesOf(share) : undefined
   }
 
   *#messagesOf(share: Share): Generator<readonly [number, Message] | undefined> {
@@ -250,7 +252,7 @@ export class BufferShares {
     let span = spans.at(-1)
     if (span === undefined || span.bytes >= this.#limit() / spansPerBuffer) {
       if (span !== undefined) this.#joinSmallUsers(span)
-      spans.push((span = { end: offset, bytes: 0, parts: new Map() }))
+      spans.push((span = { end: offset, bytes: 0, parts: new Map(), smallUsers: undefined }))
     }
     span.end = offset + 1
     span.bytes += bytes
@@ -267,7 +269,7 @@ export class BufferShares {
   #add({ parts }: MessageSpan, user: string, bytes: number, offset: number): SpanPart {
     let part = parts.get(user)
     if (part === undefined) {
-      const owner = user === smallUsers ? user : ownerOf(undefined, user || undefined)
+      const owner = ownerOf(undefined, user || undefined)
       parts.set(user, (part = { share: this.#quota.take(owner, 0), bytes: 0, next: offset }))
     }
     part.bytes += bytes
@@ -277,18 +279,23 @@ export class BufferShares {
 
   #joinSmallUsers(span: MessageSpan): void {
     for (const [user, { share, bytes }] of [...span.parts]) {
-      if (bytes * partsPerSpan >= span.bytes || user === smallUsers) continue
+      if (bytes * partsPerSpan >= span.bytes) continue
       span.parts.delete(user)
       this.#quota.release(share.owner, bytes)
-      this.#add(span, smallUsers, bytes, span.end)
+      span.smallUsers ??= { share: (this.#smallShare = this.#quota.take('small users', 0)), bytes: 0 }
+      span.smallUsers.bytes += bytes
+      span.smallUsers.share.add(bytes)
     }
   }
 
   /** Stops counting the spans before an offset. */
   #release(end: number): void {
     for (const spans of [this.#older, this.#newer])
-      while (spans.length > 0 && spans[0]!.end <= end)
-        for (const { share, bytes } of spans.shift()!.parts.values()) this.#quota.release(share.owner, bytes)
+      while (spans.length > 0 && spans[0]!.end <= end) {
+        const { parts, smallUsers } = spans.shift()!
+        for (const { share, bytes } of parts.values()) this.#quota.release(share.owner, bytes)
+        if (smallUsers) this.#quota.release(smallUsers.share.owner, smallUsers.bytes)
+      }
     let excess = 0
     for (const { share, bytes } of this.#full.values()) excess += Math.max(0, share.used - bytes)
     this.excessBytes = Math.min(excess, maxExcessBytes)

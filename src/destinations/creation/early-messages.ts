@@ -1,13 +1,18 @@
 import type { Message } from '../../message/message.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import type { Cluster } from '../../cluster-port/cluster-port.ts'
+import { struct, text, type ValueOf, variants, writing } from '../../cluster-port/wire/fields.ts'
 import type { Store } from '../../store/port.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { fnvStep, hashOf } from '../../util/hash.ts'
+import { convertFormerHosts } from '../older-formats/former-hosts.ts'
 
-/** A frame is one of these (u8) and an address (text). */
-const Frame = { question: 0, hasNone: 1, hasKept: 2 } as const
+const about = struct({ address: text })
+/** These are no `NodeCalls`: 0.5.0 sends no number of a call, and a question that cannot be denied yet gets no answer. */
+const keptFrame = variants({ question: [0, about], hasNone: [1, about], hasKept: [2, about] })
+type KeptFrame = NonNullable<ValueOf<typeof keptFrame>>
+
 /** As many as a node stores for another one by default. */
 const maxRows = 1_000_000
 
@@ -15,8 +20,7 @@ const maxRows = 1_000_000
  * A node that does not know a new queue or stream yet may keep a message for it, and also send the message to its node for another
  * subscriber. So the destination remembers the messages of each node until that one has nothing more for it, and takes each once.
  *
- *   row   ADDRESS               see `FormerHosts`
- *         ADDRESS NODE          the node may still have kept messages
+ *   row   ADDRESS NODE          the node may still have kept messages
  *         ADDRESS NODE SERIAL   the hash of a message; a serial can come again after a restart with a wrong clock
  */
 export class EarlyMessages {
@@ -37,25 +41,27 @@ export class EarlyMessages {
   ) {
     this.#hasBacklog = hasBacklog
     this.#rows = store.table('early-messages', numberCodec)
+    convertFormerHosts(this.#rows, store.table('former-hosts', numberCodec))
     const channel = (this.#channel = cluster.channel(ChannelKind.keptMessages, {
       frame: (from, reader) => {
-        const [type, address] = [reader.u8(), reader.text()]
-        if (type === Frame.hasNone) channel.whenForwarded(() => this.#end(address, from))
-        else if (type === Frame.hasKept) this.#addKeeper(address, from)
-        else if (!mayKeep(address, from)) this.#send(from, Frame.hasNone, address)
+        const frame = keptFrame.read(reader)
+        if (frame === undefined) return
+        const { type, address } = frame
+        if (type === 'hasNone') channel.whenForwarded(() => this.#end(address, from))
+        else if (type === 'hasKept') this.#addKeeper(address, from)
+        else if (!mayKeep(address, from)) this.#send(from, 'hasNone', address)
       },
       // Each wait needs all links.
       unlinked: () => void (this.#keepers = []),
     }))
     for (const key of this.#rows.keys()) {
-      const [address, node, serial] = key.split('\0') as [string, string?, string?]
-      if (node === undefined) continue
+      const [address, node, serial] = key.split('\0') as [string, string, string?]
       const keys = this.#await(address, node)
       if (serial !== undefined) keys.push(key)
     }
   }
 
-  /** Whether messages of the destination are still remembered. They do not move with it. */
+  /** Whether messages of the destination are still remembered. A move would leave their rows behind. */
   has(address: string): boolean {
     return this.#awaited.size > 0 && this.#awaited.has(address)
   }
@@ -69,7 +75,7 @@ export class EarlyMessages {
   }
 
   tellKept(node: string, address: string): void {
-    this.#send(node, Frame.hasKept, address)
+    this.#send(node, 'hasKept', address)
   }
 
   created(address: string): void {
@@ -106,7 +112,7 @@ export class EarlyMessages {
       for (const node of nodes.keys()) {
         const member = members.get(node)
         if (member === undefined) this.#end(address, node)
-        else if (member.isReachable && !this.#hasBacklog(address)) this.#send(node, Frame.question, address)
+        else if (member.isReachable && !this.#hasBacklog(address)) this.#send(node, 'question', address)
       }
   }
 
@@ -133,10 +139,7 @@ export class EarlyMessages {
     this.#rows.delete(`${address}\0${node}`)
   }
 
-  #send(node: string, type: number, address: string): void {
-    this.#channel.send(node, (writer) => {
-      writer.u8(type)
-      writer.text(address)
-    })
+  #send(node: string, type: KeptFrame['type'], address: string): void {
+    this.#channel.send(node, writing(keptFrame, { type, address }))
   }
 }

@@ -4,7 +4,7 @@ import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 
-/** Then the oldest deletion is forgotten. */
+/** Above this number, the oldest deletion is forgotten. */
 const maxDeleted = 10_000
 /** An attempt to end the deletions is given up after this time: a node that does not answer may still count as reachable. */
 const attemptMs = 1000
@@ -12,9 +12,8 @@ const attemptMs = 1000
 /**
  * A node that has not heard of a deletion goes on storing messages for the node that had the queue, stream or buffer. Until all nodes
  * have heard of it and have sent these messages, only that node may create the destination again, so the new one gets them in order.
- * It moves afterwards if its settings name another node.
- *
- *   announced, and a row of `early-messages`   ADDRESS
+ * The new one moves afterwards if its settings name another node.
+ * Each deleted address is announced, and is the key of a row.
  */
 export class FormerHosts {
   /** The addresses that this node has deleted, each with the number of its deletion. */
@@ -30,7 +29,7 @@ export class FormerHosts {
 
   constructor(parts: VoteParts) {
     const { cluster, store } = (this.#parts = parts)
-    this.#rows = store.table('early-messages', numberCodec)
+    this.#rows = store.table('former-hosts', numberCodec)
     this.#channel = cluster.channel(ChannelKind.deletions, {
       frame() {},
       announced: (node, address, value) => recordAnnouncement(this.#others, address, node, value),
@@ -39,7 +38,7 @@ export class FormerHosts {
 
   /** Call it before the first link. */
   restore(): void {
-    for (const key of this.#rows.keys()) if (!key.includes('\0')) this.#announce(key)
+    for (const key of this.#rows.keys()) this.#announce(key)
   }
 
   /** The nodes that may create the destination again. None: each node may. */

@@ -4,6 +4,7 @@ import { publicFilters } from '../address.ts'
 import type { ClientDefinition } from '../definition.ts'
 import type { Directory } from '../remote/directory.ts'
 import type { StreamVotes, VoteParts } from './stream-votes.ts'
+import { keyOfFact } from './wire.ts'
 
 export interface PendingStream {
   readonly definition: ClientDefinition
@@ -11,7 +12,7 @@ export interface PendingStream {
   readonly createdSeconds: number
 }
 
-/** That a node waits for a majority for a stream. */
+/** A filter of a stream for which a node waits for a majority. */
 interface PendingFilter {
   readonly node: string
   readonly address: string
@@ -22,7 +23,7 @@ interface PendingFilter {
 const overlapMs = 5000
 
 /**
- * Streams and queues that the admin API has defined without a majority. The node announces `ADDRESS FILTER`, and each node that knows of it
+ * Streams and queues that the admin API has defined without a majority. The node announces their filters, and each node that knows them
  * keeps the messages (`AbsentDestinations`). The stream is created as soon as possible, unless the other side has done that.
  */
 export class PendingStreams {
@@ -48,7 +49,7 @@ export class PendingStreams {
     this.#directory = directory
     this.#create = create
     this.own = parts.store.table('pending-streams', jsonCodec<PendingStream>())
-    votes.onAnnounced = (node, key, value) => this.#announced(node, key, value)
+    votes.onPending = (node, address, filter, isPending) => this.#record({ node, address, filter }, isPending)
     parts.cluster.onDrain({
       left: () => this.own.size,
       handOver() {},
@@ -118,15 +119,15 @@ export class PendingStreams {
     const { channel } = this.#votes
     const filters = publicFilters(address, this.own.get(address)!.definition)
     for (const filter of filters.length > 1 ? filters.slice(1) : filters) {
-      channel.announce(`${address} ${filter}`, value)
-      this.#announced(channel.self, `${address} ${filter}`, value)
+      channel.announce(keyOfFact({ type: 'pending', address, filter }), value)
+      this.#record({ node: channel.self, address, filter }, value !== 0)
     }
   }
 
-  #announced(node: string, key: string, value: number): void {
-    const space = key.indexOf(' ')
-    if (value === 0) this.#filters.delete(`${node}\0${key}`)
-    else this.#filters.set(`${node}\0${key}`, { node, address: key.slice(0, space), filter: key.slice(space + 1) })
+  #record(pending: PendingFilter, isPending: boolean): void {
+    const key = JSON.stringify([pending.node, pending.address, pending.filter])
+    if (isPending) this.#filters.set(key, pending)
+    else this.#filters.delete(key)
     this.version++
   }
 }

@@ -1,12 +1,14 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { writing } from '../../cluster-port/wire/fields.ts'
 import { whyFull } from '../../store/port.ts'
 import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { type Directory, recordAnnouncement } from '../remote/directory.ts'
 import { FormerHosts } from './former-hosts.ts'
 import { StreamRanges } from './stream-ranges.ts'
-import { voterKey, Voters } from './voters.ts'
+import { Voters } from './voters.ts'
+import { factOfKey, keyOfFact, voteFrame, type VoteFrame, type VoteRequest } from './wire.ts'
 
 // A stream is created on one side of a partition only. So is a queue, and the buffer of an output.
 //
@@ -18,21 +20,6 @@ import { voterKey, Voters } from './voters.ts'
 //
 // Two majorities have a node in common, and that node sees one of the two claims first. The node in the setting `node` needs no
 // majority. Therefore nobody creates a stream without the nodes that this setting has named since the stream was last seen.
-
-/** A frame, as JSON. */
-type VoteFrame =
-  | VoteRequest
-  | { readonly type: 'vote'; readonly address: string; readonly round: number; readonly why?: string | undefined }
-
-interface VoteRequest {
-  readonly type: 'ask'
-  readonly address: string
-  /** The announced value of the claim, and a number for this question. */
-  readonly claim: number
-  readonly round: number
-  readonly reached: readonly string[]
-  readonly isNamed: boolean
-}
 
 /** Gets the reason of a refusal. Without one, it must create the stream at once. */
 type Decided = (why: string | undefined) => void
@@ -61,8 +48,8 @@ export class StreamVotes {
   readonly channel: Channel
   readonly ranges: StreamRanges
   readonly formerHosts: FormerHosts
-  /** Gets announced keys that contain a space. */
-  onAnnounced = (_node: string, _key: string, _value: number): void => {}
+  /** Another node has announced or withdrawn a filter of a pending destination. */
+  onPending = (_node: string, _address: string, _filter: string, _isPending: boolean): void => {}
   readonly #parts: VoteParts
   readonly #directory: Directory
   readonly #voters: Voters
@@ -79,7 +66,7 @@ export class StreamVotes {
     this.#number = Math.floor(Math.abs(clock.wall())) % 2 ** 30
     const channel = (this.channel = cluster.channel(ChannelKind.creation, {
       frame: (from, reader) => {
-        const frame = JSON.parse(reader.text()) as VoteFrame
+        const frame = voteFrame.read(reader)
         if (frame.type === 'ask') this.#vote(from, frame)
         else if (frame.type === 'vote') this.#count(from, frame.address, frame.round, frame.why)
       },
@@ -146,7 +133,7 @@ export class StreamVotes {
     const claim = ++this.#number
     const ballot = { claim, isNamed, endMs, waiting: [then], round: 0, open: undefined, why: 'a node does not answer' }
     this.#ballots.set(address, ballot)
-    if (address !== admission) this.channel.announce(address, claim)
+    if (address !== admission) this.channel.announce(keyOfFact({ type: 'claim', address }), claim)
     this.#ask(address, ballot)
   }
 
@@ -194,7 +181,7 @@ export class StreamVotes {
     this.#ballots.delete(address)
     ballot.open = undefined
     for (const then of ballot.waiting) then(why)
-    if (address !== admission && !this.has(address)) this.channel.announce(address, 0)
+    if (address !== admission && !this.has(address)) this.channel.announce(keyOfFact({ type: 'claim', address }), 0)
   }
 
   // ── the other nodes ────────────────────────────────────────────────────────────────────────────────────────────
@@ -237,12 +224,13 @@ export class StreamVotes {
   }
 
   #announced(node: string, key: string, value: number): void {
-    if (key === voterKey) return this.#voters.announced(node, value !== 0)
-    if (key.includes(' ')) return this.onAnnounced(node, key, value)
-    recordAnnouncement(this.#claims, key, node, value)
+    const fact = factOfKey(key)
+    if (fact.type === 'voter') this.#voters.announced(node, value !== 0)
+    else if (fact.type === 'pending') this.onPending(node, fact.address, fact.filter, value !== 0)
+    else recordAnnouncement(this.#claims, fact.address, node, value)
   }
 
   #send(node: string, frame: VoteFrame): boolean {
-    return this.channel.send(node, (writer) => writer.text(JSON.stringify(frame)))
+    return this.channel.send(node, writing(voteFrame, frame))
   }
 }

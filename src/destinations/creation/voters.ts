@@ -1,8 +1,9 @@
 import type { Channel } from '../../cluster-port/channel.ts'
 import type { Table } from '../../store/tables/table.ts'
+import { keyOfFact } from './wire.ts'
 
-/** The announced key, and the row, of a node that votes. */
-export const voterKey = 'voter'
+/** The row that says whether this node votes. */
+const voterRow = 'voter'
 
 /**
  * The nodes that count for a majority. A node votes once a majority has admitted it, so nodes that join the smaller side of a
@@ -19,18 +20,18 @@ export class Voters {
   }
 
   get isAdmitted(): boolean {
-    return this.#rows.get(voterKey) === 1
+    return this.#rows.get(voterRow) === 1
   }
 
   /** Call it before the first link. A store that has other nodes and no row is from before format 7. */
   restore(): void {
-    if (!this.#rows.has(voterKey)) this.#rows.set(voterKey, this.#channel.members().length > 0 ? 1 : 0)
-    if (this.isAdmitted) this.#channel.announce(voterKey, 1)
+    if (!this.#rows.has(voterRow)) this.#rows.set(voterRow, this.#channel.members().length > 0 ? 1 : 0)
+    if (this.isAdmitted) this.#channel.announce(keyOfFact({ type: 'voter' }), 1)
   }
 
   admit(): void {
-    this.#rows.set(voterKey, 1)
-    this.#channel.announce(voterKey, 1)
+    this.#rows.set(voterRow, 1)
+    this.#channel.announce(keyOfFact({ type: 'voter' }), 1)
   }
 
   announced(node: string, isVoter: boolean): void {

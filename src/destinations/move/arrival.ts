@@ -6,11 +6,14 @@ import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import type { Definition } from '../definition.ts'
 import { HostedDestination } from '../hosted-destination.ts'
+import { readLife, type StoredState, withLife } from '../life/codec.ts'
+import { Life } from '../life/life.ts'
 import { type LogOwner, MessageLog, sizeOf } from '../log/message-log.ts'
 import { ProducerSequences } from '../log/producer-sequences.ts'
 import { MessageStream } from '../stream/stream.ts'
-import { type DestinationState, isHeldSession, type MoveAttempt } from '../tables.ts'
-import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
+import { isHeldSession, type MoveAttempt } from '../tables.ts'
+import type { MoveStep } from './frames.ts'
+import { batchBytes, type MoveContext, repeatMs, sendStep } from './protocol.ts'
 import { LastSerials } from './last-serials.ts'
 import { type ArrivalEvent, type ArrivalState, arrivalTransitions } from './states.ts'
 import type { LogEntry } from '../log/tail.ts'
@@ -52,9 +55,10 @@ export class DestinationArrival implements LogOwner {
     const { channel } = this.#context
     channel.whenForwarded(() => {
       if (!this.#state.tryAdvance('barrierPassed')) return
-      const arrival = { ...this.attempt, definition: state.definition, phase: 'copying', next: 0 } as const
+      const arrival = { ...this.attempt, definition: state.definition, next: 0 }
+      const life = new Life({ ...readLife(state).states, move: 'copying' })
       const definition = withoutRemovals(state.definition, logs)
-      this.#open({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, [])
+      this.#open(withLife({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, life), [])
       channel.whenKnown((isKnown) => {
         if (this.#state.is('over')) return
         if (isKnown && channel.reachesAll()) this.#send({ type: 'holding' })
@@ -64,14 +68,14 @@ export class DestinationArrival implements LogOwner {
   }
 
   /** Continues after a start. */
-  restore(state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination | undefined {
+  restore(state: StoredState, sessions: readonly RecoveredSession[]): HostedDestination | undefined {
     const hosted = this.#open(state, sessions)
-    const { phase } = state.arrival!
-    if (phase === 'copying') return void this.#discard()
+    const { life } = hosted
+    if (life.is('copying')) return void this.#discard()
     this.tailLimit.offsets = heldTailOffsets
     this.#state.advance('restored')
     hosted.destination.whenRecorded(() => {
-      if (phase !== 'appending') this.#recorded()
+      if (life.is('complete')) this.#recorded()
       else if (this.#state.tryAdvance('resumed')) this.#accept()
     })
     return hosted
@@ -110,7 +114,7 @@ export class DestinationArrival implements LogOwner {
 
   // ── steps ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #open(state: DestinationState, sessions: readonly RecoveredSession[]): HostedDestination {
+  #open(state: StoredState, sessions: readonly RecoveredSession[]): HostedDestination {
     const { address } = this
     const own = sessions.filter((session) => !isHeldSession(session))
     const hosted = new HostedDestination(address, state, this.#context, own)
@@ -178,7 +182,7 @@ export class DestinationArrival implements LogOwner {
     destination.flush()
     this.#parts!.held.flush()
     this.#context.parts.store.sync()
-    hosted.update({ firstOffsets: ends, arrival: { ...hosted.state.arrival!, phase: 'complete' } })
+    hosted.advance('copied', { firstOffsets: ends })
     destination.whenRecorded(() => this.#recorded())
   }
 
@@ -193,8 +197,7 @@ export class DestinationArrival implements LogOwner {
 
   #accept(): void {
     const { hosted } = this.#parts!
-    const arrival = hosted.state.arrival!
-    hosted.update({ definition: arrival.definition, arrival: { ...arrival, phase: 'appending' } })
+    hosted.advance('commit', { definition: hosted.state.arrival!.definition })
     this.#append()
   }
 
@@ -217,7 +220,8 @@ export class DestinationArrival implements LogOwner {
     const isLast = next === held.end
     store.atomically(() => {
       for (const message of messages) if (hosted.destination.append(message)) store.endMessage(message)
-      hosted.update({ arrival: isLast ? undefined : { ...arrival, next } })
+      if (isLast) hosted.advance('appended')
+      else hosted.update({ arrival: { ...arrival, next } })
     })
     if (!isLast) return this.#append()
     this.#state.advance('appended')

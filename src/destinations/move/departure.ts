@@ -3,9 +3,11 @@ import { RecordWriter } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
+import { withLife } from '../life/codec.ts'
 import { segmentOffsets } from '../log/segment-content.ts'
 import type { MoveAttempt } from '../tables.ts'
-import { batchBytes, type MoveContext, type MoveStep, repeatMs, sendStep } from './protocol.ts'
+import type { MoveStep } from './frames.ts'
+import { batchBytes, type MoveContext, repeatMs, sendStep } from './protocol.ts'
 import { LastSerials } from './last-serials.ts'
 import { type DepartureEvent, type DepartureState, departureTransitions } from './states.ts'
 
@@ -45,7 +47,7 @@ export class DestinationDeparture {
     this.#marks = new LastSerials(context.channel.self)
     this.#definition = JSON.stringify(hosted.state.definition)
     this.#changedMs = context.parts.now()
-    if (hosted.state.departure !== undefined && this.#tryAdvance('restored')) this.#decide()
+    if (hosted.life.is('departed') && this.#tryAdvance('restored')) this.#decide()
   }
 
   /** Messages that are not copied yet. Before the copy begins it is 0, as what consumers take is no progress of the move. */
@@ -60,7 +62,14 @@ export class DestinationDeparture {
     hosted.intercept = (message) => void this.#marks.add(message)
     const bytes = logs.reduce((sum, log) => sum + log.storedBytes, 0)
     const needsDisk = this.#context.parts.store.hasDisk
-    this.#send({ type: 'offer', state: hosted.state, logs: logs.length, bytes, needsDisk, isDrain })
+    this.#send({
+      type: 'offer',
+      state: withLife(hosted.state, hosted.life),
+      logs: logs.length,
+      bytes,
+      needsDisk,
+      isDrain,
+    })
   }
 
   receive(step: MoveStep): void {
@@ -100,7 +109,7 @@ export class DestinationDeparture {
   }
 
   #settle(): void {
-    this.hosted.isLeaving = true
+    this.hosted.advance('leave')
     for (const { members } of this.hosted.destination.dispatchers)
       for (const member of [...members.all]) members.remove(member)
     if (this.#isSettled()) this.#awaitBarrier()
@@ -178,8 +187,7 @@ export class DestinationDeparture {
 
   #decide(): void {
     const { hosted } = this
-    hosted.isLeaving = true
-    hosted.update({ departure: this.attempt })
+    hosted.advance('decide', { departure: this.attempt })
     hosted.destination.whenRecorded(() => {
       if (this.#tryAdvance('recorded')) this.#commit()
     })
@@ -208,11 +216,13 @@ export class DestinationDeparture {
   #fail(why: string): void {
     const { hosted } = this
     // Readers may have got offsets from the other node that name other messages here.
-    if (this.#isDecided) hosted.update({ departure: undefined, id: this.#context.newId() })
+    if (this.#isDecided) hosted.advance('revoke', { id: this.#context.newId() })
     if (!this.#tryAdvance('fail')) return
-    if (hosted.isLeaving) hosted.attachments.interrupt()
-    if (hosted.isLeaving) hosted.destination.outputs.interrupt()
-    hosted.isLeaving = false
+    if (hosted.life.is('leaving')) {
+      hosted.attachments.interrupt()
+      hosted.destination.outputs.interrupt()
+      hosted.advance('stay')
+    }
     hosted.intercept = undefined
     this.#send({ type: 'abort' })
     this.#ended(why)

@@ -6,10 +6,12 @@ import { outputOfAddress } from '../address.ts'
 import type { Definition } from '../definition.ts'
 import { rankedNodes } from '../../util/hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
-import type { DestinationState, MoveAttempt } from '../tables.ts'
+import type { StoredState } from '../life/codec.ts'
+import type { MoveAttempt } from '../tables.ts'
 import { DestinationArrival } from './arrival.ts'
 import { DestinationDeparture } from './departure.ts'
-import { type MoveContext, type MoveFrame, type MoveStep, sendStep } from './protocol.ts'
+import { moveFrame, type MoveStep } from './frames.ts'
+import { type MoveContext, sendStep } from './protocol.ts'
 
 /** Moves from this node at the same time. Each has about 1 MiB in memory. */
 const maxDepartures = 32
@@ -70,7 +72,7 @@ export class Moves {
   /** Continues a move to this node after a start. Undefined: the copy was not complete, and is deleted. */
   restoreArrival(
     address: string,
-    state: DestinationState,
+    state: StoredState,
     sessions: readonly RecoveredSession[],
   ): HostedDestination | undefined {
     const { node, id } = state.arrival!
@@ -79,15 +81,21 @@ export class Moves {
 
   /** Continues a move from this node after a start, if it was decided. */
   restoreDeparture(hosted: HostedDestination): void {
-    if (hosted.state.departure !== undefined) this.#addDeparture(hosted, hosted.state.departure)
+    if (hosted.life.is('departed')) this.#addDeparture(hosted, hosted.state.departure!)
   }
 
   /** Moves a destination to the node that its definition names, or else to `otherwise`. Call it regularly. */
   follow(hosted: HostedDestination, otherwise?: string): void {
     const { channel, parts } = this.#context
-    const { definition, isRetired } = hosted.state
+    const { definition } = hosted.state
     const { node = otherwise ?? this.#nodeWithOutput(hosted) } = definition
-    if (node === channel.self || isRetired || parts.cluster.draining || parts.cluster.nodes.isDraining(node)) return
+    if (
+      node === channel.self ||
+      hosted.life.is('retired') ||
+      parts.cluster.draining ||
+      parts.cluster.nodes.isDraining(node)
+    )
+      return
     if (this.reaches(node) && this.#fits(hosted, node) && this.#mayBegin(hosted, retryMs.named))
       this.#begin(hosted, node, false)
   }
@@ -210,7 +218,7 @@ export class Moves {
   // ── frames and arrivals ────────────────────────────────────────────────────────────────────────────────────────
 
   #receive(node: string, reader: RecordReader): void {
-    const frame = JSON.parse(reader.text()) as MoveFrame
+    const frame = moveFrame.read(reader)
     const { address, id } = frame
     const attempt = { node, id }
     const departure = this.#departures.get(address)
@@ -220,13 +228,13 @@ export class Moves {
     else if (frame.type === 'complete') this.#answer(address, attempt, { type: 'abort' })
     else if (frame.type === 'commit') this.#confirm(address, attempt)
     else if (frame.type === 'offer') {
-      const why = this.#refusalOf(frame)
+      const why = this.#refusalOf(address, frame)
       if (why === undefined) this.#addArrival(address, attempt).begin(frame)
       else this.#answer(address, attempt, { type: 'refused', why })
     }
   }
 
-  #refusalOf({ address, bytes, needsDisk, isDrain }: Extract<MoveFrame, { type: 'offer' }>): string | undefined {
+  #refusalOf(address: string, { bytes, needsDisk, isDrain }: Extract<MoveStep, { type: 'offer' }>): string | undefined {
     const { channel, hosted, parts, space } = this.#context
     const { store } = parts
     const { node = channel.self } = this.#configured(address) ?? {}

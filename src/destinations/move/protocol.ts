@@ -1,10 +1,9 @@
 import type { Channel } from '../../cluster-port/channel.ts'
 import type { RecordWriter } from '../../store/records/codec.ts'
 import type { HostContext, HostedDestination } from '../hosted-destination.ts'
-import type { ArrivalPeriod } from '../log/arrival-times.ts'
 import type { OutputNodes } from '../output/output-nodes.ts'
-import type { DestinationState, FailureRow, MoveAttempt, OutputRow, ProducerRow, StoredOffset } from '../tables.ts'
-import type { LastSerials } from './last-serials.ts'
+import type { MoveAttempt } from '../tables.ts'
+import { moveFrame, type MoveStep } from './frames.ts'
 
 // A move is a commit in two phases. The old node stores all messages until the end, so it can continue after a failure.
 //
@@ -19,41 +18,6 @@ import type { LastSerials } from './last-serials.ts'
 //   deletes its copy                ◀─ done         all nodes know the new node
 //
 // `complete` and `commit` are repeated until they are answered. A node that does not know the move answers `abort` or `refused`.
-
-export type MoveStep =
-  | {
-      readonly type: 'offer'
-      readonly state: DestinationState
-      /** The number of its logs. */
-      readonly logs: number
-      readonly bytes: number
-      readonly needsDisk: boolean
-      readonly isDrain: boolean
-    }
-  | { readonly type: 'cut'; readonly marks: LastSerials['rows'] }
-  /** Followed by messages: offset varint · arrival time f64 · body as in the store, with the expiry as the time left */
-  | { readonly type: 'batch'; readonly log: number }
-  | {
-      readonly type: 'end'
-      /** The next offset of each log. */
-      readonly ends: readonly number[]
-      readonly rows: MovedRows
-      readonly periods: readonly ArrivalPeriod[] | undefined
-    }
-  | { readonly type: 'refused'; readonly why: string }
-  | { readonly type: 'holding' | 'next' | 'complete' | 'commit' | 'done' | 'abort' }
-
-/** The rows of a destination in the tables with these names. */
-interface MovedRows {
-  readonly offsets: readonly (readonly [string, StoredOffset])[]
-  readonly failures: readonly (readonly [string, FailureRow])[]
-  readonly outputs: readonly (readonly [string, OutputRow])[]
-  /** Undefined: there are none. */
-  readonly producers?: readonly (readonly [string, ProducerRow])[]
-}
-
-/** A frame begins with this as JSON. */
-export type MoveFrame = MoveStep & { readonly address: string; readonly id: string }
 
 export interface MoveContext extends HostContext {
   readonly channel: Channel
@@ -77,7 +41,7 @@ export function sendStep(
   rest?: (writer: RecordWriter) => void,
 ): void {
   channel.send(node, (writer) => {
-    writer.text(JSON.stringify({ ...step, address, id }))
+    moveFrame.write(writer, { ...step, address, id })
     rest?.(writer)
   })
 }

@@ -1,5 +1,5 @@
 import type { Transitions } from '../../util/state-machine.ts'
-import type { MoveStep } from './protocol.ts'
+import type { MoveStep } from './frames.ts'
 
 // A frame that a state does not list is ignored, because some are repeated. `protocol.ts` shows both sides together.
 

@@ -1,9 +1,9 @@
 import type { RecoveredSession, Store } from '../../store/port.ts'
+import type { StoredState } from '../life/codec.ts'
 import {
   addressOfKey,
   keyOfSession,
   type SegmentSummary,
-  type DestinationState,
   type DestinationTables,
   type StoredOffset,
 } from '../tables.ts'
@@ -24,7 +24,7 @@ export function convertSession(session: RecoveredSession, store: Store, tables: 
       store.session({ ...session, username: undefined })
       return true
     }
-    if (key === address) tables.states.set(key, value as DestinationState)
+    if (key === address) tables.states.set(key, value as StoredState)
     else tables.offsets.set(key, value as StoredOffset)
     session.queue.release()
     store.ended(session.number)

@@ -1,6 +1,7 @@
 import { publicFilters } from '../address.ts'
+import { readLife, type StoredState } from '../life/codec.ts'
 import type { Layout } from '../partitions/layouts.ts'
-import type { DestinationState, DestinationTables } from '../tables.ts'
+import type { DestinationTables } from '../tables.ts'
 
 // A store of format 8 or 9 may be from a time when a node without partitions was in the cluster.
 
@@ -15,9 +16,9 @@ export function isHeldBack({ count, definition }: Layout): boolean {
  */
 export function convertUnroutedFilters(states: DestinationTables['states']): void {
   for (const [address, stored] of [...states]) {
-    const { takesUnrouted, ...state }: DestinationState & { readonly takesUnrouted?: true } = stored
+    const { takesUnrouted, ...state }: StoredState & { readonly takesUnrouted?: true } = stored
     if (!takesUnrouted) continue
-    const filters = state.isRetired ? [] : publicFilters(address, state.definition)
+    const filters = readLife(state).allows('subscribe') ? publicFilters(address, state.definition) : []
     const formerFilters = [...(state.formerFilters ?? []), ...filters.map((filter) => ({ filter, done: [] }))]
     states.set(address, formerFilters.length > 0 ? { ...state, formerFilters } : state)
   }

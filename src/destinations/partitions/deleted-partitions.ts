@@ -23,7 +23,7 @@ const learnMs = 2000
 
 /**
  * Removes the partitions of deleted queues and streams from this node. If it has missed the deletion, it has gone on accepting messages.
- * Those go to the queue or stream that has the address now, which applies its filters: see `Partitions.isForDeleted`.
+ * These messages go to the queue or stream that has the address now, which applies its filters: see `Partitions.isForDeleted`.
  */
 export class DeletedPartitions {
   readonly #parts: DeletionParts
@@ -73,13 +73,13 @@ export class DeletedPartitions {
     const { address } = hosted.destination
     const base = baseAddress(address)
     // The other node of a move has the same messages.
-    if (cluster.alone || hosted.state.departure) return true
+    if (cluster.alone || hosted.life.is('departed')) return true
     if (!this.#foundMs.has(hosted)) {
       if (clock.wall() - this.#layouts.deletionOf(base) < spreadMs || this.#lateEntries(hosted).next().done) return true
       this.#foundMs.set(hosted, clock.now())
     }
     if (this.#layouts.get(base) === undefined) {
-      // It cannot have been created again while this node had partition 0.
+      // The destination cannot have been created again while this node had partition 0.
       if (address === base) return true
       const [host = self] = directory.nodesOf(base)
       if (clock.now() - this.#foundMs.get(hosted)! < learnMs || !cluster.ready || !moves.reaches(host)) return false

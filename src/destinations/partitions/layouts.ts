@@ -1,10 +1,12 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { number, object, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { ClientDefinition } from '../definition.ts'
 import { recordAnnouncement } from '../remote/directory.ts'
+import { announcedJson, definitionShape, originShape } from '../shapes.ts'
 import type { DestinationState } from '../tables.ts'
 import { convertTopicSize } from '../older-formats/kafka-topic-sizes.ts'
 
@@ -15,18 +17,32 @@ export interface Layout extends Pick<DestinationState, 'origin' | 'owner'> {
   readonly definition: ClientDefinition
   /** So many partitions are to exist. */
   readonly count: number
-  /** Keys are spread over so many. It follows `count` when the new partitions exist. */
+  /** Keys are spread over so many partitions. The number follows `count` when the new partitions exist. */
   readonly active: number
 }
 
 export interface LayoutRow {
-  /** Its Unix time in milliseconds, but above that of the row before. */
+  /** The Unix time of the change in milliseconds, but above that of the row before. */
   readonly revision: number
   /** Undefined: it is deleted. */
   readonly layout?: Layout | undefined
   /** With a layout: the revision that has deleted an earlier queue or stream with this address. */
   readonly after?: number | undefined
 }
+
+const layoutShape = object<Layout>({
+  definition: definitionShape('queue', 'stream'),
+  origin: originShape,
+  owner: optional(string),
+  count: number,
+  active: number,
+})
+
+/** The key of an announcement, as JSON. */
+const announcedLayout = tuple<[base: string, row: LayoutRow]>(
+  string,
+  object<LayoutRow>({ revision: number, layout: optional(layoutShape), after: optional(number) }),
+)
 
 /** A deletion is remembered for at least this time, in which moves of its partitions end. */
 const deletionMs = 600_000
@@ -48,12 +64,12 @@ export class Layouts {
 
   /**
    * @param adopted called after another node has changed a layout
-   * @param frame gets the frames of the channel, each of which begins with JSON
+   * @param frame gets the frames of the channel
    */
   constructor(
     parts: LayoutParts,
     adopted: (base: string) => void,
-    frame: (node: string, head: unknown, rest: RecordReader) => void = () => {},
+    frame: (node: string, reader: RecordReader) => void = () => {},
   ) {
     this.#parts = parts
     this.#rows = parts.replicatedTables.open<LayoutRow>({
@@ -63,9 +79,11 @@ export class Layouts {
       merge: (known, other) => (replaces(other, known) ? other : known),
     })
     this.channel = parts.cluster.channel(ChannelKind.partitions, {
-      frame: (node, reader) => frame(node, JSON.parse(reader.text()), reader),
+      frame,
       announced: (node, key, value) => {
-        const [base, row] = JSON.parse(key) as [string, LayoutRow]
+        const announced = announcedJson(announcedLayout, key)
+        if (announced === undefined) return
+        const [base, row] = announced
         this.onRevision(base)
         if (value === 0 ? this.#elsewhere.get(base)?.get(node) === row.revision : row.layout !== undefined)
           recordAnnouncement(this.#elsewhere, base, node, value === 0 ? 0 : row.revision)

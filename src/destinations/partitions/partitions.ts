@@ -14,6 +14,7 @@ import { stampOf, unwrap } from './envelope.ts'
 import { type Layout, Layouts } from './layouts.ts'
 import { PartitionRoute } from './routes.ts'
 import { isHeldBack } from '../older-formats/partitions.ts'
+import type { Part } from '../life/codec.ts'
 
 type PartitionParts = DeletionParts & Pick<BrokerServices, 'host' | 'limits' | 'replicatedTables'>
 
@@ -43,7 +44,7 @@ export class Partitions {
   readonly #expanded = new Map<string, readonly string[]>()
   /** The bases whose layout or definition in the file has changed since `expand`. */
   readonly #changed = new Set<string>()
-  /** Their new partitions existed at the last review. */
+  /** The queues and streams whose new partitions existed at the last review. */
   readonly #grown = new WeakSet<Layout>()
   /** The bases that may have empty partitions to move from this node. */
   readonly #toBalance = new Set<string>()
@@ -188,7 +189,7 @@ export class Partitions {
   }
 
   /**
-   * Updates `configured`, and removes deleted partitions. It visits only the queues and streams that have changed.
+   * Updates `configured`, and removes deleted partitions. Only the queues and streams that have changed are visited.
    * @returns their present and former addresses
    */
   expand(): string[] {
@@ -224,12 +225,13 @@ export class Partitions {
   }
 
   /** Takes the layout from the state of partition 0. Call it before that changes its subscriptions. */
-  follow(address: string, state: DestinationState, cause: 'created' | 'defined' | 'other'): void {
-    const { definition, origin, owner } = state
-    if (definition.partitions === undefined || partitionIndex(address) > 0 || state.arrival || state.departure) return
+  follow(address: string, part: Part, cause: 'created' | 'defined' | 'other'): void {
+    const { definition, origin, owner } = part.state
+    if (definition.partitions === undefined || partitionIndex(address) > 0 || !part.life.allows('change-shared-rows'))
+      return
     const before = this.#layouts.get(address)
     if (cause === 'other' && (before !== undefined || this.#layouts.isDeleted(address))) return
-    if (before !== undefined && this.#destinations.directory.isOutranked(address, state)) return
+    if (before !== undefined && this.#destinations.directory.isOutranked(address, part)) return
     const count = Math.max(definition.partitions, before?.count ?? 1)
     const active = this.#parts.cluster.alone ? count : (before?.active ?? (cause === 'created' ? count : 1))
     this.#set(address, { definition, origin, owner, count, active })
@@ -313,7 +315,7 @@ export class Partitions {
     if (layout !== undefined) return new PartitionRoute(base, layout.definition, layout.active, topics, stamp)
     const definition = this.inFile.get(base)
     if (definition?.partitions === undefined) return undefined
-    // Its messages are kept or refused until it exists.
+    // The messages of a missing partition are kept or refused until it exists.
     const route = new PartitionRoute(base, definition, definition.partitions, topics, stamp)
     route.applies = () => !this.#destinations.directory.takesMessages(base)
     return route

@@ -1,30 +1,17 @@
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
-import { isClockSet } from '../../store/store-time.ts'
 import { outputOfAddress } from '../address.ts'
-import type { ShareStatus } from '../buffer/share-status.ts'
+import { type ShareStatus, shareStatusShape } from '../buffer/share-status.ts'
 import type { FullQueues } from '../full-queues.ts'
-import type { DestinationState } from '../tables.ts'
+import { decodeStanding, encodeStanding, type Part, standingOf } from '../life/codec.ts'
+import { compareStandings, isOfMove, type Standing } from '../life/standing.ts'
+import { announcedJson } from '../shapes.ts'
 
 // What a node announces to the others:
 //
-//   ADDRESS           it has this destination. The value is its rank
+//   ADDRESS           it has this destination. The value is the `Standing` of its part
 //   ADDRESS FILTER    1: the destination is full and rejects messages
 //
 // The shares of buffers have a channel of their own, with a `ShareStatus` in each key.
-//
-// If several nodes have a destination, the one with the lowest rank takes the new messages.
-const Rank = {
-  named: 1,
-  firstCreated: 2,
-  undated: 0xffff_fffa,
-  restored: 0xffff_fffb,
-  superseded: 0xffff_fffc,
-  arriving: 0xffff_fffd,
-  departed: 0xffff_fffe,
-  retired: 0xffff_ffff,
-} as const
-
-const isOfMove = (rank: number): boolean => rank === Rank.arriving || rank === Rank.departed
 
 /** Which nodes have which queues and streams. */
 export class Directory {
@@ -37,8 +24,8 @@ export class Directory {
   readonly #channel: Channel
   readonly #shares: Channel
   readonly #full: FullQueues
-  /** Ranks by address and node, including this node. */
-  readonly #ranks = new Map<string, Map<string, number>>()
+  /** By address and node, including this node. */
+  readonly #standings = new Map<string, Map<string, Standing>>()
   readonly #listeners: ((address: string) => void)[] = []
 
   constructor(channel: Channel, open: OpenChannel, full: FullQueues) {
@@ -46,11 +33,14 @@ export class Directory {
     this.#full = full
     this.#shares = open(ChannelKind.bufferShares, {
       frame() {},
-      announced: (node, key, value) => full.setShare(node, key, JSON.parse(key) as ShareStatus, value !== 0),
+      announced: (node, key, value) => {
+        const status = announcedJson(shareStatusShape, key)
+        if (status !== undefined) full.setShare(node, key, status, value !== 0)
+      },
     })
   }
 
-  /** Calls the listener when the nodes or the definition of a destination may have changed. It must change no destination. */
+  /** Calls the listener when the nodes or the definition of a destination may have changed. The listener must change no destination. */
   onChange(listener: (address: string) => void): void {
     this.#listeners.push(listener)
   }
@@ -62,38 +52,38 @@ export class Directory {
 
   /** The nodes that have a destination, reachable or not. The first one takes new messages. */
   nodesOf(address: string): string[] {
-    const ranks = [...(this.#ranks.get(address) ?? [])]
-    return ranks.sort(([a, aRank], [b, bRank]) => aRank - bRank || (a < b ? -1 : 1)).map(([node]) => node)
+    return [...(this.#standings.get(address) ?? [])].sort(compareParts).map(([node]) => node)
   }
 
   /** As `nodesOf`, but the old node of a move stands for both until the new one has completed its copy. */
   holdersOf(address: string): string[] {
-    const ranks = this.#ranks.get(address)
-    const hasOldNode = [...(ranks?.values() ?? [])].includes(Rank.departed)
-    return this.nodesOf(address).filter((node) => !hasOldNode || ranks?.get(node) !== Rank.arriving)
+    const hasOldNode = this.#standingsOf(address).some(({ rank }) => rank === 'departed')
+    return this.nodesOf(address).filter(
+      (node) => !hasOldNode || this.#standings.get(address)?.get(node)?.rank !== 'arriving',
+    )
   }
 
   /** False if no node has it, or only parts that have given way to another one: those subscribe again a moment later. */
   takesMessages(address: string): boolean {
-    return [...(this.#ranks.get(address)?.values() ?? [])].some((rank) => rank !== Rank.retired)
+    return this.#standingsOf(address).some(({ rank }) => rank !== 'retired')
   }
 
   addresses(): Iterable<string> {
-    return this.#ranks.keys()
+    return this.#standings.keys()
   }
 
   isRetiredOn(node: string, address: string): boolean {
-    return this.#ranks.get(address)?.get(node) === Rank.retired
+    return this.#standings.get(address)?.get(node)?.rank === 'retired'
   }
 
   /** Whether a move is near its end: two nodes have all messages, and get the new ones. */
   isCopied(address: string): boolean {
-    return [...(this.#ranks.get(address)?.values() ?? [])].some(isOfMove)
+    return this.#standingsOf(address).some(isOfMove)
   }
 
   /** The number of its parts with different messages. */
   partsOf(address: string): number {
-    return [...(this.#ranks.get(address)?.values() ?? [])].filter((rank) => !isOfMove(rank)).length
+    return this.#standingsOf(address).filter((standing) => !isOfMove(standing)).length
   }
 
   /** Whether the part of a node may have other filters, or belong to an output that was removed. */
@@ -102,12 +92,18 @@ export class Directory {
   }
 
   /** Whether another node has the destination and comes before this one. */
-  isOutranked(address: string, state: DestinationState): boolean {
+  isOutranked(address: string, { state, life }: Part): boolean {
     const { self } = this.#channel
-    const own = this.#rankOf(state.definition.node === self ? { ...state, isRetired: false } : state)
-    for (const [node, rank] of this.#ranks.get(address) ?? [])
-      if (node !== self && (rank < own || (rank === own && node < self)))
-        if (state.isRetired || !this.mayDiffer(node, address)) return true
+    const isRetired = life.is('retired')
+    // A retired part on the named node competes as if it were current, so that it can take the messages again.
+    const own = standingOf(
+      { state, life: isRetired && state.definition.node === self ? life.after('reinstate') : life },
+      self,
+    )
+    if (own === undefined) return false
+    for (const [node, standing] of this.#standings.get(address) ?? [])
+      if (node !== self && compareParts([node, standing], [self, own]) < 0)
+        if (isRetired || !this.mayDiffer(node, address)) return true
     return false
   }
 
@@ -117,9 +113,9 @@ export class Directory {
     return this.#channel.nodes().includes(first) && !this.isCopied(address) && !this.isRetiredOn(first, address)
   }
 
-  /** @param state undefined: this node no longer has the destination */
-  publish(address: string, state: DestinationState | undefined): void {
-    this.#announce(address, state ? this.#rankOf(state) : 0)
+  /** @param part undefined: this node no longer has the destination */
+  publish(address: string, part: Part | undefined): void {
+    this.#announce(address, encodeStanding(part && standingOf(part, this.#channel.self)))
   }
 
   publishFull(address: string, filter: string, isFull: boolean): void {
@@ -141,8 +137,8 @@ export class Directory {
       if (filter.charCodeAt(0) <= 1) return
       return this.#full.setFull(node, address, filter, value !== 0)
     }
-    recordAnnouncement(this.#ranks, key, node, value)
-    if (!this.#ranks.has(key)) this.buffers.delete(key)
+    recordAnnouncement(this.#standings, key, node, decodeStanding(value) ?? 0)
+    if (!this.#standings.has(key)) this.buffers.delete(key)
     else if (outputOfAddress(key) !== undefined) this.buffers.add(key)
     this.version++
     this.changed(key)
@@ -153,26 +149,26 @@ export class Directory {
     this.announced(this.#channel.self, key, value)
   }
 
-  #rankOf(state: DestinationState): number {
-    const { definition, createdSeconds, isRetired, isSuperseded, isRestored, arrival, departure } = state
-    if (arrival !== undefined) return arrival.phase === 'copying' ? 0 : Rank.arriving
-    if (departure !== undefined) return Rank.departed
-    if (isRetired) return Rank.retired
-    if (isSuperseded) return Rank.superseded
-    if (isRestored) return Rank.restored
-    if (definition.node === this.#channel.self) return Rank.named
-    return isClockSet(createdSeconds * 1000) ? Math.min(Rank.firstCreated + createdSeconds, Rank.undated) : Rank.undated
+  #standingsOf(address: string): Standing[] {
+    return [...(this.#standings.get(address)?.values() ?? [])]
   }
 }
 
+type NodeStanding = readonly [node: string, standing: Standing]
+
+/** Of two equal standings, that of the first name comes first. */
+function compareParts([aNode, a]: NodeStanding, [bNode, b]: NodeStanding): number {
+  return compareStandings(a, b) || (aNode < bNode ? -1 : 1)
+}
+
 /** Keeps the value that `node` has announced for `key`. 0 withdraws it. */
-export function recordAnnouncement(
-  map: Map<string, Map<string, number>>,
+export function recordAnnouncement<Value>(
+  map: Map<string, Map<string, Value>>,
   key: string,
   node: string,
-  value: number,
+  value: NoInfer<Value> | 0,
 ): void {
-  const byNode = map.get(key) ?? new Map<string, number>()
+  const byNode = map.get(key) ?? new Map<string, Value>()
   if (value === 0) byNode.delete(node)
   else byNode.set(node, value)
   if (byNode.size === 0) map.delete(key)

@@ -1,45 +1,79 @@
 import type { MqttError } from '../../message/reason.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
-import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
+import type { Attachment, AttachRequest, Consumer, StartTime } from '../consumer.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { flag, json, struct, text, trailing, u8, varint } from '../../cluster-port/wire/fields.ts'
+import { boolean, either, object, oneOf, optional, record, string } from '../../cluster-port/wire/shapes.ts'
+import { quantity } from '../shapes.ts'
 
 /**
  * Frames between the node of a consumer and the node of its destination: type u8 · number of the attachment varint · fields.
- * When their link ends, all attachments end.
+ * When their link ends, all attachments end. The frames for each message are written by hand; `frameFields` declares the others.
  */
 export const Frame = {
   // To the destination.
-  /** `AttachRequest` as JSON */
   attach: 1,
   /** tag varint · outcome u8 · a confirmation is wanted u8 · [error of the client text] */
   settle: 2,
   cancel: 3,
-  /** tag of the last message that the consumer has taken varint · it has crashed u8 */
   close: 4,
-  /** seconds varint */
   extend: 5,
-  /** the client has an earlier message of another subscription u8 */
   behind: 6,
   /** tag of a large message that no longer waits at the consumer's node varint */
   taken: 8,
-  /** tag of the last message that the consumer has taken varint. It gives back the later ones, and wants none until `resume` */
+  /** The consumer gives back the messages that it has not taken, and wants none until `resume` */
   pause: 10,
   resume: 11,
   // To the consumer.
-  /** first offset varint · [identity of the stream, or empty text · [warning text]] */
   attached: 16,
-  /** reason code u8 · text */
   refused: 17,
   /** tag varint · offset varint · body as in the store, with the expiry as the time left */
   deliver: 18,
   /** tag varint · accepted u8 */
   confirmed: 19,
-  /** `Detached` u8 */
   detached: 20,
   paused: 21,
   /** Follows the first messages after `resume` */
   resumed: 22,
 } as const
+
+const start = either(
+  oneOf('earliest', 'latest'),
+  either(object({ offset: quantity }), object<StartTime>({ atMs: quantity, agoMs: optional(quantity) })),
+)
+
+const attachRequest = object<AttachRequest>({
+  address: string,
+  client: string,
+  owner: optional(string),
+  node: string,
+  prefetch: quantity,
+  fixedPrefetch: optional(quantity),
+  create: optional(string),
+  closesOnDelete: optional(boolean),
+  expects: optional(object({ filter: string, mustCover: boolean })),
+  group: optional(string),
+  start: optional(start),
+  resets: optional(boolean),
+  positions: optional(record(quantity)),
+  keepSeconds: optional(quantity),
+  birth: optional(quantity),
+  inherits: optional(boolean),
+  isFinite: optional(boolean),
+})
+
+/** `takenTag` is the tag of the last message that the consumer has taken. */
+export const frameFields = {
+  attach: json(attachRequest),
+  close: struct({ takenTag: varint, hasCrashed: flag }),
+  extend: struct({ seconds: varint }),
+  behind: struct({ isBehind: flag }),
+  pause: struct({ takenTag: varint }),
+  /** A warning without a stream follows an empty `streamId`. */
+  attached: struct({ offset: varint, streamId: trailing(text, undefined), warning: trailing(text, undefined) }),
+  refused: struct({ reason: u8, message: text }),
+  detached: struct({ why: u8 }),
+}
 
 export type SendFrame = (type: number, fields?: (writer: RecordWriter) => void) => boolean
 

@@ -4,10 +4,11 @@ import type { Channel } from '../../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome, type Ticket } from '../consumer.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
-import { type Attach, Frame, frameSender, optionalText, type SendFrame } from './frames.ts'
+import { type Attach, Frame, frameFields, frameSender, optionalText, type SendFrame } from './frames.ts'
 import { largeMessageBytes, MessageMemory, MemoryAccount } from '../../sessions/message-memory.ts'
 import { anonymous } from '../../store/quotas.ts'
 import type { Tasks } from '../../util/tasks.ts'
+import { writing } from '../../cluster-port/wire/fields.ts'
 
 /** A consumer gets no further message while it has so many bytes that are not settled. */
 const consumerBytes = 4 * 1024 * 1024
@@ -87,18 +88,22 @@ export class RemoteConsumers {
   }
 
   frame(from: string, type: number, id: number, reader: RecordReader, tasks: Tasks): void {
-    if (type === Frame.attach) return this.#add(from, id, JSON.parse(reader.text()) as AttachRequest)
+    if (type === Frame.attach) return this.#add(from, id, frameFields.attach.read(reader))
     const consumers = this.#nodes.get(from)?.byId
     const consumer = consumers?.get(id)
     if (type === Frame.settle)
       consumer?.settle(reader.varint(), reader.u8() as Outcome, reader.u8() === 1, optionalText(reader))
     else if (type === Frame.taken) consumer?.account?.reached(reader.varint())
-    else if (type === Frame.pause) consumer?.pause(reader.varint())
+    else if (type === Frame.pause) consumer?.pause(frameFields.pause.read(reader).takenTag)
     else if (type === Frame.resume) consumer?.resume(tasks)
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
-    else if (type === Frame.extend) consumer?.attachment?.extend(reader.varint())
-    else if (type === Frame.behind) consumer?.attachment?.setBehind(reader.u8() === 1)
-    else if (type === Frame.close && consumers?.delete(id)) consumer!.close(reader.varint(), reader.u8() === 1)
+    else if (type === Frame.extend) consumer?.attachment?.extend(frameFields.extend.read(reader).seconds)
+    else if (type === Frame.behind) consumer?.attachment?.setBehind(frameFields.behind.read(reader).isBehind)
+    else if (type === Frame.close && consumer !== undefined) {
+      const { takenTag, hasCrashed } = frameFields.close.read(reader)
+      consumers!.delete(id)
+      consumer.close(takenTag, hasCrashed)
+    }
   }
 
   unlinked(node: string): void {
@@ -165,16 +170,9 @@ class RemoteConsumer implements Consumer {
   }
 
   attached(result: number | MqttError, streamId?: string, warning?: string): void {
-    if (typeof result !== 'number')
-      return void this.send(Frame.refused, (writer) => {
-        writer.u8(result.reason)
-        writer.text(result.message)
-      })
-    this.send(Frame.attached, (writer) => {
-      writer.varint(result)
-      if (streamId !== undefined || warning !== undefined) writer.text(streamId ?? '')
-      if (warning !== undefined) writer.text(warning)
-    })
+    if (typeof result !== 'number') return void this.send(Frame.refused, writing(frameFields.refused, result))
+    const fields = { offset: result, streamId: warning === undefined ? streamId : (streamId ?? ''), warning }
+    this.send(Frame.attached, writing(frameFields.attached, fields))
     this.#isAttached = true
     this.attachment!.wake()
   }
@@ -195,7 +193,7 @@ class RemoteConsumer implements Consumer {
   }
 
   detached(why: Detached): void {
-    this.send(Frame.detached, (writer) => writer.u8(why))
+    this.send(Frame.detached, writing(frameFields.detached, { why }))
   }
 
   settle(tag: number, outcome: Outcome, confirms: boolean, error?: string): void {

@@ -5,8 +5,9 @@ import { type Attachment, type AttachRequest, type Consumer, Detached, Outcome, 
 import type { DestinationContext } from '../destination.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
-import { type Attached, Frame, frameSender, optionalText, type SendFrame } from './frames.ts'
+import { type Attached, Frame, frameFields, frameSender, type SendFrame } from './frames.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
+import { writing } from '../../cluster-port/wire/fields.ts'
 
 interface RemoteTicket extends Ticket {
   readonly tag: number
@@ -29,7 +30,7 @@ export class RemoteDestinations {
   attach(node: string, consumer: Consumer, request: AttachRequest, attached: Attached): Attachment | undefined {
     const id = ++this.#id
     const send = frameSender(this.#channel, node, id)
-    if (!send(Frame.attach, (writer) => writer.text(JSON.stringify(request)))) return undefined
+    if (!send(Frame.attach, writing(frameFields.attach, request))) return undefined
     const forget = (): boolean => this.#attachments.delete(id)
     const attachment = new RemoteAttachment({ node, consumer, send, attached, forget }, this.#context)
     this.#attachments.set(id, attachment)
@@ -43,11 +44,15 @@ export class RemoteDestinations {
     if (type === Frame.deliver)
       attachment.deliver({ tag: reader.varint(), offset: reader.varint() }, this.#read(reader))
     else if (type === Frame.confirmed) attachment.confirmed(reader.varint(), reader.u8() === 1)
-    else if (type === Frame.attached) attached(reader.varint(), optionalText(reader), optionalText(reader))
-    else if (type === Frame.refused) attached(new MqttError(reader.u8() as Reason, 'MQTT-3.9.3', reader.text()))
-    else if (type === Frame.paused) attachment.isReturning = false
+    else if (type === Frame.attached) {
+      const { offset, streamId, warning } = frameFields.attached.read(reader)
+      attached(offset, streamId || undefined, warning || undefined)
+    } else if (type === Frame.refused) {
+      const { reason, message } = frameFields.refused.read(reader)
+      attached(new MqttError(reason as Reason, 'MQTT-3.9.3', message))
+    } else if (type === Frame.paused) attachment.isReturning = false
     else if (type === Frame.resumed) attachment.resumed?.()
-    else if (type === Frame.detached) consumer.detached(reader.u8() as Detached)
+    else if (type === Frame.detached) consumer.detached(frameFields.detached.read(reader).why as Detached)
   }
 
   unlinked(node: string): void {
@@ -107,11 +112,11 @@ class RemoteAttachment implements Attachment {
   }
 
   extend(seconds: number): void {
-    this.options.send(Frame.extend, (writer) => writer.varint(seconds))
+    this.options.send(Frame.extend, writing(frameFields.extend, { seconds }))
   }
 
   setBehind(isBehind: boolean): void {
-    this.options.send(Frame.behind, (writer) => writer.u8(isBehind ? 1 : 0))
+    this.options.send(Frame.behind, writing(frameFields.behind, { isBehind }))
   }
 
   returnWaiting(): void {
@@ -121,7 +126,7 @@ class RemoteAttachment implements Attachment {
     if (before === undefined || before !== this.#waitingTag || this.#isReady(this.#waiting[0]![1])) return
     this.#waiting.length = 0
     this.#isPaused = this.isReturning = true
-    this.options.send(Frame.pause, (writer) => writer.varint(this.#takenTag))
+    this.options.send(Frame.pause, writing(frameFields.pause, { takenTag: this.#takenTag }))
   }
 
   resume(answered: () => void): boolean {
@@ -139,10 +144,7 @@ class RemoteAttachment implements Attachment {
 
   close(hasCrashed = false): void {
     if (!this.#isClosed)
-      this.options.send(Frame.close, (writer) => {
-        writer.varint(this.#takenTag)
-        writer.u8(hasCrashed ? 1 : 0)
-      })
+      this.options.send(Frame.close, writing(frameFields.close, { takenTag: this.#takenTag, hasCrashed }))
     this.#isClosed = true
     this.#waiting.length = 0
     if (this.#confirmations.size === 0) this.options.forget()

@@ -1,5 +1,7 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
+import { json, type ValueOf } from '../../cluster-port/wire/fields.ts'
+import { byType, number, object, record, string } from '../../cluster-port/wire/shapes.ts'
 import type { Message } from '../../message/message.ts'
 import { noOrigin, type Origin } from '../../message/origin.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
@@ -9,18 +11,30 @@ import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { sizeOf } from '../log/message-log.ts'
 import { batchBytes } from '../move/protocol.ts'
+import { both, offsetRanges } from '../shapes.ts'
 import type { OffsetRange } from '../tables.ts'
 import { OwnKeys } from './own-keys.ts'
 import { MessageStream } from './stream.ts'
 
-/** A frame begins with this as JSON. */
-type CopyFrame = { readonly address: string } & (
+type CopyStep =
   | { readonly type: 'request'; readonly next: Readonly<Record<string, number>> }
   /** The sender got the stream with this identity by a move, with the messages before `end`, except for those of its gaps. */
   | { readonly type: 'moved'; readonly id: string; readonly end: number; readonly gaps: readonly OffsetRange[] }
   /** Followed by messages: offset varint · body as in the store, with the expiry as the time left */
   | { readonly type: 'batch'; readonly id: string; readonly from: number }
+
+/** The beginning of each frame. */
+const copyFrame = json(
+  both(
+    object({ address: string }),
+    byType<CopyStep>({
+      request: object({ next: record(number) }),
+      moved: object({ id: string, end: number, gaps: offsetRanges }),
+      batch: object({ id: string, from: number }),
+    }),
+  ),
 )
+type CopyFrame = ValueOf<typeof copyFrame>
 
 type HostedStream = HostedDestination & { readonly destination: MessageStream }
 
@@ -57,7 +71,7 @@ export class ReturnedParts {
     return this.#holdersOf(hosted).filter((node) => !this.#copying.get(hosted)?.complete.has(node))
   }
 
-  /** Call it regularly. It also asks after the end, because a former filter can add messages to a retired part. */
+  /** Call it regularly. The requests continue after the end, because a former filter can add messages to a retired part. */
   follow(hosted: HostedDestination): void {
     if (!this.#takesCopies(hosted)) return
     const nodes = this.#holdersOf(hosted)
@@ -67,13 +81,17 @@ export class ReturnedParts {
     if (this.#parts.clock.now() >= copying.requestAtMs) for (const node of nodes) this.#request(node, hosted, copying)
   }
 
-  frame(node: string, head: unknown, reader: RecordReader): void {
-    const frame = head as CopyFrame
+  frame(node: string, reader: RecordReader): void {
+    const frame = copyFrame.read(reader)
     const hosted = this.#destinations.hosted.get(frame.address)
     if (hosted === undefined || this.#destinations.partitions.isDeletedOn(node, frame.address)) return
     if (frame.type === 'request') this.#answer(node, hosted, frame.next[hosted.state.id!] ?? 0)
     else if (frame.type === 'moved') this.#removeMoved(hosted, frame)
-    else if (this.#takesCopies(hosted) && frame.from === (hosted.state.copies?.next[frame.id] ?? 0))
+    else if (
+      frame.type === 'batch' &&
+      this.#takesCopies(hosted) &&
+      frame.from === (hosted.state.copies?.next[frame.id] ?? 0)
+    )
       this.#receive(node, hosted, frame.id, reader)
   }
 
@@ -85,9 +103,9 @@ export class ReturnedParts {
 
   /** A move sends the state at its beginning, and relies on both nodes getting each message. */
   #takesCopies(hosted: HostedDestination): hosted is HostedStream {
-    const { destination, state } = hosted
+    const { destination, life } = hosted
     const { moves, directory } = this.#destinations
-    if (!(destination instanceof MessageStream) || state.isRetired) return false
+    if (!(destination instanceof MessageStream) || !life.allows('take-direct-message')) return false
     return !moves.has(destination.address) && !directory.isCopied(destination.address)
   }
 
@@ -100,19 +118,19 @@ export class ReturnedParts {
 
   /** A backup from before a move has messages that the current part has too, or has removed by compaction. What is left is another part. */
   #removeMoved(hosted: HostedDestination, { id, end, gaps }: Extract<CopyFrame, { type: 'moved' }>): void {
-    const { destination, state } = hosted
-    if (!(destination instanceof MessageStream) || !state.isRetired || state.id !== id) return
+    const { destination, state, life } = hosted
+    if (!(destination instanceof MessageStream) || !life.is('retired') || state.id !== id) return
     const { log } = destination
     const [lostFrom = end] = gaps.find(([, to]) => !log.gaps.some((own) => own[1] === to)) ?? []
     // After a gap that the operator chose too small, new messages have offsets that the current part has used too.
-    const [newFrom = end] = (state.isRestored && log.gaps.at(-1)) || []
+    const [newFrom = end] = (life.is('restored') && log.gaps.at(-1)) || []
     destination.trim(Math.min(end, lostFrom, newFrom))
     destination.flush()
     if (log.messages > 0) hosted.update({ id: `${id}/${this.#destinations.self}/${log.end}` })
   }
 
-  #answer(node: string, { destination, state }: HostedDestination, from: number): void {
-    if (!(destination instanceof MessageStream) || !state.isRetired) return
+  #answer(node: string, { destination, state, life }: HostedDestination, from: number): void {
+    if (!(destination instanceof MessageStream) || !life.is('retired')) return
     const { address, log } = destination
     const nowMs = this.#parts.clock.now()
     this.#send(node, { type: 'batch', address, id: state.id!, from }, (writer) => {
@@ -168,7 +186,7 @@ export class ReturnedParts {
 
   #send(node: string, frame: CopyFrame, rest?: (writer: RecordWriter) => void): void {
     this.#channel.send(node, (writer) => {
-      writer.text(JSON.stringify(frame))
+      copyFrame.write(writer, frame)
       rest?.(writer)
     })
   }

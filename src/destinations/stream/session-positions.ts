@@ -21,7 +21,7 @@ export class SessionPositions {
   readonly #parts: PositionParts
   readonly #destinations: Destinations
   readonly #starts: GroupStarts
-  /** Their session was known here, so it can have reached an unreachable node only by a move, which is announced. */
+  /** The readers whose session was known here, so it can have reached an unreachable node only by a move, which is announced. */
   readonly #seen = new WeakSet<StreamReader>()
   /** Since when no session was found for each. */
   readonly #orphans = new Map<StreamReader, { readonly stream: MessageStream; readonly sinceMs: number }>()
@@ -77,7 +77,7 @@ export class SessionPositions {
     for (const [reader, { stream, sinceMs }] of this.#orphans) {
       if (nowMs < sinceMs + learnMs) break
       this.#orphans.delete(reader)
-      const isStaying = this.#destinations.hosted.get(stream.address)?.isLeaving === false
+      const isStaying = this.#destinations.hosted.get(stream.address)?.life.allows('serve')
       if (isStaying && this.#isOrphan(reader)) stream.removeReader(reader)
     }
     if (nowMs >= this.#searchDueMs) this.#search ??= this.#findOrphans()

@@ -60,6 +60,8 @@ export const tableNumbers = {
   'stream-creators': 113,
   /** Messages that a new queue or stream has got from nodes that may also have kept them for it. */
   'early-messages': 114,
+  /** Queues and streams that this node has deleted, until all nodes know that. */
+  'former-hosts': 109,
   /** How far each output has read its buffer or stream. */
   'output-positions': 50,
   /** What outputs and bridges keep besides their position. Each node of a cluster has a copy. */

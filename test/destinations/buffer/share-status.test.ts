@@ -57,3 +57,13 @@ describe.each(cases)('the share status %j', (status, previousKey) => {
     expect(setFull.mock.calls).toEqual([['old', buffer.address, buffer.filter, true]])
   })
 })
+
+test.each(['{', 'null', '{"type":"usedUp","user":"eve"}', '{"type":"new"}'])(
+  'the wrong status %s is ignored',
+  (key) => {
+    const { full, shares } = nodeOf('a')
+    const setShare = vi.spyOn(full, 'setShare')
+    shares!.announced!('b', key, 1)
+    expect(setShare).not.toHaveBeenCalled()
+  },
+)

@@ -39,3 +39,12 @@ test('only the oldest deletions are forgotten', () => {
   layouts.forgetDeletions()
   expect([layouts.size, layouts.isDeleted('1'), layouts.isDeleted('2')]).toEqual([10_000, false, true])
 })
+
+test.each([[{}], [{ revision: 'new' }], [{ revision: 1, layout: { count: 2 } }]])(
+  'the wrong row %j is ignored',
+  (row) => {
+    const { layouts, hear } = node()
+    hear(row)
+    expect(layouts.size).toBe(0)
+  },
+)
