@@ -210,7 +210,7 @@ export class OutputScheduler {
       this.#claim(name, hosted)
       const isDue = hosted !== undefined && this.#isTurnOf(hosted, name) && this.stoppedBy === undefined
       if (running !== undefined && (!isDue || running.hosted !== hosted)) this.#stop(running)
-      if (!this.#running.has(name) && isDue && isSafe && !hosted.isMoving && !cluster.leases.awaitsEvicted())
+      if (!this.#running.has(name) && isDue && isSafe && hosted.life.allows('serve') && !cluster.leases.awaitsEvicted())
         this.#start(this.#storedSource(name, hosted))
     }
     for (const source of this.#running.values()) this.#sharePause(source)
@@ -302,7 +302,7 @@ export class OutputScheduler {
 
   #claim(name: string, hosted: HostedDestination | undefined): void {
     const isLeft =
-      hosted !== undefined && (hosted.state.isRetired || hosted.destination.address !== this.addressOf(name))
+      hosted !== undefined && (hosted.life.is('retired') || hosted.destination.address !== this.addressOf(name))
     const isFinishing = isLeft && this.#changes.hasWork(name, hosted)
     this.#destinations.outputNodes.announce(name, isFinishing ? OutputClaim.finishing : OutputClaim.configured)
   }
@@ -324,7 +324,7 @@ export class OutputScheduler {
     this.#limit(source)
     source.following = () => {
       const next = this.#destinations.hosted.get(this.addressOf(name))
-      if (next === undefined || next.isLeaving || next.isMoving) return undefined
+      if (!next?.life.allows('serve')) return undefined
       if (changes.intervalsOf(name).at(-1)?.stream !== next.state.id) return undefined
       const following = new StoredSource(name, next, this.#othersOf(name, next))
       return { source: following, from: next === hosted ? source.limit : following.progress.offset }
@@ -385,14 +385,14 @@ export class OutputScheduler {
     return false
   }
 
-  #isTurnOf({ destination, state }: HostedDestination, name: string): boolean {
+  #isTurnOf({ destination, life }: HostedDestination, name: string): boolean {
     const { outputNodes, directory, self } = this.#destinations
     const finisher = outputNodes.finisherOf(name)
     if (finisher !== undefined)
       return finisher === self && (this.#running.has(name) || !outputNodes.unconfirmed.has(name))
     if (this.#changes.isBoundElsewhere(name, destination.address)) return false
     // An outranked part is retired in a moment. During a move, the other node has only a copy.
-    return !state.isRetired && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self
+    return life.is('current') && outputNodes.reachable(directory.nodesOf(destination.address))[0] === self
   }
 
   /** While another node has the output, the buffer goes on filling, and moves there. */
@@ -400,7 +400,7 @@ export class OutputScheduler {
     const { state, destination } = hosted
     const definition = state.definition as OutputBufferDefinition
     const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
-    if (isWanted || hosted.isMoving) return
+    if (isWanted || !hosted.life.allows('serve')) return
     if (!this.#definitions.has(name)) this.#changes.leave(name, undefined)
     else if (this.#changes.isBoundElsewhere(name, this.addressOf(name)) && definition.filters.length > 0) return
     const { log, outputs, hasUnsent } = destination as OutputBuffer

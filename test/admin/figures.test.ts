@@ -205,7 +205,7 @@ const events: [name: string, startCluster: () => TestCluster, event: Event, expe
       cluster.crash('b')
       cluster.until(() => operator.brokerOf('b') !== failed)
       const { hosted } = operator.brokerOf('b').destinations
-      cluster.until(() => [...hosted.values()].some(({ isLeaving }) => isLeaving))
+      cluster.until(() => [...hosted.values()].some(({ life }) => !life.is('settled')))
       for (let ms = 0; hosted.size > 0 && ms < 1000; ms += 2) {
         expect(await destinationFigures(operator), `after ${ms} ms`).toEqual(complete(12))
         cluster.run(2)

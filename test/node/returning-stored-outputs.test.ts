@@ -7,6 +7,7 @@ import { noChannel } from '../../src/cluster-port/channel.ts'
 import { bufferAddress } from '../../src/destinations/address.ts'
 import { Directory } from '../../src/destinations/remote/directory.ts'
 import type { FullQueues } from '../../src/destinations/full-queues.ts'
+import { Life } from '../../src/destinations/life/life.ts'
 import type { DestinationState } from '../../src/destinations/tables.ts'
 import { initCluster } from '../../src/platform/identity/cluster-directory.ts'
 import { rankedNodes } from '../../src/util/hash.ts'
@@ -105,7 +106,7 @@ test.each([
 test('a buffer gives way to that of another node only when both apply the same outputs', () => {
   const directory = new Directory(noChannel, () => noChannel, {} as FullQueues)
   const addresses = [bufferAddress('out'), '$queue/q']
-  const own = { definition: {}, createdSeconds: 1_800_000_000, isRetired: false } as DestinationState
+  const own = { state: { definition: {}, createdSeconds: 1_800_000_000 } as DestinationState, life: Life.created }
   const outranked = () => addresses.filter((address) => directory.isOutranked(address, own))
   for (const address of addresses) directory.announced('returned', address, 1)
   expect(outranked()).toEqual(addresses)

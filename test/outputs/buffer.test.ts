@@ -351,7 +351,7 @@ describe('in a cluster, an output', () => {
     cluster.crash('a')
     cluster.restart('a')
     cluster.heal()
-    cluster.until(() => hosted('b')!.state.isRetired, 120_000)
+    cluster.until(() => hosted('b')!.life.is('retired'), 120_000)
     cluster.run(1000)
     expect(runners()).toEqual(['b'])
     table.isUp = true

@@ -217,7 +217,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     if (this.countOf(name) > 1)
       throw malformed(`the ${this.kind} ${name} has partitions, and cannot be deleted on one node`)
     const count = await this.change(name, ({ address, messages }) => {
-      if (!this.#hosted(name).state.isRetired) destinations.partitions.delete(address)
+      if (this.#hosted(name).life.is('current')) destinations.partitions.delete(address)
       destinations.delete(address)
       return messages
     })
@@ -300,9 +300,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   #refuseMoving(name: string): void {
-    const { hosted, moves } = this.services.destinations
-    const address = this.addressOf(name)
-    if (hosted.get(address)?.isLeaving ?? moves.has(address))
+    if (this.services.destinations.isMoving(this.addressOf(name)))
       throw new AdminProblem(409, 'moving', `the ${this.kind} ${name} is moving to another node: try again afterwards`)
   }
 

@@ -13,7 +13,7 @@ import { MessageStream } from '../../destinations/stream/stream.ts'
 import type { ClientDefinition, Definition } from '../../destinations/definition.ts'
 
 export function summaryOf(hosted: HostedDestination, node: string): SourceSummary {
-  const { destination, state, isLeaving } = hosted
+  const { destination, state, life } = hosted
   const { address, definition, messages, bytes } = destination
   const readers = [...destination.dispatchers]
   // Readers without a group are temporary. Counters that included them could decrease.
@@ -22,8 +22,8 @@ export function summaryOf(hosted: HostedDestination, node: string): SourceSummar
     name: baseAddress(address).slice(address.indexOf('/') + 1),
     node,
     origin: state.origin,
-    state: state.isRetired || isLeaving ? 'moved' : destination.rejects ? 'full' : 'active',
-    ...(state.isRetired && { isEarlierPart: true }),
+    state: life.is('retired') || !life.is('settled') ? 'moved' : destination.rejects ? 'full' : 'active',
+    ...(life.is('retired') && { isEarlierPart: true }),
     ...filtersOf(definition),
     messages,
     bytes,

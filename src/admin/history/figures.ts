@@ -99,9 +99,9 @@ export function destinationSubject(hosted: HostedDestination): HistorySubject {
   return { kinds: destinationKinds, identity: hosted, read: () => destinationValues(hosted) }
 }
 
-function destinationValues({ destination, isMoving }: HostedDestination): number[] | undefined {
+function destinationValues({ destination, life }: HostedDestination): number[] | undefined {
   // Two nodes have its messages during a move.
-  if (isMoving) return undefined
+  if (!life.is('settled')) return undefined
   let [acknowledged, redelivered, consumers, inFlight, lag] = [0, 0, 0, 0, 0]
   for (const dispatcher of destination.dispatchers) {
     acknowledged += dispatcher.acknowledged

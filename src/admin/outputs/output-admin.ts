@@ -210,7 +210,7 @@ export class OutputAdmin {
     const streams = addresses.flatMap((address) => destinations.hosted.get(address) ?? [])
     // A partition could otherwise pass from a node that has not got the change to one that already has.
     const isCopied = addresses.length > 1 && addresses.some((address) => destinations.directory.isCopied(address))
-    if (isCopied || streams.some(({ isLeaving }) => isLeaving))
+    if (isCopied || streams.some(({ life }) => !life.allows('serve')))
       throw new AdminProblem(409, 'moving', `the output ${name} is moving to another node: try again afterwards`)
     refuseStalled(this.#broker.parts.store)
     apply()

@@ -89,7 +89,7 @@ export class TopicChanges {
     if (!isCreatedBy(this.#context, hosted, owner))
       return done(refused(ErrorCode.topicAuthorizationFailed, 'a user can change only the topics that it has created'))
     if (state.origin === 'configuration') return done(configured)
-    if (hosted.isLeaving) return done(unavailable)
+    if (!hosted.life.allows('serve')) return done(unavailable)
     if (command.action === 'grow') {
       const refusal = this.#growthRefusal(command, definition.partitions!)
       if (refusal || command.validatesOnly) return done(refusal ?? success)

@@ -11,8 +11,8 @@ const earliest = -2
 
 /** Undefined: this node does not have the partition, or may not change its positions now. */
 export function servedStream({ hosted, directory, self }: Destinations, address: string): MessageStream | undefined {
-  const { destination, isMoving, state } = hosted.get(address) ?? {}
-  if (!(destination instanceof MessageStream) || isMoving || state?.isRestored) return undefined
+  const { destination, life } = hosted.get(address) ?? {}
+  if (!(destination instanceof MessageStream) || !life?.allows('commit-offset')) return undefined
   return !directory.isCopied(address) && directory.nodesOf(address)[0] === self ? destination : undefined
 }
 

@@ -77,7 +77,7 @@ function trim(
     return refuse(ErrorCode.topicAuthorizationFailed)
   }
   // The new node may have copied these records already.
-  if (hosted.isLeaving) return refuse(ErrorCode.notLeaderOrFollower)
+  if (!hosted.life.allows('serve')) return refuse(ErrorCode.notLeaderOrFollower)
   const stream = hosted.destination
   const end = offset === highWatermark ? stream.log.durable : offset
   if (end < 0 || end > stream.log.durable) return refuse(ErrorCode.offsetOutOfRange)

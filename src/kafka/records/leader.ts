@@ -20,10 +20,9 @@ export function ledPartition(
   const address = topics.addressOf(peer, name, index)
   if (address === undefined) return ErrorCode.unknownTopicOrPartition
   const found = hosted.get(address) as HostedStream | undefined
-  if (found === undefined || found.isMoving || found.state.isRetired || found.state.isRestored)
-    return ErrorCode.notLeaderOrFollower
+  if (!found?.life.allows('lead-partition')) return ErrorCode.notLeaderOrFollower
   // Until the old node of a move has deleted its copy, that may still become the stream.
-  if (directory.isCopied(address) || directory.isOutranked(address, found.state)) return ErrorCode.notLeaderOrFollower
+  if (directory.isCopied(address) || directory.isOutranked(address, found)) return ErrorCode.notLeaderOrFollower
   const { log } = found.destination
   return log.readableEnd() < log.inheritedEnd ? ErrorCode.notLeaderOrFollower : found
 }

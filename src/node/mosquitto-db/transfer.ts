@@ -1,5 +1,7 @@
 import { bufferAddress } from '../../destinations/address.ts'
-import { destinationPrefix, type DestinationState, openDestinationTables } from '../../destinations/tables.ts'
+import { type StoredState, withLife } from '../../destinations/life/codec.ts'
+import { Life } from '../../destinations/life/life.ts'
+import { destinationPrefix, openDestinationTables } from '../../destinations/tables.ts'
 import type { Host } from '../../host.ts'
 import type { Message } from '../../message/message.ts'
 import { parseFilter } from '../../message/topic.ts'
@@ -128,18 +130,18 @@ export class MosquittoTransfer {
   }
 
   /** The queue becomes the tail of the bridge's buffer, which the broker packs into segments later. */
-  #addBuffer(session: MosquittoSession, bridge: BufferDefinition): DestinationState {
+  #addBuffer(session: MosquittoSession, bridge: BufferDefinition): StoredState {
     const number = (session.number = this.#store.newSessionNumber())
     const clientId = `${destinationPrefix}${bufferAddress(bridge.name)}/log/0/tail`
     const unlimited = { expirySeconds: Infinity, endDueMs: Infinity }
     this.#store.session({ ...offline, ...unlimited, number, clientId, epoch: 0, username: undefined })
-    return {
+    const state = {
       definition: bufferDefinitionOf(bridge),
       origin: 'configuration',
       createdSeconds: Math.floor(this.#settings.wallMs / 1000),
-      isRetired: false,
       id: Buffer.from(this.#host.random.bytes(8)).toString('hex'),
-    }
+    } as const
+    return withLife(state, Life.created)
   }
 
   /** Mosquitto publishes a QoS 2 message at PUBREL, and godwit at PUBLISH. So it is published now, and its packet id is held. */

@@ -271,7 +271,7 @@ export class SourceChanges {
   #main(address: string): HostedDestination | undefined {
     const { hosted, directory, outputNodes, self } = this.#destinations
     const own = hosted.get(address)
-    const isMain = own !== undefined && !own.state.isRetired && !own.isMoving
+    const isMain = own?.life.allows('take-direct-message')
     return isMain && outputNodes.reachable(directory.nodesOf(address))[0] === self ? own : undefined
   }
 

@@ -125,7 +125,7 @@ export class StoredSource implements OutputSource, PositionHolder {
   /** Before a move it gives nothing, unless it `blocks`, so that the output becomes idle. */
   read(from: number, blocks: boolean): OutputRecord | undefined {
     const log = this.#log
-    if (this.hosted.isLeaving && !blocks) return undefined
+    if (!this.hosted.life.allows('serve') && !blocks) return undefined
     const row = this.#row
     const { end } = this
     // A look at earlier messages is no part of a refill.
@@ -199,7 +199,7 @@ export class StoredSource implements OutputSource, PositionHolder {
   add(message: Message): boolean {
     const { hosted } = this
     const { store } = this.#stream.context.queues
-    if (!this.#stream.keepsSenders || hosted.isFull || hosted.isMoving || store.full) return false
+    if (!this.#stream.keepsSenders || hosted.isFull || !hosted.life.allows('serve') || store.full) return false
     if (this.#stream.append(message)) store.endMessage(message)
     hosted.checkFull()
     return true
