@@ -74,7 +74,7 @@ export interface LetterDetails {
   readonly owner: string
   /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
   readonly seconds: number | undefined
-  /** That of the message, if an output has rejected it. Otherwise `noOrigin`. */
+  /** The origin of the message, if an output has rejected it. Otherwise `noOrigin`. */
   readonly origin: Origin
 }
 

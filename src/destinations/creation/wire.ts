@@ -16,7 +16,7 @@ export type VoteFrame =
   | VoteRequest
   | { readonly type: 'vote'; readonly address: string; readonly round: number; readonly why?: string | undefined }
 
-/** These are no `NodeCalls`, because 0.5.0 expects the JSON at the beginning of the frame. */
+/** Votes do not use `NodeCalls`, because 0.5.0 expects the JSON at the beginning of the frame. */
 export const voteFrame = json(
   byType<VoteFrame>({
     ask: object({ address: string, claim: number, round: number, reached: array(string), isNamed: boolean }),
