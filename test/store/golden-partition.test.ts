@@ -81,6 +81,8 @@ function makePartition(to: string): void {
   define(cluster, 'c', 'pending')
   cluster.publish(cluster.client('c', 'meter', ann), 'pending/a', ['kept'])
   define(cluster, 'a', 'new')
+  define(cluster, 'a', 'former')
+  cluster.machine('a').broker.destinations.delete('$stream/former')
   cluster.machine('a').broker.destinations.configure(named)
   const inbox = cluster.client('a', 'inbox', ann)
   cluster.subscribe(inbox, 'in/#')
