@@ -1,3 +1,4 @@
+import { boolean, checkedValue, number, object } from '../../cluster-port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { ReplicatedTables } from '../../replicated-tables/tables.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
@@ -12,6 +13,8 @@ export interface StreamRange {
   /** Then `end` is exact. */
   readonly isDeleted: boolean
 }
+
+const rangeShape = object<StreamRange>({ generation: number, end: number, isDeleted: boolean })
 
 /** A stream reserves offsets in these steps. At least half a step is left for the time in which its node reaches no other. */
 const reservedOffsets = 1e9
@@ -35,6 +38,7 @@ export class StreamRanges {
       name: 'stream-ranges',
       isStored: true,
       codec: jsonCodec(),
+      received: (row) => checkedValue(rangeShape, row),
       merge: (known, other, address) => (address === sharedRow ? covering(known, other) : later(known, other)),
       isLocal: (address) => address === floorRow,
     })

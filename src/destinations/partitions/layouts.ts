@@ -1,6 +1,6 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
-import { number, object, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
+import { checkedValue, number, object, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { jsonCodec } from '../../store/tables/codecs.ts'
@@ -38,11 +38,10 @@ const layoutShape = object<Layout>({
   active: number,
 })
 
+const rowShape = object<LayoutRow>({ revision: number, layout: optional(layoutShape), after: optional(number) })
+
 /** The key of an announcement, as JSON. */
-const announcedLayout = tuple<[base: string, row: LayoutRow]>(
-  string,
-  object<LayoutRow>({ revision: number, layout: optional(layoutShape), after: optional(number) }),
-)
+const announcedLayout = tuple<[base: string, row: LayoutRow]>(string, rowShape)
 
 /** A deletion is remembered for at least this time, in which moves of its partitions end. */
 const deletionMs = 600_000
@@ -76,6 +75,7 @@ export class Layouts {
       name: 'partition-layouts',
       isStored: true,
       codec: jsonCodec(),
+      received: (row) => checkedValue(rowShape, row),
       merge: (known, other) => (replaces(other, known) ? other : known),
     })
     this.channel = parts.cluster.channel(ChannelKind.partitions, {

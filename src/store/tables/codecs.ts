@@ -1,3 +1,5 @@
+import { parseJson } from '../../util/attempt.ts'
+import { CorruptRecordError } from '../records/codec.ts'
 import type { Codec } from './table.ts'
 
 export const numberCodec: Codec<number> = {
@@ -14,6 +16,10 @@ export const textCodec: Codec<string> = {
 export function jsonCodec<T>(): Codec<T> {
   return {
     write: (writer, value) => writer.text(JSON.stringify(value)),
-    read: (reader) => JSON.parse(reader.text()) as T,
+    read(reader) {
+      const value = parseJson(reader.text())
+      if (value === undefined) throw new CorruptRecordError('a row is not JSON')
+      return value as T
+    },
   }
 }
