@@ -2,25 +2,14 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { LeftOutReporter } from './test/support/left-out.ts'
 import { size } from './test/support/size.ts'
+import { suiteNames, suiteOf, suites, tagSizes } from './test/support/suites.ts'
 
-/** The parts of a path that put a file into a suite. All other files are in `core`. docs/contributing.md describes the suites. */
-const suites: Record<string, readonly string[]> = {
-  peers: ['test/peers', 'test/faults'],
-  ui: ['test/ui'],
-  net: ['test/net'],
-  replica: ['test/postgres'],
-  platforms: ['test/platforms'],
-  long: ['.long.test', 'mutants.test'],
-}
-
-const suiteNames = ['core', ...Object.keys(suites)]
 const selectedSuites = (process.env.TEST_SUITE ?? 'core').split(',')
 for (const name of selectedSuites)
   if (!suiteNames.includes(name))
     throw new Error(`TEST_SUITE must list some of ${suiteNames.join(', ')}, not "${name}"`)
-
-const runsSlow = size !== 'short'
 
 const files = readdirSync(new URL('test', import.meta.url), { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.test.ts'))
@@ -36,18 +25,23 @@ const isNamed = (part: string): boolean => process.argv.some((word) => word.incl
 
 /** Whether the suite of a file is selected, or the command line names the part of the path that decides the suite. */
 function isInSelectedSuite(file: string): boolean {
-  for (const [name, parts] of Object.entries(suites)) {
-    const part = parts.find((one) => file.includes(one))
-    if (part !== undefined) return selectedSuites.includes(name) || isNamed(part)
-  }
-  return selectedSuites.includes('core')
+  const suite = suiteOf(file)
+  return selectedSuites.includes(suite) || (suites[suite] ?? []).some((part) => file.includes(part) && isNamed(part))
 }
 
 const isSelected = (file: string): boolean => isNamed(file) || process.argv.some((word) => file.includes(word))
-const excluded = [
-  ...files.filter((file) => !isInSelectedSuite(file)),
-  ...(runsSlow ? [] : marked('slow').filter((file) => !isSelected(file))),
-]
+const otherSuites = files.filter((file) => !isInSelectedSuite(file))
+const slowFiles = tagSizes.slow.includes(size)
+  ? []
+  : marked('slow').filter((file) => isInSelectedSuite(file) && !isSelected(file))
+const excluded = [...otherSuites, ...slowFiles]
+
+/** In the size `short`, a file that the command line names runs with all its tests. */
+const tags = Object.entries(tagSizes).map(([name, sizes]) => ({
+  name,
+  skip: !sizes.includes(size) && !(size === 'short' && isNamed('.test.ts')),
+}))
+const skippedTags = tags.filter(({ skip }) => skip).map(({ name }) => name)
 
 /** Vitest starts with the largest files. These are small but slow, so start them first to keep all cores busy until the end. */
 const longest = ['.long.test.ts', ...marked('first')]
@@ -81,11 +75,10 @@ export default defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     expect: { poll: { timeout: 30_000 } },
-    tags: [
-      { name: 'slow', skip: !runsSlow && !isNamed('.test.ts') },
-      // .ci/run has no time for these. They run with `npm run test:all`, or when their file is named.
-      { name: 'full', skip: size === 'medium' || (size === 'short' && !isNamed('.test.ts')) },
-    ],
+    tags,
+    ...(process.env.npm_lifecycle_event === 'test' && {
+      reporters: ['default', new LeftOutReporter({ skippedTags, slowFiles, otherSuites })],
+    }),
     pool: 'forks',
     // Node imports the modules itself. Vite's module runner loads them several times more slowly, and turns each use of an import
     // into a function call. Only coverage reports need it.
@@ -103,7 +96,8 @@ export default defineConfig({
       '--no-turbo-inlining',
     ],
     // Tests also wait for sockets and disks, so one worker more than there are cores keeps all of them busy.
-    maxWorkers: availableParallelism() + 1,
+    // The projects inherit this value, and would prefer it to that of the command line.
+    ...(!isNamed('--maxWorkers') && { maxWorkers: availableParallelism() + 1 }),
     sequence: { sequencer: LongestFirst },
     projects: [
       { extends: true, test: { name: 'alone', include: alone, exclude: excluded } },

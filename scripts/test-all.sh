@@ -10,10 +10,10 @@ trap 'rm -rf "$folder"' EXIT
 report=${TEST_REPORT:-$folder/report.json}
 
 npm run -s build
-bash scripts/install-peers.sh
-bash scripts/install-peers.sh ui
-status=0
 export TEST_SUITE=${TEST_SUITE:-core,long,peers,ui} TEST_SIZE=${TEST_SIZE:-full}
+[[ ! $TEST_SUITE =~ long|peers ]] || bash scripts/install-peers.sh
+[[ ! $TEST_SUITE =~ ui ]] || bash scripts/install-peers.sh ui
+status=0
 npx vitest run --reporter=default --reporter=json --outputFile.json="$report" "$@" || status=$?
 node scripts/counts.mjs "$report" || status=1
 exit "$status"

@@ -1,4 +1,4 @@
-# For a tag such as v1.2.3: pushes the image to ghcr.io, and creates a GitHub release with the files of `npm run release`.
+# For a tag such as v1.2.3: runs the steps of `npm run release`, pushes the image to ghcr.io, and creates a GitHub release.
 name: Release
 
 on:
@@ -8,7 +8,32 @@ on:
 permissions: {}
 
 jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    permissions:
+      contents: read
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [core, long, peers, ui, net, replica, platforms, node-engine, nodes]
+    # The tests install packages of Debian 12, and create namespaces and mounts.
+    container:
+      image: node:20-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          # The tests of upgrades build earlier releases.
+          fetch-depth: 0
+      # The checkout belongs to another user than the container's root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: npm ci
+      - run: npm run test:release -- ${{ matrix.part }}
+
   build:
+    needs: test
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -28,7 +53,7 @@ jobs:
             exit 1
           fi
       - run: npm ci
-      - run: npm run release
+      - run: bash scripts/package.sh
       - uses: actions/upload-artifact@v4
         with:
           name: release

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# npm run release: writes the npm tarball, the Debian packages for amd64 and arm64, and their SHA256SUMS to release/.
+# The last step of `npm run release`: writes the npm tarball, the Debian packages for amd64 and arm64, and their SHA256SUMS to release/.
 # It publishes nothing. After a failure, release/ has no SHA256SUMS.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -1,0 +1,121 @@
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { describeLeftOut } from './support/left-out.ts'
+import { root, run, temporary } from './support/program.ts'
+import { suiteNames, suiteOf, tagSizes } from './support/suites.ts'
+
+// Each test must run before a release. The scripts run with a fake npm, which prints its calls and starts no test.
+
+const textOf = (path: string): string => readFileSync(join(root, path), 'utf8')
+const { scripts } = JSON.parse(textOf('package.json')) as { scripts: Record<string, string> }
+
+/** Runs the script `release` on a machine that can run all parts, unless `changes` replaces one of the fake programs. */
+async function release(changes: Record<string, string> = {}, command = scripts.release!) {
+  const cwd = temporary()
+  for (const name of ['bin', 'scripts']) mkdirSync(join(cwd, name))
+  cpSync(join(root, 'scripts/test-release.sh'), join(cwd, 'scripts/test-release.sh'))
+  const programs = {
+    'bin/npm': 'echo "call $TEST_SIZE $2 ${TEST_SUITE:-}$TEST_CASES"',
+    'bin/id': 'echo 0',
+    'bin/uname': 'echo x86_64',
+    'bin/findmnt': 'echo /sys/fs/cgroup',
+    'bin/git': 'echo false',
+    'bin/apt-get': '',
+    'scripts/install-peers.sh': '',
+    'scripts/can-net.sh': '',
+    'scripts/package.sh': 'echo packaged',
+    ...changes,
+  }
+  for (const [path, text] of Object.entries(programs))
+    writeFileSync(join(cwd, path), `#!/bin/sh\n${text}\n`, { mode: 0o755 })
+  const env = { PATH: `${join(cwd, 'bin')}:${process.env.PATH}`, TEST_SIZE: 'short', TEST_SUITE: 'ui', TEST_CASES: '1' }
+  const { code, out, err } = await run('sh', ['-c', command], { cwd, env })
+  const calls = [...out.matchAll(/^call (\S*) (\S+) (.*)$/gm)].map(([, size, script, suite]) => ({
+    size: size!,
+    script: script!,
+    suite: suite!,
+  }))
+  return { code, out, err, calls }
+}
+
+/** The suite that a script of package.json selects by a variable or by a folder. */
+function suiteOfScript(name: string): string | undefined {
+  const [, variable, folder] = /TEST_SUITE=(\w+)|vitest run .*(test\/\w+)/.exec(scripts[name]!) ?? []
+  return variable ?? (folder && suiteOf(folder))
+}
+
+test('a release runs each suite with each tag, and each script of tests, before it builds the packages', async () => {
+  const { code, out, calls } = await release()
+  expect([code, out.endsWith('packaged\n'), out.includes('SKIPPED')]).toEqual([0, true, false])
+  for (const [tag, sizes] of Object.entries(tagSizes)) {
+    const gated = calls.filter(({ size }) => sizes.includes(size)).map((one) => one.suite || suiteOfScript(one.script))
+    expect(gated.filter(Boolean).sort(), tag).toEqual(suiteNames.toSorted())
+  }
+  const called = new Set(['test:release', ...calls.map(({ script }) => script)])
+  const others = Object.keys(scripts).filter((name) => name.startsWith('test:') && !called.has(name))
+  for (const name of others) expect(suiteNames, name).toContain(suiteOfScript(name))
+})
+
+test('a failed part lets the others run, and prevents the packages', async () => {
+  const { code, out } = await release({ 'bin/npm': '[ "${TEST_SUITE:-}" != long ]' })
+  expect(code).toBe(1)
+  expect(out).toMatch(/^FAILED: long .*\npassed: peers$/m)
+  expect(out).not.toContain('packaged')
+})
+
+test.each([
+  [{ 'scripts/can-net.sh': 'echo no bridge; exit 1' }, [/^net, .*no bridge/]],
+  [{ 'bin/findmnt': 'exit 1' }, [/^platforms, .*cgroup v2/]],
+  [{ 'bin/git': 'echo true' }, [/^the upgrades .*git history/, /^platforms, .*git history/]],
+  [
+    { 'bin/id': 'echo 1000', 'scripts/install-peers.sh': '[ "$1" != replica ]' },
+    [/^replica, .*install-peers.sh replica/, /^platforms, .*root/],
+  ],
+])('the summary says what the machine cannot run: %j', async (changes, reasons) => {
+  const { code, out } = await release(changes)
+  expect(code).toBe(0)
+  const skipped = [...out.matchAll(/^SKIPPED: (.*)/gm)].map(([, text]) => text)
+  expect(skipped).toEqual(reasons.map((reason) => expect.stringMatching(reason) as string))
+})
+
+test('an unknown part is refused before any test runs', async () => {
+  const { code, err, calls } = await release({}, 'bash scripts/test-release.sh core nett')
+  expect([code, err, calls]).toEqual([2, expect.stringContaining('not "nett"'), []])
+})
+
+test('the workflow runs all parts before its other jobs', async () => {
+  interface Job {
+    needs?: string
+    strategy?: { matrix: { part: string[] } }
+    steps: { run?: string }[]
+  }
+  const { jobs } = parse(textOf('.github/workflows/release.yml')) as { jobs: Record<string, Job> }
+  const parts = [...(await release()).out.matchAll(/^passed: (.*)/gm)].map(([, part]) => part)
+  expect(jobs.test!.strategy!.matrix.part).toEqual(parts)
+  expect(jobs.test!.steps.at(-1)).toEqual({ run: 'npm run test:release -- ${{ matrix.part }}' })
+  expect(Object.keys(jobs).filter((name) => jobs[name]!.needs === undefined)).toEqual(['test'])
+})
+
+test('.ci/run runs each suite except platforms, with the slow tests', () => {
+  const text = textOf('.ci/run').replace(/^\s*(#|echo).*/gm, '')
+  expect(tagSizes.slow).toContain(/^export TEST_SIZE=(\w+)/m.exec(text)![1])
+  const gated = [...text.matchAll(/(?:TEST_SUITE=(\S+) .*)?step .*npm (?:run )?(test\S*)/g)].flatMap(
+    ([, listed, script]) => listed?.split(',') ?? suiteOfScript(script!) ?? 'core',
+  )
+  expect(gated.sort()).toEqual(suiteNames.filter((name) => name !== 'platforms').sort())
+})
+
+test('npm test counts what it leaves out, and names the commands', () => {
+  const otherSuites = ['test/ui/a.test.ts', 'test/faults/b.test.ts', 'test/peers/c.long.test.ts']
+  const leftOut = { skippedTags: ['slow', 'full'], slowFiles: ['test/d.test.ts'], otherSuites }
+  const text = describeLeftOut(leftOut, [['slow'], ['slow'], ['slow', 'full'], []])
+  expect(text.replace(/ +/g, ' ').split('\n').slice(1, -2)).toEqual([
+    ' 1 slow files TEST_SIZE=medium npm test',
+    ' 2 tests with the tag slow, in the files that ran TEST_SIZE=medium npm test',
+    ' 1 tests with the tag full, in the files that ran npm run test:release -- core',
+    ' 2 files of the suite peers npm run test:release -- peers',
+    ' 1 files of the suite ui npm run test:release -- ui',
+  ])
+})
