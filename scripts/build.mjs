@@ -30,7 +30,8 @@ function build() {
   rmSync(stamp, { force: true })
   for (const folder of ['command', 'types']) rmSync(join('dist', folder), { recursive: true, force: true })
   try {
-    execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json'], { stdio: 'inherit' })
+    // `npm run ok` checks the types.
+    execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--noCheck'], { stdio: 'inherit' })
     // Its stdout lists all files.
     execFileSync(process.execPath, [rolldown, '-c', 'scripts/command.config.mjs'], {
       stdio: ['ignore', 'ignore', 'inherit'],

@@ -148,6 +148,8 @@ export class InProcessClient {
   /** Returns and removes the packets that the client has received. */
   takePackets(): Packet[] {
     const packets: Packet[] = []
+    // Tests poll this method, and a parser takes long to create.
+    if (this.#bytes.length === 0) return packets
     const parser = mqttPacket.parser({ protocolVersion: this.#version })
     parser.on('packet', (packet: Packet) => packets.push(packet))
     for (const bytes of this.#bytes.splice(0)) parser.parse(Buffer.from(bytes))

@@ -1,5 +1,6 @@
 import { spawnSync } from 'node:child_process'
-import { symlinkSync } from 'node:fs'
+import { randomUUID } from 'node:crypto'
+import { cpSync, existsSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
 import { root, run, temporary } from './program.ts'
@@ -12,8 +13,25 @@ export function hasRelease(release: string): boolean {
   return spawnSync('git', ['cat-file', '-e', `${release}^{commit}`], { cwd: root }).status === 0
 }
 
-/** Compiles the release from the history of the repository. @returns its `main.js` */
+/** Compiles the release from the history of the repository, once for all tests. @returns its `main.js` */
 export async function buildRelease(release: string): Promise<string> {
+  const kept = join(root, 'node_modules/.cache/releases', release)
+  if (!existsSync(kept)) {
+    const [folder, partial] = [await compile(release), `${kept}-${randomUUID()}`]
+    for (const name of ['dist', 'package.json']) cpSync(join(folder, name), join(partial, name), { recursive: true })
+    try {
+      renameSync(partial, kept)
+    } catch (fault) {
+      rmSync(partial, { recursive: true })
+      // Another process may have built the same release.
+      if (!existsSync(kept)) throw fault
+    }
+  }
+  return join(kept, 'dist/main.js')
+}
+
+/** @returns a temporary folder with the release and its `dist` */
+async function compile(release: string): Promise<string> {
   const folder = temporary()
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
   const archive = join(folder, 'release.tar')
@@ -24,5 +42,5 @@ export async function buildRelease(release: string): Promise<string> {
     [process.execPath, compiler, '-p', join(folder, 'tsconfig.build.json'), '--noCheck', '--declaration', 'false'],
   ])
     expect(await run(command!, args)).toMatchObject({ code: 0 })
-  return join(folder, 'dist/main.js')
+  return folder
 }

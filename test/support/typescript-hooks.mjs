@@ -44,3 +44,13 @@ function writeAtomically(path, text) {
   writeFileSync(partial, text)
   renameSync(partial, path)
 }
+
+/**
+ * The tests have thousands of relative imports. For each, Node would ask the file system for the real path and look for a
+ * package.json, which only tells the format.
+ */
+export function resolve(specifier, context, next) {
+  if (!/^\.\.?\/.*\.tsx?$/.test(specifier) || !/^file:.*\.tsx?(\?|$)/.test(context.parentURL ?? ''))
+    return next(specifier, context)
+  return { url: new URL(specifier, context.parentURL).href, format: 'module', shortCircuit: true }
+}
