@@ -49,10 +49,11 @@ describe('abuse 20: QoS 2 state', () => {
   for (const qos of [1, 2] as const)
     test(
       `never reuses the packet id of an unacknowledged message, and respects the limits, QoS ${qos}`,
-      { tags: ['full'] },
+      { tags: ['slow'] },
       () => {
         const server = new InProcessBroker()
-        const to = server.client('to').subscribe('a', qos)
+        // Without a receive maximum, the window would start small.
+        const to = server.client('to', { properties: { receiveMaximum: 10_000 } }).subscribe('a', qos)
         const from = server.client('from')
         const sent: number[] = []
         to.discardPackets()

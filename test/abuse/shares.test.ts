@@ -203,7 +203,7 @@ const rows: Record<string, Row> = {
       if (count === 0) user.node.subscribe(user.connect('silent', { ...persistent, acks: false }), user.name, 1)
       return user.publish(user.name, kilobyte)
     },
-    isFull: ({ parts }) => parts.sessions.queueQuotas.size.used > 100_000,
+    isFull: ({ parts }) => parts.ledger.lost['queue-full'] > 0,
     works: queuesWork,
   },
   'dead letters': deadLetterRow({}, 100),
@@ -296,7 +296,7 @@ describe.each([
 ])('%s: one takes all it can, and the other notices nothing', (_, first, second) => {
   const cases = Object.entries(rows).filter(([, row]) => !(row.noTenants && first.includes('@')))
   for (const restarts of [false, true])
-    test.each(cases)(`%s${restarts ? ', with a restart' : ''}`, { tags: ['full'] }, (_name, row) => {
+    test.each(cases)(`%s${restarts ? ', with a restart' : ''}`, { tags: ['slow'] }, (_name, row) => {
       const keeps = { segmentBytes: mebibyte, reserveBytes: mebibyte }
       const node = new DestinationCluster('a', { logIns: true, limits: row.limits, keeps })
       const [ann, bob] = [new User(node, first), new User(node, second)]
@@ -369,7 +369,7 @@ test('queues, streams and groups that clients have created end when nobody reads
   expect(ann.parts.ledger.lost.expired).toBe(1)
 })
 
-test('each of very many queues gets its turn in the ticks', { tags: ['full'] }, () => {
+test('each of very many queues gets its turn in the ticks', { tags: ['slow'] }, () => {
   const server = new InProcessBroker({
     limits: { clientQueues: 2500, subscriptionsPerSession: 2500, unusedSeconds: 1 },
   })
