@@ -2,21 +2,22 @@ import { expect, test } from 'vitest'
 import { receiver } from './support/http-outputs.ts'
 import { OperatorGuide } from './support/operator-guide.ts'
 
-test.each([
-  'docs/guides/publish-subscribe.md',
-  'docs/guides/delayed-messages.md',
-  'docs/guides/queues.md',
-  'docs/guides/streams.md',
-  'docs/guides/partitions.md',
-  'docs/guides/transactions.md',
-  'docs/guides/bridges.md',
-  'docs/guides/dashboard.md',
-  'docs/guides/device-import.md',
-  'docs/guides/bans.md',
-  'docs/guides/tenants.md',
-])('%s works as printed', (page) =>
-  new OperatorGuide().follow(page, (text) => text.replaceAll('PASSWORD', "'a password'")),
-)
+for (const [page, tags] of [
+  ['docs/guides/publish-subscribe.md', []],
+  ['docs/guides/delayed-messages.md', ['full']],
+  ['docs/guides/queues.md', []],
+  ['docs/guides/streams.md', ['full']],
+  ['docs/guides/partitions.md', ['full']],
+  ['docs/guides/transactions.md', ['full']],
+  ['docs/guides/bridges.md', ['full']],
+  ['docs/guides/dashboard.md', ['full']],
+  ['docs/guides/device-import.md', ['full']],
+  ['docs/guides/bans.md', []],
+  ['docs/guides/tenants.md', []],
+] as const)
+  test(`${page} works as printed`, { tags: [...tags] }, () =>
+    new OperatorGuide().follow(page, (text) => text.replaceAll('PASSWORD', "'a password'")),
+  )
 
 // test/process/install.long.test.ts installs the package.
 test('the quick start works after the installation', () =>

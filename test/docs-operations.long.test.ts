@@ -3,17 +3,18 @@ import { OperatorGuide } from './support/operator-guide.ts'
 
 const slow = { timeout: 180_000 }
 
-test.each([
-  'docs/guides/log-in.md',
-  'docs/guides/permissions.md',
-  'docs/guides/tls.md',
-  'docs/guides/sessions.md',
-  'docs/guides/backup.md',
-  'docs/guides/monitoring.md',
-  'docs/guides/troubleshooting.md',
-])('%s works as printed', slow, (page) => new OperatorGuide().follow(page))
+for (const [page, tags] of [
+  ['docs/guides/log-in.md', []],
+  ['docs/guides/permissions.md', []],
+  ['docs/guides/tls.md', []],
+  ['docs/guides/sessions.md', ['full']],
+  ['docs/guides/backup.md', []],
+  ['docs/guides/monitoring.md', ['full']],
+  ['docs/guides/troubleshooting.md', ['full']],
+] as const)
+  test(`${page} works as printed`, { ...slow, tags: [...tags] }, () => new OperatorGuide().follow(page))
 
-test('the cluster guide works as printed, with the other machine on loopback', slow, () =>
+test('the cluster guide works as printed, with the other machine on loopback', { ...slow, tags: ['full'] }, () =>
   new OperatorGuide().follow('docs/guides/cluster.md', (text) =>
     text
       .replace(/^godwit cluster token .*/m, 'TOKEN=$($&)')

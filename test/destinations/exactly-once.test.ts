@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
 import { numbers } from './kit.ts'
+import { bySize } from '../support/size.ts'
 
 const options = {
   limits: { deduplicationSeconds: 3600 },
@@ -41,7 +42,7 @@ function expectEachOnce(cluster: DestinationCluster, texts: readonly string[]): 
 }
 
 /** The milliseconds after a publish at which a node crashes. */
-const moments = numbers(0, 20)
+const moments = numbers(0, 20).filter((_, at) => at % bySize(2, 1) === 0)
 
 describe.each(['kill', 'power'] as const)('a message enters a queue and a stream once (%s)', (how) => {
   test.each(Object.keys(publishers))('when their node crashes, with %s', (kind) => {

@@ -170,7 +170,7 @@ function forget({ path, inode, from, to }: Cached): void {
 }
 
 /** Only one in this many calls of a kind fails. */
-const stride = bySize(29, 1)
+const stride = bySize(59, 1)
 /** The first call that fails, if the broker must make that many. */
 const firstCall = bySize(3, 1)
 

@@ -10,7 +10,7 @@ import { caseCount } from '../support/size.ts'
 
 // Another program repeatedly fills the disk, completely or below the reserve.
 
-const cycles = caseCount(4, 10)
+const cycles = caseCount(3, 10)
 const mebibyte = 2 ** 20
 const config = `
 logLevel: error

@@ -198,8 +198,11 @@ const mutants: readonly (readonly [what: string, kind: RegExp, inject: () => () 
   ],
 ]
 
+/** These need the longest campaigns. */
+const rare = /length of a field|TypeError|packet limit|subscription is sometimes not stored/
+
 for (const [what, kind, inject, on] of mutants)
-  test(`detects: ${what}`, async () => {
+  test(`detects: ${what}`, { tags: rare.test(what) ? ['full'] : [], timeout: 600_000 }, async () => {
     const undo = inject()
     try {
       const kinds = brokerSetups.filter(({ name }) => on === undefined || name === on)
@@ -212,4 +215,4 @@ for (const [what, kind, inject, on] of mutants)
     } finally {
       undo()
     }
-  }, 600_000)
+  })

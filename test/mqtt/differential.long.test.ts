@@ -124,7 +124,7 @@ describe('chunks', () => {
   test('large vectors give the same result when split near their ends', () => {
     for (const vector of largeVectors()) {
       const { length } = vector.bytes
-      const edges = [...Array(bySize(6, 12)).keys()]
+      const edges = [...Array(bySize(3, 12)).keys()]
       everyCut(vector, [...edges, length >> 1, ...edges.map((edge) => length - 1 - edge)])
     }
   })

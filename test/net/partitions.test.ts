@@ -140,8 +140,10 @@ describe('delivers every acknowledged message, and keeps one session per client'
       }),
     )
   else
-    for (const fault of faults)
-      test(fault.name, { timeout: 600_000 }, () => FaultInjector.on((injector) => injector.pass(fault)))
+    for (const [at, fault] of faults.entries())
+      test(fault.name, { tags: at % 3 === 0 ? [] : ['full'], timeout: 600_000 }, () =>
+        FaultInjector.on((injector) => injector.pass(fault)),
+      )
 
   test('over a slow link', { timeout: 600_000 }, () =>
     FaultInjector.on(async ({ network, load }) => {

@@ -4,6 +4,7 @@ import type { SendResult } from '../../src/outputs/sink.ts'
 import { searchSeeds } from '../support/search.ts'
 import { type Content, World } from './reader-kit.ts'
 import { noOrigin } from '../../src/message/origin.ts'
+import { bySize } from '../support/size.ts'
 
 const many = (count: number, content: Content = 'good'): Content[] => Array.from({ length: count }, () => content)
 const sorted = (numbers: Iterable<number>): number[] => [...numbers].sort((a, b) => a - b)
@@ -106,7 +107,7 @@ describe.each(['webhook', 'batches', 'database'] as const)('%s', (kind) => {
   })
 
   test('an outage may end after any request, also for one request only', slow, () => {
-    for (let length = 1; length < 30; length++)
+    for (let length = 1; length < 30; length += bySize(3, 1))
       for (const againMs of [0, 180_000]) {
         const world = worldOf(kind)
         const { requests } = world.sink
@@ -209,7 +210,7 @@ test.each(['chance', 'outages'])(
   'with slow answers and many topics, failures by %s make no dead letter',
   slow,
   (cause) => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= 20; seed += bySize(6, 1)) {
       const world = worldOf('webhook', seed)
       const { clock, random } = world
       world.later = (then) => void clock.after(seed * 30, then)

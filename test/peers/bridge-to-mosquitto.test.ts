@@ -133,7 +133,7 @@ test.each(bySize(['5'], ['5', '3.1.1']))(
     await subscribe()
     await outputRounds({
       config: `bridges: { cloud: { url: '${proxy.url}', protocol: '${protocol}', out: 'rounds/#' } }`,
-      rounds: caseCount(4, 100),
+      rounds: caseCount(2, 100),
       seed: givenSeed ?? 1,
       isExactlyOnce: false,
       destination: {

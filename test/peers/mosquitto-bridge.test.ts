@@ -76,7 +76,7 @@ const state = '$SYS/broker/connection/edge/state'
 const numbered = (name: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${name} ${at}`)
 
 for (const version of ['mqttv31', 'mqttv311', 'mqttv50'])
-  describe(version, () => {
+  describe(version, { tags: version === 'mqttv31' ? ['full'] : [] }, () => {
     beforeEach(() => configure(`bridge_protocol_version ${version}`))
 
     test('forwards messages of each QoS once in both directions', async () => {

@@ -18,7 +18,7 @@ for (const [at, version] of ['3.1', '3.1.1', '5'].entries())
     ['websockets', 'ws'],
     ['websockets', 'wss'],
   ] as const))
-    test(`paho ${version} over ${scheme}`, async () => {
+    test(`paho ${version} over ${scheme}`, { tags: transport === 'tcp' ? ['full'] : [] }, async () => {
       const folder = temporary()
       const { cert } = await certificateFiles(folder)
       const file = join(folder, 'godwit.yaml')

@@ -9,12 +9,12 @@ import { main, temporary } from '../support/program.ts'
 
 const plan = { cycles: 4, seconds: 0.5, rate: 2000, patienceSeconds: 10, seed: 1 }
 
-test('finds no lost message after kill -9', async () => {
+test('finds no lost message after kill -9', { tags: ['full'], timeout: 600_000 }, async () => {
   const outcome = await prove({ ...plan, broker: [process.execPath, main], data: join(temporary(), 'data') }, () => {})
   expect(outcome.findings.slice(0, 20)).toEqual([])
   expect(outcome.kills).toBe(plan.cycles + 1)
   expect(Math.min(...Object.values(outcome.acknowledged), ...Object.values(outcome.delivered))).toBeGreaterThan(0)
-}, 600_000)
+})
 
 test('reports lost data for a broker that deletes its data at each start', { tags: ['full'] }, async () => {
   const folder = temporary()

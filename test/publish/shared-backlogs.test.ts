@@ -7,6 +7,7 @@ import { channelKey } from '../../src/cluster/gossip/keys.ts'
 import type { Rights } from '../../src/sessions/rights.ts'
 import type { SessionOptions, TestClient } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
+import { bySize } from '../support/size.ts'
 
 const group = '$share/g/t/+'
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -204,7 +205,7 @@ describe.each([
     },
   )
 
-  test.each([1, 2, 3, 4, 5, 6])(
+  test.each(bySize([1, 2], [1, 2, 3, 4, 5, 6]))(
     'a crash during a move neither loses nor doubles a message with QoS 2: seed %i',
     (seed) => {
       const { cluster, broker, old, live, publish, audit } = setUp(node, {}, seed)

@@ -7,7 +7,7 @@ import { searchSeeds } from '../support/search.ts'
 const tiny = { segmentBytes: 8192, checkpointBytes: 4096, cacheBytes: 16_384, collectBytesPerSecond: 1e6 }
 
 describe('random changes with crashes', () => {
-  searchSeeds('durable changes are there, and nothing else', [12, 150], (seed) => {
+  searchSeeds('durable changes are there, and nothing else', [6, 150], (seed) => {
     const simulation = new StoreSimulation(seed, {
       ...tiny,
       segmentBytes: 2048 << (seed % 3),

@@ -140,8 +140,8 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
 describe('a conversion from format 4 is interrupted', { timeout: 1_800_000 }, () => {
   const golden = join(here, 'state-4')
   const layouts = [
-    { when: 'each record is a write of its own', segmentBytes: 1, checkpointBytes: 1e9, step: bySize(5, 1) },
-    { when: 'checkpoints run', segmentBytes: 4096, checkpointBytes: 1, step: bySize(29, 1) },
+    { when: 'each record is a write of its own', segmentBytes: 1, checkpointBytes: 1e9, step: bySize(13, 1) },
+    { when: 'checkpoints run', segmentBytes: 4096, checkpointBytes: 1, step: bySize(59, 1) },
   ]
 
   /** Crashes all machines during each `step`th write, of which a random part reaches the disk. */
@@ -173,7 +173,7 @@ describe('a conversion from format 4 is interrupted', { timeout: 1_800_000 }, ()
   )
 
   test.each(['kill', 'crash'] as const)('in the persistence for Aedes: %s', async (how) => {
-    for (let steps = 0; steps < 25; steps++) {
+    for (let steps = 0; steps < 25; steps += bySize(3, 1)) {
       const simulation = await aedesOf(golden)
       await simulation.goOn(steps)
       await simulation.crash(how)

@@ -85,46 +85,50 @@ test('a table follows two updates of the firmware, and a dead letter is replayed
   await shows(page.locator('dialog'), 'This inserts up to 4 rows again')
 })
 
-test('the form takes types and previews from the waiting messages and the dead letters of its output', async () => {
-  const { query, folder, data, sensor } = await startPlant()
-  const run = async (...words: string[]) =>
-    expect(await godwit([...words, '--data', data]).ended()).toMatchObject({ code: 0 })
-  const file = join(folder, 'air.json')
-  const columns = { time: 'time', temp: 'payload.temp', open: 'payload.open.orValue(null)' }
-  writeFileSync(file, JSON.stringify({ connector: 'plant', filter: 'room/+', columns }))
-  await run('outputs', 'add', 'air', file)
-  // The explorer has not recorded it, and it is not retained.
-  await sensor.publishAsync('room/1', '{"temp":20.5,"rssi":-70}', { qos: 1 })
-  const ui = await Dashboard.open(data)
-  const { main } = ui
+test(
+  'the form takes types and previews from the waiting messages and the dead letters of its output',
+  { tags: ['full'] },
+  async () => {
+    const { query, folder, data, sensor } = await startPlant()
+    const run = async (...words: string[]) =>
+      expect(await godwit([...words, '--data', data]).ended()).toMatchObject({ code: 0 })
+    const file = join(folder, 'air.json')
+    const columns = { time: 'time', temp: 'payload.temp', open: 'payload.open.orValue(null)' }
+    writeFileSync(file, JSON.stringify({ connector: 'plant', filter: 'room/+', columns }))
+    await run('outputs', 'add', 'air', file)
+    // The explorer has not recorded it, and it is not retained.
+    await sensor.publishAsync('room/1', '{"temp":20.5,"rssi":-70}', { qos: 1 })
+    const ui = await Dashboard.open(data)
+    const { main } = ui
 
-  await ui.follow('Outputs', 'air')
-  await press(main, 'Change')
-  await shows(ui.card('Preview'), '20.5')
-  await press(ui.card('Columns'), 'Add column')
-  await main.getByLabel('Name of column 4').fill('rssi')
-  await main.getByLabel('Expression of column 4').fill('payload.rssi')
-  await shows(ui.card('Save'), /"rssi" numeric.*No message shows the type of open/)
-  await main.getByLabel('Type of column 3').selectOption('boolean')
-  await shows(ui.card('Save'), '"open" boolean')
-  await press(main, 'Create table and save')
-  await shows(ui.card('Latest rows'), '20.5')
-  const types = await query(
-    "select data_type from information_schema.columns where table_name = 'air' order by ordinal_position",
-  )
-  expect(types.flatMap(Object.values)).toEqual([
-    'timestamp with time zone',
-    'double precision',
-    'boolean',
-    'numeric',
-    'jsonb',
-  ])
+    await ui.follow('Outputs', 'air')
+    await press(main, 'Change')
+    await shows(ui.card('Preview'), '20.5')
+    await press(ui.card('Columns'), 'Add column')
+    await main.getByLabel('Name of column 4').fill('rssi')
+    await main.getByLabel('Expression of column 4').fill('payload.rssi')
+    await shows(ui.card('Save'), /"rssi" numeric.*No message shows the type of open/)
+    await main.getByLabel('Type of column 3').selectOption('boolean')
+    await shows(ui.card('Save'), '"open" boolean')
+    await press(main, 'Create table and save')
+    await shows(ui.card('Latest rows'), '20.5')
+    const types = await query(
+      "select data_type from information_schema.columns where table_name = 'air' order by ordinal_position",
+    )
+    expect(types.flatMap(Object.values)).toEqual([
+      'timestamp with time zone',
+      'double precision',
+      'boolean',
+      'numeric',
+      'jsonb',
+    ])
 
-  // The dead letter is older than all messages that the form gets from the buffer.
-  await sensor.publishAsync('room/2', '{"temp":{"celsius":77.25}}', { qos: 1 })
-  for (let count = 0; count < maxSamples; count++) await sensor.publishAsync('room/1', '{"temp":21.5}', { qos: 1 })
-  await shows(ui.card('Summary'), 'Dead letters 1 letter')
-  await press(main, 'Change')
-  await main.getByLabel('Expression of column 2').fill('payload.?temp.?celsius.orValue(payload.temp)')
-  await shows(ui.card('Preview'), /20 rows from 20 recent messages of 2 topics.* 77.25 .* 21.5/)
-})
+    // The dead letter is older than all messages that the form gets from the buffer.
+    await sensor.publishAsync('room/2', '{"temp":{"celsius":77.25}}', { qos: 1 })
+    for (let count = 0; count < maxSamples; count++) await sensor.publishAsync('room/1', '{"temp":21.5}', { qos: 1 })
+    await shows(ui.card('Summary'), 'Dead letters 1 letter')
+    await press(main, 'Change')
+    await main.getByLabel('Expression of column 2').fill('payload.?temp.?celsius.orValue(payload.temp)')
+    await shows(ui.card('Preview'), /20 rows from 20 recent messages of 2 topics.* 77.25 .* 21.5/)
+  },
+)

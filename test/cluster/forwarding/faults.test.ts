@@ -119,4 +119,4 @@ function runFaults(seed: number, print?: (line: string) => void): void {
   cluster.audit()
 }
 
-searchSeeds('forwarding loses and repeats nothing', [8, 40], runFaults, 1)
+searchSeeds('forwarding loses and repeats nothing', [4, 40], runFaults, 1)

@@ -5,7 +5,7 @@ import { Mesh } from './mesh.ts'
 import { type Outcome, runModel } from './model.ts'
 import { searchSeeds } from '../../support/search.ts'
 
-searchSeeds('each replica is a state that its owner had, and the last one in the end', [300, 1000], (seed) =>
+searchSeeds('each replica is a state that its owner had, and the last one in the end', [60, 1000], (seed) =>
   runModel(seed),
 )
 

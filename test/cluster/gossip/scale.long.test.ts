@@ -88,11 +88,7 @@ function heal(count: number): number {
   return tookMs
 }
 
-for (const [count, mostMs] of [
-  [10, 2000],
-  [100, 10_000],
-  [bySize(200, 1000), 10_000],
-] as const)
+for (const [count, mostMs] of [[10, 2000], [100, 10_000], ...bySize<[number, number][]>([], [[1000, 10_000]])] as const)
   test(`${count} nodes have equal tables after a partition: within ${mostMs / 1000} s`, { timeout: 600_000 }, () => {
     expect(heal(count)).toBeLessThan(mostMs)
   })

@@ -53,7 +53,7 @@ test(`${many} nodes join, and detect a killed node and a silent one`, { timeout:
   expect(simulation.until(() => simulation.agree(killed, ['alive'], others), 5000)).toBeLessThan(1000)
 })
 
-test('100 nodes see each other five seconds after a partition of half a minute', () => {
+test('100 nodes see each other five seconds after a partition of half a minute', { tags: ['full'] }, () => {
   const simulation = new MembershipSimulation(2).start(100)
   simulation.partition(simulation.nodes.slice(0, 50), simulation.nodes.slice(50))
   simulation.run(30_000)

@@ -6,7 +6,7 @@ import { RetainedStore } from '../../../src/retain/retained.ts'
 import { patch } from '../../sim/patch.ts'
 import { RetainedCluster } from './retained-cluster.ts'
 import { searchSeeds } from '../../support/search.ts'
-import { caseCount } from '../../support/size.ts'
+import { bySize, caseCount } from '../../support/size.ts'
 
 const topicCount = 12
 const tombstoneSeconds = 60
@@ -79,12 +79,12 @@ function startOne(cluster: RetainedCluster): void {
 }
 
 describe('after any faults, all nodes retain the latest message', () => {
-  searchSeeds('random faults', [12, 60], (seed) => expect(live(seed)).toEqual([]))
+  searchSeeds('random faults', [5, 60], (seed) => expect(live(seed)).toEqual([]))
 })
 
 test('a node with a slow clock replaces an expired message at any time after its restart', () => {
   for (let seed = 0; seed < caseCount(1, 4); seed++)
-    for (let afterMs = 2000; afterMs < 80_000; afterMs += afterMs < 15_000 ? 500 : 5000) {
+    for (let afterMs = 2000; afterMs < 80_000; afterMs += (afterMs < 15_000 ? 500 : 5000) * bySize(3, 1)) {
       const cluster = new RetainedCluster(seed, { nodes: 3, tombstoneSeconds })
       const [fast, slow] = cluster.replicas
       slow!.skewMs = -50_000

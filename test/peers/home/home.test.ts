@@ -3,7 +3,6 @@ import { expect, test } from 'vitest'
 import { type Broker, startMosquitto, startOneNode, startThreeNodes } from './brokers.ts'
 import { Home } from './home.ts'
 import { differences, type States } from './states.ts'
-import { bySize } from '../../support/size.ts'
 
 // A large home with the habits of Home Assistant, Zigbee2MQTT, Tasmota, ESPHome and Frigate, on brokers at their defaults.
 
@@ -30,9 +29,9 @@ const setups = [
   { name: 'three nodes that restart in turn', start: startThreeNodes, restarts: 3 },
 ]
 
-test.for(setups.slice(0, bySize(1, 2)))(
+test.for(setups)(
   'a home ends with the same states as with Mosquitto, on $name',
-  { timeout: 600_000 },
+  { tags: ['full'], timeout: 600_000 },
   async ({ start, restarts }) => {
     const reference = await runHome(await startMosquitto(), restarts)
     // Discovery messages, the topics that they name, and the camera's topics.

@@ -7,7 +7,7 @@ import { runSeed } from './seeds.ts'
 /** A seed must give the same traffic in each run. The shorter searches repeat only some seeds. */
 const repeatsEvery = bySize(7, 1)
 
-searchSeeds('a cluster loses no acknowledged message', [6, 2000], (seed, print) => {
+searchSeeds('a cluster loses no acknowledged message', [4, 2000], (seed, print) => {
   const hash = runSeed(seed, print)
   if (seed % repeatsEvery === 0) expect(runSeed(seed), 'the traffic of a second run').toBe(hash)
 })

@@ -79,7 +79,7 @@ function retainedMessage(bytes = 1) {
 }
 
 describe('tables', () => {
-  searchSeeds('after a crash, they contain whole steps, and all durable ones', [20, 200], (seed) => {
+  searchSeeds('after a crash, they contain whole steps, and all durable ones', [8, 200], (seed) => {
     const node = new TableStore(seed)
     const { random } = node
     const change = () => {

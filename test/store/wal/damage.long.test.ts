@@ -52,7 +52,7 @@ function checkRecords({ replayed, damage, log }: TestLog, records: readonly Test
   if (shown.size > 0) throw new Error(`${context}: shows what was never recorded`)
 }
 
-const whole = written(1, bySize(12_000, 24_000))
+const whole = written(1, bySize(6000, 24_000))
 const [[own, bytes]] = [...whole.files] as [[string, Buffer]]
 /** The first frame of the log. Position `at` in the first file is LSN `at`. */
 const begin = segmentHead

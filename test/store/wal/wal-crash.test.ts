@@ -9,7 +9,7 @@ import { searchSeeds } from '../../support/search.ts'
 // written records must survive a kill, no unknown record may appear, and a gap between two records must be reported.
 
 describe('a commit log after crashes', () => {
-  searchSeeds('has all durable records', [200, 800], (seed) => new CrashSimulation(seed).live())
+  searchSeeds('has all durable records', [80, 800], (seed) => new CrashSimulation(seed).live())
 })
 
 class CrashSimulation {
