@@ -73,7 +73,7 @@ describe('abuse 15: an empty or invalid access configuration grants nothing', ()
 
   test(
     'when a reload finds an invalid or missing file, the previous permissions remain in use',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     async () => {
       const files = new AuthFiles()
       files.write('acl', 'topic read open\n')

@@ -10,9 +10,12 @@ import { InProcessBroker } from '../support/in-process-broker.ts'
 import { SeededRandom } from '../support/random.ts'
 import { RawClient } from '../support/raw.ts'
 import { connectNormalClients, Peer } from './kit.ts'
+import { bySize } from '../support/size.ts'
 
 setFlagsFromString('--expose_gc')
 const collect = runInNewContext('gc') as () => void
+
+const clients = bySize(1000, 10_000)
 
 describe('abuse 21: concurrent takeovers', () => {
   // CONNECTs are accepted in their order, or later in any order.
@@ -21,8 +24,8 @@ describe('abuse 21: concurrent takeovers', () => {
     ['let in by a hook that answers in any order', true],
   ] as const)
     test(
-      `10,000 clients with one client id subscribe, publish and disconnect, ${name}: one owner, no leak`,
-      { tags: ['full'] },
+      `${clients} clients with one client id subscribe, publish and disconnect, ${name}: one owner, no leak`,
+      { tags: ['slow'] },
       async () => {
         const random = new SeededRandom(21)
         const unanswered: (() => void)[] = []
@@ -36,7 +39,7 @@ describe('abuse 21: concurrent takeovers', () => {
         const peers: Peer[] = []
         let connection = core.accept(new Peer())
         connection.closed()
-        for (let count = 0; count < 10_000; count++) {
+        for (let count = 0; count < clients; count++) {
           const peer = new Peer()
           peers.push(peer)
           const before = connection

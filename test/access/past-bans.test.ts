@@ -4,7 +4,7 @@ import { banKey } from '../../src/access/bans/bans.ts'
 import { adminMethods } from '../../src/admin/methods.ts'
 import { startBroker } from '../support/broker.ts'
 
-test('the newest 100,000 targets are kept', { tags: ['full'] }, async () => {
+test('the newest 100,000 targets are kept', { tags: ['slow'] }, async () => {
   const { bans, parts } = (await startBroker()).node.broker
   for (let createdMs = 100_002; createdMs > 0; createdMs--)
     parts.pastBans.note({ client: `c${createdMs}`, reason: '', createdMs })

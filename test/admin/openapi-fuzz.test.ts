@@ -85,12 +85,12 @@ const existing: Readonly<Record<string, string>> = { client: 'sensor-1', from: '
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value))
 
 /** Requests for each operation and seed. */
-const rounds = 40
+const rounds = bySize(5, 40)
 
 describe('each operation of the OpenAPI document', () => {
   test.each(bySize([1], [1, 2]))(
     'answers random requests as the document says, and the broker keeps working (seed %i)',
-    { tags: ['full'], timeout: 120_000 },
+    { tags: ['slow'], timeout: 120_000 },
     async (seed) => {
       const data = temporaryFolder()
       const admin = { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined }

@@ -79,7 +79,7 @@ async function subscribeAndLeave(running: Running, clientId: string): Promise<vo
 }
 
 for (const how of ['SIGTERM', 'SIGKILL'] as const)
-  test(`acknowledged messages are stored when Aedes restarts after ${how}`, { tags: ['full'] }, async () => {
+  test(`acknowledged messages are stored when Aedes restarts after ${how}`, { tags: ['slow'] }, async () => {
     const data = join(temporary(), 'data')
     let running = await start(data)
     await subscribeAndLeave(running, 'reader')

@@ -72,7 +72,7 @@ test.for<Remote>([
   { copies: 'merged', counts: [2] },
   { copies: 'old first', counts: [1, 0] },
   { copies: 'new first', counts: [1, 0] },
-])('equal messages arrive once each while a filter changes: %j', { tags: ['full'] }, async (options) => {
+])('equal messages arrive once each while a filter changes: %j', { tags: ['slow'] }, async (options) => {
   const { change, expectEachOnce } = await start(options)
   await change('i/+')
   await change('i/#')
@@ -152,7 +152,7 @@ test.for([
   ['merged', true],
 ] as const)(
   'equal messages arrive once each during the check of a retained one: %s, cut %s',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async ([copies, cuts]) => {
     const { remote, local, run, hasOnly, expectEachOnce } = await start({ copies, counts: [2] })
     const flags = { qos: 0, dup: false, retain: true } as const

@@ -78,7 +78,7 @@ describe.each(Object.entries(variants))('above the retained limit, with %s', (_,
     ['in', 'there', { out: [] }],
     ['both', 'here', {}],
     ['both', 'there', {}],
-  ] as const)('`%s` neither deletes nor repeats a message from %s', { tags: ['full'] }, (key, side, rules) => {
+  ] as const)('`%s` neither deletes nor repeats a message from %s', { tags: ['slow'] }, (key, side, rules) => {
     const pair = new SimulatedPair({ ...variant, ...both(2), ...rules }, 1, key === 'in' ? { filters: [] } : {})
     const fill = () => Object.assign(pair.world.machine('here').broker.parts.limits, { retainedMessages: 0 })
     fill()

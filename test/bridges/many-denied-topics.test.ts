@@ -3,7 +3,7 @@ import { test } from 'vitest'
 import { Reason } from '../../src/message/reason.ts'
 import { eventually, scriptedRemote, startSite } from './kit.ts'
 
-test('the timeout does not end a series of probes that get answers', { tags: ['full'] }, async () => {
+test('the timeout does not end a series of probes that get answers', { tags: ['slow'] }, async () => {
   const remote = await scriptedRemote()
   remote.answer = (payload) => (payload === 'denied' ? Reason.notAuthorized : 0)
   const local = await startSite({ url: remote.url, out: 'a/#', timeoutSeconds: 1 })

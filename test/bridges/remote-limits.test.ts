@@ -15,7 +15,7 @@ describe.each(Object.entries(variants))('`in` with %s', (_, variant) => {
 
   test.for([1, 7])(
     'a broker that drops all but %i retained messages at a time causes no deletion',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (limit) => {
       const pair = withRetained(20)
       const got = pair.watch('here')

@@ -198,7 +198,7 @@ test.for([false, true])('a broker without QoS 2 gets each message once; it has a
 
 test.for([0, 1] as const)(
   'while QoS %i fills the remote queue, a missing retained message stays',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (qos) => {
     const pair = new SimulatedPair({ ...both(), out: [] }, 1, { filters: [] })
     for (const topic of ['t/kept', 't/deleted', 't/seen']) pair.publish('there', topic, 'x')

@@ -196,7 +196,7 @@ test('each command that names a node or a configuration accepts -c', async () =>
   expect(lacking).toEqual(['context add'])
 })
 
-test('changes of users and rules take effect at once, and other edits do not', { tags: ['full'] }, async () => {
+test('changes of users and rules take effect at once, and other edits do not', { tags: ['slow'] }, async () => {
   await initialized()
   expect((await run('users add early')).err).toContain('not applied yet: no broker')
   const { pub } = await start()
@@ -223,7 +223,7 @@ test('changes of users and rules take effect at once, and other edits do not', {
   expect((await pub('early', 'door')).code).toBe(5)
 })
 
-test('a broker that uses other files is not changed', { tags: ['full'] }, async () => {
+test('a broker that uses other files is not changed', { tags: ['slow'] }, async () => {
   await initialized()
   const { broker } = await start()
   copyFileSync('godwit.yaml', 'copy.yaml')

@@ -26,7 +26,7 @@ beforeEach(() => {
 
 test.for(['', 'data: state\n'])(
   'no flag or variable but the data directory leaves out the file %j',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async (data) => {
     writeFileSync('godwit.yaml', data + rules)
     for (const { long, required } of configFlags(new Command()).options)

@@ -48,7 +48,7 @@ for (const version of versions)
       for (const qos of [1, 2] as const)
         test(
           `QoS ${qos}: no message is lost${qos === 2 ? ' or duplicated' : ''} when publisher and subscriber reconnect`,
-          { tags: ['full'] },
+          { tags: ['slow'] },
           async () => {
             const broker = await startBroker()
             const subscriber = await Client.join(broker, version, kept('subscriber'))

@@ -244,7 +244,7 @@ test.each([0, 1])('the drain of a node with a full disk and %d sessions fails', 
 
 test.each([100_000, 900_000, 5_000_000])(
   'deletions free a disk full of retained messages: checkpoints of %d',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (checkpointBytes) => {
     const keeps = { reserveBytes: 400_000, segmentBytes: 100_000, checkpointBytes, cacheBytes: 65_536 }
     const cluster = new TestCluster(['a', 'b'], { keeps })

@@ -15,7 +15,7 @@ test.each(['t/#', '$queue/#', '$queue/q'])('a message enters once with the filte
 
 test.each([0, 1] as const)(
   'a backlog is packed into segments, and drains in order with QoS %i',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (qos) => {
     const hand = DestinationBroker.queue()
     hand.fill(66_000)

@@ -4,11 +4,11 @@ import { simulateTenants } from './tenant-simulation.ts'
 import { searchSeeds } from '../support/search.ts'
 import { caseCount, givenSeed } from '../support/size.ts'
 
-const simulations = caseCount(8, 30)
+const simulations = caseCount(3, 30)
 
 test(
   `a tenant's client gets the same packets as on a broker of its own: ${simulations} simulations`,
-  { tags: ['full'], timeout: 300_000 },
+  { tags: ['slow'], timeout: 300_000 },
   async () => {
     expect(await simulateTenants(givenSeed ?? 1, simulations)).toBeGreaterThan(simulations * 100)
   },

@@ -34,7 +34,7 @@ function welcomed(socket: Socket): Promise<boolean> {
 describe('abuse 15: no free file descriptors', () => {
   test(
     'clients cannot use the last descriptors: the broker refuses further ones, logs this once, and accepts again later',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     async () => {
       const { program, configured, dial } = await start(256)
       const sockets: Socket[] = []
@@ -60,7 +60,7 @@ describe('abuse 15: no free file descriptors', () => {
 
   test(
     'when another part of the process uses the last one: refuses clients, keeps the configuration at a reload, and recovers',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     async () => {
       const { program, configured, dial } = await start(256)
       const here = dial()

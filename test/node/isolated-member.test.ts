@@ -31,7 +31,7 @@ async function pair() {
 
 test.each(['store', 'certificate'])(
   'a member without its cluster options keeps messages for the others: name in the %s',
-  { tags: ['full'], timeout: 60_000 },
+  { tags: ['slow'], timeout: 60_000 },
   async (source) => {
     const { a, b, joined, unjoined } = await pair()
     const rows = clusterTables(b.node.broker.parts.store).node

@@ -119,7 +119,7 @@ test('an offline session keeps the rules of its listener after restarts', async 
 
 test.for(['fsync', 'os'])(
   'an offline session keeps its rules on another node: %s',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async (level) => {
     const files = filesOf()
     await godwit(['cluster', 'init', join(files.folder, 'cluster')])
@@ -152,7 +152,7 @@ test('the will of a session whose listener is gone is not published', async () =
   await watcher.expectQuiet()
 })
 
-test('a delayed message is checked by the rules of the listener that has accepted it', { tags: ['full'] }, async () => {
+test('a delayed message is checked by the rules of the listener that has accepted it', { tags: ['slow'] }, async () => {
   const files = filesOf()
   files.write('acl', 'user ann\ntopic ann/#\ntopic $delayed/#\n')
   const { connect, reload } = await nodeOf(files, both)

@@ -91,7 +91,7 @@ describe.each(Object.keys(setUps))('%s, in a container of 128 MiB', (setUp) => {
 
   test.each(['tcp', 'ws'] as const)(
     'a device list of 6 MB is retained over %s',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     async (transport) => {
       const connect = await connectorOf(setUp)
       const client = await connect('gateway', {}, transport)

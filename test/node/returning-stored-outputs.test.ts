@@ -57,7 +57,7 @@ test.each([
   ['replaced', ['kept', 'after']],
 ])(
   'a node from a backup gets what waits for an output that was %s later',
-  { ...long, tags: ['full'] },
+  { ...long, tags: ['slow'] },
   async (change, expected) => {
     const { other, startHost, restore, bodies } = await twoNodes()
     const host = await startHost()
@@ -85,7 +85,7 @@ test.each([
   ['replaced', ['new']],
 ])(
   'an evicted node returns with the buffer of an output that was %s',
-  { ...long, tags: ['full'] },
+  { ...long, tags: ['slow'] },
   async (change, expected) => {
     const { other, startHost, bodies } = await twoNodes()
     const { directory } = other.node.broker.destinations

@@ -129,7 +129,7 @@ test('a preview decodes a payload by its format', async () => {
   expect(broken.messages).toMatchObject([{ result: 'dead-letter' }])
 })
 
-test('a loop of outputs ends, and their number is limited', { tags: ['full'] }, async () => {
+test('a loop of outputs ends, and their number is limited', { tags: ['slow'] }, async () => {
   const { stored, outputs, publish } = await outputNode({ durability: 'memory' })
   const create = (at: number) => stored.create(`o${at}`, { to: 'topic', filter: `t${at}`, topic: `'t${at ^ 1}'` })
   for (let at = 0; at < 64; at++) await create(at)
@@ -279,7 +279,7 @@ test('the commands and defs create, change and remove outputs', { tags: ['full']
 
 test(
   'in a cluster, one creation wins, misses no message, and needs all nodes',
-  { tags: ['full'], timeout: 120_000 },
+  { tags: ['slow'], timeout: 120_000 },
   async () => {
     const { url, connectors, bodies } = await webhook()
     const directory = join(temporaryFolder(), 'identity')

@@ -68,7 +68,7 @@ describe.each(['auto', 'node'])('engine %s', (engine) => {
     ['silent', undefined],
     ['refused', { clientId: 'x'.repeat(2000) }],
     ['stalled', scram],
-  ] as const)('at the limit of open files, %s sockets give way', { tags: ['full'] }, async ([kind, packet]) => {
+  ] as const)('at the limit of open files, %s sockets give way', { tags: ['slow'] }, async ([kind, packet]) => {
     const folder = temporary()
     const files = new AuthFiles()
     await files.users({ ann: { password: 'pw' }, eve: { scram: 'pw' } })

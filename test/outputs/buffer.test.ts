@@ -225,7 +225,7 @@ describe('the publisher of a message', () => {
     ['on another node, while the buffer is down', 'b', 'down'],
     ['after a move', 'b', 'move'],
     ['after the eviction of the node', 'b', 'evict'],
-  ])('is known %s', { tags: ['full'] }, (_, from, event) => {
+  ])('is known %s', { tags: ['slow'] }, (_, from, event) => {
     const { cluster, table, runners, pack, drain, configure, definition } = setUp('abc', { node: 'a' })
     for (const node of 'abc') configure(node, [{ ...definition, node: undefined }])
     pack('a')
@@ -289,7 +289,7 @@ describe('the publisher of a message', () => {
 })
 
 describe('in a cluster, an output', () => {
-  test('moves with a drain, and repeats nothing even if its destination stores no position', { tags: ['full'] }, () => {
+  test('moves with a drain, and repeats nothing even if its destination stores no position', { tags: ['slow'] }, () => {
     const { cluster, table, runners } = setUp('abc')
     table.storesPosition = false
     const [host] = runners() as [string]

@@ -49,7 +49,7 @@ test.for([
   { name: 'dead letters', filter: '$dlq/#', cause: junk, node: 'a', others: relay('in/#', 'payload.a', 'b') },
 ])(
   '$name use the share of the user that they are about',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async ({ filter, cause, node, others }) => {
     const { cluster, output } = await start(filter, others)
     for (let n = 0; n < 45; n++) cause(cluster, node, 'eve')

@@ -38,7 +38,7 @@ test.each([
   ['writes that would be stored', 120_000],
   ['large writes that would be stored', 120_000],
   ['large writes', 9000],
-])('if %s close the connection for %i ms, all records arrive in order', { tags: ['full'] }, async (outage, ms) => {
+])('if %s close the connection for %i ms, all records arrive in order', { tags: ['slow'] }, async (outage, ms) => {
   const { kafka, elapsedMs, run } = sending(large, 1, 1)
   kafka.judge = ({ length }, partition) => (elapsedMs() < ms && outages[outage]!(length, partition) ? 'close' : 0)
   expect(await run()).toEqual({ stored: [0, 1, 2], letters: [] })
@@ -56,7 +56,7 @@ test.each([
   [[large, large, 2 * large, 1_060_000, large], [3], [0, 1, 2, 4]],
 ])(
   'of the sizes %j, only those above the limit of a request become dead letters',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async (sizes, stored, letters) => {
     const { kafka, run } = sending(...sizes)
     kafka.maxRequestBytes = 1_080_000

@@ -400,7 +400,7 @@ describe('the position in a database', () => {
     ['ab', '1 dump 2 stream:s expire 2 restore wait', 'A 0 3-4'],
   ])(
     'lost messages that are no longer stored are counted once, on %s: %s',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (nodes, steps, result) => {
       const story = new Story(nodes)
       expect([story.tell(steps), story.stats.dropped]).toEqual([result, 2])

@@ -37,7 +37,7 @@ test.for([
   { retain: true, restarts: true },
   { retain: false, restarts: false },
   { retain: false, restarts: true },
-])('a replay to a topic leaves newer retained values: %j', { tags: ['full'] }, async ({ retain, restarts }) => {
+])('a replay to a topic leaves newer retained values: %j', { tags: ['slow'] }, async ({ retain, restarts }) => {
   let site = await start(copying({ payload: 'payload.absent' }))
   site.publish({ 'a/changed': 'old', 'a/deleted': 'old', 'a/twice': 'first' }, retain)
   site.publish({ 'a/twice': 'second' }, retain)

@@ -150,7 +150,7 @@ test.for([
   ['buffer', 'before'],
 ] as const)(
   'a pause outlasts the eviction of the source or partition %s, and ends with a resume %s its return',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async ([partition, when]) => {
     const source = partition === 'buffer' ? { filter: 'in/#' } : { stream: 's' }
     const hasPartitions = typeof partition === 'number'

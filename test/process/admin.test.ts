@@ -54,7 +54,7 @@ describe('admin listener of godwit start', () => {
     )
   })
 
-  test('exits with 3 when other users can read the token file', { tags: ['full'] }, async () => {
+  test('exits with 3 when other users can read the token file', { tags: ['slow'] }, async () => {
     const data = join(temporary(), 'data')
     const first = await startGodwit([...anyPort, '--data', data])
     first.program.signal('SIGTERM')

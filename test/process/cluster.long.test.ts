@@ -129,7 +129,7 @@ describe('three nodes', () => {
     expect(await command(['routes', 'verify'], a)).toMatchObject({ code: 0 })
   })
 
-  test('a session moves to the node that its client connects to', async () => {
+  test('a session moves to the node that its client connects to', { tags: ['full'] }, async () => {
     const { a, c } = await startThree()
     await createSession(c)
     const publisher = await client(a)
@@ -140,7 +140,7 @@ describe('three nodes', () => {
     await c.until('without the session', ({ sessions }) => sessions === 0)
   })
 
-  test('evict removes a dead node and discards its queued messages', async () => {
+  test('evict removes a dead node and discards its queued messages', { tags: ['full'] }, async () => {
     const { a, b, c } = await startThree()
     await createSession(c)
     expect(await command(['evict', 'c', '--yes'], a)).toMatchObject({ code: 5 })
@@ -164,7 +164,7 @@ describe('three nodes', () => {
     expect(await after.received(1)).toEqual(['kept'])
   })
 
-  test('leave requires --yes when sessions would be lost', { tags: ['full'] }, async () => {
+  test('leave requires --yes when sessions would be lost', { tags: ['slow'] }, async () => {
     const { a, c } = await startThree()
     await createSession(c)
     expect(await command(['leave'], c)).toMatchObject({ code: 2 })

@@ -101,7 +101,7 @@ describe('start refuses a data directory', () => {
 
 test(
   'store.segmentBytes can be increased and decreased without loss of messages',
-  { tags: ['full'], timeout: 600_000 },
+  { tags: ['slow'], timeout: 600_000 },
   async () => {
     const data = join(temporary(), 'data')
     const file = join(temporary(), 'payload')

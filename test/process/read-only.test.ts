@@ -57,7 +57,7 @@ describe.skipIf(!canMount)('on a read-only file system', () => {
 
   test(
     'the broker starts with secrets as Kubernetes mounts them, and writes the audit log to the data directory',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     async () => {
       const folder = folderWith({
         'godwit.yaml':

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { godwit, readListeners, run, temporary } from '../support/program.ts'
 
-test('SIGHUP during the start reloads the configuration after it', { tags: ['full'] }, async () => {
+test('SIGHUP during the start reloads the configuration after it', { tags: ['slow'] }, async () => {
   const cwd = temporary()
   const file = join(cwd, 'slow.yaml')
   // The start waits for the end of this pipe.

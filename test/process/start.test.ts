@@ -155,7 +155,7 @@ describe('termination signals', () => {
     },
   )
 
-  test('SIGTERM works when the pipe of the log is full', { tags: ['full'] }, async () => {
+  test('SIGTERM works when the pipe of the log is full', { tags: ['slow'] }, async () => {
     const pipe = join(temporary(), 'log')
     execFileSync('mkfifo', [pipe])
     const reader = openSync(pipe, constants.O_RDWR | constants.O_NONBLOCK)
@@ -188,7 +188,7 @@ describe('termination signals', () => {
 describe('SIGHUP', () => {
   test(
     'with an invalid configuration, the log names the position and the previous one remains in use',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     async () => {
       const file = join(temporary(), 'godwit.yaml')
       const listeners = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\n`
@@ -216,7 +216,7 @@ describe('SIGHUP', () => {
     },
   )
 
-  test('reloads certificates that have changed on disk', { tags: ['full'] }, async () => {
+  test('reloads certificates that have changed on disk', { tags: ['slow'] }, async () => {
     const folder = temporary()
     const write = async (name: string): Promise<string> => {
       const { cert, key } = await makeCertificates(name)

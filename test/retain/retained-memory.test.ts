@@ -26,7 +26,7 @@ test.each([
   { what: 'of 600 bytes', site: 'site', payloadBytes: 600, expires: false },
 ])(
   'messages $what count towards `retainedBytes` with the memory that they use',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   ({ site, payloadBytes, expires }) => {
     const store = new RetainedStore({ messages: Infinity, bytes: Infinity })
     // A small table of topics, because their memory would count here.

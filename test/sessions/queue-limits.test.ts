@@ -113,7 +113,7 @@ test('a message on disk counts with its entry in the memory total, and one queue
 })
 
 for (const overflow of ['drop-newest', 'drop-oldest', 'reject'] as const)
-  test(`an offline user leaves disk space for others: ${overflow}`, { tags: ['full'] }, () => {
+  test(`an offline user leaves disk space for others: ${overflow}`, { tags: ['slow'] }, () => {
     const { cluster, offline, send, receive, parts } = setUp({ logIns: true, keeping: keeping(overflow) })
     cluster.machine('a').disk.capacity = 40 * mebibyte
     offline('forgotten', 'x', 'eve')

@@ -257,7 +257,7 @@ test('a birth outlasts more records than seq has numbers', () => {
   expect(namesOf(`N0=a ${range(1, 300, '~').replaceAll('n', 'r')} n301`)).toBe('a')
 })
 
-test.each([256, 300])('a birth outlasts the repetition of %i messages', { tags: ['full'] }, (count) => {
+test.each([256, 300])('a birth outlasts the repetition of %i messages', { tags: ['slow'] }, (count) => {
   expect(namesOf(`N0=a ${range(1, 300)} ${range(301 - count, 300, '!')} n301`)).toBe('a'.repeat(301 + count))
 })
 
@@ -348,7 +348,7 @@ test.each([
   ['abc', 'N0=a forget n1', '?'],
   ['abc', 'N0=a D1=x elsewhere d2', '?'],
   ['abc', 'N0=a restart n1', '?'],
-])('behind a bridge of the nodes %s: %s', { tags: ['full'] }, (nodes, steps, names) => {
+])('behind a bridge of the nodes %s: %s', { tags: ['slow'] }, (nodes, steps, names) => {
   expect(withBridge(nodes.split(''))(steps)).toBe(names)
 })
 

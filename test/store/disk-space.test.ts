@@ -4,6 +4,7 @@ import { sizesOf } from '../../src/store/disk-options.ts'
 import { SimulationRandom } from '../sim/random.ts'
 import { SimDisk } from '../sim/disk.ts'
 import { StoreSimulation } from './model.ts'
+import { bySize } from '../support/size.ts'
 
 const capacity = 900_000
 const sizes = { segmentBytes: 1_000_000, checkpointBytes: 1_000_000, cacheBytes: 4096, reserveBytes: 200_000 }
@@ -30,7 +31,7 @@ for (const [left, kept] of [
   for (const restarts of [false, true])
     test(
       `a disk that was full of one segment has room when ${left} is left${restarts ? ', after a restart' : ''}`,
-      { tags: ['full'] },
+      { tags: ['slow'] },
       async () => {
         const simulation = full()
         const [reader, away] = simulation.state.sessions.values()
@@ -79,8 +80,8 @@ test.each([
   expect(sizesOf({ disk, segmentBytes: 5, reserveBytes: 7 })).toMatchObject({ segmentBytes: 5, reserveBytes: 7 })
 })
 
-test('checkpoints and rewrites of the index that find no room lose nothing', { tags: ['full'] }, () => {
-  for (let seed = 0; seed < 15; seed++) {
+test('checkpoints and rewrites of the index that find no room lose nothing', { tags: ['slow'] }, () => {
+  for (let seed = 0; seed < bySize(3, 15); seed++) {
     const simulation = new StoreSimulation(seed, {
       segmentBytes: 4096,
       checkpointBytes: 4096,

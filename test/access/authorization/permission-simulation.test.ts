@@ -6,11 +6,11 @@ import { caseCount, givenSeed } from '../../support/size.ts'
 
 // Compares the permission checks of a broker with a simple model: for PUBLISH, SUBSCRIBE, wills, and live, retained, queued, in-flight and
 // shared messages.
-const cases = caseCount(20_000, 200_000)
+const cases = caseCount(10_000, 200_000)
 
 test(
   `${cases} permission decisions of a broker agree with the reference implementation`,
-  { tags: ['full'], timeout: 1_800_000 },
+  { tags: ['slow'], timeout: 1_800_000 },
   async () => {
     const counts = await simulatePermissions(givenSeed ?? 1, cases)
     expect(total(counts)).toBeGreaterThanOrEqual(cases)

@@ -197,7 +197,7 @@ test('in a cluster each node shows the alarms of all, and the losses for a node 
   expect(await check()).toContain('dropped on a: 1 acknowledged message dropped for node b (session-ended)')
 })
 
-test('a new node that reaches no address of join has an alarm', { tags: ['full'] }, async () => {
+test('a new node that reaches no address of join has an alarm', { tags: ['slow'] }, async () => {
   const pass = useClock()
   const start = await useCluster()
   await (await start('a')).broker.node.close()
@@ -228,7 +228,7 @@ describe('the remedies for an output', () => {
       ])
   })
 
-  test('whose node reaches no majority', { tags: ['full'] }, async () => {
+  test('whose node reaches no majority', { tags: ['slow'] }, async () => {
     const broker = await startBroker({ config: { outputs: [scriptedOutput(new ScriptedSink())] } })
     await expect.poll(() => broker.node.api.call('GET', '/v1/outputs/readings')).toMatchObject({ state: 'running' })
     const risk = vi.spyOn(broker.node.broker.parts.cluster.leases, 'risk').mockReturnValue('no majority')

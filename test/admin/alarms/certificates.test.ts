@@ -139,7 +139,7 @@ function replace({ at, write }: Broker, pair: typeof current): void {
 
 test.for(Object.entries(faults))(
   '%s raises an alarm until the files are restored or renewed',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async ([, damage]) => {
     const broker = await startTls()
     for (const pair of [current, renewed]) {

@@ -6,7 +6,7 @@ import { temporaryFolder } from '../../support/broker.ts'
 import { main, Program } from '../../support/program.ts'
 import { godwit } from '../godwit.ts'
 
-test('acl set and config check warn of useless rules in the file and in the store', { tags: ['full'] }, async () => {
+test('acl set and config check warn of useless rules in the file and in the store', { tags: ['slow'] }, async () => {
   const folder = temporaryFolder()
   const file = join(folder, 'godwit.yaml')
   const env = { GODWIT_DURABILITY: '', GODWIT_DATA: '' }

@@ -58,7 +58,7 @@ function siteOf() {
 
 test.each(targets.flatMap((target) => (['expires', 'is removed'] as const).map((end) => [target, end] as const)))(
   'a node that is down while the ban of %j begins and %s withdraws what is older',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (target, end) => {
     const { cluster, leave, ban, published } = siteOf()
     leave('b', 'eve', 'old').drop()

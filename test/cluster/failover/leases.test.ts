@@ -154,7 +154,7 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
 
   test.each([true, false])(
     'sends nothing when its node wakes up after a failover, timers first: %s',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (timersFirst) => {
       const { cluster, turns, runs } = replicated(nodes)
       cluster.machine('a').process.stop()

@@ -68,7 +68,7 @@ describe.each(ways)('on $stores', (habits) => {
   // Below the full size, each kind of network gets one of them.
   test.each(floods.filter((_, at) => bySize(false, true) || ways[at] === habits))(
     'QoS %i: delivers %i messages, more than there are ids, where nothing else is written',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (qos, count, before) => {
       const network = new ForwardingNetwork(['a', 'b'], habits)
       const subscriber = network.client('b', 's')

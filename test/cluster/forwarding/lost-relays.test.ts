@@ -73,7 +73,7 @@ test.for([
   ['wipe', 'only b-c is cut', 'move to e'],
   ['only a-c is cut', 'others read', 'restart c', 'wipe'],
   ['only a-c is cut', 'move to c', 'wipe'],
-] as const)('each session gets the messages once when the relay is lost: case %#', { tags: ['full'] }, (names) => {
+] as const)('each session gets the messages once when the relay is lost: case %#', { tags: ['slow'] }, (names) => {
   const { cluster, play, received } = withBacklog()
   play(...names, 'heal', 'move to e', 'others read')
   expect(received).toEqual({ s: texts, stays: texts, moves: texts })
@@ -91,7 +91,7 @@ test('nothing is copied if the node still has its relay', () => {
 
 test.for(['', 'restarts', 'moves', 'restarts, moves', 'moves, restarts'])(
   'a merged session gets the messages once when the relay is lost: %s',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (steps) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
     const apart = (left: string[], right: string[]): void => {

@@ -209,7 +209,7 @@ function behind(): SingleGossipNode {
   return single
 }
 
-test('refuses truncated and changed frames, or reads other valid content', { tags: ['full'] }, () => {
+test('refuses truncated and changed frames, or reads other valid content', { tags: ['slow'] }, () => {
   const frames = corpus()
   expect(new Set(frames.map(([type]) => type))).toEqual(
     new Set([tableChanges, tableDigest, tableRequest, tableSnapshot, tableConfirmation]),

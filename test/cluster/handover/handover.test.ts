@@ -131,7 +131,7 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
 
   test(
     'a delayed will is not published if the client connects elsewhere in time, otherwise once',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     () => {
       const cluster = new TestCluster(['a', 'b', 'c'], options)
       const watcher = cluster.client('c', 'watcher')

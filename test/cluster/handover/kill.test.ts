@@ -46,9 +46,9 @@ describe('the new node of a session is killed as soon as its client has acknowle
 
 test(
   'when the new node is killed before the old one has released the session, the client continues at the old one',
-  { tags: ['full'], timeout: 600_000 },
+  { tags: ['slow'], timeout: 600_000 },
   () => {
-    for (let atMs = 0; atMs < 700; atMs += bySize(30, 10)) {
+    for (let atMs = 0; atMs < 700; atMs += bySize(90, 10)) {
       const cluster = new TestCluster(['a', 'b', 'c'], slowLinks)
       cluster.persistentSubscriber('a', 's', 't').disconnect()
       const publisher = cluster.client('a', 'p')

@@ -48,7 +48,7 @@ function parted() {
 
 test.each([false, true])(
   'a merge reads a long queue in several turns, and doubles nothing; crash: %s',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (crashes) => {
     const { cluster, reads } = parted()
     cluster.heal()
@@ -71,7 +71,7 @@ test.each([false, true])(
 
 test.each(['at once', 'later'])(
   'the last message of a long queue is a duplicate if it is merged %s',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (when) => {
     const { cluster, store, clock, session } = parted()
     const parts = { self: 'a', store, clock, members: () => [], directSince: new Map() }

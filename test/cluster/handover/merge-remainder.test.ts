@@ -155,7 +155,7 @@ describe('a queue that is larger than the disk of the other node', () => {
   test.each([
     [capacity, 0x97, 'a'],
     [3 * capacity, 0, 'b'],
-  ])('moves only if there is room: %i bytes', { tags: ['full'] }, (bytes, reason, home) => {
+  ])('moves only if there is room: %i bytes', { tags: ['slow'] }, (bytes, reason, home) => {
     const cluster = new TestCluster(['a', 'b'])
     cluster.machine('b').disk.capacity = bytes
     cluster.persistentSubscriber('a', 's', 't').disconnect()

@@ -82,7 +82,7 @@ describe.each(directions)('packet ids of the client, held on %s', (one, other) =
     ['another message whose first PUBLISH was lost', 'second', true, ['first', 'second']],
     ['a new message with the same payload', 'first', false, ['first', 'first']],
     ['the repeated message', 'first', true, ['first']],
-  ])('after the merge, a restart and a move: %s', { tags: ['full'] }, (_, text, dup, expected) => {
+  ])('after the merge, a restart and a move: %s', { tags: ['slow'] }, (_, text, dup, expected) => {
     for (const [node, version] of [
       ['a', 4],
       ['b', 5],
@@ -139,7 +139,7 @@ describe.each(directions)('packet ids of the broker, in flight on %s', (one, oth
 
   test.each(['publish', 'pubrel'])(
     'a delivery that was interrupted at %s is completed once',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (dropsAt) => {
       for (const isOnline of [false, true]) {
         const { cluster, receiver } = inFlight(dropsAt)
@@ -229,7 +229,7 @@ describe.each(directions)('a merged session, from %s and %s', (one, other) => {
 
   test(
     'gets each message once that is published during the merge, or on a node that misses it',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     () => {
       const cluster = parted({}, ['a', 'b', 'c'])
       cluster.heal()
@@ -382,7 +382,7 @@ describe('a drain, while an unreachable node has messages for a session that was
     ['t', true],
     ['t', false],
     ['$share/g/t', false],
-  ])('waits for that node: %s, moved before: %s', { tags: ['full'] }, (filter, movesBefore) => {
+  ])('waits for that node: %s, moved before: %s', { tags: ['slow'] }, (filter, movesBefore) => {
     const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
     cluster.persistentSubscriber('a', 's', filter).disconnect()
     isolate(cluster, 'b')

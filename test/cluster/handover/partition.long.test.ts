@@ -7,7 +7,7 @@ import { bySize } from '../../support/size.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 /** The distance between the moments of a fault. */
-const stepMs = bySize(3, 1)
+const stepMs = bySize(7, 1)
 const persistent = { clean: false, expirySeconds: 10_000 }
 const networkConditions: TestClusterOptions['networkConditions'] = {
   latencyMs: [0.5, 3],
@@ -216,9 +216,9 @@ describe('a session moves twice, while late messages reach its first node', () =
 
 describe("a session has moved while the publisher's node was cut off", () => {
   // The partitioned node learns from one node that the session is gone, and from another where it is, in either order.
-  test.each([1, 2, 3, 4, 5, 6, 7, 8])(
+  test.each(bySize([1, 2], [1, 2, 3, 4, 5, 6, 7, 8]))(
     'it receives all messages from the return of that node on, seed %i',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (seed) => {
       const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
       const before = cluster.persistentSubscriber('d', 's', 't')
@@ -240,9 +240,9 @@ describe("a session has moved while the publisher's node was cut off", () => {
     },
   )
 
-  test.each([1, 2, 3, 4])(
+  test.each(bySize([1], [1, 2, 3, 4]))(
     'also if only its new node and that one have no link, seed %i',
-    { tags: ['full'] },
+    { tags: ['slow'] },
     (seed) => {
       const cluster = new TestCluster(['a', 'b', 'c', 'd'], {}, seed)
       const before = cluster.persistentSubscriber('d', 's', 't')
@@ -342,8 +342,8 @@ test.each(bySize([2], [2, 4]))(
   600_000,
 )
 
-test("the publisher's node still knows of a move after a power failure", { tags: ['full'] }, () => {
-  for (let atMs = 8; atMs < 30; atMs += 2) {
+test("the publisher's node still knows of a move after a power failure", { tags: ['slow'] }, () => {
+  for (let atMs = 8; atMs < 30; atMs += bySize(6, 2)) {
     const cluster = new TestCluster(
       ['a', 'b', 'c', 'd'],
       { networkConditions: { latencyMs: [1, 1], syncMs: [1, 15], spikeProbability: 0 } },
@@ -428,7 +428,7 @@ test.each([
 ] as const)(
   'clean sessions in a group, QoS %i, and the node of some is down (%s): other members get their messages',
   (qos, how) => {
-    for (let atMs = 0; atMs < 4; atMs += 0.5) {
+    for (let atMs = 0; atMs < 4; atMs += bySize(1.5, 0.5)) {
       const cluster = new TestCluster(['a', 'b', 'c'], {}, 7 + 2 * atMs)
       const members = ['b', 'c'].map((node) => cluster.client(node, `m${node}`))
       for (const member of members) cluster.subscribe(member, '$share/g/t')

@@ -267,7 +267,7 @@ test.for([
   [queue, 3],
 ] as const)(
   '%s, created again with %s partitions, gets what a cut-off node has accepted',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   ([address, partitions]) => {
     const cluster = new DestinationCluster('abc')
     const declare = (node: string, settings: object): void => {

@@ -5,7 +5,7 @@ import { brokerWithOutput } from '../../support/output-broker.ts'
 
 test.each([{ batch: 10 }, { concurrency: 4 }])(
   'messages that a webhook fails on become dead letters, with %j',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async (settings) => {
     const accepted: string[] = []
     const { url } = await receiver((response, { body }) => {

@@ -31,7 +31,7 @@ test.each([
   [{ to: 'http://127.0.0.1/', body: 'payload.name', batch: 100 }, json],
   [{ to: 'postgres://u@127.0.0.1/iot', columns: { name: 'payload.name' } }, json],
   [{ to: 'topic', topic: 'payload.name', payload: '1' }, json],
-])('a batch keeps no payload with %j', { tags: ['full'] }, async (settings, payloadOf) => {
+])('a batch keeps no payload with %j', { tags: ['slow'] }, async (settings, payloadOf) => {
   const create = await load(outputGiven(settings)).outputs![0]!.loadSink()
   const batch = create({ host: { clock: { wall: Date.now } } as Host, broker: undefined }).batch()
   const before = await heapMiB()
@@ -40,7 +40,7 @@ test.each([
   expect(batch.preview().join()).toContain('name_59')
 })
 
-test('the fields of a line do not each keep its tags', { tags: ['full'] }, async () => {
+test('the fields of a line do not each keep its tags', { tags: ['slow'] }, async () => {
   const batch = (await sinkOf({ to, lines: 'text' })).batch()
   const before = await heapMiB()
   const steps = batch.add(recordOf(`m,t=${'x'.repeat(15_000)} ${fields}\nm v=1`))!
@@ -50,7 +50,7 @@ test('the fields of a line do not each keep its tags', { tags: ['full'] }, async
 test.each([
   [95_000, 10],
   [3000, 10_000],
-])('the types of %d measurements with %d characters take limited memory', { tags: ['full'] }, async (count, length) => {
+])('the types of %d measurements with %d characters take limited memory', { tags: ['slow'] }, async (count, length) => {
   const numbers = new NumberFields()
   const pointOf = (at: number, kind: 'number' | 'text') => ({
     measurement: Buffer.alloc(length, `${at}_`).toString(),
@@ -69,7 +69,7 @@ test.each([
   ['10000 lines', { lines: 'text' }, 10_000, (count: number) => 'm v=1 1\n'.repeat(count)],
   ['100000 fields', { lines: 'text' }, 100, (count: number) => `m ${fields}\n`.repeat(count)],
   ['100000 fields', { each: 'payload' }, 100, (count: number) => JSON.stringify(Array(count).fill(names))],
-])('a message may give %s with %j', { tags: ['full'] }, async (limit, settings, most, payloadOf) => {
+])('a message may give %s with %j', { tags: ['slow'] }, async (limit, settings, most, payloadOf) => {
   const sink = await sinkOf({ to, ...settings })
   expect(batchOf(sink, [recordOf(payloadOf(most))]).preview()).not.toEqual([])
   expect(() => batchOf(sink, [recordOf(payloadOf(most + 1))])).toThrow(`more than ${limit}`)

@@ -83,7 +83,7 @@ test('a commit that a power cut interrupts continues behind the last stored mess
 
 test.each(seeds)(
   'seed %i: over crashes and changes of the node, all messages arrive once or none',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (seed) => {
     const nodes = seed % 2 === 0 ? ['a', 'b', 'c'] : ['a']
     const cluster = new TestCluster(

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { bySize } from '../../support/size.ts'
 
 // Regression tests for bugs that random seeds found. A scenario that depends on timing tries each delay, so it still
 // reaches the critical step of a protocol after a change.
@@ -26,8 +27,8 @@ function withSession(options: TestClusterOptions = {}, seed?: number): TestClust
   return cluster
 }
 
-test('a third node finds a session at each moment of its move, and creates no new one', { tags: ['full'] }, () => {
-  for (const ms of upTo(30)) {
+test('a third node finds a session at each moment of its move, and creates no new one', { tags: ['slow'] }, () => {
+  for (const ms of upTo(30).filter((ms) => ms % bySize(4, 1) === 0)) {
     // With unequal latencies, a node can hear that the session has left before it hears where it is.
     const cluster = withSession(
       { networkConditions: { latencyMs: [0.2, 4], syncMs: [1, 1], spikeProbability: 0.05 } },
@@ -242,7 +243,7 @@ test('a merged session gets no second copy after it has moved to a node that doe
 
 test.each(['a', 'd'].flatMap((node) => [false, true].map((subscribes) => ({ node, subscribes }))))(
   'a second session on the old node of a moved one does not end its relay: %o',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   ({ node, subscribes }) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })
     cluster.persistentSubscriber('a', 's', 't').disconnect()

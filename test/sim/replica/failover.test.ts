@@ -31,7 +31,7 @@ function expectService(site: Deployment): void {
 
 test.each(['old', 'empty'])(
   'takes over within 10 s, and the node returns with an %s disk',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   (disk) => {
     const { site, home, name, others, standIn } = loaded()
     const watcher = site.persistentSubscriber(others[0]!, 'watcher', 'will')

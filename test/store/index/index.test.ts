@@ -37,7 +37,7 @@ function contentOf(disk: SimDisk): unknown {
 }
 
 describe('damage', () => {
-  test('of any byte in one file is found by verify, and no data is lost', { tags: ['full'] }, () => {
+  test('of any byte in one file is found by verify, and no data is lost', { tags: ['slow'] }, () => {
     const simulation = busySimulation(1)
     const files = filesOf(simulation.disk)
     expect(files).toHaveLength(2)

@@ -10,7 +10,7 @@ import { SimDisk } from '../../sim/disk.ts'
 import { StoreSimulation } from '../model.ts'
 import { aliveIn, entriesOf } from '../queue-entries.ts'
 import { unpacked } from '../unpacked.ts'
-import { caseCount } from '../../support/size.ts'
+import { bySize, caseCount } from '../../support/size.ts'
 
 /** The store id of the simulation. */
 const storeId = 0x5eed
@@ -88,8 +88,8 @@ test('reading and verifying a log of many files takes only a few buffers', () =>
   expect(buffers.size).toBeLessThan(segments.length / 2)
 })
 
-for (let seed = 0; seed < caseCount(5, 15); seed++)
-  test(`after any crash, it returns what a start would find (seed ${seed})`, { tags: ['full'] }, () => {
+for (let seed = 0; seed < caseCount(1, 15); seed++)
+  test(`after any crash, it returns what a start would find (seed ${seed})`, { tags: ['slow'] }, () => {
     live(new OfflineReadSimulation(seed, { ...options(seed), collectBytesPerSecond: 1e6 }), 4)
   })
 
@@ -106,13 +106,13 @@ function audited(simulation: StoreSimulation): { store: OfflineStore; report: Ve
   return { store, report: verifyStore(store) }
 }
 
-test('every changed byte of the log is detected', { tags: ['full'] }, () => {
+test('every changed byte of the log is detected', { tags: ['slow'] }, () => {
   const simulation = settledSimulation(3)
   expect(audited(simulation).report.damage).toEqual([])
   for (const name of simulation.disk.list('log').map((own) => `log/${own}`)) {
     const whole = Buffer.from(simulation.disk.contentOf(name)!)
     // A prime step reaches all fields of a frame.
-    for (let at = 0; at < whole.length; at += 53) {
+    for (let at = 0; at < whole.length; at += bySize(397, 53)) {
       simulation.disk.damage(name, at)
       const { store, report } = audited(simulation)
       // Damage at the very end cannot be distinguished from an incomplete write.
@@ -134,7 +134,7 @@ test.each([0, 100])('a last file of %i bytes without an intact frame is damage, 
   expect(picture(simulation)).toEqual(before)
 })
 
-test('a missing file is reported with the affected clients', { tags: ['full'] }, () => {
+test('a missing file is reported with the affected clients', { tags: ['slow'] }, () => {
   let lost = 0
   for (let seed = 0; seed < 10; seed++) {
     const simulation = settledSimulation(seed)

@@ -11,6 +11,7 @@ import { SimulatedClock } from '../../sim/clock.ts'
 import { clone, silent, storeId, StoreSimulation } from '../model.ts'
 import { aliveIn } from '../queue-entries.ts'
 import { unpacked } from '../unpacked.ts'
+import { bySize } from '../../support/size.ts'
 
 // Changes single bytes of a stopped store: `verify` must report the damage, and a start must recover everything or report what is missing.
 
@@ -59,9 +60,9 @@ function start(disk: SimDisk): Start {
   }
 }
 
-test.each([0, 1, 2, 3, 4, 5])(
+test.each(bySize([0], [0, 1, 2, 3, 4, 5]))(
   'changed bytes are reported, and nothing is lost silently (seed %i)',
-  { tags: ['full'] },
+  { tags: ['slow'] },
   async (seed) => {
     const simulation = new StoreSimulation(seed, sizes)
     for (let actions = 0; actions < 300; actions++) simulation.act()
