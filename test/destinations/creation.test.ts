@@ -254,6 +254,12 @@ describe('a stream that is created again', () => {
     for (let at = 0; at <= 10_000; at++) ranges.deleted(`$stream/${at}`, 0, at === 3 ? 77 : 1)
     expect([ranges.rows.size, ranges.next('$stream/3')]).toEqual([5002, { generation: 1, first: 77 }])
   })
+
+  test('takes no malformed range from another node', () => {
+    const { rows } = new StreamRanges(new ReplicatedTables(new MemoryStore(), alone, { wall: () => 0 }))
+    expect(() => rows.receive('$stream/s', { generation: 1, end: '5', isDeleted: true } as never)).toThrow('at $.end')
+    expect(rows.size).toBe(0)
+  })
 })
 
 test.each([queue, stream])('a node that has missed an eviction puts a message into %s once', slow, (address) => {
