@@ -21,7 +21,7 @@ const layers = [
   ['sessions', 'retain', 'replica', 'expressions'],
   services,
   ['destinations'],
-  ['sparkplug'],
+  ['sparkplug', 'devices'],
   ['publish'],
   ['broker'],
   ['kafka'],

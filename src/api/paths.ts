@@ -74,6 +74,13 @@ export const paths = {
     deleteAll: post('/v1/dead-letters/delete'),
   },
   delayed: { list: get('/v1/delayed'), delete: remove('/v1/delayed/:id'), deleteAll: post('/v1/delayed/delete') },
+  devices: {
+    list: get('/v1/devices'),
+    summary: get('/v1/device-counts'),
+    show: get('/v1/devices/:id'),
+    set: post('/v1/devices/:id/attributes', ['node', 'tenant', 'user']),
+    delete: remove('/v1/devices/:id'),
+  },
   events: { list: get('/v1/events') },
   stats: { tenants: get('/v1/tenants'), refusals: get('/v1/refusals') },
   history: { read: get('/v1/history'), nodes: get('/v1/history/nodes') },

@@ -6,6 +6,7 @@ import type { DurabilityPolicy } from '../sessions/durability.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { DeadLetterPolicy } from '../destinations/dead-letters.ts'
 import type { Definitions } from '../destinations/definition.ts'
+import type { DeviceSettings } from '../devices/settings.ts'
 import type { Store } from '../store/port.ts'
 import type { Access } from './connect/authentication.ts'
 import type { Cluster } from '../cluster-port/cluster-port.ts'
@@ -47,6 +48,8 @@ export interface BrokerCoreOptions {
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** Publishes events when clients connect and disconnect. Default: false. */
   readonly presence?: boolean | undefined
+  /** Default: `defaultDeviceSettings`. */
+  readonly devices?: DeviceSettings | undefined
   /** Default: loops are only listed. */
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** The queues and streams of the configuration. */
@@ -73,6 +76,7 @@ export interface BrokerSettings extends Pick<
   | 'tenants'
   | 'deadLetters'
   | 'presence'
+  | 'devices'
   | 'reconnectLoops'
   | 'destinations'
   | 'formats'

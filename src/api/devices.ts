@@ -1,0 +1,113 @@
+import { z } from 'zod'
+import { attributeLimits, deviceStates } from '../devices/states.ts'
+import { int } from './fields.ts'
+import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+export const deviceOrders = ['id', 'lastMessage', 'lastConnect'] as const
+
+const wildcard = '`*` stands for any characters.'
+const seconds = z.coerce.number().int().min(0).optional()
+const time = z.iso.datetime().nullable()
+const counted = int.min(0)
+
+const filterFields = {
+  state: z.enum(deviceStates).optional(),
+  connected: z.stringbool().optional(),
+  id: z.string().optional().describe(`Id of the device. ${wildcard}`),
+  user: z.string().optional().describe(`User name. ${wildcard}`),
+  group: z.string().optional(),
+  tenant: z.string().optional(),
+  silentSeconds: seconds.describe('No message for at least this time.'),
+  reportedSeconds: seconds.describe('A message within this time.'),
+  where: z
+    .string()
+    .optional()
+    .describe(
+      'Attributes that must all match, such as `firmware=1.2,site!=north`. `*` in a value stands for any characters, ' +
+        'an empty value for a missing attribute, and `\\,` for a comma.',
+    ),
+}
+
+const ending = { at: z.iso.datetime(), address: z.string(), reason: z.string() }
+
+const device = z.object({
+  id: z.string().describe('Client id; user name if that identifies devices, or if the user has never connected.'),
+  user: z.string().optional(),
+  tenant: z.string().optional(),
+  groups: z.array(z.string()),
+  state: z.enum(deviceStates),
+  connected: z.boolean(),
+  client: z.string().optional().describe('Client id of the last connection.'),
+  node: z.string().optional().describe('Node of the last connection.'),
+  address: z.string().nullable().describe('Address and port of the last connection.'),
+  firstConnect: time,
+  lastConnect: time,
+  lastMessage: time.describe('Can be up to a minute behind while the device is connected.'),
+  lastDisconnect: z.object(ending).nullable(),
+  lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
+  attributes: z.record(z.string(), z.string()),
+})
+
+const counts = z.object({
+  total: counted,
+  connected: counted,
+  states: z.record(z.enum(deviceStates), counted),
+})
+
+const summary = counts.extend({
+  by: z
+    .array(counts.extend({ value: z.string().nullable().describe('Null: the devices without one.') }))
+    .optional()
+    .describe('The counts for the 100 most frequent values.'),
+  otherValues: counted.optional().describe('Values that `by` leaves out.'),
+})
+
+const one = {
+  parameters: z.object({ id: z.string() }),
+  query: z.object({
+    user: z.string().optional().describe('Needed only if several users have a device with this id.'),
+    tenant: z.string().optional(),
+  }),
+  answer: device,
+}
+
+export const deviceContract = contractOf(paths.devices, () => ({
+  list: {
+    summary: 'The devices of the cluster, with their states',
+    scope: 'read',
+    query: pageQuery.extend({
+      ...filterFields,
+      sort: z.enum(deviceOrders).default('id'),
+      descending: z.stringbool().default(false),
+      ...naturalQuery,
+    }),
+    answer: pageSchema(device),
+  },
+  summary: {
+    summary: 'The number of devices in each state',
+    scope: 'read',
+    query: z.object({
+      ...filterFields,
+      by: z.string().optional().describe('Also count for each value of this attribute, or of `group` or `tenant`.'),
+    }),
+    answer: summary,
+  },
+  show: { ...one, summary: 'One device', scope: 'read' },
+  set: {
+    ...one,
+    summary: 'Sets attributes of a device, and leaves its others as they are',
+    scope: 'operate',
+    body: z.strictObject({
+      attributes: z
+        .record(z.string().min(1).max(attributeLimits.nameChars), z.string().max(attributeLimits.valueChars).nullable())
+        .describe('Null removes an attribute.'),
+    }),
+  },
+  delete: { ...one, summary: 'Forgets a device until it connects again. Its session and user stay', scope: 'operate' },
+}))
+
+export type DeviceItem = Infer<typeof device>
+export type DeviceFilter = Infer<typeof filterFields>
+export type DeviceSummary = Infer<typeof summary>

@@ -1,0 +1,32 @@
+import type { Message } from '../message/message.ts'
+import type { TopicFilter } from '../message/topic.ts'
+
+/** The settings that a group of users can have for itself. */
+export interface GroupSettings {
+  readonly identifyBy: 'client' | 'user'
+  readonly silentAfterMs: number
+  /** False: the clients are no devices, but people or backends. */
+  readonly isListed: boolean
+}
+
+/** An attribute that devices report in their messages. */
+export interface PayloadAttribute {
+  readonly name: string
+  readonly filter: TopicFilter
+  /** Undefined: the message has no readable value, so the device keeps its old one. */
+  readonly valueOf: (message: Message) => string | undefined
+}
+
+/** The section `devices` of the configuration. */
+export interface DeviceSettings extends Omit<GroupSettings, 'isListed'> {
+  /** With several of these groups, a device is left out or identified by its user if one says so, and has the longest time. */
+  readonly groups: ReadonlyMap<string, Partial<GroupSettings>>
+  readonly attributes: readonly PayloadAttribute[]
+}
+
+export const defaultDeviceSettings: DeviceSettings = {
+  identifyBy: 'client',
+  silentAfterMs: 86_400_000,
+  groups: new Map(),
+  attributes: [],
+}
