@@ -7,10 +7,18 @@ export interface Polled<Data> {
   readonly error?: string
 }
 
-const leastPauseMs = 2000
-/** A trace ends after 30 seconds without a reader. */
-const mostPauseMs = 20_000
-const mostLivePauseMs = 3000
+/** The shortest and the longest pause between two requests. */
+const pausesMs = {
+  /** A trace ends after 30 seconds without a reader. */
+  usual: [2000, 20_000],
+  /** For a request whose cost the broker limits itself. */
+  live: [2000, 3000],
+  /** For a request that scans all devices. */
+  rare: [15_000, 60_000],
+} as const
+
+export type Pace = keyof typeof pausesMs
+
 /** The pause grows with the time of the request, so that a costly list takes little of the broker's time. */
 const pauseFactor = 20
 
@@ -22,9 +30,8 @@ export function refresh(): void {
 /**
  * Repeats a request while the page is visible.
  * @param key changes when `load` asks for something else
- * @param isLive shortens the longest pause, for a request whose cost the broker limits itself
  */
-export function usePolling<Data>(key: string, load: () => Promise<Data>, isLive = false): Polled<Data> {
+export function usePolling<Data>(key: string, load: () => Promise<Data>, pace: Pace = 'usual'): Polled<Data> {
   const [state, setState] = useState<Polled<Data>>({})
   useEffect(() => {
     const listening = new AbortController()
@@ -40,8 +47,9 @@ export function usePolling<Data>(key: string, load: () => Promise<Data>, isLive 
       )
       if (turn !== latest || listening.signal.aborted) return
       setState(result)
-      const pauseMs = Math.max(leastPauseMs, (performance.now() - startMs) * pauseFactor)
-      timer = window.setTimeout(start, Math.min(isLive ? mostLivePauseMs : mostPauseMs, pauseMs))
+      const [leastMs, mostMs] = pausesMs[pace]
+      const pauseMs = Math.max(leastMs, (performance.now() - startMs) * pauseFactor)
+      timer = window.setTimeout(start, Math.min(mostMs, pauseMs))
     }
     const start = (): void => void poll()
     for (const type of ['refresh', 'visibilitychange']) addEventListener(type, start, { signal: listening.signal })
@@ -57,8 +65,9 @@ export function usePolling<Data>(key: string, load: () => Promise<Data>, isLive 
 export function useAnswer<Input extends object, Answer>(
   route: ApiRoute<Input, Answer>,
   input: NoInfer<Input>,
+  pace?: Pace,
 ): Polled<Answer> {
-  return usePolling(JSON.stringify([route.path, input]), () => call(route, input))
+  return usePolling(JSON.stringify([route.path, input]), () => call(route, input), pace)
 }
 
 const typingPauseMs = 400

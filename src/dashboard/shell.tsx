@@ -18,6 +18,8 @@ import { Cluster } from './pages/cluster.tsx'
 import { Configuration } from './pages/configuration.tsx'
 import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
+import { Device } from './pages/device.tsx'
+import { Devices } from './pages/devices.tsx'
 import { Diagnostics } from './pages/diagnostics.tsx'
 import { OutputForm } from './pages/output-form.tsx'
 import { Output, Outputs } from './pages/outputs.tsx'
@@ -43,6 +45,8 @@ interface Page {
 
 const pages: readonly Page[] = [
   { path: '', title: 'Overview', View: Overview },
+  { path: 'devices', title: 'Devices', View: Devices },
+  { path: 'device', title: 'Device', View: Device, parent: 'devices' },
   { path: 'clients', title: 'Clients', View: Clients },
   { path: 'client', title: 'Client', View: Client, parent: 'clients' },
   { path: 'subscriptions', title: 'Subscriptions', View: Subscriptions },

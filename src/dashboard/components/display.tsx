@@ -49,7 +49,7 @@ export function Facts({ of, large }: { of: Readonly<Record<string, ComponentChil
 
 const tones = {
   good: 'online ok yes alive serving active connected allow allowed replicating accepted running'.split(' '),
-  warn: 'waits queued suspect draining copying taken-over limit connecting retrying paused removed degraded partial dead-letter'.split(
+  warn: 'silent waits queued suspect draining copying taken-over limit connecting retrying paused removed degraded partial dead-letter'.split(
     ' ',
   ),
   bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked'.split(' '),

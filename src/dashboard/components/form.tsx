@@ -26,6 +26,11 @@ export function singleFilter(text: string, remedy: string): string {
   )
 }
 
+/** A text without `*` is searched as a part of a name. */
+export function patternOf(text: string | undefined): string | undefined {
+  return text === undefined || text.includes('*') ? text : `*${text}*`
+}
+
 interface FormProps extends Parent {
   readonly submit: string
   /** Its result or error is shown below the form. */

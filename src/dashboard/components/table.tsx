@@ -2,7 +2,7 @@ import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
 import { number } from '../format.ts'
-import { useAnswer } from '../polling.ts'
+import { type Pace, useAnswer } from '../polling.ts'
 import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
 
 export interface Column<Row> {
@@ -102,19 +102,20 @@ interface Page<Row> {
 interface ListProps<Input, Row> extends TableProps<NoInfer<Row>> {
   readonly route: ApiRoute<Input, Page<Row>>
   readonly query?: NoInfer<Input>
+  readonly pace?: Pace
 }
 
 const limit = 25
 
 /** A list of the admin API, one page at a time. */
-export function PagedTable<Input extends object, Row>({ route, query, ...table }: ListProps<Input, Row>): VNode {
+export function PagedTable<Input extends object, Row>({ route, query, pace, ...table }: ListProps<Input, Row>): VNode {
   const list = JSON.stringify([route.path, query, table.order])
   const [position, setPosition] = useState({ list, cursors: [] as readonly Cursor[] })
   const cursors = position.list === list ? position.cursors : []
   const cursor = cursors.at(-1)
   // The queue of a session is read with POST, and has positions instead of cursors.
   const start = route.method === 'POST' ? { from: cursor } : { cursor }
-  const page = useAnswer(route, { ...query!, ...table.order, limit, ...start })
+  const page = useAnswer(route, { ...query!, ...table.order, limit, ...start }, pace)
   const { next, total, isPartial } = page.data ?? {}
   return (
     <>

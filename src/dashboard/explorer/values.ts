@@ -41,7 +41,7 @@ export function useRecent(topic: string, payload: boolean): Polled<Recent> {
     const publishers = nodes.flatMap(({ node, publishers }) => publishers.map((one) => ({ ...one, node })))
     return { values: kept.values, hasGaps: kept.hasGaps, publishers, unreachable }
   }
-  return usePolling(topic, load, true)
+  return usePolling(topic, load, 'live')
 }
 
 interface Stored {

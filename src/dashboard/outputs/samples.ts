@@ -42,7 +42,7 @@ export function useSamples(
       letters.current ??= await lettersOf(output).catch(() => [])
       return ofOutput(output, letters.current, filters)
     },
-    true,
+    'live',
   )
   const kept = useRef<Samples>()
   const [, render] = useState<Samples>()

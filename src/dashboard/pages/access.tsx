@@ -6,6 +6,7 @@ import { Badge, Card } from '../components/display.tsx'
 import { Field, Form, Select, type Values } from '../components/form.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { visible } from '../format.ts'
+import type { PageProps } from '../router.ts'
 import { Groups } from './access/groups.tsx'
 import { Rules } from './access/rules.tsx'
 import { Users } from './access/users.tsx'
@@ -16,7 +17,7 @@ const decisionColumns: Column<AnswerOf<typeof api.access.test>['decisions'][numb
   { head: 'Reason', cell: (row) => row.why },
 ]
 
-export function Access(): VNode {
+export function Access({ query }: PageProps): VNode {
   const [lists, setLists] = useState<readonly { total: number; unused?: string }[]>([])
   useEffect(() => {
     // The cards show errors.
@@ -25,7 +26,7 @@ export function Access(): VNode {
   return (
     <>
       {lists.map(({ unused }) => unused && <p class="notice warn">Read-only: {visible(unused)}.</p>)}
-      <Users />
+      <Users name={query.user} />
       <Rules />
       <Groups isCheap={(lists[0]?.total ?? Infinity) <= 20_000} />
       <Card title="Rule test">

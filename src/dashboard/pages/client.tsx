@@ -51,57 +51,74 @@ const recentColumns: Column<RecentMessageRecord>[] = [
 ]
 
 export function Client({ query: { id = '', tenant, user } }: PageProps): VNode {
-  const name = { id, tenant, user }
-  const payload = useScope('operate')
   return (
     <>
       <BanNotice client={id} tenant={tenant} />
-      <Loaded from={useAnswer(api.sessions.show, name)}>
-        {(session) => (
-          <>
-            <Summary {...session} />
-            <Why {...session} />
-            <div class="columns">
-              <Card title="Subscriptions">
-                <Table columns={filterColumns} rows={session.filters}>
-                  The client gets no messages until it subscribes.
-                </Table>
-                {session.omitted && (
-                  <p>
-                    {number(session.omitted.filters)} more are not shown.{' '}
-                    <a href={linkTo('subscriptions', { client: id, tenant })}>List all subscriptions</a>
-                  </p>
-                )}
-              </Card>
-              <Card title="Last disconnects">
-                <Table columns={disconnectColumns} rows={session.disconnects}>
-                  None on this node.
-                </Table>
-              </Card>
-            </div>
-            <Card title="In-flight and queued messages" actions={<Purge {...session} />}>
-              <PagedTable route={api.sessionQueue.show} query={{ ...name, payload }} columns={messageColumns}>
-                No messages wait for this client.
-              </PagedTable>
-            </Card>
-          </>
-        )}
+      <Loaded from={useAnswer(api.sessions.show, { id, tenant, user })}>
+        {(session) => <Session session={session} />}
       </Loaded>
-      <Card title="Takeovers and other events">
-        <Events query={{ client: id }} only={(event) => event.tenant === tenant} />
+      <ClientEvents client={id} tenant={tenant} />
+    </>
+  )
+}
+
+interface SessionProps {
+  readonly session: SessionDetails
+  readonly isOnDevicePage?: boolean
+}
+
+/** The cards of a session, with their actions. */
+export function Session(props: SessionProps): VNode {
+  const { session } = props
+  const { client: id, tenant, user } = session
+  const payload = useScope('operate')
+  return (
+    <>
+      <Summary {...props} />
+      <Why {...session} />
+      <div class="columns">
+        <Card title="Subscriptions">
+          <Table columns={filterColumns} rows={session.filters}>
+            The client gets no messages until it subscribes.
+          </Table>
+          {session.omitted && (
+            <p>
+              {number(session.omitted.filters)} more are not shown.{' '}
+              <a href={linkTo('subscriptions', { client: id, tenant })}>List all subscriptions</a>
+            </p>
+          )}
+        </Card>
+        <Card title="Last disconnects">
+          <Table columns={disconnectColumns} rows={session.disconnects}>
+            None on this node.
+          </Table>
+        </Card>
+      </div>
+      <Card title="In-flight and queued messages" actions={<Purge {...session} />}>
+        <PagedTable route={api.sessionQueue.show} query={{ id, tenant, user, payload }} columns={messageColumns}>
+          No messages wait for this client.
+        </PagedTable>
       </Card>
     </>
   )
 }
 
-function Summary(session: SessionDetails): VNode {
-  const { client, connection, expirySeconds, limits } = session
+export function ClientEvents({ client, tenant }: { client: string; tenant: string | undefined }): VNode {
+  return (
+    <Card title="Takeovers and other events">
+      <Events query={{ client }} only={(event) => event.tenant === tenant} />
+    </Card>
+  )
+}
+
+function Summary({ session, isOnDevicePage }: SessionProps): VNode {
+  const { client, user, tenant, connection, expirySeconds, limits } = session
   const facts = {
     State: <Badge state={session.state} />,
     Since: time(session.since),
     Node: session.node,
-    User: session.user,
-    Tenant: session.tenant,
+    User: user,
+    Tenant: tenant,
     Address: session.address,
     Protocol: connection && `MQTT ${connection.protocol}, ${connection.transport}`,
     'Keep alive': connection && duration(connection.keepAliveSeconds),
@@ -112,10 +129,11 @@ function Summary(session: SessionDetails): VNode {
   }
   const actions = (
     <>
+      {!isOnDevicePage && <a href={linkTo('device', { client, user, tenant })}>Device</a>}
       <a href={linkTo('diagnostics', { client })}>Trace</a>
       <Disconnect {...session} />
       <BanClient {...session} />
-      <DeleteSession {...session} />
+      <DeleteSession {...session} stays={isOnDevicePage} />
     </>
   )
   return (

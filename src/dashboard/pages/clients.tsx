@@ -6,7 +6,7 @@ import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Bulk, secondsOf } from '../components/bulk.tsx'
 import { Badge, Card, ClientLink } from '../components/display.tsx'
-import { Field, Form, Select, type Values } from '../components/form.tsx'
+import { Field, Form, patternOf, Select, type Values } from '../components/form.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
 import { bytes, many, sum, time } from '../format.ts'
 import { goTo, linkTo } from '../router.ts'
@@ -77,10 +77,11 @@ export function Disconnect({ client, tenant, user, state }: SessionSummary): VNo
   )
 }
 
-export function DeleteSession({ client, tenant, user, state }: SessionSummary): VNode {
+/** @param stays the page has something to show without the session */
+export function DeleteSession({ client, tenant, user, state, stays }: SessionSummary & { stays?: boolean }): VNode {
   const run = async (): Promise<string> => {
     const { queued, inflight } = await call(api.sessions.delete, { id: client, tenant, user })
-    await goTo(linkTo('clients'))
+    if (!stays) await goTo(linkTo('clients'))
     return `The session of ${client} was deleted with ${many(queued + inflight, 'message')}.`
   }
   const effect = state === 'online' ? 'The client is disconnected. ' : ''
@@ -137,9 +138,4 @@ function ManySessions(): VNode {
       </Bulk>
     </>
   )
-}
-
-/** A text without `*` is searched as a part of a name. */
-export function patternOf(text: string | undefined): string | undefined {
-  return text === undefined || text.includes('*') ? text : `*${text}*`
 }

@@ -2,6 +2,7 @@ import type { VNode } from 'preact'
 import type { LiveEvent, LiveNode } from '../../api/dashboard.ts'
 import type { NodeAccount } from '../../api/status.ts'
 import { AlarmList, distinctAlarms } from '../components/alarms.tsx'
+import { DeviceCounts } from '../components/device-counts.tsx'
 import { Card, Facts, Loaded } from '../components/display.tsx'
 import { History, type Panel } from '../components/history.tsx'
 import { listenerColumn, Nodes } from '../components/nodes.tsx'
@@ -34,6 +35,7 @@ export function Overview(): VNode {
           <Totals nodes={sample.nodes} />
           <Letters nodes={sample.nodes} />
           <Forwarding nodes={sample.nodes} />
+          <DeviceCounts title="Devices" filter={{}} />
           <Nodes sample={sample} more={[listenerColumn]} />
           <History panels={panels} />
           <Accounting nodes={sample.nodes} />

@@ -2,10 +2,9 @@ import type { VNode } from 'preact'
 import { api } from '../../api/index.ts'
 import type { SubscriptionSummary } from '../../api/subscriptions.ts'
 import { Card, ClientLink, Code } from '../components/display.tsx'
-import { Field, Form } from '../components/form.tsx'
+import { Field, Form, patternOf } from '../components/form.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { goTo, linkTo, type PageProps } from '../router.ts'
-import { patternOf } from './clients.tsx'
 
 const columns: Column<SubscriptionSummary>[] = [
   { head: 'Client', cell: (row) => <ClientLink {...row} /> },

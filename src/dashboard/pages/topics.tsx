@@ -53,7 +53,7 @@ export function Topics({ query }: PageProps): VNode {
   const { search } = state
   const view: View = { search, open: listOf(state.open), pages: listOf(state.pages) }
   const payload = useScope('operate')
-  const listing = usePolling(JSON.stringify(view), () => load(search ? searchList : rootList, 0, view, payload), true)
+  const listing = usePolling(JSON.stringify(view), () => load(search ? searchList : rootList, 0, view, payload), 'live')
   const toggle = (key: 'open' | 'pages', item: string): void => setState({ [key]: listText(toggled(view[key], item)) })
   const find = (text: string | undefined): void =>
     setState(

@@ -9,6 +9,7 @@ import { Card } from '../../components/display.tsx'
 import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { many, visible } from '../../format.ts'
+import { linkTo } from '../../router.ts'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
 type User = UserPage['items'][number]
@@ -16,7 +17,12 @@ type User = UserPage['items'][number]
 const sources = { users: 'users file', mosquitto: 'password_file', stored: 'stored' }
 
 const columns: Column<User>[] = [
-  { head: 'Name', cell: (row) => row.name },
+  {
+    head: 'Name',
+    cell: ({ name, tenant }) => (
+      <a href={linkTo('device', { user: name, tenant: tenant ?? undefined })}>{visible(name)}</a>
+    ),
+  },
   { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
   { head: 'Tenant', cell: (row) => row.tenant ?? '', wide: true },
   {
@@ -31,8 +37,9 @@ const columns: Column<User>[] = [
   { head: 'Actions', cell: (row) => (row.readOnly ? <ReadOnly /> : <UserActions user={row} />), right: true },
 ]
 
-export function Users(): VNode {
-  const [search, setSearch] = useState<Values>({})
+/** @param name is searched at first */
+export function Users({ name }: { name: string | undefined }): VNode {
+  const [search, setSearch] = useState<Values>({ search: name })
   const actions = (
     <div class="buttons-of-entry">
       <Import />
@@ -46,7 +53,7 @@ export function Users(): VNode {
   return (
     <Card title="Users" actions={actions}>
       <Form submit="Search" run={setSearch}>
-        <Field label="Name" name="search" />
+        <Field label="Name" name="search" defaultValue={name ?? ''} />
         <Field label="Group" name="group" />
       </Form>
       <PagedTable route={api.access.users} query={search} columns={columns} rowKey={(row) => row.source + row.name}>

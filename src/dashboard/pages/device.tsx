@@ -1,0 +1,224 @@
+import type { VNode } from 'preact'
+import { useEffect } from 'preact/hooks'
+import type { DeviceItem } from '../../api/devices.ts'
+import { api } from '../../api/index.ts'
+import { call } from '../api.ts'
+import { Action } from '../components/action.tsx'
+import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.tsx'
+import { Field, type Values } from '../components/form.tsx'
+import { type Column, Table } from '../components/table.tsx'
+import { time, visible, words } from '../format.ts'
+import { useScope } from '../login.tsx'
+import { useAnswer, usePolling } from '../polling.ts'
+import { goTo, linkTo, type PageProps } from '../router.ts'
+import { BanNotice } from './bans.tsx'
+import { ClientEvents, Session } from './client.tsx'
+import { linkToDevice, timeOf, whyOf } from './devices.tsx'
+
+interface OfDevice {
+  readonly device: DeviceItem
+}
+
+/** Shows the device with the `id` of the query. Without an id, it looks for the device of `client` or `user`. */
+export function Device({ query }: PageProps): VNode {
+  return query.id === undefined ? <Finding query={query} /> : <Details query={query} />
+}
+
+/** A client does not tell whether its id or its user identifies its device, and a user can have many devices. */
+function Finding({ query }: PageProps): VNode {
+  const found = usePolling('', async () => ({ link: await linkOf(query) }), 'rare')
+  const link = found.data?.link
+  useEffect(() => {
+    if (link !== undefined) location.replace(link)
+  }, [link])
+  return (
+    <Loaded from={found}>
+      {() =>
+        link === undefined && (
+          <Empty>
+            {visible(query.client ?? query.user ?? '')} is not in the <a href={linkTo('devices')}>list of devices</a>.
+            The setting <code>devices.groups</code> can leave out its group.
+          </Empty>
+        )
+      }
+    </Loaded>
+  )
+}
+
+async function linkOf({ client, user, tenant }: Values): Promise<string | undefined> {
+  if (client === undefined) {
+    const [first, second] = (await call(api.devices.list, { user, tenant, limit: 2 })).items
+    return second ? linkTo('devices', { user, tenant }) : first && linkToDevice(first)
+  }
+  for (const id of user === undefined ? [client] : [client, user]) {
+    const { items } = await call(api.devices.list, { id, user, tenant })
+    const device = items.find((item) => item.id === id && item.user === user && item.tenant === tenant)
+    if (device) return linkToDevice(device)
+  }
+  return undefined
+}
+
+function Details({ query: { id = '', user, tenant } }: PageProps): VNode {
+  return (
+    <Loaded from={useAnswer(api.devices.show, { id, user, tenant }, 'rare')}>
+      {(device) => (
+        <>
+          <BanNotice client={device.client ?? id} tenant={device.tenant} />
+          <State device={device} />
+          <div class="columns">
+            <Attributes device={device} />
+            <User device={device} />
+          </div>
+          {device.client !== undefined && <LastSession device={device} client={device.client} />}
+          <ClientEvents client={device.client ?? id} tenant={device.tenant} />
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+function State({ device }: OfDevice): VNode {
+  const { state, lastDisconnect, lastRefusal } = device
+  const why = whyOf(device)
+  const remedy = state === 'refused' ? lastRefusal?.remedy : undefined
+  const facts = {
+    State: <Badge state={state} />,
+    Connected: device.connected,
+    'Last message': timeOf(device.lastMessage),
+    'Last connect': timeOf(device.lastConnect),
+    'First connect': timeOf(device.firstConnect),
+    Address: device.address ?? undefined,
+    ...(device.node !== undefined && { Node: device.node }),
+  }
+  const endings = [
+    ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),
+    ...(lastDisconnect ? [{ event: 'Last disconnect', ...lastDisconnect }] : []),
+  ]
+  const columns: Column<(typeof endings)[number]>[] = [
+    { head: 'Event', cell: (row) => row.event },
+    { head: 'Time', cell: (row) => time(row.at) },
+    { head: 'Address', cell: (row) => row.address },
+    { head: 'Reason', cell: (row) => words(row.reason) },
+  ]
+  return (
+    <Card title="Device" actions={state !== 'never-seen' && <Forget device={device} />}>
+      {why !== undefined && (
+        <div class={`notice ${state === 'refused' ? 'bad' : 'warn'}`}>
+          <b>{visible(why)}</b>
+          {remedy !== undefined && <p>What to do: {visible(remedy)}</p>}
+        </div>
+      )}
+      <Facts of={facts} />
+      {endings.length > 0 && (
+        <Table isStacked columns={columns} rows={endings}>
+          None.
+        </Table>
+      )}
+    </Card>
+  )
+}
+
+function Forget({ device: { id, user, tenant } }: OfDevice): VNode {
+  const run = async (): Promise<string> => {
+    await call(api.devices.delete, { id, user, tenant })
+    await goTo(linkTo('devices'))
+    return `${id} was forgotten.`
+  }
+  const question = `Forget ${id} with its times and attributes? Its session and user stay, and it is listed again when it is connected.`
+  return <Action label="Forget" danger question={question} run={run} />
+}
+
+function Attributes({ device: { id, user, tenant, attributes } }: OfDevice): VNode {
+  const set = async (name: string, value: string | null): Promise<string> => {
+    const changed = await call(api.devices.set, { id, user, tenant, attributes: { [name]: value } })
+    if (value !== null) return `Set ${name}.`
+    return Object.hasOwn(changed.attributes, name) ? `${name} stays, with the value of the user.` : `Removed ${name}.`
+  }
+  const valueField = (value: string): VNode => <Field label="Value" name="value" defaultValue={value} required />
+  const actionsOf = ([name, old]: [string, string]): VNode => (
+    <>
+      <Action
+        label="Edit"
+        submit="Save"
+        question={`Change ${name} of ${id}.`}
+        run={({ value = '' }) => set(name, value)}
+      >
+        {valueField(old)}
+      </Action>
+      <Action label="Remove" danger question={`Remove ${name} from ${id}?`} run={() => set(name, null)} />
+    </>
+  )
+  const columns: Column<[string, string]>[] = [
+    { head: 'Attribute', cell: ([name]) => name },
+    { head: 'Value', cell: ([, value]) => <Code text={value} /> },
+    { head: 'Actions', cell: actionsOf, right: true },
+  ]
+  const add = (
+    <Action
+      label="Add attribute"
+      question="You can filter the list of devices by attributes."
+      run={({ name = '', value = '' }) => set(name, value)}
+    >
+      <Field label="Name" name="name" placeholder="e.g. site" required />
+      {valueField('')}
+    </Action>
+  )
+  return (
+    <Card title="Attributes" actions={add}>
+      <Table isStacked columns={columns} rows={Object.entries(attributes)} rowKey={([name]) => name}>
+        None. Add one here, import them with the users, or take them from payloads with <code>devices.attributes</code>.
+      </Table>
+    </Card>
+  )
+}
+
+function User({ device: { user, tenant, groups } }: OfDevice): VNode {
+  const isAdmin = useScope('admin')
+  if (user === undefined)
+    return (
+      <Card title="User">
+        <Empty>The device connects without a user name.</Empty>
+      </Card>
+    )
+  const links = (
+    <>
+      <a href={linkTo('devices', { user, tenant })}>All its devices</a>
+      {isAdmin && <a href={linkTo('access', { user })}>Log-in and permissions</a>}
+    </>
+  )
+  const groupLinks = groups.map((group, at) => (
+    <>
+      {at > 0 && ', '}
+      <a href={linkTo('devices', { group, tenant })}>{visible(group, 120)}</a>
+    </>
+  ))
+  return (
+    <Card title="User" actions={links}>
+      <Facts of={{ Name: user, Groups: groups.length > 0 ? groupLinks : undefined, Tenant: tenant }} />
+    </Card>
+  )
+}
+
+function LastSession({ device: { user, tenant }, client }: OfDevice & { client: string }): VNode {
+  const found = usePolling(client, async () => {
+    const session = await call(api.sessions.show, { id: client, user, tenant }).catch((error: Error) => {
+      if (error.cause === 404) return undefined
+      throw error
+    })
+    // Another user may have taken the client id since.
+    return { session: session?.user === user ? session : undefined }
+  })
+  return (
+    <Loaded from={found}>
+      {({ session }) =>
+        session ? (
+          <Session session={session} isOnDevicePage />
+        ) : (
+          <Card title="Session">
+            <Empty>The device has no session, so no messages are kept for it.</Empty>
+          </Card>
+        )
+      }
+    </Loaded>
+  )
+}

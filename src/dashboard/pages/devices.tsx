@@ -1,0 +1,89 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import type { DeviceItem } from '../../api/devices.ts'
+import { api } from '../../api/index.ts'
+import { DeviceCounts, deviceStates } from '../components/device-counts.tsx'
+import { Badge, Card } from '../components/display.tsx'
+import { Field, Form, patternOf, type Values } from '../components/form.tsx'
+import { type Column, type Order, PagedTable } from '../components/table.tsx'
+import { time, visible, words } from '../format.ts'
+import { refresh } from '../polling.ts'
+import { goTo, linkTo, type PageProps } from '../router.ts'
+
+const columns: Column<DeviceItem>[] = [
+  { head: 'Device', cell: (row) => <a href={linkToDevice(row)}>{visible(row.id, 120)}</a>, sort: 'id' },
+  { head: 'State', cell: (row) => <Badge state={row.state} /> },
+  { head: 'Why', cell: whyOf },
+  { head: 'Connected', cell: (row) => row.connected },
+  { head: 'Last message', cell: (row) => timeOf(row.lastMessage), sort: 'lastMessage' },
+  { head: 'User', cell: ({ user, tenant }) => (tenant === undefined ? user : `${user} (${tenant})`), wide: true },
+  { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
+  { head: 'Attributes', cell: attributesOf, wide: true },
+]
+
+/** The search is in the address, so that alarms can link to it, and the way back from a device keeps it. */
+export function Devices({ query }: PageProps): VNode {
+  const { id, user, group, where, tenant } = query
+  const filter = { id, user, group, where, tenant }
+  const state = deviceStates.find((name) => name === query.state)
+  const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
+  const isFiltered = [state, ...Object.values(filter)].some(Boolean)
+  const search = (values: Values): Promise<void> | void => {
+    const link = linkTo('devices', { ...values, state })
+    return link === location.hash ? refresh() : goTo(link)
+  }
+  return (
+    <>
+      <DeviceCounts title="States" filter={filter} current={state ?? 'all'} />
+      <Card
+        title={state === undefined ? 'List' : `List: ${words(state)}`}
+        actions={isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
+      >
+        <Form submit="Search" run={search}>
+          <Field label="Device" name="id" defaultValue={id ?? ''} placeholder="Part of an id, or meter-*" />
+          <Field label="User" name="user" defaultValue={user ?? ''} />
+          <Field label="Group" name="group" defaultValue={group ?? ''} />
+          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware=1.2,site!=north" />
+          {tenant !== undefined && <Field label="Tenant" name="tenant" defaultValue={tenant} />}
+        </Form>
+        <PagedTable
+          route={api.devices.list}
+          query={{ ...filter, id: patternOf(id), state, natural: true }}
+          pace="rare"
+          columns={columns}
+          rowKey={linkToDevice}
+          order={order}
+          onOrder={setOrder}
+        >
+          {isFiltered
+            ? 'No device matches.'
+            : 'No devices yet. Each MQTT client is listed from its first connection, and each user as soon as you add or import it.'}
+        </PagedTable>
+      </Card>
+    </>
+  )
+}
+
+export function linkToDevice({ id, user, tenant }: DeviceItem): string {
+  return linkTo('device', { id, user, tenant })
+}
+
+export function timeOf(at: string | null): string | undefined {
+  return at === null ? undefined : time(at)
+}
+
+/** Why a device does not report. Undefined: it does. */
+export function whyOf({ state, connected, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
+  if (state === 'active') return undefined
+  if (state === 'never-seen') return 'This user has never connected'
+  if (state === 'refused' && lastRefusal) return `Refused at ${time(lastRefusal.at)}: ${words(lastRefusal.reason)}`
+  if (connected) return 'Connected, but publishes nothing'
+  return lastDisconnect
+    ? `Disconnected at ${time(lastDisconnect.at)}: ${words(lastDisconnect.reason)}`
+    : 'Not connected'
+}
+
+function attributesOf({ attributes }: DeviceItem): string {
+  const pairs = Object.entries(attributes).map(([name, value]) => `${name}=${value}`)
+  return visible(pairs.join(', '), 80)
+}
