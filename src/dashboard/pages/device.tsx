@@ -58,7 +58,8 @@ async function linkOf({ client, user, tenant }: Values): Promise<string | undefi
   return undefined
 }
 
-function Details({ query: { id = '', user, tenant } }: PageProps): VNode {
+// Here and in the actions, an empty user or tenant means none, whereas a missing one would mean any.
+function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNode {
   return (
     <Loaded from={useAnswer(api.devices.show, { id, user, tenant }, 'rare')}>
       {(device) => (
@@ -118,7 +119,7 @@ function State({ device }: OfDevice): VNode {
   )
 }
 
-function Forget({ device: { id, user, tenant } }: OfDevice): VNode {
+function Forget({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
   const run = async (): Promise<string> => {
     await call(api.devices.delete, { id, user, tenant })
     await goTo(linkTo('devices'))
@@ -128,7 +129,7 @@ function Forget({ device: { id, user, tenant } }: OfDevice): VNode {
   return <Action label="Forget" danger question={question} run={run} />
 }
 
-function Attributes({ device: { id, user, tenant, attributes } }: OfDevice): VNode {
+function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDevice): VNode {
   const set = async (name: string, value: string | null): Promise<string> => {
     const changed = await call(api.devices.set, { id, user, tenant, attributes: { [name]: value } })
     if (value !== null) return `Set ${name}.`

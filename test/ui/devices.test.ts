@@ -1,0 +1,136 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { godwit, startGodwit, temporary } from '../support/program.ts'
+import { device } from './broker.ts'
+import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
+
+useBrowser()
+
+const configuration = `
+listeners: [{ url: 'tcp://127.0.0.1:0' }]
+admin:
+  listen: 127.0.0.1:0
+  tokens: [{ file: read-token, scope: read }]
+auth: { users: users.yaml }
+devices:
+  groups:
+    meters: { silentAfter: 1s }
+    apps: { identifyBy: user }
+    staff: { listed: false }
+  attributes:
+    firmware: { filter: info, value: payload.fw }
+`
+const password = 'correct horse'
+const hostile = '<img src=x onerror=alert(1)>/a%2Fb%?&#'
+
+/** Starts a broker with stored users, and opens its dashboard. @param groups by user name */
+async function start(groups: Record<string, string>) {
+  const folder = temporary()
+  const data = join(folder, 'data')
+  const lines = Object.entries(groups).map(([name, group]) => `${name},${password},${group}\n`)
+  writeFileSync(join(folder, 'godwit.yaml'), configuration)
+  writeFileSync(join(folder, 'users.yaml'), 'users: {}\n', { mode: 0o600 })
+  writeFileSync(join(folder, 'users.csv'), `name,password,groups\n${lines.join('')}`)
+  const { port } = await startGodwit(['--config', 'godwit.yaml', '--data', data], { cwd: folder })
+  const ui = await Dashboard.open(data)
+  const importUsers = async (): Promise<void> => {
+    const importing = godwit(['users', 'import', 'users.csv', '--stored', '--data', data], { cwd: folder })
+    expect(await importing.ended()).toMatchObject({ code: 0 })
+  }
+  const connect = (id: string, username: string, options: Parameters<typeof device>[3] = {}) =>
+    device(`mqtt://127.0.0.1:${port}`, id, undefined, { username, password, ...options })
+  return { ui, folder, importUsers, connect }
+}
+
+test('the bar leads to a refused device and its remedy; ids and attributes stay text', async () => {
+  const { ui, folder, importUsers, connect } = await start({
+    pump: 'pumps',
+    valve: 'pumps',
+    meter: 'meters',
+    spare: 'meters',
+    phone: 'apps',
+    ann: 'staff',
+  })
+  const { page, main } = ui
+  await ui.follow('Devices')
+  await shows(main, 'No devices yet. Each MQTT client is listed')
+  await importUsers()
+  const report = async (id: string, user: string, fw: string, options = {}) => {
+    const client = await connect(id, user, options)
+    await client.publishAsync('info', JSON.stringify({ fw }), { qos: 1 })
+    return client
+  }
+  await (await report('meter-1', 'meter', '1.2', { properties: { sessionExpiryInterval: 0 } })).endAsync()
+  await report('meter-2', 'meter', '1.3')
+  await (await report('pump-1', 'pump', '1.3')).subscribeAsync('pump-1/set')
+  await (await report(hostile, 'valve', hostile)).endAsync()
+  await expect(connect(hostile, 'valve', { password: 'old' })).rejects.toThrow('refused')
+  await connect('random-4711', 'phone')
+  await connect('laptop', 'ann')
+
+  // The pages ask for devices rarely, and at once after a search.
+  const [states, ids] = [ui.card('States'), rows(main).getByRole('link')]
+  const counts = /6 devices, 3 connected .*2 active .*2 silent .*1 refused .*1 never seen/
+  await expect
+    .poll(() => press(main, 'Search').then(() => states.innerText()), { timeout: 30_000 })
+    .toMatch(/2\ssilent/)
+  await ui.inspect('devices', counts)
+  await ui.follow('Overview')
+  await ui.inspect('overview-devices', counts)
+  await ui.card('Devices').getByTitle('1 refused').click()
+  await shows(states.locator('[aria-current]'), /^1 refused/)
+  await shows(rows(main), /^<img [^ ]+ [^ ]+ refused Refused at [\d :-]+: .*password/)
+  await ui.follow(hostile)
+  await shows(page.locator('h1'), hostile)
+  await shows(ui.card('Attributes'), `firmware ${hostile}`)
+  await ui.inspect('device', /Refused at .*password.* What to do: \w+ .*Name valve Groups pumps .*State offline/)
+
+  await ui.act(main, 'Add attribute', 'Set __proto__.', { Name: '__proto__', Value: '<b>50%/' })
+  await shows(rows(ui.card('Attributes'), '__proto__'), '__proto__ <b>50%/')
+  await ui.act(rows(main, '__proto__'), 'Edit', 'Set __proto__.', { Value: '<i>' }, 'Save')
+  await shows(rows(ui.card('Attributes'), '__proto__'), '__proto__ <i>')
+  expect(await main.locator('img, td b, td i').count()).toBe(0)
+  await ui.act(rows(main, '__proto__'), 'Remove', 'Removed __proto__.')
+  await shows(rows(ui.card('Attributes')), /^firmware [^_]*$/)
+
+  // The keyboard reaches each state, and the search keeps the state.
+  await ui.follow('Devices')
+  await shows(states, counts)
+  for (const key of ['Tab', 'Tab', 'Tab', 'Enter']) await page.keyboard.press(key)
+  await shows(rows(main), /^meter-1 silent Disconnected at .* meter-2 silent Connected, but publishes nothing yes/)
+  await submit(main, 'Search', { Attributes: 'firmware=1.3' })
+  await shows(ids, /^meter-2$/)
+  await shows(states, /2 devices.* 1 active .*1 silent/)
+  await page.goto(new URL('#/devices?group=meters', ui.link).href)
+  await shows(ids, /^meter-1 meter-2 spare$/)
+  await submit(main, 'Search', { Device: 'r-1' })
+  await shows(ids, /^meter-1$/)
+  ui.expectedErrors = /status of 404/
+  await ui.follow('meter-1')
+  await shows(ui.card('Session'), 'has no session')
+  await ui.act(main, 'Forget', 'meter-1 was forgotten.')
+  await shows(states, '5 devices')
+
+  // Clients and users lead to their devices, whatever identifies these.
+  for (const [links, text] of [
+    [['Clients', 'pump-1', 'Device'], /Device pump-1 .*State active .*pump-1\/set/],
+    [['Log-in and permissions', 'pump'], /Device pump-1 /],
+    [['Clients', 'random-4711', 'Device'], /Device phone .*State online/],
+    [['Clients', 'laptop', 'Device'], /laptop is not in the list of devices/],
+    [['Users and permissions', 'spare'], /This user has never connected/],
+  ] as const) {
+    await ui.follow(...links)
+    await shows(main, text)
+  }
+
+  ui.expectedErrors = /status of (40[14]|503)/
+  await page.route('**/v1/device-counts*', (route) => route.fulfill({ status: 503, json: { detail: 'Too busy.' } }))
+  await ui.follow('Overview')
+  await shows(main, /Connected clients 4 .*cannot be counted\. Too busy\. .*Published messages/)
+  await press(page.getByRole('banner'), 'Log out')
+  await submit(main, 'Log in', { Token: readFileSync(join(folder, 'read-token'), 'utf8').trim() })
+  await ui.follow('Devices', 'pump-1')
+  await shows(ui.card('User'), /All its devices Name pump Groups pumps/)
+  expect(await ui.card('Attributes').getByRole('button', { name: 'Edit' }).isDisabled()).toBe(true)
+})
