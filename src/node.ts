@@ -32,6 +32,7 @@ import { type HostOf, type NodeParts, openParts } from './node/parts.ts'
 import { policySetOf } from './node/policy-set.ts'
 import { SettingsComparison } from './node/settings-comparison.ts'
 import { NodeStoredAccess } from './node/stored-access.ts'
+import { userDirectoryOf } from './node/user-directory.ts'
 import { loadOutputs } from './outputs/definition.ts'
 import { Outputs } from './outputs/outputs.ts'
 import { writeConfigPath } from './platform/files/config-path.ts'
@@ -207,6 +208,9 @@ export class RunningNode {
     const certificates = () => ({ listeners: this.#clientListeners, cluster: parts.cluster?.expiries() ?? [] })
     parts.storedOutputs.start(outputs, broker.parts.cluster.channel)
     this.#sync = parts.cluster && collections.share(parts.cluster.node, clock)
+    if (parts.role === 'stand-in') broker.devices.disable()
+    else if (cluster) broker.devices.share()
+    broker.devices.useUsers(userDirectoryOf(config, broker.parts))
     collections.isCurrent = this.#sync === undefined
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
     broker.parts.accounts.node = cluster?.node ?? ''
@@ -368,6 +372,7 @@ export class RunningNode {
       const disconnect = broker.reviewLogIns(changeLogIns())
       this.stored.configure(next)
       this.#fileUsers.configure(next)
+      broker.devices.useUsers(userDirectoryOf(next, broker.parts))
       broker.replacePermissions(policySet)
       this.#accessInUse = accessInUse(next, policySet.policies, this.stored)
       disconnect()
@@ -424,12 +429,14 @@ export class RunningNode {
     this.#alarms.stop()
     this.#comparison?.stop()
     this.#admin.stopMeasuring()
+    this.broker.devices.drain()
     this.#clientListeners.disconnectAll()
     // The store must also record which sessions have lost their connection.
     await this.#clientListeners.empty(1000)
     this.broker.settle()
     await this.#parts.replication?.stopStandIns()
     this.#sync?.stop()
+    this.broker.devices.stop()
     this.#fileUsers.stop()
     this.broker.revocation.stop()
     await cluster?.close()

@@ -3,10 +3,10 @@ import type { BrokerParts } from '../broker/parts.ts'
 
 /** What the admin API uses of a broker. Each handler picks the members that it uses. */
 export type AdminServices = BrokerParts &
-  Pick<Broker, 'admission' | 'publishing' | 'destinations' | 'consuming' | 'peers' | 'disconnects' | 'clearRetained'>
+  Pick<Broker, 'admission' | 'publishing' | 'destinations' | 'consuming' | 'peers' | 'clearRetained'>
 
 export function adminServices(broker: Broker): AdminServices {
-  const { parts, admission, publishing, destinations, consuming, peers, disconnects } = broker
+  const { parts, admission, publishing, destinations, consuming, peers } = broker
   return {
     ...parts,
     admission,
@@ -14,7 +14,6 @@ export function adminServices(broker: Broker): AdminServices {
     destinations,
     consuming,
     peers,
-    disconnects,
     clearRetained: (topic) => broker.clearRetained(topic),
   }
 }

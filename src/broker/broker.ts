@@ -25,7 +25,7 @@ import type { ProtocolServer } from '../connections/protocol-server.ts'
 import type { BrokerSide, ForwardedMessage } from '../cluster-port/cluster-port.ts'
 import { ClientBans } from '../access/bans/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
-import { DisconnectHistory } from '../monitoring/disconnects.ts'
+import type { Devices } from '../devices/devices.ts'
 import { readStats } from '../monitoring/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
@@ -65,7 +65,7 @@ export class Broker implements BrokerSide {
   readonly retained: RetainedStore
   readonly tenants: Tenants
   readonly ledger: Ledger
-  readonly disconnects = new DisconnectHistory()
+  readonly devices: Devices
   readonly rates: TrafficRates
   /** Queues and streams, and their consumers. */
   readonly destinations: Destinations
@@ -102,6 +102,7 @@ export class Broker implements BrokerSide {
     this.retained = parts.retained
     this.tenants = parts.tenants
     this.ledger = parts.ledger
+    this.devices = parts.devices
     this.rates = new TrafficRates(parts)
     const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
@@ -115,7 +116,7 @@ export class Broker implements BrokerSide {
     presence.configure(options.presence)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
     const peers = (this.peers = new ConnectedPeers(parts, bans, revocation, consuming.port))
-    const mqttParts = { ...parts, peers, wills, presence, consuming, publishing, disconnects: this.disconnects }
+    const mqttParts = { ...parts, peers, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
@@ -181,6 +182,7 @@ export class Broker implements BrokerSide {
   /** As `restore`. The clock of the broker, its store and its cluster must not call back between the steps. */
   restoreInSteps(recovered: Recovered): Steps<void> {
     this.destinations.restored.marker = recovered.restoreMarker
+    this.devices.restore(recovered.stoppedMs)
     return restoreState(this.parts, recovered)
   }
 
@@ -290,6 +292,7 @@ export class Broker implements BrokerSide {
     this.consuming.tick()
     this.bans.tick(nowMs)
     this.#presence.tick(nowMs)
+    this.devices.tick(nowMs)
     for (const server of this.protocols.values()) server.tick?.(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -312,6 +315,7 @@ export class Broker implements BrokerSide {
     this.mqtt.context.limits = limits
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)
+    this.devices.configure(settings.devices)
     parts.formats.rules = settings.formats ?? []
     parts.births.configure()
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
@@ -383,6 +387,7 @@ export class Broker implements BrokerSide {
 
   /** Refuses new connections and disconnects all clients: v5 with 0x8B. */
   drain(): void {
+    this.devices.drain()
     this.peers.stop()
     for (const client of [...this.parts.watchdogs.keys()]) client.close(Reason.serverShuttingDown)
     this.parts.turn.flush()
@@ -399,6 +404,7 @@ export class Broker implements BrokerSide {
     this.peers.stop()
     this.#isStopped = true
     this.#stopTicking()
+    this.devices.stop()
     this.publishing.sharedBacklogs.stop()
     this.destinations.stop()
     this.parts.absentDestinations.stop()

@@ -30,7 +30,7 @@ import type { Broker } from './broker.ts'
 /** A few such messages, each with its copy in the store, fill a small memory limit before it is measured again. */
 const hugeMessageBytes = 2 * 2 ** 20
 
-export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishing' | 'consuming' | 'disconnects'> {
+export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishing' | 'consuming'> {
   readonly wills: Wills
   readonly presence: Presence
 }
@@ -191,20 +191,20 @@ export class MqttHandler implements ConnectionEvents<Session> {
   }
 
   closed(from: Client, error: Error | undefined): void {
-    const { host, events, now } = this.parts
+    const { host, events } = this.parts
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
     if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
     this.#consuming.closed(from, error)
     const report = this.parts.peers.closed(from, error)
     const session = from.session
-    if (this.#packetTrace.active) this.#packetTrace.closed(from, error?.message ?? 'disconnected')
+    const reason = error?.message ?? 'disconnected'
+    this.parts.devices.closed(from, reason)
+    if (this.#packetTrace.active) this.#packetTrace.closed(from, reason)
     if (session?.connection !== from) return
     session.resetWindow()
     if (this.#fingerprints !== undefined) session.saveFingerprints(this.#fingerprints)
     this.parts.sessions.detach(session, error !== undefined)
-    const reason = error?.message ?? 'disconnected'
-    this.parts.disconnects.add(session.clientId, { atMs: now(), remote: from.remote, reason })
     host.log.debug({ client: from.clientId, remote: from.remote }, reason)
     events.disconnected(from, reason, report)
     this.parts.presence.closed(session.clientId, error)

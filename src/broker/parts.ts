@@ -46,6 +46,8 @@ import type { Broker } from './broker.ts'
 import type { RouterParts } from '../publish/message-router.ts'
 import { Formats } from '../formats/formats.ts'
 import { SparkplugBirths } from '../sparkplug/births.ts'
+import { Devices } from '../devices/devices.ts'
+import { deviceEventMessage } from './presence/device-event.ts'
 import { Refusals } from '../monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
@@ -177,6 +179,13 @@ export function createParts(
     publish: (message) => later.publishing.submit('certificate', message),
     publishCommand: (message) => later.publishing.submit('rebirth', message),
   })
+  const accounts = new Accounts(collections)
+  const devices = new Devices(
+    { clock, store, cluster, accounts, identities, memory, ledger },
+    (event, device) =>
+      void later.publishing.submit('presence', deviceEventMessage(event, device, topics, clock.wall())),
+    options.devices,
+  )
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {
     host,
@@ -210,11 +219,18 @@ export function createParts(
     tenants,
     collections,
     replicatedTables: new ReplicatedTables(store, cluster, clock),
-    accounts: new Accounts(collections),
+    accounts,
+    devices,
     pastBans: new PastBans(collections, clock),
     ledger,
     events,
-    refusals: new Refusals({ log, clock, events, hasUser: (peer, user) => permissions.hasUser(peer, user) }),
+    refusals: new Refusals({
+      log,
+      clock,
+      events,
+      hasUser: (peer, user) => permissions.hasUser(peer, user),
+      onRefused: (peer, report, reason) => devices.refused(peer, report, reason),
+    }),
     activity,
     packetTrace: new Tracing({ clock, store }),
     watchdogs,

@@ -27,6 +27,7 @@ export const ChannelKind = {
   sharedCommits: 29,
   absentSubscriptions: 30,
   bufferShares: 31,
+  devices: 32,
   wills: 33,
   smallTables: 34,
   sharedBacklogs: 35,

@@ -7,7 +7,7 @@ import type { Store } from '../store/port.ts'
 import { CorruptRecordError } from '../store/records/codec.ts'
 import { bucketCount } from '../util/bucket-map.ts'
 import { textCodec } from '../store/tables/codecs.ts'
-import { largeTables } from '../store/tables/names.ts'
+import { collectionTables } from '../store/tables/names.ts'
 import {
   type CollectionEntry,
   deletedSuccessors,
@@ -25,7 +25,7 @@ import {
 import { entryOf, hasValue, isValidRow, joinRows, rowOf, stampOf, stampText, valueOfRow } from './collection-row.ts'
 import { HybridClock } from './hybrid-clock.ts'
 
-type CollectionName = (typeof largeTables)[number]
+type CollectionName = (typeof collectionTables)[number]
 
 const mergeRules: Record<CollectionName, MergeRules> = {
   'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups', namesPredecessor: true },
@@ -50,7 +50,7 @@ export class Collections {
     this.#store = store
     // Stamps need no node name, because the value decides between equal ones.
     const stamps = new HybridClock('', clock)
-    this.#all = largeTables.map((name) => new Collection(name, store, stamps))
+    this.#all = collectionTables.map((name) => new Collection(name, store, stamps))
   }
 
   /** Keeps the collections equal to those of the other nodes. Call it before the cluster is restored. */
@@ -60,7 +60,7 @@ export class Collections {
   }
 
   of<T extends object>(name: CollectionName): Collection<T> {
-    return this.#all[largeTables.indexOf(name)] as unknown as Collection<T>
+    return this.#all[collectionTables.indexOf(name)] as unknown as Collection<T>
   }
 
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had a second for it. */

@@ -41,6 +41,8 @@ export class Topic {
   /** Permission tokens of the sessions that were last allowed to publish and to receive here; see `Session`. */
   lastPublisherToken: object | undefined = undefined
   lastReceiverToken: object | undefined = undefined
+  /** The attributes of devices, if none of their filters matches. */
+  withoutAttributes: object | undefined = undefined
   /** Length of the tenant prefix; 0 when the topic belongs to no tenant. */
   readonly hiddenBytes: number
   /** The name as clients send and receive it, without the tenant prefix. */

@@ -16,6 +16,8 @@ interface RefusalParts {
   readonly events: EventLog
   /** Whether a file or the store has the user that a peer claims to be. */
   readonly hasUser: (peer: Peer, user: string) => boolean
+  /** Called when the connection of a peer has ended with a refusal of its CONNECT. */
+  readonly onRefused: (peer: Peer, report: RefusalReport, reason: Reason) => void
 }
 
 /** The `reason` of the event. The ledger does not count Kafka's batches that cannot be read. */
@@ -65,7 +67,8 @@ export class Refusals {
     const refusal = refusalOf(error)
     if (refusal === undefined) return undefined
     const throttle = error instanceof MqttError && speaksMqtt(peer, error) ? undefined : this.#connectionLog
-    if (peer.session === undefined) return void this.#connect(this.#partyOf(peer), refusal, throttle)
+    if (peer.session === undefined)
+      return void this.#parts.onRefused(peer, this.#connect(this.#partyOf(peer), refusal, throttle), refusal.reason)
     const report = reportOf(this.#partyOf(peer), refusal)
     this.#log(throttle, report, refusal)
     return report
@@ -98,11 +101,12 @@ export class Refusals {
     this.#log(this.#packetLog, report, refusal)
   }
 
-  #connect(party: Party, refusal: Refusal, throttle: LogThrottle | undefined): void {
+  #connect(party: Party, refusal: Refusal, throttle: LogThrottle | undefined): RefusalReport {
     const report = reportOf(party, refusal, 'CONNECT')
     const name = reasonName(refusal.reason)
     this.#parts.events.refused(report, refusal.message === name ? name : `${name}: ${refusal.message}`)
     this.#log(throttle, report, refusal)
+    return report
   }
 
   /** The name of an unknown user is left out, because it may be a mistyped password. */

@@ -13,7 +13,7 @@ import { openReplica } from '../replica/open.ts'
 import { PostgresDatabase } from '../replica/postgres.ts'
 import { promiseOf } from '../replica/procedure.ts'
 import { leaseMs, type Replicator } from '../replica/replicator.ts'
-import { largeTables } from '../store/tables/names.ts'
+import { collectionTables } from '../store/tables/names.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 
 /** A node that runs as a stand-in. */
@@ -181,8 +181,8 @@ export class Replication {
 /** A row of a collection. */
 const rowBytes = 250
 
-/** An estimate of the memory for the retained messages and collections, of which each node has a copy. */
+/** An estimate of the memory for the retained messages, collections and devices, of which each node has a copy. */
 function sharedBytesOf({ parts }: Broker): number {
-  const rows = largeTables.reduce((sum, name) => sum + parts.collections.of(name).size, 0)
-  return parts.retained.bytes + rowBytes * rows
+  const rows = collectionTables.reduce((sum, name) => sum + parts.collections.of(name).size, 0)
+  return parts.retained.bytes + rowBytes * rows + parts.devices.bytes
 }

@@ -5,6 +5,7 @@ import { isDestinationKey, partitionPrefix } from '../destinations/address.ts'
 import type { DeadLetters } from '../destinations/dead-letters.ts'
 import { wrappedFor } from '../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../destinations/partitions/routes.ts'
+import type { Devices } from '../devices/devices.ts'
 import type { Message } from '../message/message.ts'
 import { assert } from '../message/reason.ts'
 import { parseFilter, type Topic } from '../message/topic.ts'
@@ -27,6 +28,7 @@ export interface RouterParts
   readonly deadLetters: DeadLetters
   readonly births: SparkplugBirths
   readonly mesh: BridgeMesh
+  readonly devices: Devices
 }
 
 /** What the receipt of a message waits for: its record, 0 if it has none, or other nodes together with the record. */
@@ -145,6 +147,7 @@ export class MessageRouter {
     if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
     // Before the next stage, in which a deletion removes the topic from this list again.
     if (activity.active) activity.record(message)
+    if (parts.devices.readsPayloads) parts.devices.published(publisher?.connection, message)
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.

@@ -65,9 +65,20 @@ interface SyncPeer {
   isDue: boolean
   /** This node has all rows that the other one had when the link came up. */
   isMerged: boolean
+  /** No pull begins before this tick. */
+  pullTick: number
   /** Frames with changes. */
   sent: number
   applied: number
+}
+
+/** For tables that change all the time. They have a channel of their own, and no drain waits for them. */
+interface BackgroundSync {
+  readonly kind: ChannelKind
+  /** The least time between two pulls from a node over one link. */
+  readonly pullPauseMs: number
+  /** False: the row of another node is ignored. */
+  readonly accepts: (key: string, row: string) => boolean
 }
 
 interface RunningPull {
@@ -82,8 +93,9 @@ interface RunningPull {
  */
 export class LargeTableSync implements Drainable {
   readonly stop: () => void
+  readonly channel: Channel
   readonly #tables: readonly ReplicatedTable<string>[]
-  readonly #channel: Channel
+  readonly #background: BackgroundSync | undefined
   readonly #digest = new RowDigest()
   readonly #peers = new Map<string, SyncPeer>()
   readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
@@ -94,22 +106,28 @@ export class LargeTableSync implements Drainable {
   /** When a pull has last made progress. */
   #progressTick = 0
 
-  /** Call it before the cluster is restored. @param tables in the order of `largeTables` */
-  constructor(tables: readonly ReplicatedTable<string>[], cluster: Pick<Cluster, 'channel' | 'onDrain'>, clock: Clock) {
+  /** Call it before the cluster is restored. @param tables in the same order on all nodes */
+  constructor(
+    tables: readonly ReplicatedTable<string>[],
+    cluster: Pick<Cluster, 'channel' | 'onDrain'>,
+    clock: Clock,
+    background?: BackgroundSync,
+  ) {
+    this.#background = background
     this.#tables = tables
     for (const [at, table] of tables.entries()) {
       for (const [key, row] of table) this.#digest.replace(at, key, undefined, row)
       table.onChange(({ key, before, row }) => this.#digest.replace(at, key, before, row))
       table.onUnsent((key, row) => {
-        if (this.#unsent.push([at, key, row]) === 1) clock.endOfTurn(() => this.#push())
+        if (this.#unsent.push([at, key, row]) === 1) clock.endOfTurn(() => this.push())
       })
     }
-    cluster.onDrain(this)
-    this.#channel = cluster.channel(ChannelKind.collections, {
+    if (!background) cluster.onDrain(this)
+    this.channel = cluster.channel(background?.kind ?? ChannelKind.collections, {
       frame: (from, reader) => this.#receive(from, syncFrame.read(reader)),
       linked: (node) => {
         this.#unlink(node)
-        this.#peers.set(node, { isDue: false, isMerged: false, sent: 0, applied: 0 })
+        this.#peers.set(node, { isDue: false, isMerged: false, pullTick: 0, sent: 0, applied: 0 })
         this.#sendRoots()
       },
       unlinked: (node) => this.#unlink(node),
@@ -128,9 +146,14 @@ export class LargeTableSync implements Drainable {
     )
   }
 
+  /** Whether this node has all rows that another one had when their link came up. */
+  hasRowsOf(node: string): boolean {
+    return this.#peers.get(node)?.isMerged === true
+  }
+
   /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
   whenApplied(then: () => void): void {
-    this.#push()
+    this.push()
     const untilTick = this.#ticks + confirmTicks
     const wanted = [...this.#peers].map(([node, peer]) => ({ node, peer, frames: peer.sent }))
     this.#wait(
@@ -173,7 +196,7 @@ export class LargeTableSync implements Drainable {
       this.#pull = undefined
     }
     // First the changes, so that a root does not differ only because they are on their way.
-    this.#push()
+    this.push()
     this.#sendRoots()
     this.#beginPull()
   }
@@ -183,7 +206,8 @@ export class LargeTableSync implements Drainable {
     if (this.#pull?.node === node) this.#pull = undefined
   }
 
-  #push(): void {
+  /** Sends the changes now, and not at the end of the turn. */
+  push(): void {
     const frames = [...inFrames(this.#unsent)]
     this.#unsent = []
     for (const [node, peer] of this.#peers)
@@ -205,7 +229,8 @@ export class LargeTableSync implements Drainable {
   #beginPull(): void {
     for (const [node, peer] of this.#peers) {
       if (peer.root === this.#digest.root) Object.assign(peer, { isDue: false, isMerged: true })
-      if (!peer.isDue || this.#pull) continue
+      if (!peer.isDue || this.#pull || (peer.isMerged && this.#ticks < peer.pullTick)) continue
+      peer.pullTick = this.#ticks + (this.#background?.pullPauseMs ?? 0) / tickMs
       peer.isDue = false
       this.#pull = { node, buckets: undefined }
       this.#progressTick = this.#ticks
@@ -301,11 +326,12 @@ export class LargeTableSync implements Drainable {
   }
 
   #merge(rows: readonly NumberedRow[]): void {
-    for (const [table, key, row] of rows) this.#tables[table]?.receive(key, row)
+    for (const [table, key, row] of rows)
+      if (this.#background?.accepts(key, row) !== false) this.#tables[table]?.receive(key, row)
   }
 
   #send(node: string, frame: SyncFrame): void {
-    this.#channel.send(node, writing(syncFrame, frame))
+    this.channel.send(node, writing(syncFrame, frame))
   }
 }
 

@@ -100,7 +100,8 @@ export class DiskStore implements Store {
     this.dirtySessions = dirtySessions
     this.#time = time
     this.#tables = replay.tables
-    this.#tables.record = (table, key) => this.#recordRow(table, key)
+    // Nobody waits for the times of devices.
+    this.#tables.record = (table, key) => this.#recordRow(table, key, this.#syncs && table.name !== 'devices')
     this.offsetMs = time.offsetMs
     this.#copies = new CopyReader(log, dirtySessions, options.topics, time.offsetMs)
     this.replica = options.replica

@@ -60,12 +60,16 @@ export class Accounts {
     const { user, source, storedSecret } = identity
     if (storedSecret !== undefined) {
       this.onStoredLogIn(user)
-      return stored + (this.#users.incarnationOf(user) ?? '')
+      return this.ofStored(user)
     }
     const isOfFile = source === 'users' || source === 'mosquitto' || source === 'scram'
     if (!isOfFile) return external
     this.onFileLogIn(user)
     return this.ofFile(user)
+  }
+
+  ofStored(user: string): string {
+    return stored + (this.#users.incarnationOf(user) ?? '')
   }
 
   ofFile(user: string): string {

@@ -37,7 +37,7 @@ import type { AdminServices } from '../services.ts'
 
 type SessionServices = Pick<
   AdminServices,
-  'sessions' | 'peers' | 'disconnects' | 'destinations' | 'clock' | 'wheel' | 'limits' | 'throttle' | 'store' | 'gate'
+  'sessions' | 'peers' | 'devices' | 'destinations' | 'clock' | 'wheel' | 'limits' | 'throttle' | 'store' | 'gate'
 >
 
 /** Lists and changes the sessions of this node. */
@@ -88,7 +88,7 @@ export class SessionAdmin {
     if (transient) return this.#transientDetails(transient)
     const session = this.find(name)
     const { limits, throttle, store } = this.#services
-    const { connection, will, expirySeconds, clientId, window } = session
+    const { connection, will, expirySeconds, window } = session
     const { inflightMessages, subscriptionsPerSession } = limits
     const { queueMessages, queueBytes } = limitsOfQueue(limits, session.persistent && store.hasDisk)
     const { messages, bytes } = throttle.rates.client
@@ -122,9 +122,9 @@ export class SessionAdmin {
         messagesPerSecond: messages?.perSecond,
         bytesPerSecond: bytes?.perSecond,
       },
-      disconnects: this.#services.disconnects
-        .of(clientId)
-        .map(({ atMs, remote, reason }) => ({ at: this.#time(Math.floor(atMs / 1000)), address: remote, reason })),
+      disconnects: this.#services.devices
+        .disconnectsOf(session)
+        .map(({ atMs, remote, reason }) => ({ at: timeText(atMs - (atMs % 1000)), address: remote, reason })),
     }
   }
 

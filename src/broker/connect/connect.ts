@@ -199,6 +199,7 @@ export class ConnectHandshake {
     client.accept(present, properties)
     // The connection is closed if CONNACK is larger than the client accepts.
     if (client.state !== 'connected') return
+    this.#parts.devices.connected(client)
     watchdogs.get(client)?.connectAccepted(host.clock.now())
     client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
     client.session!.attach(client, receiveMaximum)

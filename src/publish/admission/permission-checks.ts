@@ -1,6 +1,6 @@
 import { Act } from '../../access/rules/rules.ts'
 import type { FormatRule } from '../../formats/formats.ts'
-import { isAboutEvents } from '../../message/event-topic.ts'
+import { isAboutEvents, isDeviceEvent } from '../../message/event-topic.ts'
 import { isAboutCertificates } from '../../message/original-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import type { Permitted } from '../../sessions/rights.ts'
@@ -34,7 +34,7 @@ export function reservationsOf(config: {
 
 export function isReservedBy(reservations: Reservations, { topic }: Address): boolean {
   if (isAboutCertificates(topic.shown)) return reservations.reservesCertificates()
-  return reservations.reservesEvents() && isAboutEvents(topic.shown)
+  return isAboutEvents(topic.shown) && (reservations.reservesEvents() || isDeviceEvent(topic.shown))
 }
 
 /** The bits of `Act` that a message needs. */

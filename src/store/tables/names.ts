@@ -93,6 +93,8 @@ export const tableNumbers = {
   'missing-users': 123,
   /** The devices that have logged in with a password. */
   'known-devices': 150,
+  /** The list of devices. */
+  devices: 151,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
@@ -108,8 +110,8 @@ export const tableNumbers = {
   'sparkplug-seqs': 141,
 } as const
 
-/** Each is a `LargeTable`. Their positions in this list are on the wire. */
-export const largeTables = [
+/** The tables of `Collections`. Their positions in this list are on the wire. */
+export const collectionTables = [
   'stored-users',
   'stored-rules',
   'bans',
@@ -118,6 +120,9 @@ export const largeTables = [
   'stored-outputs',
   'known-devices',
 ] as const
+
+/** Each is a `LargeTable`. */
+export const largeTables = [...collectionTables, 'devices'] as const
 
 export type TableName = keyof typeof tableNumbers
 

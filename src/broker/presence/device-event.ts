@@ -1,0 +1,26 @@
+import type { Device } from '../../devices/device.ts'
+import type { DeviceEvent } from '../../devices/scan.ts'
+import { Message } from '../../message/message.ts'
+import { originAbout } from '../../message/origin.ts'
+import type { TopicTable } from '../../message/topic.ts'
+import { sessionKey } from '../../sessions/client-key.ts'
+import { eventTopic } from './event.ts'
+
+/** The message which says that a device has become silent, or is active again. */
+export function deviceEventMessage(event: DeviceEvent, device: Device, topics: TopicTable, wallMs: number): Message {
+  const { id, user, tenant, groups, isConnected, lastMessageMs, attributes } = device
+  const text = JSON.stringify({
+    event,
+    id,
+    user: user ?? null,
+    groups,
+    connected: isConnected,
+    lastMessage: lastMessageMs === undefined ? null : new Date(lastMessageMs).toISOString(),
+    attributes: Object.fromEntries(attributes),
+    time: new Date(wallMs).toISOString(),
+  })
+  const topic = topics.named(eventTopic(event, sessionKey(tenant, undefined, id)))
+  const message = new Message(topic, 1, false, Buffer.from(text))
+  message.origin = originAbout(user ?? '')
+  return message
+}

@@ -1,0 +1,113 @@
+import type { Steps } from '../util/steps.ts'
+import { currentRow, withAttributes } from './attributes.ts'
+import type { DeviceContext } from './context.ts'
+import type { DeviceDisconnect } from './device.ts'
+import { earlier, mergeDisconnects } from './merge.ts'
+import { hasRoomFor } from './retention.ts'
+import { type DeviceRow, emptyRow, isTombstone, type RowConnection, type RowRefusal } from './row.ts'
+
+/** What has happened to a device on this node since its row was written. */
+export class DeviceChange {
+  account = ''
+  isEstablished = false
+  firstConnectMs = 0
+  lastMessageMs = 0
+  firstDeniedMs = 0
+  /** It gets its stamp when it is written. */
+  connection: RowConnection | undefined = undefined
+  disconnects = emptyRow.disconnects
+  refusal: RowRefusal | undefined = undefined
+  attributes: Map<string, string> | undefined = undefined
+}
+
+/** A waiting change takes about a quarter of this. */
+const limitBytesPerChange = 2000
+
+/** Collects the changes of each device, so that connections wait for no row, and a reconnect loop causes few writes. */
+export class PendingChanges {
+  readonly #context: DeviceContext
+  /** The oldest first. */
+  readonly #changes = new Map<string, DeviceChange>()
+
+  constructor(context: DeviceContext) {
+    this.#context = context
+  }
+
+  get size(): number {
+    return this.#changes.size
+  }
+
+  /** The part of their limit that the changes use. */
+  get fill(): number {
+    return (this.#changes.size * limitBytesPerChange) / this.#context.table.limitBytes
+  }
+
+  get(key: string): DeviceChange | undefined {
+    return this.#changes.get(key)
+  }
+
+  /** The change to add to. Undefined: too many are waiting. */
+  open(key: string): DeviceChange | undefined {
+    let change = this.#changes.get(key)
+    if (change === undefined && this.fill < 1) this.#changes.set(key, (change = new DeviceChange()))
+    return change
+  }
+
+  discard(key: string): void {
+    this.#changes.delete(key)
+  }
+
+  /** The latest first, with those that are not written yet. */
+  disconnectsOf(key: string): readonly DeviceDisconnect[] {
+    return mergeDisconnects(this.#context.table.get(key)?.disconnects ?? [], this.get(key)?.disconnects ?? [])
+  }
+
+  /** Writes the changes that are waiting now, one in each step. A full store keeps its reserve for other records. */
+  *writeAll(): Steps<void> {
+    let left = this.#changes.size
+    for (const key of this.#changes.keys()) {
+      if (left-- === 0 || this.#context.store.full) return
+      this.write(key)
+      yield
+    }
+  }
+
+  write(key: string): void {
+    const context = this.#context
+    const change = this.#changes.get(key)
+    if (change === undefined) return
+    this.#changes.delete(key)
+    const row = this.#applied(currentRow(context, key), change)
+    if (isTombstone(row) || !(hasRoomFor(context, row) || context.table.rows.get(key) !== undefined)) return
+    const { attributes } = change
+    context.table.set(key, attributes && context.table.fill < 1 ? withAttributes(context, row, attributes) : row)
+  }
+
+  #applied(row: DeviceRow, change: DeviceChange): DeviceRow {
+    const lastMessageMs = Math.max(row.lastMessageMs, change.lastMessageMs)
+    const { connection, refusal } = change
+    const hasReturned = connection && row.connection && !connection.isTool && !isSame(connection, row.connection)
+    return {
+      ...row,
+      account: change.account > row.account ? change.account : row.account,
+      isEstablished: row.isEstablished || change.isEstablished || hasReturned === true,
+      firstConnectMs: earlier(row.firstConnectMs, change.firstConnectMs),
+      lastMessageMs,
+      firstDeniedMs: lastMessageMs > 0 ? row.firstDeniedMs : earlier(row.firstDeniedMs, change.firstDeniedMs),
+      connection: connection ? this.#laterConnection(row.connection, connection) : row.connection,
+      disconnects: mergeDisconnects(row.disconnects, change.disconnects),
+      refusal: refusal ? { ...refusal, atMs: Math.max(refusal.atMs, (row.refusal?.atMs ?? 0) + 1) } : row.refusal,
+    }
+  }
+
+  #laterConnection(known: RowConnection | undefined, own: RowConnection): RowConnection {
+    const { runs, clock } = this.#context
+    // The device has moved to another node, which has written its row first.
+    if (known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)) return known
+    return { ...own, stampMs: Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1) }
+  }
+}
+
+export function isSame(one: RowConnection, other: RowConnection): boolean {
+  return one.atMs === other.atMs && one.remote === other.remote && one.node === other.node
+}

@@ -1,0 +1,31 @@
+import type { Affiliation } from '../access/identity.ts'
+import type { BrokerServices } from '../broker-services.ts'
+import type { Runs } from './runs.ts'
+import type { DeviceSettings } from './settings.ts'
+import type { DeviceTable } from './table.ts'
+
+/** The users of the files and of the store. */
+export interface UserDirectory {
+  readonly size: number
+  get(user: string): Affiliation | undefined
+  /** Each name once. */
+  names(): Iterable<string>
+  /** For a user that `get` knows. */
+  accountOf(user: string): string
+}
+
+export const noUsers: UserDirectory = { size: 0, get: () => undefined, names: () => [], accountOf: () => '' }
+
+/** What the parts of the list share. */
+export interface DeviceContext extends Pick<BrokerServices, 'clock' | 'store' | 'accounts' | 'identities'> {
+  readonly table: DeviceTable
+  readonly runs: Runs
+  // A reload replaces these two.
+  settings: DeviceSettings
+  users: UserDirectory
+}
+
+/** Whether the user of a row was deleted. */
+export function hasEnded({ accounts }: DeviceContext, user: string | undefined, account: string): boolean {
+  return account !== '' && accounts.hasEnded(user, account)
+}

@@ -1,0 +1,285 @@
+import type { BrokerServices } from '../broker-services.ts'
+import { ChannelKind } from '../cluster-port/channel.ts'
+import { type Client, isMqttClient } from '../connections/mqtt-client.ts'
+import type { Peer } from '../connections/peer.ts'
+import type { Message } from '../message/message.ts'
+import type { Reason } from '../message/reason.ts'
+import type { RefusalReport } from '../monitoring/events.ts'
+import { LargeTableSync } from '../replicated-tables/large-tables.ts'
+import { clientIdOf, tenantOf } from '../sessions/client-key.ts'
+import type { Session } from '../sessions/session.ts'
+import { finish, itemsPerStep, type Steps } from '../util/steps.ts'
+import { setAttributes, setUserAttributes, userAttributes } from './attributes.ts'
+import { PendingChanges } from './changes.ts'
+import { DeviceConnections, type Urgency } from './connections.ts'
+import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
+import type { AttributeChanges, Device, DeviceDisconnect, DeviceList, DeviceName, DeviceObserver } from './device.ts'
+import { shortestSilenceMs } from './groups.ts'
+import { deviceKey, userKey } from './keys.ts'
+import { noteRefusal } from './refused.ts'
+import { readValues } from './reported-values.ts'
+import { acceptsRow } from './retention.ts'
+import { Rounds } from './rounds.ts'
+import { isTombstone } from './row.ts'
+import { Runs } from './runs.ts'
+import { type DeviceEvents, DeviceScan, scanItemsPerStep } from './scan.ts'
+import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
+import { DeviceTable } from './table.ts'
+import { DeviceView } from './view.ts'
+
+type DeviceParts = Pick<BrokerServices, 'clock' | 'store' | 'cluster' | 'accounts' | 'identities' | 'memory' | 'ledger'>
+
+/** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
+const busy = { connections: 20, copies: 500 } as const
+/** After a full store, the waiting changes of all nodes are written within this time. */
+const catchUpMs = 60_000
+/** Rows change all the time, so the digests of two nodes often differ only by what is on its way. */
+const pullPauseMs = 30_000
+
+/**
+ * The list of devices.
+ *
+ *   CONNECT, refusal, disconnect ──┬─▶ PendingChanges ─▶ DeviceTable ◀─▶ other nodes
+ *   sweep of the connected clients ┘                         └─▶ DeviceView ─▶ admin API; DeviceScan ─▶ events, observers
+ */
+export class Devices implements DeviceList {
+  /** `published` has work. A field, because each PUBLISH reads it. */
+  readsPayloads = false
+  readonly #parts: DeviceParts
+  readonly #context: DeviceContext
+  readonly #changes: PendingChanges
+  readonly #connections: DeviceConnections
+  readonly #view: DeviceView
+  readonly #scan: DeviceScan
+  readonly #rounds: Record<'sweep' | 'write' | 'scan', Rounds>
+  #sync: LargeTableSync | undefined = undefined
+  #silenceMs = 0
+  #thawMs = 0
+  #counted = { connections: 0, copies: 0 }
+  #takesRefusals = true
+  #isStopped = false
+
+  constructor(parts: DeviceParts, publish: DeviceEvents['publish'], settings: DeviceSettings | undefined) {
+    const { clock, store, accounts, identities, memory } = (this.#parts = parts)
+    const table = new DeviceTable(store, clock, memory)
+    const runs = new Runs(table.rows, clock)
+    const context = { clock, store, accounts, identities, table, runs, settings: defaultDeviceSettings, users: noUsers }
+    this.#context = context
+    const changes = (this.#changes = new PendingChanges(context))
+    const connections = (this.#connections = new DeviceConnections(context, changes))
+    this.#view = new DeviceView(context)
+    const scan = (this.#scan = new DeviceScan(context, this.#view, { publish, isResponsible: () => this.#leads() }))
+    const nowMs = clock.now()
+    this.#rounds = {
+      sweep: new Rounds(
+        nowMs,
+        () => connections.sweep('due'),
+        () => connections.size,
+      ),
+      write: new Rounds(
+        nowMs,
+        () => changes.writeAll(),
+        () => changes.size,
+      ),
+      scan: new Rounds(
+        nowMs,
+        () => scan.run(),
+        () => (table.rows.size + context.users.size) / scanItemsPerStep,
+      ),
+    }
+    this.configure(settings)
+  }
+
+  /** An estimate of the memory that the list takes. */
+  get bytes(): number {
+    return this.#context.table.bytes
+  }
+
+  configure(settings = defaultDeviceSettings): void {
+    this.#context.settings = settings
+    this.#silenceMs = shortestSilenceMs(settings)
+    this.readsPayloads = settings.attributes.length > 0
+  }
+
+  useUsers(users: UserDirectory): void {
+    this.#context.users = users
+  }
+
+  /** Keeps the list equal to that of the other nodes. Call it before the cluster is restored. */
+  share(): void {
+    const { cluster, clock, store } = this.#parts
+    const context = this.#context
+    this.#sync = new LargeTableSync([context.table.rows], cluster, clock, {
+      kind: ChannelKind.devices,
+      pullPauseMs,
+      accepts: (key, row) => !store.full && acceptsRow(context, key, row),
+    })
+    context.runs.node = this.#sync.channel.self
+  }
+
+  /** @param stoppedMs the monotonic time of the last record in the store */
+  restore(stoppedMs: number | undefined): void {
+    this.#context.runs.restore(stoppedMs)
+  }
+
+  // ── clients ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** A client has got CONNACK. */
+  connected(client: Client): void {
+    this.#connections.connected(client)
+  }
+
+  closed(client: Client, reason: string): void {
+    this.#connections.closed(client, reason)
+  }
+
+  refused(peer: Peer, report: RefusalReport, reason: Reason): void {
+    if (this.#takesRefusals && !this.#parts.cluster.draining && isMqttClient(peer))
+      noteRefusal(this.#context, this.#changes, peer, report, reason)
+  }
+
+  /** A message of a peer is accepted. Call it only while `readsPayloads`. */
+  published(peer: Peer | undefined, message: Message): void {
+    const values = peer && readValues(this.#context.settings.attributes, message)
+    if (values && isMqttClient(peer)) for (const [name, value] of values) this.#connections.reported(peer, name, value)
+  }
+
+  /** The last disconnects of the client of a session, the latest first. */
+  disconnectsOf({ clientId: key, username }: Pick<Session, 'clientId' | 'username'>): readonly DeviceDisconnect[] {
+    const [user, tenant] = [username || undefined, tenantOf(key)]
+    const own = this.#changes.disconnectsOf(deviceKey({ id: clientIdOf(key), user, tenant }))
+    if (own.length > 0 || user === undefined) return own
+    const ofUser = deviceKey({ id: user, user, tenant })
+    const connection = this.#changes.get(ofUser)?.connection ?? this.#context.table.get(ofUser)?.connection
+    return connection?.client === clientIdOf(key) ? this.#changes.disconnectsOf(ofUser) : []
+  }
+
+  // ── `DeviceList` ───────────────────────────────────────────────────────────────────────────────────────────────
+
+  refresh(): Steps<void> {
+    return this.#catchUp('values')
+  }
+
+  visit(visitor: (device: Device) => void): Steps<void> {
+    return this.#view.walk({ device: (device) => visitor(device) }, 2 * itemsPerStep)
+  }
+
+  observe(observer: DeviceObserver): void {
+    this.#scan.observers.push(observer)
+  }
+
+  setAttributes(device: DeviceName, changes: AttributeChanges): string | undefined {
+    this.#changes.write(deviceKey(device))
+    return setAttributes(this.#context, device, changes)
+  }
+
+  setUserAttributes(user: string, tenant: string | undefined, changes: AttributeChanges): string | undefined {
+    return setUserAttributes(this.#context, user, tenant, changes)
+  }
+
+  userAttributes(user: string, tenant: string | undefined): ReadonlyMap<string, string> {
+    return userAttributes(this.#context, user, tenant)
+  }
+
+  remove(device: DeviceName): void {
+    const { table } = this.#context
+    const key = deviceKey(device)
+    // `setAttributes` gives the attributes of a user that has never connected to the user.
+    const isUser = device.id === device.user && table.get(key)?.connection === undefined
+    this.#changes.discard(key)
+    for (const one of isUser ? [key, userKey(device.id, device.tenant)] : [key]) {
+      const row = table.get(one)
+      if (row && !isTombstone(row)) table.set(one, table.tombstoneOf(row))
+    }
+  }
+
+  whenConfirmed(then: () => void): void {
+    const { store } = this.#parts
+    let left = 2
+    const done = (): void => void (--left === 0 && then())
+    store.whenDurable(this.#context.table.rows.lsn, done)
+    if (this.#sync) this.#sync.whenApplied(done)
+    else done()
+  }
+
+  // ── background work ────────────────────────────────────────────────────────────────────────────────────────────
+
+  tick(nowMs: number): void {
+    if (this.#isStopped) return
+    const { sweep, write, scan } = this.#rounds
+    const part = (divisor: number, maxMs: number): number => Math.max(100, Math.min(maxMs, this.#silenceMs / divisor))
+    const isBusy = this.#wasBusy()
+    const writes = this.#changes.fill > 0.5 ? 1000 : isBusy ? 16 : 400
+    sweep.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(8, 10_000), stepsPerTick: isBusy ? 200 : 1000 })
+    write.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(4, 20_000), stepsPerTick: writes })
+    this.#updateTimes()
+    scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32 })
+  }
+
+  /** The node is stopping, so its refusals are not the fault of a device. */
+  drain(): void {
+    this.#takesRefusals = false
+  }
+
+  /** Writes what is waiting. */
+  stop(): void {
+    if (!this.#isStopped && !this.#parts.store.full) {
+      finish(this.#catchUp('all'))
+      this.#context.runs.stop()
+      this.#sync?.push()
+    }
+    this.disable()
+  }
+
+  /** From now on the list writes nothing by itself. A stand-in has no clients, and leaves the list to the other nodes. */
+  disable(): void {
+    this.#isStopped = true
+    this.#sync?.stop()
+  }
+
+  /** Rows are also written before the sweep, which compares them with the connections, and whenever the changes need room. */
+  *#catchUp(urgency: Urgency): Steps<void> {
+    if (this.#isStopped) return
+    const changes = this.#changes
+    this.#updateTimes()
+    yield* inGroups(changes.writeAll())
+    for (const _ of inGroups(this.#connections.sweep(urgency))) {
+      if (changes.fill > 0.5) yield* inGroups(changes.writeAll())
+      yield
+    }
+    yield* inGroups(changes.writeAll())
+    this.#updateTimes()
+  }
+
+  #updateTimes(): void {
+    const { store, clock } = this.#parts
+    this.#context.runs.update(this.#sync?.channel.nodes() ?? [], !store.full)
+    if (store.full) {
+      this.#view.frozenMs = Math.min(this.#view.frozenMs, clock.wall())
+      this.#thawMs = clock.now() + catchUpMs
+    } else if (clock.now() >= this.#thawMs) this.#view.frozenMs = Infinity
+  }
+
+  #wasBusy(): boolean {
+    const before = this.#counted
+    const { connections, copies } = (this.#counted = {
+      connections: this.#connections.events,
+      copies: this.#parts.ledger.copies,
+    })
+    return connections - before.connections > busy.connections || copies - before.copies > busy.copies
+  }
+
+  /** The reachable node with the first name publishes the events, once it has all rows. A node without the list hides its clients. */
+  #leads(): boolean {
+    const { cluster } = this.#parts
+    const sync = this.#sync
+    if (sync === undefined) return cluster.isIsolated !== true
+    const others = sync.channel.members().filter(({ isReachable }) => isReachable)
+    return cluster.ready && others.every(({ node }) => node > sync.channel.self && sync.hasRowsOf(node))
+  }
+}
+
+/** Joins small steps. */
+function* inGroups(steps: Steps<void>): Steps<void> {
+  for (let count = 1; !steps.next().done; count++) if (count % itemsPerStep === 0) yield
+}

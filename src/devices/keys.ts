@@ -1,0 +1,71 @@
+import { cutText } from '../message/own-text.ts'
+import { fingerprint } from '../platform/fingerprint.ts'
+import type { DeviceName } from './device.ts'
+import { rowText } from './row.ts'
+
+// The keys of the table `devices`, with U+0001 for each dot:
+//
+//   d tenant · user · id     a device
+//   d tenant · user          a device whose id is its user name
+//   u tenant · user          the attributes of a user
+//   r node · run · from      a time in which a node was running
+
+const separator = '\u0001'
+const maxNameChars = 256
+
+export type KeyKind = 'device' | 'user' | 'run'
+const kinds = new Map<string, KeyKind>([
+  ['d', 'device'],
+  ['u', 'user'],
+  ['r', 'run'],
+])
+
+/** Undefined: the key comes from a later release. */
+export function kindOf(key: string): KeyKind | undefined {
+  return kinds.get(key.charAt(0))
+}
+
+/** A long name ends with its fingerprint, so that it stays different from others. */
+export function boundedName(name: string): string {
+  return rowText(name.length <= maxNameChars ? name : `${cutText(name, maxNameChars - 23)}~${fingerprint(name)}`)
+}
+
+// `join` gives flat strings, which take less memory than concatenated ones.
+
+export function deviceKey({ id, user = '', tenant = '' }: DeviceName): string {
+  const owner = [`d${tenant}`, boundedName(user)]
+  if (id !== user) owner.push(boundedName(id))
+  return owner.join(separator)
+}
+
+export function userKey(user: string, tenant = ''): string {
+  return [`u${tenant}`, boundedName(user)].join(separator)
+}
+
+/** For the key of a device or a user. */
+export function nameOf(key: string): DeviceName {
+  const userAt = key.indexOf(separator) + 1
+  const idAt = key.indexOf(separator, userAt) + 1
+  const user = idAt === 0 ? key.slice(userAt) : key.slice(userAt, idAt - 1)
+  return {
+    id: idAt === 0 ? user : key.slice(idAt),
+    user: user || undefined,
+    tenant: key.slice(1, userAt - 1) || undefined,
+  }
+}
+
+export interface RunName {
+  readonly node: string
+  /** Tells the processes of a node apart, and grows with each start. */
+  readonly run: number
+  readonly fromMs: number
+}
+
+export function runKey({ node, run, fromMs }: RunName): string {
+  return [`r${node}`, run, fromMs].join(separator)
+}
+
+export function runNameOf(key: string): RunName {
+  const [node = '', run, fromMs] = key.slice(1).split(separator)
+  return { node, run: Number(run), fromMs: Number(fromMs) }
+}

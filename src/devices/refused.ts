@@ -1,0 +1,63 @@
+import type { Client } from '../connections/mqtt-client.ts'
+import { cutText } from '../message/own-text.ts'
+import { Reason } from '../message/reason.ts'
+import type { RefusalReport } from '../monitoring/events.ts'
+import type { PendingChanges } from './changes.ts'
+import { isGeneratedId, maxReasonChars } from './connections.ts'
+import type { DeviceContext } from './context.ts'
+import { settingsFor } from './groups.ts'
+import { boundedName, deviceKey } from './keys.ts'
+import { type RowConnection, rowText } from './row.ts'
+
+/** These say nothing about the device. */
+const harmless = new Set<Reason>([
+  Reason.serverShuttingDown,
+  Reason.serverMoved,
+  Reason.useAnotherServer,
+  Reason.sessionTakenOver,
+])
+
+/**
+ * Notes a refused CONNECT in the row that it concerns.
+ *
+ *   the client has logged in, or has the id and user of a device    that device
+ *   only the user is known                                          the row with the user's name, so strangers add one row at most
+ *   otherwise                                                       none
+ */
+export function noteRefusal(
+  context: DeviceContext,
+  changes: PendingChanges,
+  client: Client,
+  report: RefusalReport,
+  reason: Reason,
+): void {
+  if (harmless.has(reason)) return
+  const { users, table, clock, settings } = context
+  const { clientId, isIdentified = false } = client
+  const user = (isIdentified ? client.username : (report.user ?? client.username)) || undefined
+  const listed = user === undefined ? undefined : users.get(user)
+  const tenant = client.topicPrefix?.tenant ?? listed?.tenant
+  const keyOf = (id: string): string => deviceKey({ id, user, tenant })
+  const connectionOf = (id: string): RowConnection | undefined =>
+    changes.get(keyOf(id))?.connection ?? table.get(keyOf(id))?.connection
+  const ofUser = user === undefined ? undefined : connectionOf(user)
+  const { isListed, identifyBy } = settingsFor(settings, listed?.groups ?? ofUser?.groups ?? [])
+  if (!isListed) return
+
+  const note = (id: string, isOwn: boolean): void => {
+    const change = changes.open(keyOf(id))
+    if (change === undefined) return
+    if (listed) change.account ||= users.accountOf(user!)
+    change.refusal = {
+      atMs: Math.floor(clock.wall()),
+      remote: rowText(client.remote),
+      reason: rowText(cutText(report.detail, maxReasonChars)),
+      remedy: rowText(cutText(report.remedy, 2 * maxReasonChars)),
+      isOwn,
+    }
+  }
+  const hasOwnRow = clientId !== '' && !isGeneratedId(clientId) && (user === undefined || identifyBy === 'client')
+  if (hasOwnRow && (isIdentified || connectionOf(clientId))) note(clientId, true)
+  else if (user !== undefined && (isIdentified || listed || ofUser))
+    note(user, isIdentified || (ofUser?.client || user) === boundedName(clientId))
+}

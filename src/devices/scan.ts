@@ -1,0 +1,108 @@
+import type { Steps } from '../util/steps.ts'
+import { type DeviceContext, hasEnded } from './context.ts'
+import type { Device, DeviceName, DeviceObserver } from './device.ts'
+import { fills, type Worth, worthOf } from './retention.ts'
+import type { DeviceRow } from './row.ts'
+import type { DeviceView } from './view.ts'
+
+export type DeviceEvent = 'silent' | 'active'
+
+export interface DeviceEvents {
+  /** Whether this node publishes the events of the cluster now. */
+  isResponsible(): boolean
+  publish(event: DeviceEvent, device: Device): void
+}
+
+export const scanItemsPerStep = 16
+/** Further users share one count. */
+const maxCountedUsers = 10_000
+
+/** How many rows of each user could give way. */
+class Candidates {
+  readonly byUser = new Map<string | undefined, number>()
+  most = 0
+
+  add(user: string | undefined): void {
+    const counted = this.#countedAs(user)
+    const count = (this.byUser.get(counted) ?? 0) + 1
+    this.byUser.set(counted, count)
+    this.most = Math.max(this.most, count)
+  }
+
+  /** The users with the most rows lose them first, so that a loop over new ids pushes out only its own. */
+  isAmongLargest(user: string | undefined): boolean {
+    return (this.byUser.get(this.#countedAs(user)) ?? 0) > this.most / 2
+  }
+
+  #countedAs(user: string | undefined): string | undefined {
+    return this.byUser.size < maxCountedUsers || this.byUser.has(user) ? user : ''
+  }
+}
+
+/** Visits all rows in the background. It removes those that are no longer kept, publishes events, and informs the observers. */
+export class DeviceScan {
+  readonly observers: DeviceObserver[] = []
+  readonly #context: DeviceContext
+  readonly #view: DeviceView
+  readonly #events: DeviceEvents
+  /** What gives way, as the last scan has found. Undefined: there was enough room. */
+  #victims: { readonly worth: Worth; readonly candidates: Candidates } | undefined = undefined
+
+  constructor(context: DeviceContext, view: DeviceView, events: DeviceEvents) {
+    this.#context = context
+    this.#view = view
+    this.#events = events
+  }
+
+  *run(): Steps<void> {
+    const { table } = this.#context
+    const found = new Map<Worth, Candidates>([
+      ['seen-once', new Candidates()],
+      ['abandoned', new Candidates()],
+    ])
+    yield* this.#view.walk(
+      {
+        row: (key, row, name) => this.#keeps(key, row, name, found),
+        device: (device, key, row) => {
+          if (key !== undefined) this.#report(device, key, row)
+          for (const observer of this.observers) observer.visited(device)
+        },
+      },
+      scanItemsPerStep,
+    )
+    // A few new ids must not keep the abandoned devices from giving way.
+    const [once, abandoned] = [found.get('seen-once')!, found.get('abandoned')!]
+    const worth = once.most * 100 > abandoned.most ? 'seen-once' : 'abandoned'
+    this.#victims = table.fill > fills.evictFrom ? { worth, candidates: found.get(worth)! } : undefined
+    for (const observer of this.observers) observer.scanEnded()
+  }
+
+  #keeps(key: string, row: DeviceRow, { user }: DeviceName, found: ReadonlyMap<Worth, Candidates>): boolean {
+    const context = this.#context
+    const { table, store, clock } = context
+    if (hasEnded(context, user, row.account)) {
+      if (!store.full) table.set(key, table.tombstoneOf(row))
+      return false
+    }
+    const worth = worthOf(context, row, clock.wall())
+    const victims = this.#victims
+    const givesWay = worth === victims?.worth && table.fill > fills.evictTo && victims.candidates.isAmongLargest(user)
+    if (worth === 'expired' || givesWay) {
+      if (!store.full) table.rows.forget(key)
+      return false
+    }
+    if (table.fill > fills.evictTo) found.get(worth)?.add(user)
+    return true
+  }
+
+  #report(device: Device, key: string, row: DeviceRow): void {
+    const { table, store, clock } = this.#context
+    const event = row.silentEventMs > row.activeEventMs ? 'active' : 'silent'
+    if (device.state !== event || !device.isEstablished || store.full || !this.#events.isResponsible()) return
+    const atMs = Math.max(Math.floor(clock.wall()), row.silentEventMs + 1, row.activeEventMs + 1)
+    store.atomically(() => {
+      table.set(key, event === 'silent' ? { ...row, silentEventMs: atMs } : { ...row, activeEventMs: atMs })
+      this.#events.publish(event, device)
+    })
+  }
+}

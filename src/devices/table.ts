@@ -1,0 +1,68 @@
+import type { Clock } from '../host.ts'
+import { ReplicatedTable } from '../replicated-tables/table.ts'
+import type { Store } from '../store/port.ts'
+import { textCodec } from '../store/tables/codecs.ts'
+import { kindOf } from './keys.ts'
+import { mergeRows } from './merge.ts'
+import { decodeRow, type DeviceRow, emptyRow, encodeRow } from './row.ts'
+
+/** The headers of two strings, and the entries in the maps of the store. */
+const overheadBytes = 110
+const twoByteCharacter = /[\u0100-\uffff]/
+
+/** The rows of the list, and the memory that they take. */
+export class DeviceTable {
+  readonly rows: ReplicatedTable<string>
+  /** An estimate. */
+  bytes = 0
+  readonly #clock: Pick<Clock, 'wall'>
+  readonly #memory: { readonly limitBytes: number }
+
+  constructor(store: Pick<Store, 'table'>, clock: Pick<Clock, 'wall'>, memory: { readonly limitBytes: number }) {
+    this.#clock = clock
+    this.#memory = memory
+    this.rows = new ReplicatedTable(store, { name: 'devices', isStored: true, codec: textCodec, merge: mergeTexts })
+    for (const [key, row] of this.rows) this.bytes += bytesOf(key, row)
+    this.rows.onChange(({ key, row, before }) => (this.bytes += bytesOf(key, row) - bytesOf(key, before)))
+  }
+
+  /** 4 MiB of a memory limit of 128 MiB, and 100 MiB of 512 MiB. The rows are in V8's heap, which is small also on a large machine. */
+  get limitBytes(): number {
+    const { limitBytes } = this.#memory
+    return Math.min(Math.max(limitBytes / 32, (limitBytes - 112 * 2 ** 20) / 4), 2 ** 29)
+  }
+
+  /** The part of `limitBytes` that is in use. */
+  get fill(): number {
+    return this.bytes / this.limitBytes
+  }
+
+  get(key: string): DeviceRow | undefined {
+    const text = this.rows.get(key)
+    return text === undefined ? undefined : decodeRow(text)
+  }
+
+  /** @param row must win the merge with the present one */
+  set(key: string, row: DeviceRow): void {
+    const text = encodeRow(row)
+    if (text !== this.rows.get(key)) this.rows.replace(key, text)
+  }
+
+  /** A row without content that replaces this one on all nodes. */
+  tombstoneOf({ removedMs }: DeviceRow): DeviceRow {
+    return { ...emptyRow, removedMs: Math.max(Math.floor(this.#clock.wall()), removedMs + 1) }
+  }
+}
+
+function mergeTexts(known: string, other: string, key: string): string {
+  if (kindOf(key) === 'run') return Number(other) > Number(known) ? other : known
+  return encodeRow(mergeRows(decodeRow(known), decodeRow(other)))
+}
+
+function bytesOf(key: string, row: string | undefined): number {
+  return row === undefined ? 0 : overheadBytes + textBytes(key) + textBytes(row)
+}
+
+function textBytes(text: string): number {
+  return twoByteCharacter.test(text) ? 2 * text.length : text.length
+}

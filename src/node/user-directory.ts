@@ -1,0 +1,30 @@
+import type { StoredUser } from '../access/stored-access.ts'
+import type { BrokerServices } from '../broker-services.ts'
+import type { Config } from '../config/config.ts'
+import type { UserDirectory } from '../devices/context.ts'
+import { filesOf, has, sectionsOf } from './user-files.ts'
+
+/** The users that can log in with a configuration, for the list of devices. A user of a file hides a stored one with its name. */
+export function userDirectoryOf(
+  config: Config,
+  { collections, accounts }: Pick<BrokerServices, 'collections' | 'accounts'>,
+): UserDirectory {
+  const files = filesOf(config)
+  const stored = sectionsOf(config).some((auth) => auth.stored) ? collections.of<StoredUser>('stored-users') : undefined
+  return {
+    get size() {
+      return files.reduce((sum, file) => sum + file.size, stored?.size ?? 0)
+    },
+    get(user) {
+      for (const file of files) if (file.has(user)) return file.get(user)
+      return stored?.get(user)
+    },
+    *names() {
+      for (const [at, users] of [...files, ...(stored ? [stored] : [])].entries()) {
+        const earlier = files.slice(0, at)
+        for (const user of users.keys()) if (!has(earlier, user)) yield user
+      }
+    },
+    accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : accounts.ofStored(user)),
+  }
+}
