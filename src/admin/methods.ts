@@ -13,6 +13,7 @@ import type { Reason } from '../message/reason.ts'
 import { type AccessMethods, accessMethods } from './access/methods.ts'
 import { type Api, localCalls, unlessMissing } from './http/requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
+import { type DeviceMethods, deviceMethods } from './devices/methods.ts'
 import { type OutputMethods, outputMethods, type StoredOutputMethods, storedOutputMethods } from './outputs/methods.ts'
 import { type RouteMethods, routeMethods } from './http/route-methods.ts'
 import type { PossibleMessage } from './messages/why.ts'
@@ -121,6 +122,8 @@ export interface AdminMethods extends AccessMethods {
     /** Ends a session: its client is disconnected, its subscriptions and queue are deleted. */
     delete(id: string, options?: SessionOwner & { readonly will?: boolean }): Promise<SessionSummary>
   }
+  /** Which devices report, which are silent, and why. */
+  readonly devices: DeviceMethods
   /** Disconnects a client. Its session is kept if it is persistent. */
   kick(id: string, options?: KickOptions): Promise<SessionSummary>
   readonly subscriptions: {
@@ -164,6 +167,7 @@ export function adminMethods(server: Api): AdminMethods {
       get: (id, owner) => unlessMissing(call(api.sessions.show, { ...owner, id })),
       delete: (id, options) => call(api.sessions.delete, { ...options, id }),
     },
+    devices: deviceMethods(call),
     kick: (id, options) => call(api.sessions.disconnect, { ...options, id }),
     subscriptions: {
       list: (options = {}) => call(api.subscriptions.list, options),

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { isName } from '../access/identity.ts'
 import { actions, checkTopic } from '../access/rules/rules.ts'
+import { attributeValues } from './devices.ts'
 import { int, pageLimit, parsedText } from './fields.ts'
 import { pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -181,14 +182,21 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   importUsers: {
     ...change,
-    summary: 'Stores the users of up to 1,000 lines of a password_file of Mosquitto, all or none',
+    summary:
+      'Stores the users of up to 1,000 lines of a password_file of Mosquitto, all or none, and attributes of users',
     bodyBytes,
     body: z.strictObject({
-      lines: texts.max(1000),
+      lines: texts.max(1000).default([]),
       firstLine: int.min(1).default(1).describe('Its number in the file, for error messages.'),
       replace: z.boolean().default(false).describe('Replace the passwords of users who exist already.'),
+      attributes: z
+        .array(z.strictObject({ name, values: attributeValues }))
+        .max(1000)
+        .optional()
+        .describe('Attributes for all devices of these users, who may also be in a file. Their other attributes stay.'),
       dryRun,
     }),
+    answer: changed.extend({ changedAttributes: texts.optional().describe('The users whose attributes differed.') }),
   },
   exportUsers: {
     scope: 'admin',

@@ -17,9 +17,9 @@ const filterFields = {
   connected: z.stringbool().optional(),
   id: z.string().optional().describe(`Id of the device. ${wildcard}`),
   user: z.string().optional().describe(`User name. ${wildcard}`),
-  group: z.string().optional(),
-  tenant: z.string().optional(),
-  silentSeconds: seconds.describe('No message for at least this time.'),
+  group: z.string().optional().describe('Empty: the devices without a group.'),
+  tenant: z.string().optional().describe('The exact name. Empty: the devices without a tenant.'),
+  silentSeconds: seconds.describe('No message for at least this time, which begins at the first connect.'),
   reportedSeconds: seconds.describe('A message within this time.'),
   where: z
     .string()
@@ -64,11 +64,37 @@ const summary = counts.extend({
   otherValues: counted.optional().describe('Values that `by` leaves out.'),
 })
 
+export type AttributeValues = Readonly<Record<string, string | null>>
+
+const { nameChars, valueChars } = attributeLimits
+
+/** `z.record` would drop an attribute with the name `__proto__`. */
+export const attributeValues = z
+  .custom<AttributeValues>(
+    (given) => typeof given === 'object' && given !== null && !Array.isArray(given),
+    'must be an object of names and values',
+  )
+  .superRefine((values, context) => {
+    for (const [name, value] of Object.entries<unknown>(values)) {
+      if (name === '' || name.length > nameChars)
+        return context.addIssue(`a name must have 1 to ${nameChars} characters`)
+      if (value === null || (typeof value === 'string' && value.length <= valueChars)) continue
+      const message = `must be a text of at most ${valueChars} characters, or null`
+      return context.addIssue({ code: 'custom', path: [name], message })
+    }
+  })
+  .meta({
+    description: 'Null or an empty text removes an attribute.',
+    type: 'object',
+    propertyNames: { type: 'string', minLength: 1, maxLength: nameChars },
+    additionalProperties: { anyOf: [{ type: 'string', maxLength: valueChars }, { type: 'null' }] },
+  })
+
 const one = {
   parameters: z.object({ id: z.string() }),
   query: z.object({
-    user: z.string().optional().describe('Needed only if several users have a device with this id.'),
-    tenant: z.string().optional(),
+    user: z.string().optional().describe('Needed only if several users have a device with this id. Empty: no user.'),
+    tenant: z.string().optional().describe('Needed only if several tenants have one. Empty: no tenant.'),
   }),
   answer: device,
 }
@@ -90,7 +116,11 @@ export const deviceContract = contractOf(paths.devices, () => ({
     scope: 'read',
     query: z.object({
       ...filterFields,
-      by: z.string().optional().describe('Also count for each value of this attribute, or of `group` or `tenant`.'),
+      by: z
+        .string()
+        .min(1, 'is empty')
+        .optional()
+        .describe('Also count for each value of this attribute, or of `group` or `tenant`.'),
     }),
     answer: summary,
   },
@@ -99,15 +129,13 @@ export const deviceContract = contractOf(paths.devices, () => ({
     ...one,
     summary: 'Sets attributes of a device, and leaves its others as they are',
     scope: 'operate',
-    body: z.strictObject({
-      attributes: z
-        .record(z.string().min(1).max(attributeLimits.nameChars), z.string().max(attributeLimits.valueChars).nullable())
-        .describe('Null removes an attribute.'),
-    }),
+    body: z.strictObject({ attributes: attributeValues }),
   },
   delete: { ...one, summary: 'Forgets a device until it connects again. Its session and user stay', scope: 'operate' },
 }))
 
+export type DeviceOrder = (typeof deviceOrders)[number]
+export type DeviceChoice = Infer<typeof one.parameters> & Infer<typeof one.query>
 export type DeviceItem = Infer<typeof device>
 export type DeviceFilter = Infer<typeof filterFields>
 export type DeviceSummary = Infer<typeof summary>

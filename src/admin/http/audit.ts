@@ -94,6 +94,13 @@ function withoutContent(body: object): Fields {
   const entries = Object.entries(fields).flatMap(([name, value]): [string, unknown][] => {
     if (!Array.isArray(value)) return [[name, value]]
     if (name === 'messages' || name === 'lines') return [[name, value.length]]
+    if (name === 'attributes')
+      return Object.entries(
+        listed(
+          'attributesOf',
+          value.map((user: Fields) => user['name']),
+        ),
+      )
     return Object.entries(listed(name, name === 'users' ? value.map(userChangeOf) : value))
   })
   return { ...Object.fromEntries(entries), ...(password !== undefined && { newPassword: true }) }

@@ -1,7 +1,6 @@
 import type { z } from 'zod'
 import type { Policy } from '../../access/rules/rules.ts'
-import type { SliceClock } from '../../util/steps.ts'
-import type { StoredAccess } from '../../access/stored-access.ts'
+import type { StoredAccess, StoredUser } from '../../access/stored-access.ts'
 import type { ListedUser } from '../../access/login/user-summary.ts'
 import { logInRefusal } from '../../access/identity.ts'
 import { sumOfPreviews } from '../../api/access-changes.ts'
@@ -13,6 +12,8 @@ import { type ConfiguredTenants, tenantFault } from '../../limits/tenants.ts'
 import { AccessAdmin } from '../access/changes.ts'
 import { AccessLists } from '../access/lists.ts'
 import { unlessRefused } from '../access/refused-log-in.ts'
+import type { DeviceServices } from '../devices/device-admin.ts'
+import { importAttributes } from '../devices/user-attributes.ts'
 import { malformed, parseField } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 
@@ -29,7 +30,8 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
 }
 
 /** Users, groups and permission rules. */
-export function accessRoutes(access: () => AccessInUse, clock: SliceClock, random: Random): readonly Route[] {
+export function accessRoutes(access: () => AccessInUse, services: DeviceServices, random: Random): readonly Route[] {
+  const { clock } = services
   const lists = new AccessLists(access, clock)
   const admin = new AccessAdmin(access, clock, random)
   return bind(accessContract, {
@@ -37,7 +39,12 @@ export function accessRoutes(access: () => AccessInUse, clock: SliceClock, rando
     addUser: (request) => admin.addUser(request),
     updateUser: (request) => admin.updateUser(request),
     deleteUser: (request) => admin.deleteUser(request),
-    importUsers: (request) => admin.importUsers(request),
+    importUsers(request) {
+      const { attributes, lines, dryRun } = request.body
+      if (attributes === undefined) return admin.importUsers(request)
+      const importUsers = async () => (lines.length === 0 ? { changed: 0 } : admin.importUsers(request))
+      return importAttributes(services, (name) => userIn(access(), name), { attributes, dryRun }, importUsers)
+    },
     exportUsers: ({ body }) => lists.usersWithHashes(body),
     groups: ({ query }) => lists.groups(query),
     updateGroup: (request) => admin.updateGroup(request),
@@ -51,13 +58,15 @@ export function accessRoutes(access: () => AccessInUse, clock: SliceClock, rando
   })
 }
 
-function testRules(
-  { policies, users, mosquitto, stored, tenants, reservations }: AccessInUse,
-  query: z.output<typeof ruleQuestion>,
-): z.input<typeof ruleVerdict> {
+function userIn({ users, mosquitto, stored }: AccessInUse, name: string): ListedUser | StoredUser | undefined {
+  return users?.get(name) ?? mosquitto?.get(name) ?? stored.users.get(name)
+}
+
+function testRules(access: AccessInUse, query: z.output<typeof ruleQuestion>): z.input<typeof ruleVerdict> {
+  const { policies, users, tenants, reservations } = access
   const { user, action, client, retain, will } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
-  const known = users?.get(user) ?? mosquitto?.get(user) ?? stored.users.get(user)
+  const known = userIn(access, user)
   const subject = { user, groups: known?.groups ?? [], clientId: client }
   const hasTenant = known?.tenant !== undefined
   const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant, reservations }))

@@ -24,6 +24,7 @@ import { banRoutes } from './bans.ts'
 import { clusterRoutes } from './cluster.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
+import { deviceRoutes } from './devices.ts'
 import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
 import { healthRoutes } from './health.ts'
 import { historyRoutes } from './history.ts'
@@ -78,6 +79,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
     ...sessionRoutes(sessions, services, control),
+    ...deviceRoutes(services),
     ...queueRoutes(new QueueAdmin(services, sessions)),
     ...retainedRoutes(new RetainedAdmin(services)),
     ...bind(messageContract, { publish: ({ body }) => publishAll(services, body.messages, body) }),
@@ -93,7 +95,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
     ...topicRoutes(broker, new DestinationAdmin('stream', services, node.name)),
-    ...accessRoutes(node.access, clock, node.random),
+    ...accessRoutes(node.access, services, node.random),
     ...historyRoutes(node.dashboard.history, clock, (source) => broker.destinations.partitions.addressesOf(source)),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock, name: node.name, version }),

@@ -1,0 +1,64 @@
+import type { DeviceSummary } from '../../api/devices.ts'
+import type { Device } from '../../devices/device.ts'
+import type { DeviceState } from '../../devices/states.ts'
+import type { Steps } from '../../util/steps.ts'
+import { pageSteps } from '../pages.ts'
+
+interface Counts {
+  total: number
+  connected: number
+  readonly states: Record<DeviceState, number>
+}
+
+const shownValues = 100
+
+/** Counts devices by state, in all and for each value of an attribute, or for each group or tenant. */
+export class DeviceCounts {
+  readonly #by: string | undefined
+  readonly #all = noCounts()
+  readonly #byValue = new Map<string | null, Counts & { readonly value: string | null }>()
+
+  constructor(by: string | undefined) {
+    this.#by = by
+  }
+
+  add(device: Device): void {
+    const by = this.#by
+    count(this.#all, device)
+    if (by === undefined) return
+    if (by !== 'group') this.#addTo((by === 'tenant' ? device.tenant : device.attributes.get(by)) || null, device)
+    else if (device.groups.length === 0) this.#addTo(null, device)
+    else for (const group of device.groups) this.#addTo(group, device)
+  }
+
+  *summary(): Steps<DeviceSummary> {
+    if (this.#by === undefined) return this.#all
+    const { items, total } = yield* pageSteps(
+      this.#byValue.values(),
+      { limit: shownValues, cursor: undefined, natural: true },
+      { value: (counts) => -counts.total, id: ({ value }) => value ?? '' },
+      (counts) => counts,
+    )
+    return { ...this.#all, by: [...items], otherValues: total - items.length }
+  }
+
+  #addTo(value: string | null, device: Device): void {
+    let counts = this.#byValue.get(value)
+    if (counts === undefined) this.#byValue.set(value, (counts = { value, total: 0, connected: 0, states: noStates() }))
+    count(counts, device)
+  }
+}
+
+function noCounts(): Counts {
+  return { total: 0, connected: 0, states: noStates() }
+}
+
+function noStates(): Counts['states'] {
+  return { active: 0, silent: 0, refused: 0, 'never-seen': 0 }
+}
+
+function count(counts: Counts, { state, isConnected }: Device): void {
+  counts.total++
+  counts.states[state]++
+  if (isConnected) counts.connected++
+}

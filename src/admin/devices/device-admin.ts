@@ -1,0 +1,172 @@
+import type {
+  AttributeValues,
+  DeviceChoice,
+  DeviceFilter,
+  DeviceItem,
+  DeviceOrder,
+  DeviceSummary,
+} from '../../api/devices.ts'
+import type { ListPage, PageRequest } from '../../api/pages.ts'
+import type { AttributeChanges, Device, DeviceDisconnect, DeviceName } from '../../devices/device.ts'
+import { timeText } from '../../platform/host.ts'
+import { inSlices } from '../../util/steps.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
+import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import { PageSelection } from '../page-selection.ts'
+import { mergePages, shortKey, showPage } from '../pages.ts'
+import type { AdminServices } from '../services.ts'
+import { DeviceCounts } from './counts.ts'
+import { DeviceScans } from './scans.ts'
+import { deviceTest } from './selection.ts'
+
+export type DeviceServices = Pick<AdminServices, 'devices' | 'clock' | 'store'>
+
+const sortValues: Record<DeviceOrder, (device: Device) => string | number> = {
+  id: ({ id }) => shortKey(id),
+  lastMessage: ({ lastMessageMs }) => lastMessageMs ?? 0,
+  lastConnect: ({ lastConnectMs }) => lastConnectMs ?? 0,
+}
+
+/** Lists and changes devices. Each node has the whole list, so it asks no other node. */
+export class DeviceAdmin {
+  readonly #services: DeviceServices
+  readonly #scans: DeviceScans
+
+  constructor(services: DeviceServices) {
+    this.#services = services
+    this.#scans = new DeviceScans(services.devices, services.clock)
+  }
+
+  async list(
+    request: PageRequest & DeviceFilter & { readonly sort: DeviceOrder; readonly descending: boolean },
+  ): Promise<ListPage<DeviceItem>> {
+    const { clock } = this.#services
+    const isSelected = deviceTest(request, clock.wall())
+    const valueOf = sortValues[request.sort]
+    const selection = new PageSelection<Device>(request)
+    await this.#scans.read({
+      visit(device) {
+        if (!isSelected(device)) return
+        selection.total++
+        const value = valueOf(device)
+        if (selection.mayInclude(value)) selection.offer(value, positionOf(device), device)
+      },
+      between: () => (selection.isOverfull ? selection.trim() : undefined),
+    })
+    const page = showPage(await inSlices(selection.page(), clock), itemOf)
+    return mergePages([page], request.limit, request.natural) as ListPage<DeviceItem>
+  }
+
+  async summary(request: DeviceFilter & { readonly by?: string | undefined }): Promise<DeviceSummary> {
+    const { clock } = this.#services
+    const isSelected = deviceTest(request, clock.wall())
+    const counts = new DeviceCounts(request.by)
+    await this.#scans.read({ visit: (device) => void (isSelected(device) && counts.add(device)) })
+    return inSlices(counts.summary(), clock)
+  }
+
+  /** @throws AdminProblem unless exactly one device matches */
+  async show(choice: DeviceChoice): Promise<DeviceItem> {
+    return itemOf(await this.#find(choice))
+  }
+
+  /** @returns the device with its new attributes @throws AdminProblem */
+  async set(choice: DeviceChoice, attributes: AttributeValues): Promise<DeviceItem> {
+    const { devices, store } = this.#services
+    const device = await this.#find(choice)
+    refuseStalled(store)
+    const fault = devices.setAttributes(device, attributeChanges(attributes))
+    if (fault !== undefined) throw malformed(`attributes: ${fault}`)
+    await untilConfirmed(this.#services)
+    return this.show({ id: device.id, user: device.user ?? '', tenant: device.tenant ?? '' })
+  }
+
+  /** @returns the device as it was @throws AdminProblem */
+  async remove(choice: DeviceChoice): Promise<DeviceItem> {
+    const { devices, store } = this.#services
+    const device = await this.#find(choice)
+    if (device.state === 'never-seen')
+      throw new AdminProblem(
+        409,
+        'never-seen',
+        `${JSON.stringify(device.id)} is a user that has never connected, and is listed as long as it exists: remove the user`,
+      )
+    refuseStalled(store)
+    const item = itemOf(device)
+    devices.remove(device)
+    await untilConfirmed(this.#services)
+    return item
+  }
+
+  async #find({ id, user, tenant }: DeviceChoice): Promise<Device> {
+    const found: Device[] = []
+    const fits = (given: string | undefined, own = ''): boolean => given === undefined || given === own
+    await this.#scans.read({
+      visit(device) {
+        if (device.id === id && fits(user, device.user) && fits(tenant, device.tenant)) found.push(device)
+      },
+    })
+    if (found.length === 0) throw missing('device', id)
+    if (found.length > 1) throw ambiguous(id, found)
+    return found[0]!
+  }
+}
+
+/** Waits for the changes of the list. @throws AdminProblem when the disk or the replica cannot store them */
+export function untilConfirmed(services: DeviceServices): Promise<void> {
+  return untilStored(services, (done) => services.devices.whenConfirmed(done))
+}
+
+export function attributeChanges(values: AttributeValues): AttributeChanges {
+  return new Map(Object.entries(values).map(([name, value]) => [name, value || undefined]))
+}
+
+/** Unique, because names in MQTT contain no U+0000. */
+function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
+  return shortKey(`${id}\0${tenant}\0${user}`)
+}
+
+const maxChoices = 5
+
+function ambiguous(id: string, devices: readonly Device[]): AdminProblem {
+  const fields = (['user', 'tenant'] as const).filter((field) =>
+    devices.some((one) => one[field] !== devices[0]![field]),
+  )
+  const choices = devices
+    .slice(0, maxChoices)
+    .map((device) => fields.map((field) => `${field} ${JSON.stringify(device[field] ?? '')}`).join(' with '))
+    .sort()
+  const listed = `${choices.join(', ')}${devices.length > maxChoices ? ' …' : ''}`
+  const detail = `${devices.length} devices have the id ${JSON.stringify(id)}: choose one by ${fields.join(' and ')} (${listed})`
+  return new AdminProblem(409, 'ambiguous', detail)
+}
+
+function itemOf(device: Device): DeviceItem {
+  const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal } = device
+  const remedy = lastRefusal?.remedy
+  return {
+    id,
+    ...(user !== undefined && { user }),
+    ...(tenant !== undefined && { tenant }),
+    groups: [...device.groups],
+    state,
+    connected: device.isConnected,
+    ...(client !== undefined && { client }),
+    ...(node !== undefined && { node }),
+    address: device.remote ?? null,
+    firstConnect: timeOf(device.firstConnectMs),
+    lastConnect: timeOf(device.lastConnectMs),
+    lastMessage: timeOf(device.lastMessageMs),
+    lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
+    lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
+    attributes: Object.fromEntries(device.attributes),
+  }
+}
+
+function timeOf(wallMs: number | undefined): string | null {
+  return wallMs === undefined ? null : timeText(wallMs)
+}
+
+function endingOf({ atMs, remote, reason }: DeviceDisconnect): NonNullable<DeviceItem['lastDisconnect']> {
+  return { at: timeText(atMs), address: remote, reason }
+}

@@ -1,0 +1,62 @@
+import type { DeviceFilter } from '../../api/devices.ts'
+import type { Device } from '../../devices/device.ts'
+import { malformed } from '../http/problem.ts'
+import { TextPattern } from '../text-pattern.ts'
+
+export type DeviceTest = (device: Device) => boolean
+
+/**
+ * Whether a device meets all conditions of a filter. The test runs for all devices, so it allocates nothing.
+ * @param wallMs the present Unix time
+ * @throws AdminProblem when `where` is invalid
+ */
+export function deviceTest(filter: DeviceFilter, wallMs: number): DeviceTest {
+  const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, where = '' } = filter
+  const tests: DeviceTest[] = []
+  if (state !== undefined) tests.push((device) => device.state === state)
+  if (connected !== undefined) tests.push((device) => device.isConnected === connected)
+  if (tenant !== undefined) tests.push((device) => (device.tenant ?? '') === tenant)
+  if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
+  if (id !== undefined) tests.push(textTest(id, (device) => device.id))
+  if (user !== undefined) tests.push(textTest(user, (device) => device.user))
+  if (silentSeconds !== undefined)
+    tests.push(
+      (device) => (device.lastMessageMs ?? device.firstConnectMs ?? -Infinity) <= wallMs - silentSeconds * 1000,
+    )
+  if (reportedSeconds !== undefined)
+    tests.push((device) => (device.lastMessageMs ?? -Infinity) > wallMs - reportedSeconds * 1000)
+  tests.push(...conditionsIn(where).map(attributeTest))
+  return (device) => {
+    for (const test of tests) if (!test(device)) return false
+    return true
+  }
+}
+
+/** Only the empty pattern matches a missing text. */
+function textTest(given: string, textOf: (device: Device) => string | undefined): DeviceTest {
+  const pattern = new TextPattern(given)
+  return (device) => {
+    const text = textOf(device)
+    return text ? pattern.matches(text) : given === ''
+  }
+}
+
+/** Each condition is tested for each device. */
+const maxConditions = 32
+
+function conditionsIn(where: string): string[] {
+  const conditions = where.match(/(\\[\\,]|[^,])+/g) ?? []
+  if (conditions.length > maxConditions) throw malformed(`where: it has more than ${maxConditions} conditions`)
+  return conditions.map((condition) => condition.replace(/\\([\\,])/g, '$1'))
+}
+
+function attributeTest(condition: string): DeviceTest {
+  const at = condition.indexOf('=')
+  const isNegated = condition[at - 1] === '!'
+  const name = condition.slice(0, isNegated ? at - 1 : at).trim()
+  // `firmware>=1.2` would ask for an attribute `firmware>`, and match nothing.
+  if (at < 0 || name === '' || /[<>~]$/.test(name) || condition[at + 1] === '=')
+    throw malformed(`where: ${JSON.stringify(condition)} is neither NAME=VALUE nor NAME!=VALUE`)
+  const matches = textTest(condition.slice(at + 1).trim(), (device) => device.attributes.get(name))
+  return isNegated ? (device) => !matches(device) : matches
+}

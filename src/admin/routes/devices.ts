@@ -1,0 +1,14 @@
+import { deviceContract } from '../../api/devices.ts'
+import { DeviceAdmin, type DeviceServices } from '../devices/device-admin.ts'
+import { bind, type Route } from '../http/route.ts'
+
+export function deviceRoutes(services: DeviceServices): readonly Route[] {
+  const devices = new DeviceAdmin(services)
+  return bind(deviceContract, {
+    list: ({ query }) => devices.list(query),
+    summary: ({ query }) => devices.summary(query),
+    show: ({ path, query }) => devices.show({ ...path, ...query }),
+    set: ({ path, query, body }) => devices.set({ ...path, ...query }, body.attributes),
+    delete: ({ path, query }) => devices.remove({ ...path, ...query }),
+  })
+}
