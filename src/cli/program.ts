@@ -25,6 +25,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   },
   'Look into a running broker:': {
     status: async (io) => (await import('./commands/status.ts')).statusCommand(io),
+    devices: async (io) => (await import('./commands/devices.ts')).devicesCommand(io),
     top: async (io) => (await import('./commands/top.ts')).topCommand(io),
     watch: async (io) => (await import('./commands/watch.ts')).watchCommand(io),
     dashboard: async (io) => (await import('./commands/dashboard.ts')).dashboardCommand(io),

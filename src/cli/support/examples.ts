@@ -79,6 +79,16 @@ godwit defs export definitions.json -c godwit.yaml
 godwit defs import definitions.json -c godwit.yaml --dry-run
 godwit defs import definitions.json -c godwit.yaml --prune --yes
 godwit defs diff definitions.json -c godwit.yaml
+godwit devices ls --state silent
+godwit devices ls --group meters --silent-for 7d --sort lastMessage
+godwit devices ls --where firmware=1.2 --where site=north --csv > devices.csv
+godwit devices show meter-7
+godwit devices show meter-7 --tenant north --json
+godwit devices summary
+godwit devices summary --group meters --by firmware
+godwit devices set meter-7 site=north floor=2
+godwit devices set meter-7 floor=
+godwit devices rm meter-7
 godwit delayed rm 17
 godwit delayed rm 17 --node b --yes
 godwit delayed rm --topic 'lamp/+/set' --due-after 7d --dry-run

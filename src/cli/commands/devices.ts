@@ -1,0 +1,216 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type DeviceFilter, type DeviceItem, type DeviceOrder, deviceOrders } from '../../api/devices.ts'
+import { api } from '../../api/index.ts'
+import { type DeviceState, deviceStates } from '../../devices/states.ts'
+import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../support/admin/client.ts'
+import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
+import { confirm } from '../support/confirm.ts'
+import { commandGroup, duration, repeatedly } from '../support/flags.ts'
+import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
+import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
+import { escapeControls } from '../support/terminal.ts'
+import { plural } from '../support/text.ts'
+import { countColumns, csvColumns, detailRows, listColumns, summarySentence } from './devices/text.ts'
+
+/** `godwit devices`: shows which devices report, which do not, and why. */
+export function devicesCommand(io: Io): Command {
+  return commandGroup('devices', 'show which devices report, which are silent or refused, and why')
+    .addCommand(listCommand(io))
+    .addCommand(showCommand(io))
+    .addCommand(summaryCommand(io))
+    .addCommand(setCommand(io))
+    .addCommand(removeCommand(io))
+}
+
+/** Flags that select devices. */
+interface FilterFlags extends AdminFlags {
+  readonly state?: DeviceState
+  readonly id?: string
+  readonly user?: string
+  readonly group?: string
+  readonly connected?: true
+  readonly disconnected?: true
+  readonly silentFor?: number
+  readonly reportedWithin?: number
+  readonly where?: readonly string[]
+}
+
+function filterFlags(command: Command): Command {
+  return command
+    .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
+    .option('--id <pattern>', "id of the device; * stands for any characters: 'meter-*'")
+    .option('--user <pattern>', 'user name; * stands for any characters')
+    .option('--group <name>', 'group of the user')
+    .option('--tenant <name>', "tenant of the devices; '' selects those without one")
+    .option('--connected', 'only connected devices')
+    .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
+    .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
+    .option('--reported-within <time>', 'with a message within this time', duration())
+    .option(
+      '--where <name=value>',
+      'attribute that must match, or with != must not; * stands for any characters; can be repeated',
+      repeatedly(condition),
+    )
+}
+
+/** As the admin API takes it. A comma belongs to the value, unless another `NAME=` follows it. */
+function condition(text: string): string {
+  if (!/^[^=]+=/.test(text)) throw new InvalidArgumentError('It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2.')
+  return text.replace(/\\[\\,]?|,(?![^,]*=)/g, (found) => (found.length === 2 ? found : `\\${found}`))
+}
+
+function filterOf(flags: FilterFlags): DeviceFilter {
+  const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
+  const connected = flags.disconnected ? false : flags.connected
+  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, where: flags.where?.join(',') }
+}
+
+/** A broker of 0.5.0 does not know the paths. @throws CliError */
+function explainOldBroker(error: unknown): never {
+  if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
+  throw new CliError(
+    Exit.failure,
+    'the broker is too old to have a list of devices: update it to this version of godwit',
+  )
+}
+
+const statesHelp = `
+States:
+  active      has published within devices.silentAfter, or is connected and has never published
+  silent      has not published within that time, whether it is connected or not
+  refused     is not connected, and its last attempt was refused
+  never-seen  a user that has never connected`
+
+interface DeviceListFlags extends ListFlags, FilterFlags {
+  readonly sort: DeviceOrder
+  readonly descending?: true
+}
+
+/** `godwit devices ls`. */
+function listCommand(io: Io): Command {
+  return listFlags(filterFlags(adminCommand('ls', 'list devices with their states, and why they do not report')))
+    .addOption(new Option('--sort <field>', 'order of the list').choices(deviceOrders).default('id'))
+    .option('--descending', 'highest values first')
+    .addHelpText('after', statesHelp)
+    .action((flags: DeviceListFlags) => list(flags, io).catch(explainOldBroker))
+}
+
+async function list(flags: DeviceListFlags, io: Io): Promise<void> {
+  const query = { ...filterOf(flags), sort: flags.sort, descending: flags.descending }
+  if (!flags.csv) return showList(api.devices.list, query, listColumns, flags, io)
+  // Each attribute is a column, so the first line depends on all pages.
+  const devices: DeviceItem[] = []
+  const collect = (items: readonly DeviceItem[]): string => {
+    devices.push(...items)
+    return ''
+  }
+  await showList(api.devices.list, query, collect, flags, io)
+  io.stdout.write(rowsText(devices, csvColumns(devices), flags, io))
+}
+
+interface SummaryFlags extends FilterFlags, ShowFlags {
+  readonly by?: string
+}
+
+/** `godwit devices summary`. */
+function summaryCommand(io: Io): Command {
+  return showFlags(filterFlags(adminCommand('summary', 'count the devices in each state')))
+    .option('--by <attribute>', 'print a table with the counts for each value of this attribute, or of group or tenant')
+    .addHelpText('after', statesHelp)
+    .action((flags: SummaryFlags) => summarize(flags, io).catch(explainOldBroker))
+}
+
+async function summarize(flags: SummaryFlags, io: Io): Promise<void> {
+  const { by } = flags
+  const filter = filterOf(flags)
+  const summary = await callAdmin(flags, io, api.devices.summary, { ...filter, by })
+  if (flags.json) return printJson(io, summary)
+  const isFiltered = Object.values(filter).some((value) => value !== undefined)
+  const sentence = `${summarySentence(summary, isFiltered)}\n`
+  if (by === undefined && !flags.csv) return void io.stdout.write(sentence)
+  if (isForScreen(flags, io)) io.stdout.write(`${sentence}\n`)
+  io.stdout.write(rowsText(summary.by ?? [{ ...summary, value: null }], countColumns(by), flags, io))
+  if (summary.otherValues) note(io, `${plural(summary.otherValues, 'rarer value')} not shown`)
+}
+
+interface OneDeviceFlags extends AdminFlags {
+  readonly user?: string
+}
+
+function oneDeviceCommand(name: string, description: string): Command {
+  return adminCommand(name, description)
+    .argument('<id>', 'id of the device')
+    .option('--user <name>', "user of the device, if several have this id; '' for none")
+    .option('--tenant <name>', "tenant of the device, if several have this id; '' for none")
+    .option('--json', 'print JSON')
+}
+
+/** @throws CliError */
+function explainChoice(error: unknown): never {
+  if (error instanceof AdminRefusal && error.error === 'ambiguous')
+    error.message = error.message.replace(/(?<=: choose one by )[a-z ]+(?= \()/, (fields) =>
+      fields.replace(/user|tenant/g, '--$&'),
+    )
+  return explainOldBroker(error)
+}
+
+/** `godwit devices show ID`. */
+function showCommand(io: Io): Command {
+  return oneDeviceCommand('show', 'show one device with its last disconnect, its last refusal and the remedy').action(
+    async (id: string, flags: OneDeviceFlags) => {
+      const { user, tenant } = flags
+      const device = await callAdmin(flags, io, api.devices.show, { id, user, tenant }).catch(explainChoice)
+      if (flags.json) return printJson(io, device)
+      io.stdout.write(rowsText(detailRows(device), pairColumns(), { headers: false }, io))
+    },
+  )
+}
+
+/** `godwit devices set ID NAME=VALUE…`. */
+function setCommand(io: Io): Command {
+  return oneDeviceCommand('set', 'set attributes of a device, and leave its others as they are')
+    .argument('<attributes...>', 'NAME=VALUE; NAME= removes the attribute')
+    .action(async (id: string, pairs: readonly string[], flags: OneDeviceFlags) => {
+      const { user, tenant } = flags
+      const attributes = Object.fromEntries(pairs.map(attributeOf))
+      const device = await callAdmin(flags, io, api.devices.set, { id, user, tenant, attributes }).catch(explainChoice)
+      if (flags.json) return printJson(io, device)
+      note(io, `${escapeControls(id)} was changed`)
+      for (const [name, value] of Object.entries(attributes))
+        if (value === null && Object.hasOwn(device.attributes, name))
+          note(io, escapeControls(`${name} is still ${device.attributes[name]}, as its user has this attribute`))
+    })
+}
+
+function attributeOf(pair: string): [name: string, value: string | null] {
+  const at = pair.indexOf('=')
+  if (at < 1) throw usageError(`"${escapeControls(pair)}" is not NAME=VALUE, such as site=north`)
+  return [pair.slice(0, at), pair.slice(at + 1) || null]
+}
+
+const removeHelp = `
+The session and the user of the device stay. The device is listed again when it connects, or at once if it is connected.
+A user without any device is listed as never-seen.`
+
+/** `godwit devices rm ID`. */
+function removeCommand(io: Io): Command {
+  return oneDeviceCommand('rm', 'forget a device with its times and attributes')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', removeHelp)
+    .action((id: string, flags: OneDeviceFlags) => remove(id, flags, io).catch(explainChoice))
+}
+
+async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const choice = { id, user: flags.user, tenant: flags.tenant }
+  if (!flags.yes) {
+    const { state, attributes } = await client.call(api.devices.show, choice)
+    await confirm(
+      io,
+      `Forget ${escapeControls(id)} (${state}, ${plural(Object.keys(attributes).length, 'attribute')})?`,
+    )
+  }
+  const removed = await client.call(api.devices.delete, choice)
+  if (flags.json) return printJson(io, removed)
+  note(io, `${escapeControls(id)} was forgotten${removed.connected ? ', and is listed anew as it is connected' : ''}`)
+}

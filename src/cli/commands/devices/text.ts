@@ -1,0 +1,129 @@
+import type { DeviceItem, DeviceSummary } from '../../../api/devices.ts'
+import { type DeviceState, deviceStates } from '../../../devices/states.ts'
+import { type Column, numbers, shortened } from '../../support/output.ts'
+import { ageText, plural } from '../../support/text.ts'
+
+// How `godwit devices` shows devices and their counts.
+
+function agoText(time: string): string {
+  return `${ageText(Math.max(0, (Date.now() - Date.parse(time)) / 1000))} ago`
+}
+
+/** Why a device does not report. */
+function whyOf({ state, connected, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
+  if (state === 'refused') return lastRefusal?.reason
+  if (state !== 'silent') return undefined
+  return connected ? 'connected, but publishes nothing' : lastDisconnect?.reason
+}
+
+function attributesOf({ attributes }: DeviceItem): [name: string, value: string][] {
+  return Object.entries(attributes).sort(([a], [b]) => (a < b ? -1 : 1))
+}
+
+export const listColumns: readonly Column<DeviceItem>[] = [
+  shortened('DEVICE', ({ id }) => id),
+  'state',
+  { head: 'CONNECTED', plain: ({ connected }) => (connected ? 'yes' : 'no') },
+  {
+    head: 'LAST MESSAGE',
+    plain: ({ lastMessage }) => lastMessage ?? '-',
+    shown: ({ lastMessage }) => (lastMessage === null ? '-' : agoText(lastMessage)),
+  },
+  { head: 'WHY', plain: (device) => whyOf(device) ?? '-' },
+  shortened('USER', ({ user }) => user),
+  { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
+  {
+    head: 'ATTRIBUTES',
+    plain: (device) =>
+      attributesOf(device)
+        .map((pair) => pair.join('='))
+        .join(', ') || '-',
+  },
+]
+
+/** All fields, and a column for each attribute of these devices. A missing value is an empty cell. */
+export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
+  const names = new Set<string>()
+  for (const { attributes } of devices) for (const name of Object.keys(attributes)) names.add(name)
+  const column = (head: string, value: (device: DeviceItem) => string | undefined): Column<DeviceItem> => ({
+    head,
+    plain: (device) => value(device) ?? '',
+  })
+  return [
+    column('DEVICE', ({ id }) => id),
+    'state',
+    column('CONNECTED', ({ connected }) => (connected ? 'yes' : 'no')),
+    'lastMessage',
+    column('WHY', whyOf),
+    'user',
+    'tenant',
+    column('GROUPS', ({ groups }) => groups.join(',')),
+    'address',
+    'firstConnect',
+    'lastConnect',
+    column('LAST DISCONNECT', ({ lastDisconnect }) => lastDisconnect?.at),
+    column('LAST REFUSAL', ({ lastRefusal }) => lastRefusal?.at),
+    ...[...names]
+      .sort()
+      .map((name) =>
+        column(name, ({ attributes }) => (Object.hasOwn(attributes, name) ? attributes[name] : undefined)),
+      ),
+  ]
+}
+
+type FieldRow = readonly [field: string, value: string]
+
+export function detailRows(device: DeviceItem): readonly FieldRow[] {
+  const { lastDisconnect, lastRefusal } = device
+  const timeText = (time: string | null): string => (time === null ? 'never' : `${time} (${agoText(time)})`)
+  const endingText = (ending: DeviceItem['lastDisconnect']): string | undefined =>
+    ending ? `${timeText(ending.at)} ${ending.address}: ${ending.reason}` : undefined
+  const fields: readonly (readonly [string, string | undefined])[] = [
+    ['device', device.id],
+    ['state', device.state],
+    ['connected', device.connected ? 'yes' : 'no'],
+    ['user', device.user],
+    ['tenant', device.tenant],
+    ['groups', device.groups.join(', ') || undefined],
+    ['client', device.client === device.id ? undefined : device.client],
+    ['node', device.node],
+    ['address', device.address ?? undefined],
+    ['first connect', timeText(device.firstConnect)],
+    ['last connect', timeText(device.lastConnect)],
+    ['last message', timeText(device.lastMessage)],
+    ['last disconnect', endingText(lastDisconnect)],
+    ['last refusal', endingText(lastRefusal)],
+    ['remedy', lastRefusal?.remedy],
+    ...attributesOf(device).map((pair) => ['attribute', pair.join('=')] as const),
+  ]
+  return fields.filter((field): field is FieldRow => field[1] !== undefined)
+}
+
+const verbs: Record<DeviceState, readonly [one: string, more: string]> = {
+  active: ['reports', 'report'],
+  silent: ['is silent', 'are silent'],
+  refused: ['is refused', 'are refused'],
+  'never-seen': ['has never connected', 'have never connected'],
+}
+
+/** `Of 50 devices, 48 report, and 2 are silent.` */
+export function summarySentence({ total, states }: DeviceSummary, isFiltered: boolean): string {
+  if (total === 0) return isFiltered ? 'No device matches.' : 'No device has connected yet.'
+  const parts = deviceStates
+    .filter((state) => state === 'active' || states[state] > 0)
+    .map((state) => plural(states[state], ...verbs[state]))
+  const listed = parts.length === 1 ? parts[0] : `${parts.slice(0, -1).join(', ')}, and ${parts.at(-1)}`
+  return `Of ${plural(total, 'device')}, ${listed}.`
+}
+
+type CountRow = NonNullable<DeviceSummary['by']>[number]
+
+/** @param by the attribute whose values name the rows */
+export function countColumns(by: string | undefined): Column<CountRow>[] {
+  return [
+    ...(by === undefined ? [] : [shortened(by.toUpperCase(), ({ value }: CountRow) => value ?? undefined)]),
+    numbers('DEVICES', ({ total }) => total),
+    ...deviceStates.map((state) => numbers(state.toUpperCase(), ({ states }: CountRow) => states[state])),
+    numbers('CONNECTED', ({ connected }) => connected),
+  ]
+}
