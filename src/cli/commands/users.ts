@@ -214,7 +214,10 @@ async function changeUser(action: 'passwd' | 'remove', name: string, flags: File
 const importHelp = `
 A CSV file has a header with the columns name, and optionally password, tenant and groups. The hashes of a password_file
 are copied; each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line cannot be read,
-or when it would change an existing user and --replace is not given. Unchanged users are skipped.`
+or when it would change an existing user and --replace is not given. Unchanged users are skipped.
+
+Further columns, such as site or imei, become attributes of the user's devices; those that may hold secrets are left out.
+Attributes need a running broker, also with a users file. Changing them needs no --replace, and disconnects nobody.`
 
 function importCommand(io: Io): Command {
   return changingCommand('import', 'import the users of a CSV file, or of a password_file of Mosquitto')

@@ -3,7 +3,9 @@ import { isName } from '../../../access/identity.ts'
 import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
 import { parseHash } from '../../../access/login/password-hash.ts'
 import { didYouMean } from '../../../config/suggest.ts'
+import { attributeLimits } from '../../../devices/states.ts'
 import { isTenantName, tenantNameRule } from '../../../message/tenant-name.ts'
+import { attributeName, mayBePassword, whyIgnored } from './attribute-columns.ts'
 import { maxPasswordBytes } from './password.ts'
 
 // A list of users as a spreadsheet saves it. No message quotes a password, or a line that may contain one.
@@ -16,10 +18,14 @@ export interface CsvUser {
   readonly password: string | undefined
   readonly tenant: string | undefined
   readonly groups: readonly string[] | undefined
+  /** From the further columns. */
+  readonly attributes: ReadonlyMap<string, string>
 }
 
 export interface CsvUsers {
   readonly users: readonly CsvUser[]
+  /** The names of the attributes that further columns give. */
+  readonly attributes: readonly string[]
   readonly faults: readonly LineError[]
   readonly warnings: readonly LineError[]
 }
@@ -34,6 +40,8 @@ interface CsvRow {
   readonly line: number
   readonly cells: readonly CsvCell[]
 }
+
+type UserRow = Omit<CsvUser, 'attributes'> & CsvRow
 
 interface CsvHeader extends CsvRow {
   readonly delimiter: string
@@ -85,17 +93,17 @@ export function parseCsvUsers(text: string): CsvUsers {
   const header = headerOf(text)
   if (!header) {
     const message = 'no column is named "name" or "username": add a first line such as name,password,tenant,groups'
-    return { users: [], faults: [{ line: 1, message }], warnings }
+    return { users: [], attributes: [], faults: [{ line: 1, message }], warnings }
   }
-  const columns = columnsOf(header, faults, warnings)
-  if (faults.length > 0) return { users: [], faults, warnings }
+  const columns = columnsOf(header, faults)
+  if (faults.length > 0) return { users: [], attributes: [], faults, warnings }
   // Who types a space after each comma does so in the header, too.
   const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
   const unread: LineError[] = []
   const rows = rowsOf(text, header.delimiter, isPadded, unread)
   faults.push(...unread.filter(({ line }) => line >= header.line))
   const hasHashes = header.cells.some(({ text }) => hashHeading.test(text))
-  const users = new Map<string, CsvUser>()
+  const users = new Map<string, UserRow>()
   for (const row of rows) {
     const { line, cells } = row
     if (line < header.line) warnings.push({ line, message: 'this line is before the header, and is ignored' })
@@ -105,12 +113,71 @@ export function parseCsvUsers(text: string): CsvUsers {
       warnings.push({ line, message: 'a cell in quotes includes a line that looks like a user, which is not imported' })
     const user = userOf(row, header, columns, hasHashes)
     if (typeof user === 'string') faults.push({ line, message: user })
-    else if (!users.has(user.name)) users.set(user.name, user)
+    else if (!users.has(user.name)) users.set(user.name, { ...user, cells })
     else faults.push({ line, message: `"${user.name}" is also on line ${users.get(user.name)!.line}` })
   }
   if (users.size + faults.length === 0) faults.push({ line: header.line, message: 'no user follows the header' })
-  warnings.push(...roundedNames([...users.values()]))
-  return { users: [...users.values()], faults: faults.sort((a, b) => a.line - b.line), warnings }
+  const found = [...users.values()]
+  const further = attributeColumns(header, columns, found, warnings)
+  warnings.push(...roundedNames(found))
+  return {
+    users: found.map(({ cells, ...user }) => ({
+      ...user,
+      attributes: attributesOf({ line: user.line, cells }, header, further, warnings),
+    })),
+    attributes: [...further.keys()],
+    faults: faults.sort((a, b) => a.line - b.line),
+    warnings,
+  }
+}
+
+/** The positions of the further columns that become attributes, by name. */
+function attributeColumns(
+  header: CsvHeader,
+  columns: CsvColumns,
+  rows: readonly UserRow[],
+  warnings: LineError[],
+): Map<string, number> {
+  const found = new Map<string, number>()
+  const further = furtherPlaces(header, columns)
+  const { line } = header
+  const headingAt = (at: number): string => header.cells[at]!.text.trim()
+  if (further.length > 0) warnings.push({ line, message: `users are named by "${headingAt(columns.name)}"` })
+  for (const at of further) {
+    const heading = headingAt(at)
+    const cells = rows.flatMap((row) => {
+      const value = nameIn(row.cells[at])
+      return value === undefined ? [] : [[value, row.password] as const]
+    })
+    const why = whyIgnored({ heading, cells }, [...found.keys()])
+    if (why === undefined) found.set(attributeName(heading), at)
+    else warnings.push({ line, message: `the column "${heading}" is ignored, as ${why}` })
+  }
+  return found
+}
+
+/** A cell that cannot be used leaves the attribute as it is, and does not keep its user from being imported. */
+function attributesOf(
+  { line, cells }: CsvRow,
+  header: CsvHeader,
+  places: ReadonlyMap<string, number>,
+  warnings: LineError[],
+): Map<string, string> {
+  const { valueChars } = attributeLimits
+  const attributes = new Map<string, string>()
+  for (const [name, at] of places) {
+    const value = nameIn(cells[at])?.replace(/[\t\n]+/g, ' ')
+    // A row that a quote has swallowed contains a password.
+    if (value === undefined || containsRow(cells[at]!, header)) continue
+    const fault = value.length > valueChars ? `has more than ${valueChars} characters` : damageOf(value)
+    if (fault === undefined) attributes.set(name, value)
+    else if (fault !== missingValue) warnings.push({ line, message: `${name} is not imported, as it ${fault}` })
+  }
+  return attributes
+}
+
+function furtherPlaces({ cells }: CsvRow, columns: CsvColumns): number[] {
+  return [...cells.keys()].filter((at) => !Object.values(columns).includes(at) && headingOf(cells[at]) !== '')
 }
 
 function containsRow({ text }: CsvCell, { delimiter, cells }: CsvHeader): boolean {
@@ -175,7 +242,7 @@ function placesOf({ cells }: CsvRow, headings: readonly string[]): number[] {
   return cells.flatMap((cell, at) => (headings.includes(headingOf(cell)) ? [at] : []))
 }
 
-function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): CsvColumns {
+function columnsOf(header: CsvRow, faults: LineError[]): CsvColumns {
   const { line, cells } = header
   const listed = (places: readonly number[]): string => places.map((at) => `"${cells[at]!.text.trim()}"`).join(', ')
   const only = (column: string, places: readonly number[]): number => {
@@ -189,21 +256,26 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
     columns[column] = only(column, placesOf(header, otherHeadings[column]))
     // If it were ignored, users would get other passwords or rights than the file says.
     const similar = cells.findIndex(
-      (cell) => headingOf(cell).includes(column) || didYouMean(headingOf(cell), [column]) !== '',
+      (cell) =>
+        headingOf(cell).includes(column) ||
+        didYouMean(headingOf(cell), [column]) !== '' ||
+        (column === 'password' && mayBePassword(cell.text)),
     )
     if (columns[column] < 0 && similar >= 0)
       faults.push({ line, message: `name the column ${listed([similar])} "${column}", or remove it` })
   }
-  const ignored = [...cells.keys()].filter((at) => !Object.values(columns).includes(at) && headingOf(cells[at]) !== '')
   // The key of the users file. Other spellings are common in lists that only describe devices.
-  if (ignored.some((at) => cells[at]!.text.trim() === 'clientId'))
+  if (furtherPlaces(header, columns).some((at) => cells[at]!.text.trim() === 'clientId'))
     faults.push({ line, message: 'an import binds no user to a client id: move "clientId" to the users file' })
-  if (ignored.length > 0)
-    warnings.push({ line, message: `users are named by ${listed([columns.name])}; ignored: ${listed(ignored)}` })
   return columns
 }
 
-function userOf({ line, cells }: CsvRow, header: CsvHeader, columns: CsvColumns, hasHashes: boolean): CsvUser | string {
+function userOf(
+  { line, cells }: CsvRow,
+  header: CsvHeader,
+  columns: CsvColumns,
+  hasHashes: boolean,
+): Omit<CsvUser, 'attributes'> | string {
   if (cells.length > header.cells.length)
     return `has more cells than the header: put a value that contains ${JSON.stringify(header.delimiter)} in quotes`
   // The whole line, with its password, would become the name.
@@ -262,7 +334,7 @@ function damageOf(text: string): string | undefined {
 }
 
 /** Spreadsheets keep 15 digits of a number, and fill the others with zeros. True ids may end so too. */
-function roundedNames(users: readonly CsvUser[]): LineError[] {
+function roundedNames(users: readonly UserRow[]): LineError[] {
   const long = users.filter(({ name }) => /^[1-9]\d{15,}$/.test(name))
   if (!long.every(({ name }) => /^\d{15}0+$/.test(name))) return []
   return long.map(({ line, name }) => ({ line, message: `a spreadsheet may have rounded "${name}" to 15 digits` }))

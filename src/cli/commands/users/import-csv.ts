@@ -14,12 +14,14 @@ import { blockingHasher, parallelHasher } from '../../../platform/passwords/pass
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
 import { csvLine } from '../../support/table.ts'
+import { escapeControls } from '../../support/terminal.ts'
 import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type CsvUser, parseCsvUsers } from './csv.ts'
 import { type ImportedFile, reportLines } from './import.ts'
+import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
 
-//   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored
+//   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
 
 export type UsersByName = ReadonlyMap<string, StoredUser>
 
@@ -31,6 +33,7 @@ export interface UsersTarget {
   readonly hasScram: boolean
   /** Those that have a name of the import. */
   readonly users: UsersByName
+  readonly attributes: AttributeTarget
   /** Tries the change, and asks if it affects clients or existing users. @throws CliError */
   check(users: UsersByName): Promise<void>
   /** @throws CliError, also if one of these users is no longer as in `users` */
@@ -54,7 +57,7 @@ export async function importCsv(
   io: Io,
 ): Promise<void> {
   const { generate, dryRun } = flags
-  const { users: rows, faults, warnings } = parseCsvUsers(text)
+  const { users: rows, attributes, faults, warnings } = parseCsvUsers(text)
   if (faults.length > 0) reportLines(path, faults, warnings, io)
   const target = await open(new Set(rows.map(({ name }) => name)))
   const withoutPassword = rows
@@ -70,6 +73,7 @@ export async function importCsv(
   // The check needs only some new hash, and real ones can take minutes.
   const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
   await target.check(new Map(planned.map((user) => entryOf(user, placeholder))))
+  const compared = await importAttributes(rows, target.attributes, true)
 
   if (!dryRun && planned.length > 0) {
     const hashed = async (user: PlannedUser) => entryOf(user, await secretsOf(user, target))
@@ -83,12 +87,25 @@ export async function importCsv(
   }
   const count = plural(planned.length, 'user')
   note(io, dryRun ? `would import ${count} into ${target.name}` : `${count} imported into ${target.name}`)
-  if (planned.length < rows.length)
-    note(io, `${plural(rows.length - planned.length, 'user')} already in ${target.name} with the same password`)
+  const changed = new Set([...planned.map(({ row }) => row.name), ...compared.changed])
+  if (changed.size < rows.length)
+    note(io, `${plural(rows.length - changed.size, 'user')} already in ${target.name} with the same password`)
   if (generated.length > 0)
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
   else if (generate !== undefined) note(io, `each user has a password, so ${generate} is not written`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
+  if (!rows.some((row) => row.attributes.size > 0)) return
+  const changedRows = rows.filter(({ name }) => changed.has(name))
+  const isDone = dryRun || compared.obstacle !== undefined
+  const result = isDone ? compared : await importAttributes(changedRows, target.attributes, false)
+  note(io, escapeControls(attributesText(attributes, result, dryRun)))
+}
+
+function attributesText(names: readonly string[], { changed, obstacle }: AttributeImport, dryRun = false): string {
+  const what = `the ${names.length === 1 ? 'attribute' : 'attributes'} ${names.join(', ')}`
+  if (obstacle !== undefined) return `warning: ${what} cannot be stored: ${obstacle}`
+  if (changed.size === 0) return `no user has a new value for ${what}`
+  return `${dryRun ? 'would set ' : 'set '}${what} for ${plural(changed.size, 'user')}`
 }
 
 function hasSecret(user: StoredUser | undefined): boolean {

@@ -3,11 +3,13 @@ import { isDeepStrictEqual } from 'node:util'
 import { verifierText } from '../../../access/login/scram.ts'
 import type { StoredUser } from '../../../access/stored-access.ts'
 import type { FileUser } from '../../../access/login/users-file.ts'
-import { api } from '../../../api/index.ts'
+import { api, type ApiCall } from '../../../api/index.ts'
 import { ConfigError } from '../../../config/problem.ts'
+import { readAdminUrl } from '../../../platform/files/admin-files.ts'
 import { definedOnly } from '../../../util/defined-only.ts'
 import { affectsClients, showPreview, storeCalls } from '../../support/access/store.ts'
-import { applyChanges, usersChange } from '../../support/admin/apply.ts'
+import { applyChanges, nodeOf, usersChange } from '../../support/admin/apply.ts'
+import { AdminClient } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { allOf, changeStored } from '../defs/stored.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
@@ -28,6 +30,7 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
     name: file,
     hasScram: flags.scram === true,
     users: before,
+    attributes: { connect: () => brokerOfFile(flags, io), isOptional: true },
     async check(users) {
       const problems = tenantProblems(users, flags, io)
       if (problems.length > 0) throw new ConfigError(problems)
@@ -39,6 +42,23 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
         for (const [name, user] of users) text.set(name, { ...user, scram: user.scram ?? null })
       }),
     apply: async (changed) => void (await applyChanges([usersChange(file, changed)], flags, io)),
+  }
+}
+
+/** @throws CliError when none runs */
+async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
+  try {
+    const node = nodeOf(flags, io.env)
+    if (node.admin === undefined && (await readAdminUrl(node.data)) === undefined)
+      throw new CliError(
+        Exit.failure,
+        `a broker keeps them, not the users file, and none with an admin listener runs on ${node.data}. Start it, and import the file again`,
+      )
+    const client = await AdminClient.of(node, io.env)
+    return (route, input) => client.call(route, input)
+  } catch (error) {
+    const isExpected = error instanceof ConfigError || 'code' in Object(error)
+    throw isExpected ? new CliError(Exit.failure, (error as Error).message) : error
   }
 }
 
@@ -72,6 +92,7 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
     name: 'the store',
     hasScram,
     users: before,
+    attributes: { connect: async () => call, isOptional: false },
     async check(users) {
       const preview = await change(users, true)
       if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)
