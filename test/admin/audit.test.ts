@@ -41,6 +41,8 @@ const changes: readonly Change[] = [
   ],
   ['POST /v1/access/preview', { users: [{ name: 'u' }] }, 'dry-run', { users: [{ name: 'u', removed: true }] }],
   ['PUT /v1/log-level', { level: 'warn' }, 'done', { level: 'warn' }],
+  ['POST /v1/devices/lamp/attributes', { attributes: { a: 'b' } }, 'done', { ...lamp, attributes: { a: 'b' } }],
+  ['DELETE /v1/devices/lamp', undefined, 'done', lamp],
   ['POST /v1/sessions/lamp/queue', { messages: [message] }, 'done', { ...lamp, ...topics }],
   ['POST /v1/session/queue/add', { ...lamp, messages: [message] }, 'done', { ...lamp, ...topics }],
   ['DELETE /v1/sessions/lamp/queue?dryRun=1', undefined, 'dry-run', lamp],

@@ -32,6 +32,20 @@ test('lists sessions page by page', async () => {
   expect(reverse.items.map(({ client }) => client)).toEqual(['c', 'b', 'a'])
 })
 
+test('lists, counts, shows, changes and forgets devices', async () => {
+  const broker = await start()
+  const { devices } = broker
+  const client = await connect(broker, { ...persistent, clientId: 'a/1' })
+  await connect(broker, { clientId: 'b' })
+  expect(await devices.set('a/1', { site: 'north' })).toMatchObject({ connected: true, attributes: { site: 'north' } })
+  expect(await devices.list({ where: 'site=north' })).toMatchObject({ total: 1, items: [{ id: 'a/1' }] })
+  expect(await devices.summary()).toMatchObject({ total: 2, states: { active: 2 } })
+  await client.endAsync()
+  await expect.poll(() => devices.show('a/1')).toMatchObject({ connected: false })
+  await devices.delete('a/1')
+  expect(await devices.show('a/1')).toBeUndefined()
+})
+
 test('shows, disconnects and deletes a session', async () => {
   const broker = await start()
   const client = await connect(broker, { ...persistent, clientId: 'a/1' })

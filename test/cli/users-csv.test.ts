@@ -44,6 +44,11 @@ describe('the rows of a CSV file', () => {
     ['name,password\n\n', 1, 'no user follows'],
     ['device id,name\na,b', 1, 'each of "device id", "name" could be the username'],
     ['name,pasword\na,planted', 1, '"pasword" "password"'],
+    ['name,Passwort\na,planted', 1, '"Passwort" "password"'],
+    ['name,Kennwort\na,planted', 1, '"Kennwort" "password"'],
+    ['name,Contraseña\na,planted', 1, '"Contraseña" "password"'],
+    ['name,accessToken\na,planted', 1, '"accessToken" "password"'],
+    ['name,secert\na,planted', 1, '"secert" "password"'],
     ['name,Tenant ID\na,north', 1, '"Tenant ID" "tenant"'],
     ['sep=;\nname;note\na;"x\ny"\n\nb\na ', 7, '"a" is also on line 3'],
     ['name\na\n1.23E+14', 3, '"1.23E+14" is a number that a spreadsheet has rounded'],
@@ -82,6 +87,37 @@ describe('the rows of a CSV file', () => {
     expect(faults[0]!.message).not.toContain('planted')
   })
 
+  test.each([
+    ['Site;Serial Number;__proto__', ' Hall 1 ;="007";x', { site: 'Hall 1', serial_number: '007', ['__proto__']: 'x' }],
+    [
+      'Postal code;Keyboard;Mapping;Author',
+      '01067;de;a;b',
+      { postal_code: '01067', keyboard: 'de', mapping: 'a', author: 'b' },
+    ],
+    ['address;site;floor', '"Main St\nLeeds";NULL;', { address: 'Main St Leeds' }],
+  ])('have attributes from the columns %s', (headings, cells, attributes) => {
+    const { users, faults } = parseCsvUsers(`name;${headings}\nlamp;${cells}`)
+    expect([faults, [...users[0]!.attributes]]).toEqual([[], Object.entries(attributes)])
+  })
+
+  test.each([
+    ...['token', 'WiFi password', 'old pasword', 'AppKey', 'appkey', 'PSK', 'SIM PIN', 'puk1', 'Activation code'].map(
+      (heading) => [heading, 'planted', 'may hold secrets'] as const,
+    ),
+    ['code', 'own', 'may hold secrets'],
+    ['url', 'mqtt://a:planted@host', 'may hold secrets'],
+    ['old', hash, 'may hold secrets'],
+    ['x'.repeat(65), 'planted', 'more than 64 characters'],
+    ['note', 'planted'.repeat(40), 'note is not imported, as it has more than 256 characters'],
+    ['imei', '3.5E+14', 'a spreadsheet has rounded'],
+    ['note', '"a\nfan,planted,b"', 'looks like a user'],
+  ])('are imported without an attribute %s that is %j', (heading, cell, warning) => {
+    const { users, faults, warnings } = parseCsvUsers(`name,password,${heading}\nlamp,own,${cell}`)
+    expect([faults, users[0]!.attributes.size]).toEqual([[], 0])
+    expect(JSON.stringify(warnings)).toContain(warning)
+    expect(JSON.stringify(warnings)).not.toContain('planted')
+  })
+
   test('get warnings for what is ignored, and for ids that may be rounded', () => {
     expect(parseCsvUsers('Fleet\nid,site\n8949020000123450000,a').warnings.map(({ line }) => line)).toEqual([2, 1, 3])
     expect(parseCsvUsers('id\n8949020000123450\n8949020000123451').warnings).toEqual([])
@@ -116,6 +152,13 @@ describe('users import of a CSV file', () => {
     const { run, users } = fleet()
     expect((await run(bytes)).code).toBe(0)
     expect(users().get('Küche')!.password!.text).toBe(hash)
+  })
+
+  test('says that attributes need a running broker', async () => {
+    const { run, users, folder } = fleet()
+    const { code, err } = await run(`name,password,site\na,${hash},north`, '--data', folder)
+    expect([code, users().has('a')]).toEqual([0, true])
+    expect(err).toMatch(/warning: the attribute site cannot be stored: .* Start it, and import the file again/)
   })
 
   test('generates missing passwords into a private file that can be imported again', async () => {

@@ -95,7 +95,7 @@ export function parseCsvUsers(text: string): CsvUsers {
     const message = 'no column is named "name" or "username": add a first line such as name,password,tenant,groups'
     return { users: [], attributes: [], faults: [{ line: 1, message }], warnings }
   }
-  const columns = columnsOf(header, faults)
+  const columns = columnsOf(header, faults, warnings)
   if (faults.length > 0) return { users: [], attributes: [], faults, warnings }
   // Who types a space after each comma does so in the header, too.
   const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
@@ -139,12 +139,9 @@ function attributeColumns(
   warnings: LineError[],
 ): Map<string, number> {
   const found = new Map<string, number>()
-  const further = furtherPlaces(header, columns)
   const { line } = header
-  const headingAt = (at: number): string => header.cells[at]!.text.trim()
-  if (further.length > 0) warnings.push({ line, message: `users are named by "${headingAt(columns.name)}"` })
-  for (const at of further) {
-    const heading = headingAt(at)
+  for (const at of furtherPlaces(header, columns)) {
+    const heading = header.cells[at]!.text.trim()
     const cells = rows.flatMap((row) => {
       const value = nameIn(row.cells[at])
       return value === undefined ? [] : [[value, row.password] as const]
@@ -242,7 +239,7 @@ function placesOf({ cells }: CsvRow, headings: readonly string[]): number[] {
   return cells.flatMap((cell, at) => (headings.includes(headingOf(cell)) ? [at] : []))
 }
 
-function columnsOf(header: CsvRow, faults: LineError[]): CsvColumns {
+function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): CsvColumns {
   const { line, cells } = header
   const listed = (places: readonly number[]): string => places.map((at) => `"${cells[at]!.text.trim()}"`).join(', ')
   const only = (column: string, places: readonly number[]): number => {
@@ -264,9 +261,11 @@ function columnsOf(header: CsvRow, faults: LineError[]): CsvColumns {
     if (columns[column] < 0 && similar >= 0)
       faults.push({ line, message: `name the column ${listed([similar])} "${column}", or remove it` })
   }
+  const further = furtherPlaces(header, columns)
   // The key of the users file. Other spellings are common in lists that only describe devices.
-  if (furtherPlaces(header, columns).some((at) => cells[at]!.text.trim() === 'clientId'))
+  if (further.some((at) => cells[at]!.text.trim() === 'clientId'))
     faults.push({ line, message: 'an import binds no user to a client id: move "clientId" to the users file' })
+  if (further.length > 0) warnings.push({ line, message: `users are named by ${listed([columns.name])}` })
   return columns
 }
 

@@ -1,0 +1,227 @@
+import { describe, expect, test } from 'vitest'
+import { noOtherNodes } from '../../../src/admin/cluster/across-nodes.ts'
+import { deviceMethods } from '../../../src/admin/devices/methods.ts'
+import { AdminApi } from '../../../src/admin/http/api.ts'
+import { localCalls } from '../../../src/admin/http/requests.ts'
+import { deviceRoutes } from '../../../src/admin/routes/devices.ts'
+import { pagesOf } from '../../../src/api/index.ts'
+import type { Device, DeviceName } from '../../../src/devices/device.ts'
+import type { Clock } from '../../../src/host.ts'
+import { visitInSteps } from '../../../src/util/steps.ts'
+import { recordedLog } from '../kit.ts'
+
+const nowMs = Date.parse('2026-01-02T00:00:00Z')
+const hourMs = 3_600_000
+
+function device(id: string, more: Partial<Device> = {}, attributes: Record<string, string> = {}): Device {
+  return {
+    id,
+    user: id,
+    tenant: undefined,
+    state: 'active',
+    groups: [],
+    client: id,
+    isConnected: false,
+    node: undefined,
+    remote: '10.0.0.1:1',
+    firstConnectMs: nowMs - 100 * hourMs,
+    lastConnectMs: nowMs,
+    lastMessageMs: nowMs,
+    silentSinceMs: undefined,
+    isEstablished: true,
+    lastDisconnect: undefined,
+    lastRefusal: undefined,
+    attributes: new Map(Object.entries(attributes)),
+    ...more,
+  }
+}
+
+/** The routes on a fixed list. Each reading of the clock ends a time slice. */
+function routesOf(all: readonly Device[]) {
+  const seen = { scans: 0, visits: 0, mostVisitsInTurn: 0, changes: [] as unknown[][] }
+  let [ms, visitsBefore] = [0, 0]
+  const clock: Clock = {
+    now: () => (ms += 10),
+    wall: () => nowMs,
+    every: () => () => {},
+    endOfTurn: (run) =>
+      void setImmediate(() => {
+        seen.mostVisitsInTurn = Math.max(seen.mostVisitsInTurn, seen.visits - visitsBefore)
+        visitsBefore = seen.visits
+        run()
+      }),
+  }
+  const devices = {
+    refresh: () => visitInSteps([0], 1, () => seen.scans++),
+    visit: (visitor: (one: Device) => void) =>
+      visitInSteps(all, all.length, (one) => {
+        seen.visits++
+        visitor(one)
+      }),
+    setAttributes: ({ tenant }: DeviceName, changes: object) => void seen.changes.push([tenant, changes]),
+    remove: ({ tenant, user }: DeviceName) => void seen.changes.push([tenant, user]),
+    whenConfirmed: (then: () => void) => then(),
+  }
+  const api = new AdminApi({
+    routes: deviceRoutes({ devices, clock, store: { stalled: false } } as never),
+    tokens: [],
+    sameSecret: () => false,
+    host: 'localhost',
+    log: recordedLog().log,
+    audited: () => {},
+    nodes: noOtherNodes,
+  })
+  return { ...deviceMethods(localCalls(() => api)), api, seen }
+}
+
+const never = { firstConnectMs: undefined, lastConnectMs: undefined, lastMessageMs: undefined }
+const fleet = [
+  device('a', { isConnected: true, groups: ['meters', 'new'] }, { firmware: '1.3', site: 'Mitte, Berlin' }),
+  device('b', { state: 'silent', groups: ['meters'], lastMessageMs: nowMs - 30 * hourMs }, { firmware: '1.2' }),
+  device('c', { state: 'refused', tenant: 'north', user: 'ann' }, { firmware: '1.2', ['__proto__']: 'x=y\\' }),
+  device('d', { tenant: 'north-2', user: undefined, firstConnectMs: nowMs - hourMs, lastMessageMs: undefined }),
+  device('e', { state: 'never-seen', ...never }),
+]
+
+describe('a filter', () => {
+  test.each([
+    [{}, 'abcde'],
+    [{ state: 'silent' }, 'b'],
+    [{ connected: true }, 'a'],
+    [{ connected: false, group: 'meters' }, 'b'],
+    [{ group: '' }, 'cde'],
+    [{ tenant: 'north' }, 'c'],
+    [{ tenant: 'north*' }, ''],
+    [{ tenant: '' }, 'abe'],
+    [{ user: 'a*' }, 'ac'],
+    [{ user: '' }, 'd'],
+    [{ id: 'b' }, 'b'],
+    [{ silentSeconds: 86_400 }, 'be'],
+    [{ silentSeconds: 60 }, 'bde'],
+    [{ reportedSeconds: 60 }, 'ac'],
+    [{ where: 'firmware=1.2' }, 'bc'],
+    [{ where: 'firmware=1.*, firmware!=1.2' }, 'a'],
+    [{ where: 'firmware=' }, 'de'],
+    [{ where: 'firmware=*' }, 'abc'],
+    [{ where: 'site=Mitte\\, Berlin' }, 'a'],
+    [{ where: '__proto__=x=y\\\\,firmware=1.2' }, 'c'],
+    [{ where: 'constructor!=' }, ''],
+  ] as const)('%j selects "%s" in the list and in the summary', async (filter, ids) => {
+    const { list, summary } = routesOf(fleet)
+    expect((await list(filter)).items.map(({ id }) => id).join('')).toBe(ids)
+    expect((await summary(filter)).total).toBe(ids.length)
+  })
+
+  test.each([
+    ['devices?state=quiet', 'state:'],
+    ['devices?connected=maybe', 'connected:'],
+    ['devices?silentSeconds=1d', 'silentSeconds:'],
+    ['devices?sort=name', 'sort:'],
+    ['devices?cursor=x', 'cursor:'],
+    ['devices?where=firmware', 'where:'],
+    ['devices?where==1', 'where:'],
+    ['devices?where=firmware>=1', 'where:'],
+    ['devices?where=firmware==1', 'where:'],
+    [`devices?where=${'a=1,'.repeat(33)}`, 'where:'],
+    ['devices?firmware=1', '"firmware"'],
+    ['device-counts?by=', 'by:'],
+  ])('in %s is refused', async (path, field) => {
+    await expect(routesOf(fleet).api.call('GET', `/v1/${path}`)).rejects.toThrow(field)
+  })
+})
+
+test.each([
+  ['id', false],
+  ['id', true],
+  ['lastMessage', false],
+  ['lastConnect', true],
+] as const)(
+  'pages by %s (descending: %s) have each device once, also with equal and long ids',
+  async (sort, descending) => {
+    const all = Array.from({ length: 300 }, (_, at) =>
+      device(`${at % 5 === 0 ? 'x'.repeat(5000) : ''}${at % 50}`, {
+        user: `u${Math.floor(at / 50) % 2}`,
+        tenant: `t${Math.floor(at / 100)}`,
+        client: String(at),
+        lastMessageMs: at % 3 === 0 ? undefined : nowMs - (at % 7),
+      }),
+    )
+    const { list } = routesOf(all)
+    const found = []
+    for await (const page of pagesOf((cursor?: string) => list({ sort, descending, limit: 17, cursor }))) {
+      expect([page.total, (page.next ?? '').length < 2000]).toEqual([300, true])
+      found.push(...page.items)
+    }
+    expect(found.map(({ client }) => Number(client)).sort((a, b) => a - b)).toEqual([...all.keys()])
+    const values = found.map((item) => (item[sort] ?? '').slice(0, 400))
+    expect(descending ? values.reverse() : values).toEqual([...values].sort())
+  },
+)
+
+test('a summary counts by state, and by attribute, group or tenant', async () => {
+  const { summary } = routesOf(fleet)
+  const states = { active: 2, silent: 1, refused: 1, 'never-seen': 1 }
+  expect(await summary()).toEqual({ total: 5, connected: 1, states })
+  const totals = async (by: string) => (await summary({ by })).by!.map(({ value, total }) => `${value} ${total}`)
+  expect(await totals('firmware')).toEqual(['null 2', '1.2 2', '1.3 1'])
+  expect(await totals('group')).toEqual(['null 3', 'meters 2', 'new 1'])
+  expect(await totals('tenant')).toEqual(['null 3', 'north 1', 'north-2 1'])
+})
+
+test('a summary has the 100 most frequent values', async () => {
+  const all = Array.from({ length: 500 }, (_, at) => device(`d${at}`, {}, { imei: String(Math.min(at, 497)) }))
+  const { by, otherValues } = await routesOf(all).summary({ by: 'imei' })
+  expect([by!.length, by![0]!.value, by![0]!.total, otherValues]).toEqual([100, '497', 3, 398])
+})
+
+test('requests share scans, which run one at a time in slices', async () => {
+  const { list, summary, seen } = routesOf(Array.from({ length: 2000 }, (_, at) => device(`d${at}`)))
+  const first = summary()
+  await new Promise(setImmediate)
+  const answers = await Promise.all([first, ...Array.from({ length: 20 }, (_, at) => (at % 2 ? list() : summary()))])
+  expect(answers.map(({ total }) => total)).toEqual(answers.map(() => 2000))
+  expect(seen.scans).toBe(2)
+  expect(seen.mostVisitsInTurn).toBeLessThanOrEqual(128)
+})
+
+describe('one device', () => {
+  const twins = [
+    device('x', { user: 'ann' }),
+    device('x', { user: 'ann', tenant: 'north' }),
+    device('x', { user: undefined }),
+  ]
+
+  test('must be chosen if several have the id', async () => {
+    const { show, set, delete: remove, seen } = routesOf(twins)
+    await expect(show('x')).rejects.toThrow('3 devices have the id "x": choose one by user and tenant (user "" with')
+    await expect(remove('x', { user: 'ann' })).rejects.toThrow('choose one by tenant (tenant "", tenant "north")')
+    await expect(set('x', {}, { tenant: '' })).rejects.toMatchObject({ status: 409, code: 'ambiguous' })
+    expect(seen.changes).toEqual([])
+    expect(await show('x', { tenant: 'south' })).toBeUndefined()
+    expect(await show('x', { user: '' })).not.toHaveProperty('user')
+    await remove('x', { tenant: 'north' })
+    await set('x', { ['__proto__']: 'a', old: null }, { user: 'ann', tenant: '' })
+    const changes = new Map([
+      ['__proto__', 'a'],
+      ['old', undefined],
+    ])
+    expect(seen.changes).toEqual([
+      ['north', 'ann'],
+      [undefined, changes],
+    ])
+  })
+
+  test.each([
+    [{ site: 1 }, 'attributes.site: must be a text'],
+    [{ site: 'x'.repeat(257) }, 'attributes.site: must be a text of at most 256'],
+    [{ '': 'x' }, 'attributes: a name must have'],
+    [['x'], 'attributes: must be an object'],
+    [undefined, 'attributes: '],
+  ])('gets no attributes %j', async (attributes, message) => {
+    await expect(routesOf(fleet).set('a', attributes as never)).rejects.toThrow(message)
+  })
+
+  test('that has never connected cannot be forgotten', async () => {
+    await expect(routesOf(fleet).delete('e')).rejects.toThrow('remove the user')
+  })
+})

@@ -1,0 +1,151 @@
+import { writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { once } from 'node:events'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import type { DeviceItem } from '../../src/api/devices.ts'
+import { listColumns, summarySentence } from '../../src/cli/commands/devices/text.ts'
+import { formatOf } from '../../src/cli/support/output.ts'
+import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
+import { AuthFiles } from '../support/auth.ts'
+import { temporaryFolder } from '../support/broker.ts'
+import { RawClient } from '../support/raw.ts'
+import { hash, storingBroker } from '../support/stored-access.ts'
+import { cells, startAdministered } from './administered.ts'
+import { type Given, godwit } from './godwit.ts'
+
+const containing = (text: string): unknown => expect.stringContaining(text)
+
+/** Two tenants have a device `lamp`, `fan` is refused, and `boxed` has never connected. */
+async function fleet() {
+  const files = new AuthFiles()
+  const password = 'secret'
+  await files.users({
+    ann: { password, tenant: 'north' },
+    bob: { password, tenant: 'south' },
+    fan: { password, groups: ['fans'] },
+    boxed: { password, groups: ['fans'] },
+  })
+  const { auth, tenants } = files.config('auth: { users: users.yaml }\ntenants: { north: {}, south: {} }')
+  const broker = await startAdministered({ hasher: blockingHasher, config: { auth, tenants } })
+  const connect = (clientId: string, username: string, given = password) =>
+    RawClient.connect(broker, 5, { clientId, username, password: Buffer.from(given) })
+  await connect('lamp', 'ann')
+  await connect('lamp', 'bob')
+  await connect('fan', 'fan', 'old').catch(() => {})
+  return { connect, run: (args: readonly string[], given?: Given) => broker.run(['devices', ...args], given) }
+}
+
+test('lists, counts and shows devices, with the reason and the remedy of a refusal', async () => {
+  const { run } = await fleet()
+  expect(cells((await run(['ls'])).out).map((row) => [0, 1, 2, 4, 6].map((at) => row[at]))).toEqual([
+    ['DEVICE', 'STATE', 'CONNECTED', 'WHY', 'TENANT'],
+    ['boxed', 'never-seen', 'no', '-', '-'],
+    ['fan', 'refused', 'no', containing('password'), '-'],
+    ['lamp', 'active', 'yes', '-', 'north'],
+    ['lamp', 'active', 'yes', '-', 'south'],
+  ])
+  expect(JSON.parse((await run(['ls', '--tenant', 'south', '--json'])).out)).toMatchObject({ id: 'lamp', user: 'bob' })
+  expect((await run(['summary'])).out).toBe('Of 4 devices, 2 report, 1 is refused, and 1 has never connected.\n')
+  expect((await run(['summary', '--group', 'fans', '--connected'])).out).toBe('No device matches.\n')
+  expect(cells((await run(['summary', '--by', 'group', '--disconnected'])).out)).toEqual([
+    ['GROUP', 'DEVICES', 'ACTIVE', 'SILENT', 'REFUSED', 'NEVER-SEEN', 'CONNECTED'],
+    ['fans', '2', '0', '0', '1', '1', '0'],
+  ])
+  expect((await run(['show', 'fan'])).out).toMatch(/^last refusal\t.*password.*\nremedy\t\w/m)
+  expect(await run(['show', 'nobody'])).toMatchObject({ code: 4, err: containing('no device "nobody"') })
+})
+
+test('changes only the chosen device, and escapes its text', async () => {
+  const { run, connect } = await fleet()
+  expect(await run(['set', 'lamp', 'a=1'])).toMatchObject({ code: 5, err: containing('by --user and --tenant') })
+  expect(await run(['set', 'lamp', 'a'])).toMatchObject({ code: 2, err: containing('NAME=VALUE') })
+  expect((await run(['set', 'lamp', '--tenant', 'north', 'site==1+1, b', '__proto__=p', 'x=1'])).code).toBe(0)
+  await run(['set', 'lamp', '--user', 'ann', 'x='])
+  await connect('=odd\u202e', 'bob')
+  const selected = await run(['ls', '--where', 'site=*1, b', '--where', 'x=,__proto__=p', '--no-headers'])
+  expect(cells(selected.out).map((row) => row.slice(-2))).toEqual([['north', '__proto__=p, site==1+1, b']])
+  const [heads, odd, , , north, south] = (await run(['ls', '--csv'])).out.split('\r\n')
+  expect(heads).toMatch(/^DEVICE,STATE,.*,__proto__,site$/)
+  expect([odd, north, south]).toEqual([
+    containing(`"'=odd\\u202e",`),
+    containing(`,p,"'=1+1, b"`),
+    expect.stringMatching(/,,$/),
+  ])
+  expect(await run(['rm', 'lamp', '--user', 'ann'])).toMatchObject({ code: 2, err: containing('2 attributes') })
+  expect((await run(['rm', 'lamp', '--user', 'ann', '--yes'])).code).toBe(0)
+  expect((await run(['ls', '--where', 'site=*', '--json'])).out).toBe('')
+})
+
+test.each([
+  [[4950, 30, 12, 8], 'Of 5,000 devices, 4,950 report, 30 are silent, 12 are refused, and 8 have never connected.'],
+  [[1, 0, 0, 0], 'Of 1 device, 1 reports.'],
+  [[0, 1, 0, 0], 'Of 1 device, 0 report, and 1 is silent.'],
+  [[0, 0, 0, 0], 'No device has connected yet.'],
+] as const)('the counts %j are a sentence', ([active, silent, refused, unseen], sentence) => {
+  const states = { active, silent, refused, 'never-seen': unseen }
+  expect(summarySentence({ total: active + silent + refused + unseen, connected: 0, states }, false)).toBe(sentence)
+})
+
+test.each([
+  [false, 'keep alive timeout'],
+  [true, 'connected, but publishes nothing'],
+])('the list says why a device is silent (connected: %s)', (connected, why) => {
+  const device = { state: 'silent', connected, lastDisconnect: { reason: 'keep alive timeout' } } as DeviceItem
+  expect(
+    listColumns
+      .map(formatOf)
+      .find(({ head }) => head === 'WHY')!
+      .plain(device),
+  ).toBe(why)
+})
+
+test('says that a broker without the routes is too old', async () => {
+  const answer = JSON.stringify({ error: 'not-found', reason: 'this path does not exist' })
+  const server = createServer((_, response) => response.writeHead(404).end(answer))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close())
+  const token = new AuthFiles().write('token', 'a'.repeat(43))
+  const admin = ['--admin', `127.0.0.1:${(server.address() as AddressInfo).port}`, '--token-file', token]
+  for (const args of [['ls'], ['summary'], ['show', 'a'], ['set', 'a', 'b=c'], ['rm', 'a']])
+    expect(await godwit(['devices', ...args, ...admin])).toMatchObject({ code: 1, err: containing('too old') })
+})
+
+describe('users import', () => {
+  async function importing() {
+    const broker = await storingBroker()
+    const csv = join(temporaryFolder(), 'devices.csv')
+    const run = (text: string, ...flags: string[]) => {
+      writeFileSync(csv, text)
+      return broker.run(['users', 'import', csv, ...flags])
+    }
+    const attributesOf = async (user: string) =>
+      (JSON.parse((await broker.run(['devices', 'ls', '--user', user, '--json'])).out) as DeviceItem).attributes
+    return { broker, run, attributesOf }
+  }
+
+  test('stores further columns as attributes, and changes them without a disconnect', async () => {
+    const { broker, run, attributesOf } = await importing()
+    const first = `name;password;Site;IMEI\r\nlamp;own;north;004400152020002\r\nfan;${hash};south;\r\n`
+    expect((await run(first, '--stored', '--dry-run')).err).toContain('would set the attributes site, imei for 2 users')
+    expect((await run(first, '--stored')).err).toContain('\nset the attributes site, imei for 2 users')
+    expect(await attributesOf('fan')).toEqual({ site: 'south' })
+    const lamp = await broker.connect('lamp', 'own')
+    expect((await run(first, '--stored')).err).toMatch(/0 users imported.*\n2 users already.*\nno user has a new value/)
+    const second = await run('name,SITE,imei\nlamp,east,\nfan,south,', '--stored')
+    expect([second.code, second.err]).toEqual([0, expect.stringMatching(/\n1 user already.*\nset .* for 1 user\n$/)])
+    await lamp.expectQuiet()
+    expect(await attributesOf('lamp')).toEqual({ site: 'east', imei: '004400152020002' })
+    await broker.connect('lamp', 'own')
+  })
+
+  test('stores the attributes of the users of a file in its broker', async () => {
+    const { broker, run, attributesOf } = await importing()
+    const file = join(broker.files.folder, 'users.yaml')
+    expect((await run('name,site\nann,north', '--file', file)).err).toContain('set the attribute site for 1 user')
+    expect(await attributesOf('ann')).toEqual({ site: 'north' })
+    const other = await run(`name,password,site\nbob,${hash},south`, '--file', join(temporaryFolder(), 'other.yaml'))
+    expect(other).toMatchObject({ code: 0, err: containing('cannot be stored: there is no user "bob"') })
+  })
+})
