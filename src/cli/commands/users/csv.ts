@@ -163,7 +163,7 @@ function attributesOf(
   const { valueChars } = attributeLimits
   const attributes = new Map<string, string>()
   for (const [name, at] of places) {
-    const value = nameIn(cells[at])?.replace(/[\t\n]+/g, ' ')
+    const value = nameIn(cells[at])?.replace(/\p{Cc}+/gu, ' ')
     // A row that a quote has swallowed contains a password.
     if (value === undefined || containsRow(cells[at]!, header)) continue
     const fault = value.length > valueChars ? `has more than ${valueChars} characters` : damageOf(value)
