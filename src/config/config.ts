@@ -13,6 +13,7 @@ import { type AdminConfig, adminListener } from './admin.ts'
 import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { type Connectors, connectorsOf } from './connectors.ts'
+import { type DevicesConfig, devicesOf } from './devices.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
 import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
@@ -25,7 +26,7 @@ import { checkTogether, configuredListeners, openListener } from './listeners.ts
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import { outputsOf } from './outputs.ts'
-import { givenConnectors, withGivenOutputs } from './outputs/given.ts'
+import { givenConnectors, givenDevices, withGivenOutputs } from './outputs/given.ts'
 import type { OutputSections } from './outputs/sections.ts'
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
@@ -96,6 +97,7 @@ export interface Config {
   /** Undefined: lost messages are only counted. */
   readonly deadLetters?: DeadLetterPolicy | undefined
   readonly presence?: boolean | undefined
+  readonly devices?: DevicesConfig | undefined
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** Queues and streams. */
   readonly destinations?: Definitions | undefined
@@ -190,6 +192,8 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const listenerAuth = yield* listenerAuthOf(configured, { file, readFile, readPieces }, problems)
   const permissions = permissionsOf(file)
   const formats = formatsOf(file, readFile, problems)
+  const devicesInFile = devicesOf(file, formats, problems)
+  const devices = givenDevices(sources.sections, formats, readFile, problems) ?? devicesInFile
   const tracing = tracingOf(file, readFile, problems)
   const outputs = withGivenOutputs(outputsOf(file, readFile, problems), sources.sections, readFile, problems)
   const connectors = [
@@ -240,6 +244,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     formats,
     deadLetters: file?.values.deadLetters,
     presence: file?.values.presence,
+    devices,
     reconnectLoops: file?.values.reconnectLoops,
     destinations: destinationEntries.length > 0 ? new Map(destinationEntries) : undefined,
     outputs: outputs.length > 0 ? outputs : undefined,

@@ -12,6 +12,7 @@ const filterKeys = [
   ]),
   ...['queues', 'streams'].map((section) => [section, '*', 'filter', 'topic']),
   ['deadLetters', 'filters'],
+  ['devices', 'attributes', '*', 'filter'],
   ['durabilityByTopic', 'filter'],
   ['formats', 'filter'],
 ]

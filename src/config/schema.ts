@@ -7,6 +7,7 @@ import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
 import { authSchema } from './auth-schema.ts'
 import { deadLettersSchema } from './dead-letters.ts'
+import { devicesSchema } from './devices.ts'
 import { parseHostPort } from '../util/host-port.ts'
 import { address, durability, listenerSchema, maxConnections } from './listener-schema.ts'
 import { logToSchema } from './log.ts'
@@ -391,6 +392,11 @@ export const fileSchema = object(
       .boolean('must be true or false')
       .optional()
       .describe('Publishes to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`. Default: false.'),
+    devices: devicesSchema
+      .optional()
+      .describe(
+        'What the list of devices counts as a device, and as silent. The list also works without this section.',
+      ),
     reconnectLoops: reconnectLoopsSchema
       .optional()
       .describe('When a client counts as reconnecting in a loop, and whether it is banned then.'),

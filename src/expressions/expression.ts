@@ -23,6 +23,7 @@ export interface Expression {
   /** It reads one of the `publisherVariables`. */
   readonly usesPublisher: boolean
   readonly usesText: boolean
+  readonly usesTime: boolean
   /** It reads `item` or `key`. */
   readonly usesElement: boolean
   /** The key `timezone` of its output: the zone of times that have none. */
@@ -54,6 +55,7 @@ function compile(source: string, timezone: TimeZone | undefined): Expression {
     type: checkTypes(source),
     usesPublisher: publisherVariables.some((name) => compiler.used.has(name)),
     usesText: compiler.used.has('text'),
+    usesTime: compiler.used.has('time'),
     usesElement: compiler.used.has('item') || compiler.used.has('key'),
     evaluate(record) {
       try {

@@ -8,6 +8,7 @@ import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'
 import type { Listener } from '../config/listener.ts'
 import { protocolNameOf, protocols } from '../config/protocols.ts'
+import { defaultDeviceSettings } from '../devices/settings.ts'
 import { comparableTarget } from '../outputs/definition.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
 
@@ -51,6 +52,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     ],
     listeners: listenerRows(listeners),
     formats: [['formats', other, config.formats?.map(({ filter, format }) => [filter, format.name, format.settings])]],
+    devices: deviceRows(config),
     outputs: named(
       'outputs and bridges',
       outputs.map(({ name, kind, to, settings }) => [
@@ -64,6 +66,18 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       .filter(([, , value]) => value !== undefined && value !== false)
       .map(([key, effect, value]) => ({ section, key, effect, digest: digestOf(value) })),
   )
+}
+
+/** Earlier releases cannot have these settings, and `accessIfBoth` is the only effect with which they ignore them. */
+function deviceRows({ devices }: Config): SettingRow[] {
+  const { silentAfterMs, identifyBy, groups } = devices ?? defaultDeviceSettings
+  const attributes = devices?.attributes.map(({ name, filter, source }) => [name, filter, source])
+  return [
+    ['devices.silentAfter', accessIfBoth, silentAfterMs],
+    ['devices.identifyBy', accessIfBoth, identifyBy],
+    ['devices.groups', accessIfBoth, setOf([...groups]) ?? []],
+    ['devices.attributes', accessIfBoth, setOf(attributes ?? []) ?? []],
+  ]
 }
 
 /** A listener, and the log-ins that apply to it. */

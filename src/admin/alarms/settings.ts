@@ -28,7 +28,8 @@ export function kafkaAddressAlarms(brokers: KafkaNodes | undefined): AlarmCause[
 }
 
 function causeOf(self: string, { node, section, settings }: SettingsDifference): AlarmCause {
-  const isOpen = settings.some(({ effect }) => effect !== SettingEffect.other)
+  // The settings of devices allow nothing. Their effect only keeps earlier releases from comparing them.
+  const isOpen = section !== 'devices' && settings.some(({ effect }) => effect !== SettingEffect.other)
   const openings = settings.filter(({ effect }) => effect === SettingEffect.opens)
   const keys = settings.map(({ key }) => shortened(key))
   const listed = keys.slice(0, maxKeys).join(', ') + (keys.length > maxKeys ? ` and ${keys.length - maxKeys} more` : '')

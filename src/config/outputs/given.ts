@@ -1,5 +1,7 @@
+import type { FormatRule } from '../../formats/formats.ts'
 import type { OutputDefinition } from '../../outputs/definition.ts'
 import { type Connector, connectorsOf } from '../connectors.ts'
+import { type DevicesConfig, devicesOf } from '../devices.ts'
 import { type ParsedFile, parseFile } from '../file.ts'
 import type { ReadFile } from '../files.ts'
 import { optionPrefix } from '../options.ts'
@@ -26,6 +28,17 @@ export function givenConnectors(
   problems: Problem[],
 ): Connector[] {
   return sections?.connectors ? readGiven({ connectors: sections.connectors }, connectorsOf, readFile, problems) : []
+}
+
+export function givenDevices(
+  sections: OutputSections | undefined,
+  formats: readonly FormatRule[] | undefined,
+  readFile: ReadFile,
+  problems: Problem[],
+): DevicesConfig | undefined {
+  if (!sections?.devices) return undefined
+  const { devices } = sections
+  return readGiven({ devices }, (file, _, found) => devicesOf(file, formats, found), readFile, problems)
 }
 
 function readGiven<T>(

@@ -1,8 +1,22 @@
-/** The sections `outputs`, `bridges` and `connectors`, as a program gives them. */
+/** The sections `outputs`, `bridges`, `connectors` and `devices`, as a program gives them. */
 export interface OutputSections {
   readonly outputs?: Readonly<Record<string, OutputSettings>> | undefined
   readonly bridges?: Readonly<Record<string, BridgeOptions>> | undefined
   readonly connectors?: Readonly<Record<string, ConnectorSettings>> | undefined
+  readonly devices?: DeviceOptions | undefined
+}
+
+/** The keys of the configuration file. */
+export interface DeviceOptions extends Omit<DeviceGroupOptions, 'listed'> {
+  readonly groups?: Readonly<Record<string, DeviceGroupOptions>>
+  readonly attributes?: Readonly<Record<string, { readonly filter: string; readonly value: string }>>
+}
+
+interface DeviceGroupOptions {
+  /** A time like `15m` or `2d`. */
+  readonly silentAfter?: string
+  readonly identifyBy?: 'client' | 'user'
+  readonly listed?: boolean
 }
 
 /** The keys of the configuration file. */

@@ -1,0 +1,102 @@
+import { z } from 'zod'
+import { durationWithUnit } from '../api/fields.ts'
+import { attributeReader } from '../devices/payload-attributes.ts'
+import type { DeviceSettings, GroupSettings, PayloadAttribute } from '../devices/settings.ts'
+import { attributeLimits } from '../devices/states.ts'
+import { compileExpression } from '../expressions/expression.ts'
+import { type FormatRule, Formats } from '../formats/formats.ts'
+import { definedOnly } from '../util/defined-only.ts'
+import { expression } from './expression.ts'
+import type { ParsedFile } from './file.ts'
+import { outputFilter } from './outputs/entry.ts'
+import type { Problem } from './problem.ts'
+import { flag, object } from './schema-parts.ts'
+
+export interface DevicesConfig extends DeviceSettings {
+  /** With their expressions, which the nodes of a cluster compare. */
+  readonly attributes: readonly (PayloadAttribute & { readonly source: string })[]
+}
+
+const identifyBy = z.enum(['client', 'user'], 'must be client or user')
+const silentAfter = durationWithUnit(1)
+
+const groupSchema = object(
+  {
+    silentAfter: silentAfter
+      .optional()
+      .describe('Replaces `devices.silentAfter`. A device in several such groups has the longest time.'),
+    identifyBy: identifyBy.optional().describe('Replaces `devices.identifyBy`.'),
+    listed: flag.optional().describe('`false` leaves out the clients of the group, such as people and backends.'),
+  },
+  'a map with silentAfter, identifyBy or listed',
+)
+
+const attributeSchema = object(
+  {
+    filter: outputFilter.describe('Topic filter of the messages that have the value. It applies within each tenant.'),
+    value: expression.describe(
+      'Expression for the value, such as `payload.fw`, or `text` for the whole payload. Payloads over 64 KiB and values over 256 characters are ignored.',
+    ),
+  },
+  'a map with filter and value',
+)
+
+function byName<Entry extends z.ZodType>(what: string, maxChars: number, entry: Entry) {
+  const error: z.core.$ZodErrorMap = ({ code }) => {
+    if (code === 'invalid_key') return `must be a name of 1 to ${maxChars} characters`
+    return code === 'invalid_type' ? `must be a map of ${what} by name` : undefined
+  }
+  return z.record(z.string().min(1).max(maxChars), entry, { error })
+}
+
+export const devicesSchema = object(
+  {
+    silentAfter: silentAfter
+      .prefault('1d')
+      .describe('Time without a message after which a device is silent, like `15m` or `2d`.'),
+    identifyBy: identifyBy
+      .default('client')
+      .describe('`client`: each client id of a user is a device. `user`: each user is one, for random client ids.'),
+    groups: byName('groups', 65_535, groupSchema).optional().describe('Settings for groups of users, by name.'),
+    attributes: byName('attributes', attributeLimits.nameChars, attributeSchema)
+      .refine(
+        (map) => Object.keys(map).length <= attributeLimits.count,
+        `must have at most ${attributeLimits.count} attributes`,
+      )
+      .optional()
+      .describe('Attributes that devices report in their messages, by name.'),
+  },
+  'a map with silentAfter, identifyBy, groups or attributes',
+)
+
+/** Adds mistakes to `problems`. */
+export function devicesOf(
+  file: ParsedFile | undefined,
+  formatRules: readonly FormatRule[] | undefined,
+  problems: Problem[],
+): DevicesConfig | undefined {
+  const values = file?.values.devices
+  if (!file || !values) return undefined
+  const formats = new Formats(formatRules)
+  const attributes = Object.entries(values.attributes ?? {}).map(([name, { filter, value }]) => {
+    const compiled = compileExpression(value)
+    const wrong = (message: string): void =>
+      void problems.push({ ...file.where(['devices', 'attributes', name, 'value']), message })
+    if (compiled.usesElement || compiled.usesTime) wrong('cannot use time, item or key')
+    else if (/^(list|map|bytes)/.test(compiled.type))
+      wrong(`must give a text, number or boolean, not a value of type ${compiled.type}`)
+    return { name, filter, source: value, valueOf: attributeReader(compiled, formats) }
+  })
+  const groups = Object.entries(values.groups ?? {}).map(([name, group]) => [name, settingsOf(group)] as const)
+  return {
+    identifyBy: values.identifyBy,
+    silentAfterMs: values.silentAfter * 1000,
+    groups: new Map(groups),
+    attributes,
+  }
+}
+
+function settingsOf(group: z.output<typeof groupSchema>): Partial<GroupSettings> {
+  const silentAfterMs = group.silentAfter && group.silentAfter * 1000
+  return definedOnly({ silentAfterMs, identifyBy: group.identifyBy, isListed: group.listed })
+}
