@@ -4,7 +4,7 @@ import { silentLog } from './api/log-level.ts'
 import type { Observer } from './monitoring/observer.ts'
 import { loadConfig } from './config/config.ts'
 import { checkOptions, givenLimits, type LimitOptions, optionPrefix } from './config/options.ts'
-import type { BridgeOptions, ConnectorSettings, OutputSettings } from './config/outputs/sections.ts'
+import type { BridgeOptions, ConnectorSettings, DeviceOptions, OutputSettings } from './config/outputs/sections.ts'
 import type { Log } from './host.ts'
 import type { QoS } from './message/topic.ts'
 import { startNode } from './node.ts'
@@ -80,6 +80,8 @@ export interface BrokerOptions extends Hooks {
   readonly bridges?: Readonly<Record<string, BridgeOptions>>
   /** As `outputs`. They are the destinations for `storedOutputs`. */
   readonly connectors?: Readonly<Record<string, ConnectorSettings>>
+  /** The section `devices`, with the keys of the configuration file. It replaces the section of the file. */
+  readonly devices?: DeviceOptions
   /** Accept clients of other machines although there is no `authenticate`. */
   readonly allowPublic?: boolean
   /** The broker's log, for example `pino()`. Default: none. */
@@ -159,7 +161,12 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       allowPublic: options.allowPublic ?? (options.authenticate ? true : undefined),
     },
     nameOf: (option) => optionPrefix + option,
-    sections: { outputs: options.outputs, bridges: options.bridges, connectors: options.connectors },
+    sections: {
+      outputs: options.outputs,
+      bridges: options.bridges,
+      connectors: options.connectors,
+      devices: options.devices,
+    },
     env: {},
     readFile: readText,
     memory: availableMemory(),
@@ -201,6 +208,7 @@ const optionKinds = {
   outputs: 'section',
   bridges: 'section',
   connectors: 'section',
+  devices: 'section',
   allowPublic: 'boolean',
   log: 'log',
   authenticate: 'function',

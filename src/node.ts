@@ -461,6 +461,7 @@ function reloadableOf(config: Config) {
     tenants,
     deadLetters,
     presence,
+    devices: config.devices,
     reconnectLoops,
     destinations,
     formats: config.formats,

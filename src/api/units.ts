@@ -86,8 +86,8 @@ export function bytesText(bytes: number): string {
 /** One spelling for equal values of the key `name`. Other values stay as they are. */
 export function plainAmount(name: string, value: unknown): unknown {
   if (typeof value !== 'string') return value
-  // These two keys take no plain number.
-  if (name === 'maxAge' || name === 'keep') {
+  // These keys take no plain number.
+  if (name === 'maxAge' || name === 'keep' || name === 'silentAfter') {
     const seconds = parseDuration(value)
     return Number.isNaN(seconds) ? value : formatDuration(seconds)
   }
