@@ -77,6 +77,11 @@ export function devicesOf(
 ): DevicesConfig | undefined {
   const values = file?.values.devices
   if (!file || !values) return undefined
+  const written = (file.written as { readonly devices: Record<string, object | undefined> }).devices
+  // Zod leaves out this key without an error.
+  for (const section of ['groups', 'attributes'])
+    if (Object.hasOwn(written[section] ?? {}, '__proto__'))
+      problems.push({ ...file.where(['devices', section, '__proto__']), message: 'is reserved' })
   const formats = new Formats(formatRules)
   const attributes = Object.entries(values.attributes ?? {}).map(([name, { filter, value }]) => {
     const compiled = compileExpression(value)

@@ -36,6 +36,7 @@ const tls = (more: object) => listener({ tls: { cert: 'server.pem', key: 'server
 const mutual = (ca: string, more = {}) => tls({ requestCert: true, ca, ...more })
 const output = (more: object) => ({ outputs: { o: { filter: 't', to: 'postgres://u@db/d', ...more } } })
 const bridge = (more: object) => ({ bridges: { b: { url: 'mqtts://remote', out: ['t'], username: 'u', ...more } } })
+const attribute = (value: string) => ({ devices: { attributes: { fw: { filter: 't', value } } } })
 
 function settingsOf(config: object, hooks: Hooks = {}) {
   return finish(comparedSettings(load({ file: JSON.stringify(config), files }), hooks))
@@ -55,6 +56,7 @@ function clusterOf(nodes: readonly string[], comparing = nodes) {
   return {
     cluster,
     sent,
+    exchanges,
     use: (node: string, config: object, hooks?: Hooks): void => {
       cluster.machine(node).process.enter(() => exchanges.get(node)!.publish(settingsOf(config, hooks)))
       cluster.run(100)
@@ -105,6 +107,10 @@ test.for<[string, object, object, string[]]>([
   ['the table of an output', output({}), output({ table: 'other' }), ['settings-differ outputs']],
   ['the destination of an output', output({}), output({ to: 'postgres://u@db2/d' }), ['settings-differ outputs']],
   ['a bridge', bridge({}), bridge({ in: ['x'] }), ['settings-differ outputs']],
+  ['the defaults of devices', { devices: { silentAfter: '24h', groups: {} } }, {}, []],
+  ['the silence of devices', { devices: { silentAfter: '1h' } }, {}, ['settings-differ devices']],
+  ['a group of devices', { devices: { groups: { g: { listed: false } } } }, {}, ['settings-differ devices']],
+  ['an attribute', attribute('payload.fw'), attribute('payload.version'), ['settings-differ devices']],
 ])('both nodes compare %s', ([, first, second, wanted]) => {
   const { use, alarms, sent } = clusterOf(['a', 'b'])
   use('a', first)
@@ -116,6 +122,14 @@ test.for<[string, object, object, string[]]>([
         .sort(),
     ).toEqual(wanted)
   for (const text of [secret, ann.split('$').at(-1)!.trim()]) expect(Buffer.concat(sent).includes(text)).toBe(false)
+})
+
+test('a release without the list of devices is no difference', () => {
+  const { cluster, exchanges, use, alarms } = clusterOf(['a', 'old'])
+  const earlier = settingsOf({}).filter(({ section }) => section !== 'devices')
+  cluster.machine('old').process.enter(() => exchanges.get('old')!.publish(earlier))
+  use('a', attribute('payload.fw'))
+  expect([alarms('a'), alarms('old')]).toEqual([[], []])
 })
 
 test('all nodes name the open one until it is corrected, and a node that does not compare is no difference', () => {

@@ -1,0 +1,78 @@
+import { expect, test } from 'vitest'
+import { loadConfig } from '../../src/config/config.ts'
+import { maxAttributePayloadBytes } from '../../src/devices/payload-attributes.ts'
+import { defaultDeviceSettings } from '../../src/devices/settings.ts'
+import { recordOf } from '../outputs/payload-record.ts'
+import { errorText, load } from './given.ts'
+
+const withValue = (value: string, more = {}): string =>
+  JSON.stringify({ devices: { attributes: { fw: { filter: '#', value } } }, ...more })
+
+test('an empty section has the defaults, and a group only what it sets', () => {
+  expect(load({ file: 'devices: {}' }).devices).toEqual(defaultDeviceSettings)
+  const file =
+    'devices: { silentAfter: 15m, identifyBy: user, groups: { staff: { listed: false }, meters: { silentAfter: 2d, identifyBy: client } } }'
+  expect(load({ file }).devices).toStrictEqual({
+    silentAfterMs: 900_000,
+    identifyBy: 'user',
+    groups: new Map<string, object>([
+      ['staff', { isListed: false }],
+      ['meters', { silentAfterMs: 172_800_000, identifyBy: 'client' }],
+    ]),
+    attributes: [],
+  })
+})
+
+test.for<[string, string]>([
+  ['devices: { silentAfter: 0s }', 'devices.silentAfter: "0s": must be a time like'],
+  ['devices: { identifyBy: name }', 'devices.identifyBy: must be client or user'],
+  ['devices: { groups: [a] }', 'devices.groups: must be a map of groups by name'],
+  ['devices: { groups: { a: { listed: 3 } } }', 'devices.groups.a.listed: must be true or false'],
+  ['devices: { groups: { __proto__: {} } }', 'devices.groups.__proto__: is reserved'],
+  ["devices: { attributes: { fw: { filter: 'a/#/b', value: payload } } }", 'devices.attributes.fw.filter: '],
+  ['devices: { attributes: { fw: { filter: a } } }', 'devices.attributes.fw.value: '],
+  [`devices: { attributes: { ${'n'.repeat(65)}: { filter: a, value: text } } }`, 'a name of 1 to 64 characters'],
+  [withValue('payload.'), 'devices.attributes.fw.value: "payload.": is not a valid expression'],
+  [withValue('string(time)'), 'devices.attributes.fw.value: cannot use time, item or key'],
+  [withValue('levels'), 'devices.attributes.fw.value: must give a text, number or boolean'],
+])('%s is refused', ([file, message]) => {
+  expect(errorText({ file })).toContain(message)
+})
+
+test('the option of a program replaces the section, and its errors name the option', () => {
+  const sources = { flags: { config: 'godwit.yaml' }, env: {}, readFile: () => 'devices: { identifyBy: user }' }
+  const given = (silentAfter: string) => loadConfig({ ...sources, sections: { devices: { silentAfter } } }).devices
+  expect(given('1m')).toEqual({ ...defaultDeviceSettings, silentAfterMs: 60_000 })
+  expect(() => given('soon')).toThrow('option devices.silentAfter: "soon": must be a time')
+})
+
+const padded = (bytes: number): string => '{"fw":"1.2"}'.padEnd(bytes)
+
+test.for<[string, string, string | Uint8Array, string | undefined]>([
+  ['a text', 'payload.fw', '{"fw":"1.2"}', '1.2'],
+  ['a number', 'payload.fw', '{"fw":1.5}', '1.5'],
+  ['a long number', 'payload.sim', '{"sim":8944500102198304826}', '8944500102198304826'],
+  ['a boolean', 'payload.ok', '{"ok":false}', 'false'],
+  ['a time', 'timestamp(payload.at)', '{"at":"2026-01-02T03:04:05Z"}', '2026-01-02T03:04:05.000Z'],
+  ['a whole payload', 'text', '1.10', '1.10'],
+  ['a missing field', 'payload.fw', '{}', undefined],
+  ['null', 'payload.fw', '{"fw":null}', undefined],
+  ['an object', 'payload.fw', '{"fw":{"major":1}}', undefined],
+  ['broken JSON', 'payload.fw', '{"fw":', undefined],
+  ['binary data', 'payload.fw', Uint8Array.of(0xff, 0, 0xfe), undefined],
+  ['an error', 'int(payload.fw)', '{"fw":"x"}', undefined],
+  ['an empty payload', 'text', '', undefined],
+  ['a value that is too long', 'text', 'x'.repeat(257), undefined],
+  ['the largest payload', 'payload.fw', padded(maxAttributePayloadBytes), '1.2'],
+  ['a larger payload', 'payload.fw', padded(maxAttributePayloadBytes + 1), undefined],
+])('the attribute for %s', ([, value, payload, wanted]) => {
+  const [attribute] = load({ file: withValue(value) }).devices!.attributes
+  expect(attribute!.valueOf(recordOf(payload).message)).toBe(wanted)
+})
+
+test('an attribute reads the binary format of its topic', () => {
+  const file = withValue('payload.fw', { formats: [{ filter: '#', format: 'cbor' }] })
+  const [attribute] = load({ file }).devices!.attributes
+  const values = ['a162667707', 'a1626677'].map((hex) => attribute!.valueOf(recordOf(Buffer.from(hex, 'hex')).message))
+  expect(values).toEqual(['7', undefined])
+})
