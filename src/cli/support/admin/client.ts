@@ -19,9 +19,13 @@ export interface AdminFlags extends CommonFlags {
   readonly context?: string
 }
 
-/** A command that uses the admin API of a node. @param hasOwnC it gives `-c` another meaning */
-export function adminCommand(name: string, description: string, hasOwnC = false): Command {
-  const config = locatingOption(otherNode).conflicts('context')
+/**
+ * A command that uses the admin API of a node.
+ * @param hasOwnC it gives `-c` another meaning
+ * @param alternative says why no configuration file is read
+ */
+export function adminCommand(name: string, description: string, hasOwnC = false, alternative = otherNode): Command {
+  const config = locatingOption(alternative).conflicts('context')
   return new Command(name)
     .description(description)
     .addOption(hasOwnC ? config.withoutShort() : config)
