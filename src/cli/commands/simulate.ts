@@ -1,11 +1,12 @@
-import { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { QoS } from '../../message/topic.ts'
+import { adminCommand, type AdminFlags, otherNode } from '../support/admin/client.ts'
 import { showFlags, type ShowFlags } from '../support/output.ts'
 import { loginFlags, type LoginFlags, loginSettings, topicPrefix } from '../support/client/login.ts'
 import { decimal, protocolVersion, qos, integer } from '../support/flags.ts'
 import type { Io } from '../support/io.ts'
 
-export interface SimulateFlags extends LoginFlags, ShowFlags {
+export interface SimulateFlags extends LoginFlags, ShowFlags, AdminFlags {
   readonly devices: number
   readonly seconds: number
   readonly interval: number
@@ -15,6 +16,7 @@ export interface SimulateFlags extends LoginFlags, ShowFlags {
   readonly qos: QoS
   readonly timeout: number
   readonly keep?: true
+  readonly faults?: true
 }
 
 const help = `
@@ -22,12 +24,21 @@ Each device has the client id PREFIX-NUMBER, and publishes to these topics:
   PREFIX/NUMBER/telemetry   sequence number, temperature and humidity as JSON
   PREFIX/NUMBER/state       whether it is heating, as JSON; retained, published when it changes
   PREFIX/NUMBER/status      online or offline; retained, offline is its will
-The exit code is 1 if a connection or message failed, other than by --drop.`
+The exit code is 1 if a connection or message failed, other than by --drop or --faults.
+
+--faults shows the four states of godwit devices ls. Of each ten devices, the second falls silent after its first reading,
+the third then uses a wrong password, and the fourth never connects. It needs 4 to 100 devices, and a godwit broker with
+log-ins, such as that of godwit init. Each device gets a stored user PREFIX-NUMBER in the group simulate, and topics
+below devices/PREFIX-NUMBER. The users and devices are removed at the end; existing users are never changed.
+Only --faults uses the admin options.`
 
 /** `godwit simulate`: a fleet of thermostats for any MQTT broker. */
 export function simulateCommand(io: Io): Command {
-  const command = new Command('simulate')
-    .description('simulate a fleet of devices with telemetry, retained state, wills and reconnects')
+  const description = 'simulate a fleet of devices with telemetry, retained state, wills and reconnects'
+  // Without --faults, only the URL selects the broker, so no configuration file is read.
+  const alternative: typeof otherNode = (flags, env) => (flags['faults'] ? otherNode(flags, env) : '--faults')
+  const faults = new Option('--faults', 'let some devices fall silent, use a wrong password, or never connect')
+  const command = adminCommand('simulate', description, false, alternative)
     .argument('[url]', 'address of the broker', 'mqtt://127.0.0.1:1883')
     .option('-n, --devices <n>', 'number of devices', integer(1, 10_000), 10)
     .option('--seconds <s>', 'duration of the simulation', decimal(0.01, 86_400), 60)
@@ -39,6 +50,7 @@ export function simulateCommand(io: Io): Command {
     .option('-V, --protocol-version <version>', 'mqttv311 or mqttv5 (default: mqttv311)', protocolVersion)
     .option('--timeout <s>', 'time limit for each answer, and in addition to --seconds', decimal(0.1, 3600), 30)
     .option('--keep', 'do not remove the retained messages at the end')
+    .addOption(faults.conflicts(['username', 'pwFile']))
   return loginFlags(showFlags(command))
     .addHelpText('after', help)
     .action(async (url: string, flags: SimulateFlags) =>

@@ -1,10 +1,11 @@
 import { numbers, printRows } from '../../support/output.ts'
 import type { ClientSettings } from '../../support/client/settings.ts'
-import { CliError, Exit, note, onInterrupt, type Io } from '../../support/io.ts'
+import { CliError, Exit, note, onInterrupt, usageError, type Io } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
 import type { SimulateFlags } from '../simulate.ts'
 import { type FleetContext, type FleetCounts, SimulatedDevice } from './device.ts'
 import { readingsOf } from './readings.ts'
+import { SimulatedUsers } from './users.ts'
 
 /** Different error messages that are printed; further ones are only counted. */
 const maxRows = 10
@@ -12,7 +13,9 @@ const maxRows = 10
 /** `godwit simulate`. */
 export async function simulate(settings: ClientSettings, flags: SimulateFlags, io: Io): Promise<void> {
   const counts = { devices: flags.devices, connects: 0, drops: 0, readings: 0, states: 0, failures: 0 }
-  const fleet = new SimulatedFleet({ settings, flags, counts, io })
+  if (flags.faults && (flags.devices < 4 || flags.devices > 100)) throw usageError('--faults needs -n from 4 to 100')
+  const users = flags.faults && (await SimulatedUsers.open(flags, io))
+  const fleet = new SimulatedFleet({ settings, flags, counts, io, users })
   // A second signal ends the process without waiting for the clean-up.
   const stopListening = onInterrupt(io, (error) => fleet.stop(error))
   const late = new CliError(Exit.timeout, 'the devices fell behind: use fewer, or a longer --interval or --timeout')
@@ -41,14 +44,22 @@ class SimulatedFleet {
     this.#context = context
   }
 
-  /** @throws CliError when the first device cannot connect, because the others would fail in the same way */
+  /** @throws CliError when a user cannot be added, or the first device cannot connect: the others would fail in the same way */
   async run(): Promise<void> {
-    const { devices: length, interval, seconds } = this.#context.flags
+    const { flags, users } = this.#context
+    const { devices: length, interval, seconds } = flags
     const devices = Array.from({ length }, (_, at) => new SimulatedDevice(this.#context, at + 1))
-    await devices[0]!.connect()
-    const startMs = performance.now()
-    const spacingMs = (Math.min(interval, seconds) * 1000) / length
-    await Promise.all(devices.map((device, at) => this.#runDevice(device, at + 1, startMs + at * spacingMs)))
+    try {
+      if (users) for (const { name } of devices) if (!this.stopReason) await users.add(name)
+      await devices[0]!.connect()
+      const startMs = performance.now()
+      const spacingMs = (Math.min(interval, seconds) * 1000) / length
+      await Promise.all(devices.map((device, at) => this.#runDevice(device, at + 1, startMs + at * spacingMs)))
+    } finally {
+      if (users)
+        for (const { name } of devices)
+          await users.remove(name).catch(({ message }: Error) => this.#failed(`users may remain: ${message}`))
+    }
   }
 
   stop(reason: CliError): void {
