@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { format, resolveConfig } from 'prettier'
 import { clusterMetrics } from '../dist/admin/metrics/cluster-metrics.js'
 import { nodeMetrics } from '../dist/admin/metrics/node-metrics.js'
+import { deviceMetrics } from '../dist/admin/metrics/device-metrics.js'
 import { outputMetrics } from '../dist/admin/metrics/output-metrics.js'
 import { replicaMetrics } from '../dist/admin/metrics/replica-metrics.js'
 import { destinationMetrics } from '../dist/admin/metrics/destination-metrics.js'
@@ -291,7 +292,7 @@ async function openApiDocument() {
 
 function metricsPage() {
   const groups = {
-    'All nodes': nodeMetrics,
+    'All nodes': [...nodeMetrics, ...deviceMetrics],
     'Nodes that store data': storeMetrics,
     'Nodes with a replica': replicaMetrics,
     'Nodes with queues or streams': destinationMetrics,
@@ -305,7 +306,15 @@ function metricsPage() {
 function metricsTable(metrics) {
   return table(
     ['Metric', 'Type', 'Label', 'Description'],
-    metrics.map(({ name, type, label, help }) => [code(name), type, label ? code(label) : '', help]),
+    metrics.map(({ name, type, label, secondLabel, help }) => [
+      code(name),
+      type,
+      [label, secondLabel]
+        .filter(Boolean)
+        .map((one) => code(one))
+        .join(', '),
+      help,
+    ]),
   )
 }
 

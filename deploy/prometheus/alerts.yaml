@@ -284,6 +284,15 @@ groups:
             godwit status names the node. Start or replace it. To continue without it, wait until godwit cluster status
             shows it as left, and then run godwit cluster evict NODE.
 
+      - alert: GodwitDevicesSilent
+        expr: godwit_alarms{kind="devices-silent"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'An unusual part of a group of devices has fallen silent, as {{ $labels.instance }} reports'
+          description: >-
+            godwit status names the group, and godwit devices ls --state silent lists the devices. Check what they
+            share, such as a network or a firmware. All nodes of a cluster report the same devices.
+
       - alert: GodwitUsersMissing
         expr: godwit_alarms{kind="users-missing"} > 0
         labels: { severity: warning }

@@ -31,6 +31,7 @@ export const alarmKinds = {
     summary: 'no other node has the memory or the disk space to take this one over',
   },
   'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
+  'devices-silent': { severity: 'warning', summary: 'an unusual part of a group of devices has fallen silent' },
   'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {
     severity: 'warning',
@@ -53,7 +54,7 @@ interface Reported {
   readonly severity?: Severity | undefined
   readonly reason?: string | undefined
   readonly names?:
-    { readonly [Name in 'client' | 'tenant' | 'source' | 'node' | 'output']?: string | undefined } | undefined
+    { readonly [Name in 'client' | 'tenant' | 'group' | 'source' | 'node' | 'output']?: string | undefined } | undefined
   readonly remedy?: string | undefined
   readonly since?: string | undefined
 }

@@ -61,7 +61,7 @@ const names = z.object({
   client: z.string().optional(),
   tenant: z.string().optional(),
   source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
-  group: z.string().optional().describe('A consumer group of the stream.'),
+  group: z.string().optional().describe('A consumer group of the stream, or a group of devices.'),
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
   owner: z.string().optional().describe('Whose share of a limit it is.'),

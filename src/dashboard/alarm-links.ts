@@ -78,6 +78,9 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'replica-slow': toOwnNode,
   'no-failover': toOwnNode,
   'stand-in': ({ names }) => [node(names?.node)],
+  'devices-silent': ({ names: { group, tenant } = {} }) => [
+    { text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant } },
+  ],
   'users-missing': toReload,
   'settings-differ': toReload,
   'clocks-differ': ({ names }) => [node(names?.node)],

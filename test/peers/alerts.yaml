@@ -76,6 +76,7 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="clocks-differ"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="settings-differ"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="clocks-differ"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="devices-silent"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="slow-clients"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="slow-clients"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="output-full"}', values: '0x90' }
@@ -130,4 +131,5 @@ tests:
           - { labels: '{instance="b", alertname="GodwitNodeOpen"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitSettingsDiffer"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClocksDiffer"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDevicesSilent"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClientsSlow"}', value: 1 }

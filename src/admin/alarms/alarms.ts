@@ -2,6 +2,7 @@ import { type AlarmKind, alarmKinds, kindNames } from '../../api/alarm-kinds.ts'
 import type { Alarm } from '../../api/status.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
+import { Census } from '../../devices/census.ts'
 import type { Clock, Log } from '../../host.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import type { OutputControl } from '../../outputs/control.ts'
@@ -14,6 +15,7 @@ import { type AlarmCause, maxPerKind } from './alarm.ts'
 import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
+import { deviceAlarms } from './devices.ts'
 import { LimitAlarms } from './limits.ts'
 import { LossAlarms } from './losses.ts'
 import { type MissingUsers, missingUsersAlarms } from './missing-users.ts'
@@ -50,6 +52,8 @@ interface AlarmCheck {
  *   checks ──each second, and for each request──▶ problems ──compared with the last ones──▶ alarms that begin and end
  */
 export class Alarms {
+  /** The metrics of devices have their counts from here, too. */
+  readonly census: Census
   readonly #node: WatchedNode
   readonly #clock: Clock
   readonly #checks: readonly AlarmCheck[]
@@ -63,6 +67,8 @@ export class Alarms {
     const { clock, cluster, destinations } = services
     this.#node = node
     this.#clock = clock
+    this.census = new Census(clock)
+    node.broker.devices.observe(this.census)
     this.#checks = [
       new NodeAlarms(services, node.replica),
       new SlowReplicaAlarm(() => node.replica?.replicator.stats),
@@ -73,6 +79,7 @@ export class Alarms {
       new ClientAlarms(services),
       new LimitAlarms(services),
       new ClockAlarms(cluster.channel, clock),
+      { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
       { problems: () => settingsAlarms(node.settings) },
       { problems: () => kafkaAddressAlarms(node.kafka) },

@@ -29,8 +29,8 @@ export interface ClusterStats extends Pick<ClusterStatus, 'state' | 'nodes' | 'l
   readonly handovers: { readonly arrived: number; readonly left: number; readonly merged: number }
 }
 
-/** One value, or one for each value of the label and partition. */
-type Values = number | Iterable<readonly [label: string, value: number, partition?: number | undefined]>
+/** One value, or one for each value of the label and the second label. */
+type Values = number | Iterable<readonly [label: string, value: number, second?: number | string | undefined]>
 
 /** A family of time series: one row of docs/reference/metrics.md. */
 export interface Metric<Stats> {
@@ -39,6 +39,8 @@ export interface Metric<Stats> {
   readonly help: string
   readonly type: 'counter' | 'gauge' | 'histogram'
   readonly label?: string | undefined
+  /** Default: `partition`, for values that have one. */
+  readonly secondLabel?: string
   readonly read: (stats: Stats) => Values | DurationHistogram
 }
 

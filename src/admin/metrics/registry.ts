@@ -27,12 +27,15 @@ export class MetricsText {
   }
 }
 
-function samplesOf<Stats>({ name, label = '', read }: Metric<Stats>, stats: Stats): MetricSample[] {
+function samplesOf<Stats>(
+  { name, label = '', secondLabel = 'partition', read }: Metric<Stats>,
+  stats: Stats,
+): MetricSample[] {
   const values = read(stats)
   if (typeof values === 'number') return [{ labels: {}, value: values }]
   if (values instanceof DurationHistogram) return bucketsOf(name, values)
-  return Array.from(values, ([text, value, partition]) => ({
-    labels: { [label]: text, ...(partition !== undefined && { partition: String(partition) }) },
+  return Array.from(values, ([text, value, second]) => ({
+    labels: { [label]: text, ...(second !== undefined && { [secondLabel]: String(second) }) },
     value,
   }))
 }

@@ -3,9 +3,11 @@ import { busiestTenants } from '../../monitoring/tenant-stats.ts'
 import { lazyModule } from '../../platform/process/descriptors.ts'
 import type { ProcessStats } from '../../platform/process/process-stats.ts'
 import type { StoreStats } from '../../store/disk-options.ts'
+import type { Alarms } from '../alarms/alarms.ts'
 import type { ClusterControl } from '../cluster/control.ts'
 import type { OverviewParts } from '../status.ts'
 import { clusterMetrics } from './cluster-metrics.ts'
+import { deviceMetrics } from './device-metrics.ts'
 import type { ClusterStats, NodeStats } from './metric.ts'
 import { nodeMetrics } from './node-metrics.ts'
 import { outputMetrics } from './output-metrics.ts'
@@ -27,6 +29,7 @@ export interface MetricSources {
 
 export interface ScrapedNode extends OverviewParts {
   readonly control: ClusterControl
+  readonly alarms: Pick<Alarms, 'read' | 'census'>
   readonly refusals: () => Refusals
   readonly measured: MetricSources
 }
@@ -57,6 +60,7 @@ export async function scrape(node: ScrapedNode): Promise<string> {
     tenantCount: tenants.size,
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
+  answer.add(deviceMetrics, alarms.census.counts)
   const hosted = [...broker.destinations.hosted.values()].filter(({ state }) => state.definition.kind !== 'buffer')
   if (hosted.length > 0) answer.add(destinationMetrics, destinationStats(hosted, broker.destinations))
   const running = Array.from(outputs.hosted.values(), (output) => output.stats())

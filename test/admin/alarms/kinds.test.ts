@@ -99,6 +99,22 @@ const causes: Record<AlarmKind, Cause> = {
     { permissions: [{ effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['a'] }] },
     { permissions: undefined },
   ),
+  async 'devices-silent'(pass) {
+    const files = new AuthFiles()
+    const meters = ['m1', 'm2', 'm3']
+    await files.users(Object.fromEntries(meters.map((name) => [name, { password: 'x', groups: ['meters'] }])))
+    const { auth, devices } = files.config('auth: { users: users.yaml }\ndevices: { silentAfter: 2s }')
+    const node = await adminNode({ config: { auth, devices } })
+    for (const name of meters) {
+      const client = await RawClient.connect(node.broker, 5, {
+        clientId: name,
+        username: name,
+        password: Buffer.from('x'),
+      })
+      await client.disconnect()
+    }
+    return { node, names: { group: 'meters' }, end: () => pass(7200) }
+  },
   async 'users-missing'() {
     const files = new AuthFiles()
     const withUsers = (...names: string[]) => {

@@ -1,0 +1,32 @@
+import type { Outage } from '../../devices/census.ts'
+import { definedOnly } from '../../util/defined-only.ts'
+import { type AlarmCause, maxPerKind, namesText, shortened } from './alarm.ts'
+
+const remedy =
+  'check what they share, such as a network or a firmware (godwit devices summary --state silent --by ATTRIBUTE); ' +
+  'if such pauses are normal, raise devices.silentAfter'
+
+export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
+  // Two more than fit are enough for the alarm that stands for the others.
+  return outages.slice(0, maxPerKind + 2).map(({ group, tenant, isOfAll, silent, of }) => {
+    const names = definedOnly({ group: group && shortened(group), tenant })
+    const places = [
+      ...(names.group === undefined ? [] : [`in group ${names.group}`]),
+      ...(group === undefined && !isOfAll ? ['without a group'] : []),
+      ...(tenant === undefined ? [] : [`of ${namesText({ tenant })}`]),
+    ]
+    const flags = Object.entries(names).map(([flag, name]) => ` --${flag} ${quoted(name!)}`)
+    const who = [`${silent} of ${of} devices`, ...places].join(' ')
+    return {
+      alarm: 'devices-silent',
+      ...(flags.length > 0 && { names }),
+      text: `${who} have fallen silent: see godwit devices ls --state silent${flags.join('')}`,
+      remedy,
+    }
+  })
+}
+
+/** For a shell. */
+function quoted(name: string): string {
+  return /^[\w.:@/-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`
+}

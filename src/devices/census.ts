@@ -1,0 +1,166 @@
+import type { Clock } from '../host.ts'
+import type { Device, DeviceObserver } from './device.ts'
+import { type DeviceState, deviceStates } from './states.ts'
+
+export type StateCounts = Record<DeviceState, number>
+
+export interface DeviceCounts {
+  /** Each device counts once. */
+  readonly all: StateCounts
+  /** The largest groups, of all tenants together. The name is empty for devices without a group. */
+  readonly groups: ReadonlyMap<string, StateCounts>
+}
+
+/** Devices that have fallen silent together. */
+export interface Outage {
+  /** Undefined: the devices are in no group, or `isOfAll`. */
+  readonly group: string | undefined
+  readonly tenant: string | undefined
+  /** No single group stands out, but all devices together do. */
+  readonly isOfAll: boolean
+  readonly silent: number
+  /** The devices that have reported until recently, including the silent ones. */
+  readonly of: number
+}
+
+/** Each has four time series. */
+export const maxCountedGroups = 100
+/** Further groups count only as a part of all devices. */
+const maxTallies = 10_000
+
+const minSilent = 3
+const unusualShare = 0.05
+/** A device that reports daily, with a limit of one day, is often a few minutes late. */
+const graceShare = 0.05
+const minPeriodMs = 3_600_000
+const maxPeriodMs = 7 * 86_400_000
+const earlierPeriods = 3
+
+/** The devices of one group of one tenant, in one scan. */
+class Tally {
+  readonly group: string | undefined
+  readonly tenant: string | undefined
+  readonly states = noDevices()
+  /** Established devices that are not overdue. */
+  reporting = 0
+  /** Established silent devices, by the period in which they fell silent. The latest period is the first. */
+  readonly silent = new Array<number>(1 + earlierPeriods).fill(0)
+
+  constructor(group?: string, tenant?: string) {
+    this.group = group
+    this.tenant = tenant
+  }
+
+  add(state: DeviceState, period: Period): void {
+    this.states[state]++
+    if (period === 'reporting') this.reporting++
+    else if (period !== undefined) this.silent[period]!++
+  }
+
+  /** @param isKnown the last scan has found an outage; it then lasts down to half the threshold, so that it does not flap */
+  outage(isKnown: boolean): Omit<Outage, 'isOfAll'> | undefined {
+    const [silent = 0, ...earlier] = this.silent
+    const of = this.reporting + silent
+    // A fleet that retires many devices in every period has as many in each earlier one. A past outage fills at most two.
+    const threshold = Math.max(2 + unusualShare * of, 2 * Math.min(...earlier))
+    const isUnusual = silent >= Math.max(minSilent, isKnown ? threshold / 2 : threshold)
+    return isUnusual ? { group: this.group, tenant: this.tenant, silent, of } : undefined
+  }
+}
+
+/** How many periods ago a device fell silent. Undefined: it does not count for outages. */
+type Period = number | 'reporting' | undefined
+
+/**
+ * Counts the devices in each scan, and finds groups of which an unusual part has fallen silent.
+ *
+ * Devices that fail at the same moment have sent their last messages at different times, so they reach their limit over a time
+ * as long as that limit. This time is a period, and only the devices that fell silent in the latest period make an outage.
+ */
+export class Census implements DeviceObserver {
+  /** Of the last complete scan. */
+  counts: DeviceCounts | undefined = undefined
+  /** Of the last complete scan, the largest first. */
+  outages: readonly Outage[] = []
+  readonly #clock: Pick<Clock, 'wall'>
+  #all = new Tally()
+  /** By tenant and group. */
+  #tallies = new Map<string | undefined, Map<string | undefined, Tally>>()
+  #tallyCount = 0
+  #scanMs: number | undefined = undefined
+
+  constructor(clock: Pick<Clock, 'wall'>) {
+    this.#clock = clock
+  }
+
+  visited(device: Device): void {
+    const { state, tenant, groups } = device
+    const period = periodOf(device, (this.#scanMs ??= this.#clock.wall()))
+    this.#all.add(state, period)
+    if (groups.length === 0) this.#tallyOf(undefined, tenant)?.add(state, period)
+    for (const group of groups.length > 1 ? new Set(groups) : groups) this.#tallyOf(group, tenant)?.add(state, period)
+  }
+
+  scanEnded(): void {
+    const tallies = [...this.#tallies.values()].flatMap((byGroup) => [...byGroup.values()])
+    this.counts = { all: this.#all.states, groups: largestGroups(tallies) }
+    this.outages = this.#outagesOf(tallies)
+    this.#all = new Tally()
+    this.#tallies = new Map()
+    this.#tallyCount = 0
+    this.#scanMs = undefined
+  }
+
+  #tallyOf(group: string | undefined, tenant: string | undefined): Tally | undefined {
+    const byGroup = this.#tallies.get(tenant)
+    const known = byGroup?.get(group)
+    if (known !== undefined || this.#tallyCount === maxTallies) return known
+    const tally = new Tally(group, tenant)
+    this.#tallies.set(tenant, (byGroup ?? new Map<string | undefined, Tally>()).set(group, tally))
+    this.#tallyCount++
+    return tally
+  }
+
+  #outagesOf(tallies: readonly Tally[]): Outage[] {
+    const known = new Set(
+      this.outages.map(({ isOfAll, tenant, group }) => (isOfAll ? undefined : this.#tallies.get(tenant)?.get(group))),
+    )
+    const ofGroups = tallies.flatMap((tally) => tally.outage(known.has(tally)) ?? [])
+    if (ofGroups.length > 0)
+      return ofGroups.map((outage) => ({ ...outage, isOfAll: false })).sort((a, b) => b.silent - a.silent)
+    const ofAll = this.#all.outage(this.outages[0]?.isOfAll === true)
+    return ofAll ? [{ ...ofAll, isOfAll: true }] : []
+  }
+}
+
+function periodOf(device: Device, nowMs: number): Period {
+  const { state, silentSinceMs } = device
+  if (!device.isEstablished) return undefined
+  if (state === 'active') return 'reporting'
+  if (state !== 'silent' || silentSinceMs === undefined) return undefined
+  const lastSignMs = device.lastMessageMs ?? device.lastDisconnect?.atMs ?? device.lastConnectMs ?? silentSinceMs
+  const limitMs = Math.min(maxPeriodMs, Math.max(0, silentSinceMs - lastSignMs))
+  const overdueMs = nowMs - silentSinceMs - graceShare * limitMs
+  if (overdueMs < 0) return 'reporting'
+  const period = Math.floor(overdueMs / Math.max(minPeriodMs, limitMs))
+  return period <= earlierPeriods ? period : undefined
+}
+
+function largestGroups(tallies: readonly Tally[]): Map<string, StateCounts> {
+  const groups = new Map<string, { total: number; readonly counts: StateCounts }>()
+  for (const { group = '', states } of tallies) {
+    const sum = groups.get(group) ?? { total: 0, counts: noDevices() }
+    groups.set(group, sum)
+    for (const state of deviceStates) {
+      sum.counts[state] += states[state]
+      sum.total += states[state]
+    }
+  }
+  // Names decide between equal sizes, so that all nodes choose the same groups.
+  const sorted = [...groups].sort(([a, ofA], [b, ofB]) => ofB.total - ofA.total || (a < b ? -1 : 1))
+  return new Map(sorted.slice(0, maxCountedGroups).map(([group, { counts }]) => [group, counts]))
+}
+
+function noDevices(): StateCounts {
+  return { active: 0, silent: 0, refused: 0, 'never-seen': 0 }
+}
