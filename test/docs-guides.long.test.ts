@@ -1,6 +1,9 @@
+import { appendFileSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { receiver } from './support/http-outputs.ts'
 import { OperatorGuide } from './support/operator-guide.ts'
+import { root } from './support/program.ts'
 
 for (const [page, tags] of [
   ['docs/guides/publish-subscribe.md', []],
@@ -30,4 +33,24 @@ test('the webhook of the guide gets a signed request', async () => {
   const { headers, body } = requests[0]!
   expect(headers['webhook-signature']).toMatch(/^v1,/)
   expect(JSON.parse(String(body))).toMatchObject({ topic: 'alarm/7', encoding: 'json', payload: { level: 3 } })
+})
+
+test('the guide to devices works as printed, and its webhooks get both events', async () => {
+  const page = 'docs/guides/devices.md'
+  const { url, requests } = await receiver()
+  const guide = new OperatorGuide()
+  await guide.follow(page)
+  const text = readFileSync(join(root, page), 'utf8')
+  const [groups, attributes, outputs] = [...text.matchAll(/```yaml\n([^`]*)```/g)].map(([, block]) => block!)
+  const settings = groups!.replace('45m', '2s') + attributes!.replace('devices:\n', '')
+  appendFileSync(join(guide.folder, 'godwit.yaml'), settings + outputs!.replace(/https:\/\/example[^']*/g, url))
+  await guide.type('godwit config reload')
+  const events = () => requests.map(({ body }) => JSON.parse(String(body)) as object)
+  await expect.poll(events, { timeout: 30_000 }).toMatchObject([{ event: 'silent', id: 'm-1' }])
+  const printed = JSON.parse(/```json\n([^`]*)```/.exec(text)![1]!) as object
+  expect(Object.keys(events()[0]!)).toEqual(Object.keys(printed))
+  await guide.type(/^godwit pub -i m-1 .*/m.exec(text)![0])
+  await expect
+    .poll(() => events()[1], { timeout: 30_000 })
+    .toMatchObject({ event: 'active', attributes: { site: 'north', firmware: '1.2' } })
 })

@@ -98,7 +98,7 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   await ui.follow('Devices')
   await shows(states, counts)
   for (const key of ['Tab', 'Tab', 'Tab', 'Enter']) await page.keyboard.press(key)
-  await shows(rows(main), /^meter-1 silent Disconnected at .* meter-2 silent Connected, but publishes nothing yes/)
+  await shows(rows(main), /^meter-1 silent Offline since .* meter-2 silent Connected, but publishes nothing yes/)
   await submit(main, 'Search', { Attributes: 'firmware=1.3' })
   await shows(ids, /^meter-2$/)
   await shows(states, /2 devices.* 1 active .*1 silent/)
@@ -115,7 +115,8 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   // Clients and users lead to their devices, whatever identifies these.
   for (const [links, text] of [
     [['Clients', 'pump-1', 'Device'], /Device pump-1 .*State active .*pump-1\/set/],
-    [['Log-in and permissions', 'pump'], /Device pump-1 /],
+    [['pump'], /Users .* Actions pump pumps /],
+    [['pump'], /Device pump-1 /],
     [['Clients', 'random-4711', 'Device'], /Device phone .*State online/],
     [['Clients', 'laptop', 'Device'], /laptop is not in the list of devices/],
     [['Users and permissions', 'spare'], /This user has never connected/],
@@ -123,6 +124,13 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
     await ui.follow(...links)
     await shows(main, text)
   }
+
+  const many = { active: 4950, silent: 30, refused: 12, 'never-seen': 8 }
+  await page.route('**/v1/device-counts*', (route) =>
+    route.fulfill({ json: { total: 5000, connected: 0, states: many } }),
+  )
+  await ui.follow('Devices')
+  expect((await states.getByTitle('8 never seen').boundingBox())!.width).toBeGreaterThanOrEqual(24)
 
   ui.expectedErrors = /status of (40[14]|503)/
   await page.route('**/v1/device-counts*', (route) => route.fulfill({ status: 503, json: { detail: 'Too busy.' } }))

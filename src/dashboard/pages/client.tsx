@@ -90,7 +90,7 @@ export function Session(props: SessionProps): VNode {
         </Card>
         <Card title="Last disconnects">
           <Table columns={disconnectColumns} rows={session.disconnects}>
-            None on this node.
+            None is known.
           </Table>
         </Card>
       </div>

@@ -95,11 +95,14 @@ function State({ device }: OfDevice): VNode {
     ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),
     ...(lastDisconnect ? [{ event: 'Last disconnect', ...lastDisconnect }] : []),
   ]
+  // The notice has the remedy of a device that is still refused.
+  const reasonOf = (row: { reason: string; remedy?: string }): string =>
+    words(row.reason) + (row.remedy !== undefined && remedy === undefined ? ` · remedy: ${row.remedy}` : '')
   const columns: Column<(typeof endings)[number]>[] = [
     { head: 'Event', cell: (row) => row.event },
     { head: 'Time', cell: (row) => time(row.at) },
     { head: 'Address', cell: (row) => row.address },
-    { head: 'Reason', cell: (row) => words(row.reason) },
+    { head: 'Reason', cell: reasonOf },
   ]
   return (
     <Card title="Device" actions={state !== 'never-seen' && <Forget device={device} />}>
@@ -181,12 +184,7 @@ function User({ device: { user, tenant, groups } }: OfDevice): VNode {
         <Empty>The device connects without a user name.</Empty>
       </Card>
     )
-  const links = (
-    <>
-      <a href={linkTo('devices', { user, tenant })}>All its devices</a>
-      {isAdmin && <a href={linkTo('access', { user })}>Log-in and permissions</a>}
-    </>
-  )
+  const name = isAdmin ? <a href={linkTo('access', { user })}>{visible(user, 120)}</a> : user
   const groupLinks = groups.map((group, at) => (
     <>
       {at > 0 && ', '}
@@ -194,8 +192,8 @@ function User({ device: { user, tenant, groups } }: OfDevice): VNode {
     </>
   ))
   return (
-    <Card title="User" actions={links}>
-      <Facts of={{ Name: user, Groups: groups.length > 0 ? groupLinks : undefined, Tenant: tenant }} />
+    <Card title="User" actions={<a href={linkTo('devices', { user, tenant })}>All its devices</a>}>
+      <Facts of={{ Name: name, Groups: groups.length > 0 ? groupLinks : undefined, Tenant: tenant }} />
     </Card>
   )
 }

@@ -73,14 +73,13 @@ export function timeOf(at: string | null): string | undefined {
 }
 
 /** Why a device does not report. Undefined: it does. */
-export function whyOf({ state, connected, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
+export function whyOf({ state, connected, lastMessage, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
   if (state === 'active') return undefined
   if (state === 'never-seen') return 'This user has never connected'
   if (state === 'refused' && lastRefusal) return `Refused at ${time(lastRefusal.at)}: ${words(lastRefusal.reason)}`
-  if (connected) return 'Connected, but publishes nothing'
-  return lastDisconnect
-    ? `Disconnected at ${time(lastDisconnect.at)}: ${words(lastDisconnect.reason)}`
-    : 'Not connected'
+  // A connected client that has never tried to publish is active.
+  if (connected) return `Connected, but ${lastMessage === null ? 'its messages are refused' : 'publishes nothing'}`
+  return lastDisconnect ? `Offline since ${time(lastDisconnect.at)}: ${words(lastDisconnect.reason)}` : 'Not connected'
 }
 
 function attributesOf({ attributes }: DeviceItem): string {
