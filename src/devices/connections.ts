@@ -1,3 +1,4 @@
+import { canEnd } from '../access/authorization/accounts.ts'
 import type { Identity } from '../access/identity.ts'
 import type { Client } from '../connections/mqtt-client.ts'
 import { cutText } from '../message/own-text.ts'
@@ -141,7 +142,8 @@ export class DeviceConnections {
     if (isOpen || !other?.isOpen) change.connection = connection
     change.firstConnectMs = earlier(change.firstConnectMs, watched.atMs)
     change.isEstablished ||= this.#establishes(client, watched) || (other !== undefined && !connection.isTool)
-    if (watched.identity) change.account = client.session!.account ?? ''
+    const { account } = client.session!
+    if (canEnd(account)) change.account = account
     // The refusal may be from the same millisecond, but it was not the last attempt.
     if (change.refusal?.isOwn) change.refusal = { ...change.refusal, isOwn: false }
     return change

@@ -18,7 +18,7 @@ import { shortestSilenceMs } from './groups.ts'
 import { deviceKey, userKey } from './keys.ts'
 import { noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
-import { acceptsRow } from './retention.ts'
+import { acceptsRow, fills } from './retention.ts'
 import { Rounds } from './rounds.ts'
 import { isTombstone } from './row.ts'
 import { Runs } from './runs.ts'
@@ -27,7 +27,10 @@ import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
 import { DeviceView } from './view.ts'
 
-type DeviceParts = Pick<BrokerServices, 'clock' | 'store' | 'cluster' | 'accounts' | 'identities' | 'memory' | 'ledger'>
+type DeviceParts = Pick<
+  BrokerServices,
+  'clock' | 'store' | 'cluster' | 'accounts' | 'identities' | 'memory' | 'ledger' | 'host'
+>
 
 /** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
 const busy = { connections: 20, copies: 500 } as const
@@ -35,6 +38,7 @@ const busy = { connections: 20, copies: 500 } as const
 const catchUpMs = 60_000
 /** Rows change all the time, so the digests of two nodes often differ only by what is on its way. */
 const pullPauseMs = 30_000
+const warningPauseMs = 3_600_000
 
 /**
  * The list of devices.
@@ -56,6 +60,7 @@ export class Devices implements DeviceList {
   #silenceMs = 0
   #thawMs = 0
   #counted = { connections: 0, copies: 0 }
+  #warnAtMs = 0
   #takesRefusals = true
   #isStopped = false
 
@@ -213,6 +218,7 @@ export class Devices implements DeviceList {
     sweep.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(8, 10_000), stepsPerTick: isBusy ? 200 : 1000 })
     write.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(4, 20_000), stepsPerTick: writes })
     this.#updateTimes()
+    this.#warnIfFull(nowMs)
     scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32 })
   }
 
@@ -258,6 +264,16 @@ export class Devices implements DeviceList {
       this.#view.frozenMs = Math.min(this.#view.frozenMs, clock.wall())
       this.#thawMs = clock.now() + catchUpMs
     } else if (clock.now() >= this.#thawMs) this.#view.frozenMs = Infinity
+  }
+
+  #warnIfFull(nowMs: number): void {
+    const { fill, limitBytes, rows } = this.#context.table
+    if (fill < fills.seenOnce || nowMs < this.#warnAtMs) return
+    this.#warnAtMs = nowMs + warningPauseMs
+    this.#parts.host.log.warn(
+      { rows: rows.size, limitBytes: Math.floor(limitBytes) },
+      'the list of devices is full, so new ids may be missing: set devices.identifyBy for random ids, or raise memory.limitBytes',
+    )
   }
 
   #wasBusy(): boolean {

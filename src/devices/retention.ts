@@ -14,6 +14,8 @@ const abandonedMs = 7 * dayMs
 
 /** Parts of the memory of the list. */
 export const fills = {
+  /** A scan counts the rows that could give way. */
+  countFrom: 0.5,
   /** Rows that give way are forgotten from `evictFrom` on, down to `evictTo`. */
   evictTo: 0.85,
   evictFrom: 0.9,
@@ -21,8 +23,8 @@ export const fills = {
   seenOnce: 0.95,
 } as const
 
-/** In the order in which rows give way. */
-export type Worth = 'expired' | 'seen-once' | 'abandoned' | 'kept'
+/** In the order in which rows give way. `last-of-user`: it has expired, but see `LastRows`. */
+export type Worth = 'expired' | 'last-of-user' | 'seen-once' | 'abandoned' | 'kept'
 
 export function worthOf({ runs, settings }: DeviceContext, row: DeviceRow, nowMs: number): Worth {
   const { connection, refusal } = row
@@ -33,7 +35,8 @@ export function worthOf({ runs, settings }: DeviceContext, row: DeviceRow, nowMs
   const waitMs = Math.max(dayMs, 2 * settingsFor(settings, connection?.groups ?? []).silentAfterMs)
   const isOlder = (ms: number): boolean => nowMs - contactMs > ms && nowMs > runs.after(contactMs, ms)
   if (row.isEstablished) return isOlder(Math.max(abandonedMs, waitMs)) ? 'abandoned' : 'kept'
-  return isOlder(connection?.isTool ? toolMs : waitMs) ? 'expired' : 'seen-once'
+  if (!isOlder(connection?.isTool ? toolMs : waitMs)) return 'seen-once'
+  return connection?.isTool === false && row.account !== '' ? 'last-of-user' : 'expired'
 }
 
 /** Whether there is room for a further row of this node. */

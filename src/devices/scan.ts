@@ -1,8 +1,9 @@
 import type { Steps } from '../util/steps.ts'
 import { type DeviceContext, hasEnded } from './context.ts'
 import type { Device, DeviceName, DeviceObserver } from './device.ts'
+import { LastRows } from './last-rows.ts'
 import { fills, type Worth, worthOf } from './retention.ts'
-import type { DeviceRow } from './row.ts'
+import { type DeviceRow, lastContactMs } from './row.ts'
 import type { DeviceView } from './view.ts'
 
 export type DeviceEvent = 'silent' | 'active'
@@ -45,13 +46,15 @@ export class DeviceScan {
   readonly #context: DeviceContext
   readonly #view: DeviceView
   readonly #events: DeviceEvents
-  /** What gives way, as the last scan has found. Undefined: there was enough room. */
+  readonly #lastRows: LastRows
+  /** What gives way, as the last scan has found. Undefined: there is enough room. */
   #victims: { readonly worth: Worth; readonly candidates: Candidates } | undefined = undefined
 
   constructor(context: DeviceContext, view: DeviceView, events: DeviceEvents) {
     this.#context = context
     this.#view = view
     this.#events = events
+    this.#lastRows = new LastRows(context.table)
   }
 
   *run(): Steps<void> {
@@ -60,6 +63,8 @@ export class DeviceScan {
       ['seen-once', new Candidates()],
       ['abandoned', new Candidates()],
     ])
+    if (table.fill <= fills.evictFrom) this.#victims = undefined
+    this.#lastRows.beginScan()
     yield* this.#view.walk(
       {
         row: (key, row, name) => this.#keeps(key, row, name, found),
@@ -73,25 +78,28 @@ export class DeviceScan {
     // A few new ids must not keep the abandoned devices from giving way.
     const [once, abandoned] = [found.get('seen-once')!, found.get('abandoned')!]
     const worth = once.most * 100 > abandoned.most ? 'seen-once' : 'abandoned'
-    this.#victims = table.fill > fills.evictFrom ? { worth, candidates: found.get(worth)! } : undefined
+    this.#victims = { worth, candidates: found.get(worth)! }
     for (const observer of this.observers) observer.scanEnded()
   }
 
   #keeps(key: string, row: DeviceRow, { user }: DeviceName, found: ReadonlyMap<Worth, Candidates>): boolean {
     const context = this.#context
-    const { table, store, clock } = context
+    const { table, store, clock, users } = context
+    if (store.full) return true
     if (hasEnded(context, user, row.account)) {
-      if (!store.full) table.set(key, table.tombstoneOf(row))
+      table.set(key, table.tombstoneOf(row))
       return false
     }
     const worth = worthOf(context, row, clock.wall())
+    if (worth === 'last-of-user' && users.get(user!)) return this.#lastRows.expired(user!, key, lastContactMs(row))
+    if (user !== undefined && row.connection?.isTool === false) this.#lastRows.hasDevice(user)
     const victims = this.#victims
     const givesWay = worth === victims?.worth && table.fill > fills.evictTo && victims.candidates.isAmongLargest(user)
-    if (worth === 'expired' || givesWay) {
-      if (!store.full) table.rows.forget(key)
+    if (worth === 'expired' || worth === 'last-of-user' || givesWay) {
+      table.rows.forget(key)
       return false
     }
-    if (table.fill > fills.evictTo) found.get(worth)?.add(user)
+    if (table.fill > fills.countFrom) found.get(worth)?.add(user)
     return true
   }
 

@@ -9,6 +9,7 @@ import { ownerOf } from '../../src/store/quotas.ts'
 import { tableNames, tableNumbers } from '../../src/store/tables/names.ts'
 import { Godwit } from '../cli/godwit.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { listOf } from '../devices/kit.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { saveFolder } from './golden/folders.ts'
@@ -27,6 +28,7 @@ const stored = {
   kind: 'postgres',
   buffer: bufferDefinition('stored', { filters: ['x'] }),
 }
+const device = { id: 'sensor', user: 'ann', tenant: undefined }
 const shelves = ['a', 'b', 'c', 'd']
 
 goldenPart('state', (to) => makePartition(join(to, 'partition')))
@@ -69,6 +71,7 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.parts.accounts.remove('gone')
   cluster.machine('a').broker.bans.add({ client: 'banned', reason: '', createdMs: 1, expiresMs: 2 })
   storedOutputs(cluster).set('stored', stored)
+  cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
   const ended = cluster.client('c', 'ended', ann)
   cluster.subscribe(ended, 'site/#')
   ended.disconnect()
@@ -108,6 +111,11 @@ function expectPartition(golden: string): void {
   expect(cluster.machine('a').broker.parts.accounts.hasEnded('gone', undefined)).toBe(true)
   expect(cluster.machine('a').broker.parts.pastBans.since({ client: 'banned' }, 0)).toBeDefined()
   expect(storedOutputs(cluster).get('stored')).toEqual(golden.includes('state-7') ? undefined : stored)
+  const sensors = listOf(cluster.machine('a').broker).filter(({ id }) => id === device.id)
+  const listed = { ...device, isConnected: false, lastMessageMs: expect.any(Number) as number }
+  expect(sensors).toMatchObject(
+    /state-(7|8|9|10)\b/.test(golden) ? [] : [{ ...listed, attributes: new Map([['site', 'north']]) }],
+  )
   expect(cluster.client('c', 'ended', ann).present).toBe(false)
   expect(read(cluster, 'pending')).toEqual(['0 kept'])
   define(cluster, 'b', 'deleted')

@@ -24,6 +24,11 @@ export function isAccountOfFile(account: string | undefined): boolean {
   return account?.startsWith(inFile) === true
 }
 
+/** Whether it is the account of a user in a file or in the store. */
+export function canEnd(account: string | undefined): account is string {
+  return account !== undefined && account !== external
+}
+
 /** Knows which users were deleted, on any node. */
 export class Accounts {
   /** The name of this node in its cluster. */

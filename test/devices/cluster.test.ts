@@ -1,0 +1,103 @@
+// @run slow
+import { expect, test } from 'vitest'
+import { defaultDeviceSettings } from '../../src/devices/settings.ts'
+import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
+import { listOf, statesOf } from './kit.ts'
+
+/** Devices are silent after a minute. */
+function start(nodes: string[], options: TestClusterOptions = {}, withoutList: string[] = []) {
+  const withBroker: TestClusterOptions['withBroker'] = ({ devices }, { name }) => {
+    devices.configure({ ...defaultDeviceSettings, silentAfterMs: 60_000 })
+    if (withoutList.includes(name)) devices.disable()
+    else devices.share()
+  }
+  const cluster = new TestCluster(nodes, { logIns: true, joinsAll: true, withBroker, ...options })
+  cluster.run(3000)
+  const connect = (node: string, id: string) => cluster.client(node, id, { username: id })
+  const watch = (node: string, username = 'watcher') => {
+    const watcher = cluster.client(node, 'watcher', { username, clean: false, expirySeconds: 10_000 })
+    cluster.subscribe(watcher, '$events/#')
+    return () => watcher.received.map(({ topic }) => topic).filter((topic) => !topic.includes('watcher'))
+  }
+  const lampOn = (node: string) => listOf(cluster.machine(node).broker).find(({ id }) => id === 'lamp')
+  return { cluster, connect, watch, lampOn, states: (node: string) => statesOf(cluster.machine(node).broker) }
+}
+
+test.each([[['a']], [['a', 'b']]])('the time in which all of %j were down does not count', (nodes) => {
+  const { cluster, connect, lampOn } = start(nodes)
+  connect(nodes.at(-1)!, 'lamp').publish('t', 'x', 1)
+  cluster.run(15_000)
+  const { lastMessageMs } = lampOn('a')!
+  for (const _ of [1, 2]) {
+    for (const node of nodes) cluster.crash(node, 'power')
+    cluster.run(3_600_000)
+    for (const node of nodes) cluster.restart(node)
+    cluster.run(10_000)
+    expect(lampOn('a')).toMatchObject({ state: 'active', isConnected: false, lastMessageMs })
+  }
+  expect(lampOn('a')!.lastDisconnect!.reason).toMatch(/was lost or has restarted/)
+  cluster.run(60_000)
+  expect(lampOn('a')!.state).toBe('silent')
+})
+
+test('all nodes show the same, also after a device has moved and its node is lost, whose downtime counts', () => {
+  const { cluster, connect, lampOn } = start(['a', 'b', 'c'], { skewMs: 3000 })
+  for (const node of ['a', 'c', 'b', 'c']) connect(node, 'lamp').publish('t', 'x', 0)
+  cluster.run(8000)
+  expect(lampOn('c')).toMatchObject({ node: 'c', isConnected: true, state: 'active' })
+  expect([lampOn('a'), lampOn('b')]).toEqual([lampOn('c'), lampOn('c')])
+  cluster.crash('c')
+  cluster.run(60_000)
+  expect(lampOn('a')).toMatchObject({ isConnected: false, state: 'silent' })
+  cluster.restart('c')
+  cluster.run(5000)
+  expect([lampOn('b'), lampOn('c')]).toEqual([lampOn('a'), lampOn('a')])
+})
+
+test('the cluster publishes one event for each change, and a restart repeats none', () => {
+  const { cluster, connect, watch } = start(['a', 'b', 'c'])
+  const events = watch('c')
+  const lamp = connect('b', 'lamp')
+  lamp.publish('t', 'x', 0)
+  cluster.run(80_000)
+  cluster.crash('a')
+  cluster.run(20_000)
+  lamp.publish('t', 'x', 0)
+  cluster.run(15_000)
+  cluster.restart('a')
+  cluster.run(20_000)
+  expect(events()).toEqual(['$events/silent/lamp', '$events/active/lamp'])
+})
+
+test('only its tenant gets the event of a device', () => {
+  const { cluster, connect, watch } = start(['a'])
+  const events = [watch('a', 'w@north'), watch('a', 'w@south'), watch('a')]
+  connect('a', 'lamp@north').publish('t', 'x', 0)
+  cluster.run(75_000)
+  expect(events.map((of) => of())).toEqual([['$events/silent/lamp@north'], [], []])
+})
+
+test('a removal and attributes reach a node that was cut off', () => {
+  const { cluster, connect, states, lampOn } = start(['a', 'b'])
+  const nameOf = (id: string) => ({ id, user: id, tenant: undefined })
+  for (const id of ['lamp', 'old']) connect('a', id).disconnect()
+  cluster.run(3000)
+  cluster.partition(['a'], ['b'])
+  cluster.run(15_000)
+  cluster.machine('a').broker.devices.remove(nameOf('old'))
+  for (const node of ['a', 'b'])
+    cluster.machine(node).broker.devices.setAttributes(nameOf('lamp'), new Map([[node, '1']]))
+  cluster.heal()
+  cluster.run(20_000)
+  expect([states('a'), states('b')]).toEqual([{ lamp: 'active' }, { lamp: 'active' }])
+  for (const node of ['a', 'b']) expect([...lampOn(node)!.attributes.keys()]).toEqual(['a', 'b'])
+})
+
+test('a node without the list stays linked, and no events are published, because its clients would seem silent', () => {
+  const { cluster, connect, watch, states } = start(['a', 'b'], {}, ['b'])
+  const events = watch('b')
+  const flaps = cluster.flaps('a', 'b')
+  connect('a', 'lamp').publish('t', 'x', 0)
+  cluster.run(75_000)
+  expect([states('a'), events(), cluster.flaps('a', 'b')]).toEqual([{ lamp: 'silent+' }, [], flaps])
+})

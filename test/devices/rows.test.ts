@@ -1,0 +1,83 @@
+import { expect, test } from 'vitest'
+import { settingsFor } from '../../src/devices/groups.ts'
+import { deviceKey, nameOf } from '../../src/devices/keys.ts'
+import { mergeDisconnects, mergeRows } from '../../src/devices/merge.ts'
+import { decodeRow, type DeviceRow, emptyRow, encodeRow, isValidRow } from '../../src/devices/row.ts'
+import { defaultDeviceSettings } from '../../src/devices/settings.ts'
+import { SeededRandom } from '../support/random.ts'
+
+/** Few different values, so that ties are frequent. */
+function randomRow(random: SeededRandom): DeviceRow {
+  const text = (): string => ['', 'a', '=b', 'ü\n'][random.below(4)]!
+  const time = (): number => [0, 1, 1_800_000_000_000, 1_800_000_000_001][random.below(4)]!
+  const flag = (): boolean => random.once(2)
+  const some = <T>(make: () => T): T[] => Array.from({ length: random.below(4) }, make)
+  const ending = () => ({ atMs: time() + 1, remote: text(), reason: text() })
+  const process = { node: text(), run: time(), isOpen: flag(), isTool: flag() }
+  return {
+    removedMs: random.once(4) ? time() : 0,
+    account: text(),
+    isEstablished: flag(),
+    firstConnectMs: time(),
+    lastMessageMs: time(),
+    firstDeniedMs: time(),
+    silentEventMs: time(),
+    activeEventMs: time(),
+    connection: flag()
+      ? { stampMs: time(), atMs: time(), ...process, client: text(), remote: text(), groups: some(text) }
+      : undefined,
+    disconnects: mergeDisconnects(some(ending), []),
+    refusal: flag() ? { ...ending(), remedy: text() || undefined, isOwn: flag() } : undefined,
+    attributes: ['__proto__', 'fw', 'site']
+      .filter(flag)
+      .map((name) => ({ name, atMs: time(), value: flag() ? text() : undefined })),
+  }
+}
+
+test('a row survives its encoding, and a merge depends neither on the order nor on repeats', () => {
+  for (let seed = 1; seed <= 1000; seed++) {
+    const random = new SeededRandom(seed)
+    const [a, b, c] = [randomRow(random), randomRow(random), randomRow(random)]
+    expect(decodeRow(encodeRow(a)), `seed ${seed}`).toEqual(a)
+    const orders = [
+      [a, b, c],
+      [c, b, a],
+      [b, a, c, a, b],
+      [a, mergeRows(c, b)],
+    ]
+    const results = new Set(orders.map((rows) => encodeRow(rows.reduce(mergeRows))))
+    expect([...results].map(isValidRow), `seed ${seed}`).toEqual([true])
+  }
+})
+
+const empty = encodeRow(emptyRow)
+test.each(['', 'x', `${empty}\u0001`, `Z${empty}`, `0${empty}`, `zzzzzzzzzzzz${empty}`, `${empty}a\u0002`])(
+  '%j is no valid row',
+  (text) => expect(isValidRow(text)).toBe(false),
+)
+
+test.each([
+  { id: 'a', user: undefined, tenant: undefined },
+  { id: 'a', user: 'a', tenant: undefined },
+  { id: 'a', user: 'b', tenant: 'north' },
+])('a key has the name %j', (name) => expect(nameOf(deviceKey(name))).toEqual(name))
+
+test('long ids are cut, stay different, and name their device', () => {
+  const keys = ['1', '2'].map((end) => deviceKey({ id: 'x'.repeat(60_000) + end, user: 'u', tenant: undefined }))
+  expect([new Set(keys).size, nameOf(keys[0]!).id.length]).toEqual([2, 256])
+  expect(keys.map(nameOf).map(deviceKey)).toEqual(keys)
+})
+
+test.each([
+  [[], { identifyBy: 'client', silentAfterMs: 86_400_000, isListed: true }],
+  [['fast'], { identifyBy: 'user', silentAfterMs: 5, isListed: true }],
+  [['fast', 'slow'], { identifyBy: 'user', silentAfterMs: 9, isListed: true }],
+  [['people', 'slow', 'other'], { identifyBy: 'client', silentAfterMs: 9, isListed: false }],
+])('the groups %j have the settings %j', (names, settings) => {
+  const groups = new Map([
+    ['fast', { silentAfterMs: 5, identifyBy: 'user' as const }],
+    ['slow', { silentAfterMs: 9, identifyBy: 'client' as const }],
+    ['people', { isListed: false }],
+  ])
+  expect(settingsFor({ ...defaultDeviceSettings, groups }, names)).toEqual(settings)
+})
