@@ -202,11 +202,12 @@ class RowReader {
   time(): number {
     const text = this.#text
     const end = Math.min(text.length, this.#at + maxTimeDigits)
-    let [at, ms] = [this.#at, 0]
+    let at = this.#at
+    let ms = 0
     for (; at < end; at++) {
       const code = text.charCodeAt(at)
       if (code < 0x30) break
-      ms = ms * 36 + ((code < 0x61 ? code - 0x30 : code - 0x57) % 36)
+      ms = ms * 36 + Math.min(35, code < 0x61 ? code - 0x30 : code - 0x57)
     }
     this.#at = at + 1
     return ms

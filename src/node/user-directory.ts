@@ -16,7 +16,10 @@ export function userDirectoryOf(
       return files.reduce((sum, file) => sum + file.size, stored?.size ?? 0)
     },
     get(user) {
-      for (const file of files) if (file.has(user)) return file.get(user)
+      for (const file of files) {
+        const entry = file.get(user)
+        if (entry) return entry
+      }
       return stored?.get(user)
     },
     *names() {
