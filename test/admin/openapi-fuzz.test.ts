@@ -106,9 +106,15 @@ describe('each operation of the OpenAPI document', () => {
       }
       const random = new SeededRandom(seed)
       const succeeded = new Set<string>()
+      const reads = Object.keys(paths).filter(
+        (path) => 'get' in paths[path]! && !path.includes('{') && !path.startsWith('/v1/cluster/'),
+      )
+      // Each new operation changes the random requests of the later ones, so a few rounds may all be refused.
+      const needsMore = (method: string, path: string): boolean =>
+        method === 'get' && reads.includes(path) && !succeeded.has(`get ${path}`)
       for (const [path, operations] of Object.entries(paths))
         for (const [method, operation] of Object.entries(operations))
-          for (let round = 0; round < rounds; round++) {
+          for (let round = 0; round < (needsMore(method, path) ? 60 : rounds); round++) {
             const { target, body } = requestOf(path, operation, random)
             const response = await fetch(url + target, {
               method: method.toUpperCase(),
@@ -122,9 +128,7 @@ describe('each operation of the OpenAPI document', () => {
             checkAnswer(await bodyOf(response), response, operation, request)
           }
       // Random requests that are always refused would test little.
-      const reads = Object.keys(paths).filter((path) => 'get' in paths[path]! && !path.includes('{'))
-      for (const path of reads.filter((path) => !path.startsWith('/v1/cluster/')))
-        expect([...succeeded], path).toContain(`get ${path}`)
+      for (const path of reads) expect([...succeeded], path).toContain(`get ${path}`)
       expect(broker.log.filter(({ level }) => level === 'error')).toEqual([])
       await RawClient.connect(broker, 5, { clientId: 'afterwards' })
     },
