@@ -171,6 +171,7 @@ godwit sessions rm --offline-for 30d --yes
 godwit sessions drain --node a --count 500
 godwit sessions drain --node a --count 500 --rate 20
 godwit simulate
+godwit simulate --faults --seconds 600
 godwit simulate mqtt://127.0.0.1:1884 -n 500 --interval 5 --seconds 600 --seed 7
 godwit start
 godwit start -c godwit.yaml
