@@ -101,3 +101,47 @@ test('a node without the list stays linked, and no events are published, because
   cluster.run(75_000)
   expect([states('a'), events(), cluster.flaps('a', 'b')]).toEqual([{ lamp: 'silent+' }, [], flaps])
 })
+
+test('a row causes no sync of its own, unless its confirmation is awaited', () => {
+  const { cluster } = start(['a'])
+  const { broker, store, process } = cluster.machine('a')
+  const write = (value: string) => broker.devices.setUserAttributes('ann', undefined, new Map([['site', value]]))
+  const synced = Array.from({ length: 10 }, (_, at) => {
+    process.enter(() => write(String(at)))
+    const { next } = store
+    cluster.run(300)
+    return store.durable >= next
+  })
+  expect(synced.filter(Boolean).length).toBeLessThanOrEqual(1)
+  let isConfirmed = false
+  process.enter(() => (write('last'), broker.devices.whenConfirmed(() => (isConfirmed = true))))
+  cluster.run(300)
+  expect(isConfirmed).toBe(true)
+})
+
+test('constant changes on both nodes cause no constant comparison of all rows', () => {
+  let bytes = 0
+  const { cluster } = start(['a', 'b'], { stores: 'memory', crosses: (_from, _to, sent) => (bytes += sent.length) })
+  const write = (node: string, user: string, value: number): void =>
+    void cluster.machine(node).broker.devices.setUserAttributes(user, undefined, new Map([['n', String(value)]]))
+  for (let user = 0; user < 2000; user++) write('a', `u${user}`, 0)
+  cluster.run(2000)
+  bytes = 0
+  for (let step = 0; step < 1000; step++) {
+    for (const node of ['a', 'b']) write(node, node, step)
+    cluster.run(5)
+  }
+  // The changes take 150 kB, and the sums of all buckets 18 kB each time.
+  expect(bytes).toBeLessThan(250_000)
+})
+
+test('a step of the wall clock makes no device silent', () => {
+  const { cluster, connect, states } = start(['a'])
+  connect('a', 'lamp').publish('t', 'x', 0)
+  cluster.run(10_000)
+  cluster.machine('a').stepClock(86_400_000)
+  cluster.run(10_000)
+  expect(states('a')).toEqual({ lamp: 'active+' })
+  cluster.run(45_000)
+  expect(states('a')).toEqual({ lamp: 'silent+' })
+})
