@@ -58,8 +58,11 @@ export interface DeviceObserver {
 export interface DeviceList {
   /** Brings the list up to date with the clients of this node. Run it before reading. */
   refresh(): Steps<void>
-  /** Visits each device once, in no order, including the users that have never connected. The visitor may keep a device. */
-  visit(visitor: (device: Device) => void): Steps<void>
+  /**
+   * Visits each device once, in no order, including the users that have never connected. The visitor may keep a device.
+   * @param id devices with another id may be left out, which is much faster
+   */
+  visit(visitor: (device: Device) => void, id?: string): Steps<void>
   observe(observer: DeviceObserver): void
   /** @returns why the attributes are refused, beginning with the name of the attribute; undefined: they are set */
   setAttributes(device: DeviceName, changes: AttributeChanges): string | undefined

@@ -165,8 +165,8 @@ export class Devices implements DeviceList {
     return this.#catchUp('values')
   }
 
-  visit(visitor: (device: Device) => void): Steps<void> {
-    return this.#view.walk({ device: (device) => visitor(device) }, 2 * itemsPerStep)
+  visit(visitor: (device: Device) => void, id?: string): Steps<void> {
+    return this.#view.walk({ device: (device) => visitor(device) }, 2 * itemsPerStep, id)
   }
 
   observe(observer: DeviceObserver): void {

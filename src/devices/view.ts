@@ -29,8 +29,8 @@ export class DeviceView {
     context.table.rows.onChange(({ key }) => (this.#hasUserRows ||= kindOf(key) === 'user'))
   }
 
-  /** Takes a step for every `itemsPerStep` rows and users. */
-  *walk(visitor: ListVisitor, itemsPerStep: number): Steps<void> {
+  /** Takes a step for every `itemsPerStep` rows and users. @param onlyId as in `DeviceList.visit` */
+  *walk(visitor: ListVisitor, itemsPerStep: number, onlyId?: string): Steps<void> {
     const context = this.#context
     const { table, users } = context
     const withDevice = new Set<string>()
@@ -39,6 +39,8 @@ export class DeviceView {
     let items = 0
     for (const [key, text] of table.rows) {
       if (++items % itemsPerStep === 0) yield
+      // The key also has the user, whose rows decide whether it has never connected.
+      if (onlyId !== undefined && !key.includes(onlyId)) continue
       // The row may have changed during the pause.
       const current = items % itemsPerStep === 0 ? table.rows.get(key) : text
       const kind = kindOf(key)
@@ -58,7 +60,7 @@ export class DeviceView {
       if (device && listed) withDevice.add(user!)
       if (device) visitor.device(device, row.connection && key, row)
     }
-    for (const user of users.names()) {
+    for (const user of onlyId === undefined ? users.names() : [onlyId]) {
       if (++items % itemsPerStep === 0) yield
       const listed = withDevice.has(user) ? undefined : users.get(user)
       const row = listed && (refused.get(user) ?? emptyRow)
