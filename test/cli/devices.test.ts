@@ -54,6 +54,8 @@ test('lists, counts and shows devices, with the reason and the remedy of a refus
     ['fans', '2', '0', '0', '1', '1', '0'],
   ])
   expect((await run(['show', 'fan'])).out).toMatch(/^last refusal\t.*password.*\nremedy\t\w/m)
+  expect((await run(['show', 'boxed'])).out).toContain('state\tnever-seen')
+  expect((await run(['show', 'ann'])).code).toBe(4)
   expect(await run(['show', 'nobody'])).toMatchObject({ code: 4, err: containing('no device "nobody"') })
 })
 

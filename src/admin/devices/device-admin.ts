@@ -102,6 +102,7 @@ export class DeviceAdmin {
     const found: Device[] = []
     const fits = (given: string | undefined, own = ''): boolean => given === undefined || given === own
     await this.#scans.read({
+      id,
       visit(device) {
         if (device.id === id && fits(user, device.user) && fits(tenant, device.tenant)) found.push(device)
       },

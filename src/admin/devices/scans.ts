@@ -3,6 +3,8 @@ import { inSlices, serial, type SliceClock, type Steps } from '../../util/steps.
 
 /** What one request does in a scan. */
 export interface DeviceReader {
+  /** The reader needs only the devices with this id. */
+  readonly id?: string
   visit(device: Device): void
   /** Called after each step of the scan. @returns longer work that is due */
   between?(): Steps<unknown> | undefined
@@ -39,9 +41,11 @@ export class DeviceScans {
   *#scan(readers: readonly DeviceReader[]): Steps<void> {
     if (this.#next?.readers === readers) this.#next = undefined
     yield* this.#list.refresh()
-    const steps = this.#list.visit((device) => {
+    const { id } = readers[0]!
+    const visit = (device: Device): void => {
       for (const reader of readers) reader.visit(device)
-    })
+    }
+    const steps = this.#list.visit(visit, readers.every((reader) => reader.id === id) ? id : undefined)
     while (!steps.next().done) {
       for (const reader of readers) yield* reader.between?.() ?? []
       yield
