@@ -9,7 +9,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import packets from 'mqtt-packet'
@@ -21,6 +21,7 @@ const requests = [
   '/v1/devices?state=active&group=group-3&where=firmware%3D1.2',
   '/v1/devices?sort=lastMessage&descending=true',
 ]
+const timerSeconds = 3
 const password = Buffer.from('secret')
 const salt = Buffer.alloc(12)
 /** The cheapest kind of hash, so that the log-ins take little time. */
@@ -76,7 +77,9 @@ async function main() {
     }
     const listen = [`tcp://127.0.0.1:${port}`]
     const flags = { config: 'godwit.yaml', listen, data: folder, durability: 'os', admin: '127.0.0.1:0' }
-    return loadConfig({ flags, env: {}, readFile: () => JSON.stringify({ auth: { stored: true }, devices }) })
+    // The timers of closed connections stay in memory until these times are over.
+    const limits = { connectSeconds: timerSeconds, stallSeconds: timerSeconds }
+    return loadConfig({ flags, env: {}, readFile: () => JSON.stringify({ auth: { stored: true }, devices, limits }) })
   }
   const node = await startNode(configOf(false), { debug() {}, info() {}, warn() {}, error: console.error })
   try {
@@ -103,10 +106,12 @@ async function measureWaits(broker, workerData, rounds) {
     await ask('/v1/status')
     for (const target of requests) {
       const answers = []
+      const before = process.cpuUsage()
       for (let round = 0; round < rounds; round++) answers.push(await ask(target))
       const ms = answers.map((one) => one.ms.toFixed(0)).sort((a, b) => a - b)
       const waitMs = Math.max(...answers.map((one) => one.waitMs)).toFixed(1)
-      const times = `median ${ms[rounds >> 1]} ms, slowest ${ms.at(-1)} ms`
+      const cpuMs = (process.cpuUsage(before).user / 1000 / rounds).toFixed(0)
+      const times = `median ${ms[rounds >> 1]} ms, slowest ${ms.at(-1)} ms, ${cpuMs} ms of CPU`
       console.log(`${target}: ${times}, longest wait ${waitMs} ms; ${answers[0].total} found`)
     }
     const scanMs = await nextScan(broker)
@@ -134,7 +139,13 @@ function* batchesOf(count, size) {
 
 async function heapAfterReports(broker, count) {
   for (const batch of batchesOf(count, 200)) await Promise.all(batch.map((at) => report(broker, at)))
+  await sleep(timerSeconds * 1000)
+  for (const _ of broker.devices.refresh()) await nextTurn()
   await new Promise((resolve) => broker.devices.whenConfirmed(resolve))
+  // Until a checkpoint, the store also has the changed rows in memory.
+  const { store } = broker.parts
+  for (const wanted = store.stats.checkpoints + 2; store.stats.checkpoints < wanted; await sleep(50))
+    store.maintenance.startCheckpoint()
   globalThis.gc()
   await sleep(500)
   globalThis.gc()
