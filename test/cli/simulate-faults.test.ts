@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import type { DeviceItem } from '../../src/api/devices.ts'
 import { type AdminNode, adminNode } from '../admin/node.ts'
 import { AuthFiles } from '../support/auth.ts'
+import { startGodwit } from '../support/program.ts'
 import { Godwit, godwit } from './godwit.ts'
 
 /** With the log-ins and the rule of `godwit init`. */
@@ -42,7 +43,6 @@ test('--faults keeps existing users, and removes those that it has added', { tag
     const { code, err } = await godwit(simulate(node, '--prefix', prefix))
     expect(code).not.toBe(0)
     expect(err).toContain(`the user "${prefix}-2" exists already: use another --prefix`)
-    expect(err).toContain('no device will be listed as silent, because that takes 1d')
     expect([...users.entries()]).toEqual(before)
   }
 })
@@ -51,4 +51,13 @@ test('--faults says what a broker without log-ins lacks', async () => {
   const node = await adminNode()
   expect((await godwit(simulate(node))).err).toContain('run godwit init')
   expect((await godwit(simulate(node, '-n', '3'))).err).toContain('--faults needs -n from 4 to 100')
+})
+
+test('--faults warns if no device can fall silent in its time', { tags: ['slow'] }, async () => {
+  const files = new AuthFiles()
+  const config = files.write('godwit.yaml', 'auth: { stored: true }\ndata: data\nadmin: { listen: "127.0.0.1:0" }')
+  const { port } = await startGodwit(['-c', config, '--listen', 'tcp://127.0.0.1:0'], { env: { GODWIT_DATA: '' } })
+  const flags = ['--faults', '-n', '4', '--seconds', '0.01', '-c', config]
+  const { code, err } = await godwit(['simulate', `mqtt://127.0.0.1:${port}`, ...flags])
+  expect([code, err]).toEqual([0, expect.stringContaining('no device will be listed as silent, because that takes 1d')])
 })

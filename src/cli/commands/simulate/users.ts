@@ -27,7 +27,7 @@ export class SimulatedUsers {
       )
     note(io, `adding ${flags.devices} users of the group ${group} at ${admin.origin}, until the simulation ends`)
     const silentAfter = await silentAfterAt(admin)
-    if (parseDuration(silentAfter) >= flags.seconds)
+    if (silentAfter !== undefined && parseDuration(silentAfter) >= flags.seconds)
       note(
         io,
         `warning: no device will be listed as silent, because that takes ${silentAfter}. Run for longer, or add this to ` +
@@ -56,14 +56,18 @@ export class SimulatedUsers {
   async remove(name: string): Promise<void> {
     if (!this.#passwords.delete(name)) return
     await this.#admin.call(api.access.deleteUser, { name })
-    await this.#admin.call(api.devices.delete, { id: name, user: name }).catch((error: unknown) => {
-      if (!(error instanceof AdminRefusal) || error.exit !== Exit.notFound) throw error
-    })
+    await this.#admin.call(api.devices.delete, { id: name, user: name }).catch(unlessNotFound)
   }
 }
 
-async function silentAfterAt(admin: AdminClient): Promise<string> {
-  const { settings } = await admin.call(api.config.show, {})
-  const valueOf = (wanted: string) => settings.find(({ key }) => key === wanted)?.value as string | undefined
-  return valueOf(`devices.groups.${group}.silentAfter`) ?? valueOf('devices.silentAfter') ?? '1d'
+/** Undefined: the broker does not show its configuration, as in some host programs. */
+async function silentAfterAt(admin: AdminClient): Promise<string | undefined> {
+  const shown = await admin.call(api.config.show, {}).catch(unlessNotFound)
+  const valueOf = (wanted: string) => shown?.settings.find(({ key }) => key === wanted)?.value as string | undefined
+  return shown && (valueOf(`devices.groups.${group}.silentAfter`) ?? valueOf('devices.silentAfter') ?? '1d')
+}
+
+function unlessNotFound(error: unknown): undefined {
+  if (error instanceof AdminRefusal && error.exit === Exit.notFound) return undefined
+  throw error
 }
