@@ -106,12 +106,10 @@ async function measureWaits(broker, workerData, rounds) {
     await ask('/v1/status')
     for (const target of requests) {
       const answers = []
-      const before = process.cpuUsage()
       for (let round = 0; round < rounds; round++) answers.push(await ask(target))
       const ms = answers.map((one) => one.ms.toFixed(0)).sort((a, b) => a - b)
       const waitMs = Math.max(...answers.map((one) => one.waitMs)).toFixed(1)
-      const cpuMs = (process.cpuUsage(before).user / 1000 / rounds).toFixed(0)
-      const times = `median ${ms[rounds >> 1]} ms, slowest ${ms.at(-1)} ms, ${cpuMs} ms of CPU`
+      const times = `median ${ms[rounds >> 1]} ms, slowest ${ms.at(-1)} ms`
       console.log(`${target}: ${times}, longest wait ${waitMs} ms; ${answers[0].total} found`)
     }
     const scanMs = await nextScan(broker)

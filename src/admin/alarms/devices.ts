@@ -15,7 +15,7 @@ export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
       ...(group === undefined && !isOfAll ? ['without a group'] : []),
       ...(tenant === undefined ? [] : [`of ${namesText({ tenant })}`]),
     ]
-    const flags = Object.entries(names).map(([flag, name]) => ` --${flag} ${quoted(name!)}`)
+    const flags = Object.entries(names).map(([flag, name]) => ` --${flag} ${quoted(name)}`)
     const who = [`${silent} of ${of} devices`, ...places].join(' ')
     return {
       alarm: 'devices-silent',
