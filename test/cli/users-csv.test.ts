@@ -100,7 +100,7 @@ describe('the rows of a CSV file', () => {
     expect([faults, [...users[0]!.attributes]]).toEqual([[], Object.entries(attributes)])
   })
 
-  test.each([
+  test.each<readonly [string, string, string]>([
     ...['token', 'WiFi password', 'old pasword', 'AppKey', 'appkey', 'PSK', 'SIM PIN', 'puk1', 'Activation code'].map(
       (heading) => [heading, 'planted', 'may hold secrets'] as const,
     ),

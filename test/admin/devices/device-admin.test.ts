@@ -107,9 +107,9 @@ describe('a filter', () => {
     [{ where: '__proto__=x=y\\\\,firmware=1.2' }, 'c'],
     [{ where: 'constructor!=' }, ''],
   ] as const)('%j selects "%s" in the list and in the summary', async (filter, ids) => {
-    const { list, summary } = routesOf(fleet)
-    expect((await list(filter)).items.map(({ id }) => id).join('')).toBe(ids)
-    expect((await summary(filter)).total).toBe(ids.length)
+    const routes = routesOf(fleet)
+    expect((await routes.list(filter)).items.map(({ id }) => id).join('')).toBe(ids)
+    expect((await routes.summary(filter)).total).toBe(ids.length)
   })
 
   test.each([
@@ -146,9 +146,9 @@ test.each([
         lastMessageMs: at % 3 === 0 ? undefined : nowMs - (at % 7),
       }),
     )
-    const { list } = routesOf(all)
+    const routes = routesOf(all)
     const found = []
-    for await (const page of pagesOf((cursor?: string) => list({ sort, descending, limit: 17, cursor }))) {
+    for await (const page of pagesOf((cursor?: string) => routes.list({ sort, descending, limit: 17, cursor }))) {
       expect([page.total, (page.next ?? '').length < 2000]).toEqual([300, true])
       found.push(...page.items)
     }
@@ -159,10 +159,10 @@ test.each([
 )
 
 test('a summary counts by state, and by attribute, group or tenant', async () => {
-  const { summary } = routesOf(fleet)
+  const routes = routesOf(fleet)
   const states = { active: 2, silent: 1, refused: 1, 'never-seen': 1 }
-  expect(await summary()).toEqual({ total: 5, connected: 1, states })
-  const totals = async (by: string) => (await summary({ by })).by!.map(({ value, total }) => `${value} ${total}`)
+  expect(await routes.summary()).toEqual({ total: 5, connected: 1, states })
+  const totals = async (by: string) => (await routes.summary({ by })).by!.map(({ value, total }) => `${value} ${total}`)
   expect(await totals('firmware')).toEqual(['null 2', '1.2 2', '1.3 1'])
   expect(await totals('group')).toEqual(['null 3', 'meters 2', 'new 1'])
   expect(await totals('tenant')).toEqual(['null 3', 'north 1', 'north-2 1'])
@@ -175,13 +175,13 @@ test('a summary has the 100 most frequent values', async () => {
 })
 
 test('requests share scans, which run one at a time in slices', async () => {
-  const { list, summary, seen } = routesOf(Array.from({ length: 2000 }, (_, at) => device(`d${at}`)))
-  const first = summary()
+  const routes = routesOf(Array.from({ length: 2000 }, (_, at) => device(`d${at}`)))
+  const first = routes.summary()
   await new Promise(setImmediate)
-  const answers = await Promise.all([first, ...Array.from({ length: 20 }, (_, at) => (at % 2 ? list() : summary()))])
+  const answers = await Promise.all([first, ...Array.from({ length: 20 }, (_, at) => (at % 2 ? routes.list() : routes.summary()))])
   expect(answers.map(({ total }) => total)).toEqual(answers.map(() => 2000))
-  expect(seen.scans).toBe(2)
-  expect(seen.mostVisitsInTurn).toBeLessThanOrEqual(128)
+  expect(routes.seen.scans).toBe(2)
+  expect(routes.seen.mostVisitsInTurn).toBeLessThanOrEqual(128)
 })
 
 describe('one device', () => {
@@ -192,20 +192,20 @@ describe('one device', () => {
   ]
 
   test('must be chosen if several have the id', async () => {
-    const { show, set, delete: remove, seen } = routesOf(twins)
-    await expect(show('x')).rejects.toThrow('3 devices have the id "x": choose one by user and tenant (user "" with')
-    await expect(remove('x', { user: 'ann' })).rejects.toThrow('choose one by tenant (tenant "", tenant "north")')
-    await expect(set('x', {}, { tenant: '' })).rejects.toMatchObject({ status: 409, code: 'ambiguous' })
-    expect(seen.changes).toEqual([])
-    expect(await show('x', { tenant: 'south' })).toBeUndefined()
-    expect(await show('x', { user: '' })).not.toHaveProperty('user')
-    await remove('x', { tenant: 'north' })
-    await set('x', { ['__proto__']: 'a', old: null }, { user: 'ann', tenant: '' })
+    const routes = routesOf(twins)
+    await expect(routes.show('x')).rejects.toThrow('3 devices have the id "x": choose one by user and tenant (user "" with')
+    await expect(routes.delete('x', { user: 'ann' })).rejects.toThrow('choose one by tenant (tenant "", tenant "north")')
+    await expect(routes.set('x', {}, { tenant: '' })).rejects.toMatchObject({ status: 409, code: 'ambiguous' })
+    expect(routes.seen.changes).toEqual([])
+    expect(await routes.show('x', { tenant: 'south' })).toBeUndefined()
+    expect(await routes.show('x', { user: '' })).not.toHaveProperty('user')
+    await routes.delete('x', { tenant: 'north' })
+    await routes.set('x', { ['__proto__']: 'a', old: null }, { user: 'ann', tenant: '' })
     const changes = new Map([
       ['__proto__', 'a'],
       ['old', undefined],
     ])
-    expect(seen.changes).toEqual([
+    expect(routes.seen.changes).toEqual([
       ['north', 'ann'],
       [undefined, changes],
     ])
