@@ -95,7 +95,8 @@ export class Runs {
   /** The time at which the broker has been running for `durationMs` since `fromMs`. */
   after(fromMs: number, durationMs: number): number {
     let atMs = fromMs + durationMs
-    for (const [downMs, upMs] of (this.#downtimes ??= this.#findDowntimes())) {
+    this.#downtimes ??= this.#findDowntimes()
+    for (const [downMs, upMs] of this.#downtimes) {
       if (downMs >= atMs) break
       if (upMs > fromMs) atMs += upMs - Math.max(downMs, fromMs)
     }

@@ -84,6 +84,13 @@ export class Site extends InProcessBroker {
     return this.client(id, { username, password: Buffer.from('right'), ...more })
   }
 
+  /** Connects, publishes and disconnects, in one tick. */
+  visit(id: string, username?: string): void {
+    const client = username === undefined ? this.client(id) : this.logIn(id, username)
+    client.publish('t').close()
+    this.advance(100)
+  }
+
   /** Tries a wrong password, and waits for the refusal. */
   guess(clientId: string, username = clientId): void {
     const client = this.open(5, `192.0.2.${Math.floor(this.nowMs / 100) % 250}:1`)

@@ -144,7 +144,7 @@ describe('writes', () => {
       'a reconnect loop',
       7,
       (site) => {
-        for (let count = 0; count < 100; count++) (site.client('a').close(), site.advance(100))
+        for (let count = 0; count < 100; count++) site.visit('a')
       },
     ],
   ])('%s causes at most %i', (_, most, run) => {
@@ -184,7 +184,7 @@ describe('limits', () => {
 
   test('a user keeps its last id that was seen once, until it has another device', () => {
     const site = new Site({ ann: {} })
-    for (const id of ['b', 'a']) (site.logIn(id, 'ann').publish('t').close(), site.advance(100))
+    for (const id of ['b', 'a']) site.visit(id, 'ann')
     site.skip(2 * dayMs)
     expect(site.states).toEqual({ a: 'silent' })
     site.logIn('new', 'ann')
@@ -197,8 +197,8 @@ describe('limits', () => {
     // The list gets 64 KiB.
     site.broker.parts.memory.setLimit(2 * 2 ** 20)
     site.logIn('new', 'bob').close()
-    for (const _ of [1, 2]) (site.logIn('real', 'ann').close(), site.advance(100))
-    for (let count = 0; count < 800; count++) (site.logIn(`loop${count}`, 'ann').close(), site.advance(100))
+    for (const _ of [1, 2]) site.visit('real', 'ann')
+    for (let count = 0; count < 800; count++) site.visit(`loop${count}`, 'ann')
     site.logIn('late', 'ann')
     expect(Object.keys(site.states)).toEqual(expect.arrayContaining(['new', 'real', 'late']))
     expect(Object.keys(site.states).filter((id) => /^loop7\d\d/.test(id))).not.toEqual([])
