@@ -178,7 +178,10 @@ test('requests share scans, which run one at a time in slices', async () => {
   const routes = routesOf(Array.from({ length: 2000 }, (_, at) => device(`d${at}`)))
   const first = routes.summary()
   await new Promise(setImmediate)
-  const answers = await Promise.all([first, ...Array.from({ length: 20 }, (_, at) => (at % 2 ? routes.list() : routes.summary()))])
+  const answers = await Promise.all([
+    first,
+    ...Array.from({ length: 20 }, (_, at) => (at % 2 ? routes.list() : routes.summary())),
+  ])
   expect(answers.map(({ total }) => total)).toEqual(answers.map(() => 2000))
   expect(routes.seen.scans).toBe(2)
   expect(routes.seen.mostVisitsInTurn).toBeLessThanOrEqual(128)
@@ -193,8 +196,12 @@ describe('one device', () => {
 
   test('must be chosen if several have the id', async () => {
     const routes = routesOf(twins)
-    await expect(routes.show('x')).rejects.toThrow('3 devices have the id "x": choose one by user and tenant (user "" with')
-    await expect(routes.delete('x', { user: 'ann' })).rejects.toThrow('choose one by tenant (tenant "", tenant "north")')
+    await expect(routes.show('x')).rejects.toThrow(
+      '3 devices have the id "x": choose one by user and tenant (user "" with',
+    )
+    await expect(routes.delete('x', { user: 'ann' })).rejects.toThrow(
+      'choose one by tenant (tenant "", tenant "north")',
+    )
     await expect(routes.set('x', {}, { tenant: '' })).rejects.toMatchObject({ status: 409, code: 'ambiguous' })
     expect(routes.seen.changes).toEqual([])
     expect(await routes.show('x', { tenant: 'south' })).toBeUndefined()
