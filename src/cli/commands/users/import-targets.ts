@@ -92,7 +92,7 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
     name: 'the store',
     hasScram,
     users: before,
-    attributes: { connect: async () => call, isOptional: false },
+    attributes: { connect: () => Promise.resolve(call), isOptional: false },
     async check(users) {
       const preview = await change(users, true)
       if (flags.dryRun || affectsClients(preview)) showPreview(preview, io)
