@@ -1,6 +1,7 @@
 import { canEnd } from '../access/authorization/accounts.ts'
 import type { Identity } from '../access/identity.ts'
 import type { Client } from '../connections/mqtt-client.ts'
+import { checkClient } from '../connections/peer.ts'
 import { cutText } from '../message/own-text.ts'
 import type { Steps } from '../util/steps.ts'
 import { withAttributes } from './attributes.ts'
@@ -98,9 +99,11 @@ export class DeviceConnections {
     let left = this.#clients.size
     for (const [client, watched] of this.#clients) {
       if (left-- === 0) return
-      this.#review(client, watched)
-      this.#noteActivity(client, watched, urgency)
-      this.#checkRow(client, watched)
+      checkClient(client, () => {
+        this.#review(client, watched)
+        this.#noteActivity(client, watched, urgency)
+        this.#checkRow(client, watched)
+      })
       yield
     }
   }
@@ -110,7 +113,7 @@ export class DeviceConnections {
     const identity = identities.get(client)?.identity
     const { identifyBy, isListed, silentAfterMs } = settingsFor(settings, identity?.groups ?? [])
     const { clientId, topicPrefix } = client
-    const user = client.username || undefined
+    const user = client.session!.username || undefined
     const isGenerated = isGeneratedId(clientId)
     // Without a row, a user whose clients send no id would count as never seen.
     const isByUser = user !== undefined && (identifyBy === 'user' || (isGenerated && identity !== undefined))
@@ -159,7 +162,8 @@ export class DeviceConnections {
 
   #connectionOf(client: Client, watched: Watched, isOpen: boolean): RowConnection {
     const { node, run } = this.#context.runs
-    const { clientId, username, remote } = client
+    const { clientId, remote } = client
+    const { username } = client.session!
     return {
       stampMs: 0,
       atMs: watched.atMs,
