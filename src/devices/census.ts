@@ -137,7 +137,7 @@ function periodOf(device: Device, nowMs: number): Period {
   const { state, silentSinceMs } = device
   if (!device.isEstablished) return undefined
   if (state === 'active') return 'reporting'
-  if (state !== 'silent' || silentSinceMs === undefined) return undefined
+  if (silentSinceMs === undefined) return device.lastConnectMs === undefined ? undefined : 'reporting'
   const lastSignMs = device.lastMessageMs ?? device.lastDisconnect?.atMs ?? device.lastConnectMs ?? silentSinceMs
   const limitMs = Math.min(maxPeriodMs, Math.max(0, silentSinceMs - lastSignMs))
   const overdueMs = nowMs - silentSinceMs - graceShare * limitMs

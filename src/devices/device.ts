@@ -35,7 +35,7 @@ export interface Device extends DeviceName {
   readonly firstConnectMs: number | undefined
   readonly lastConnectMs: number | undefined
   readonly lastMessageMs: number | undefined
-  /** When its silence has reached the limit. Undefined: the device is not silent. */
+  /** When its silence has reached the limit, also if the device is refused. Undefined: the limit is not reached. */
   readonly silentSinceMs: number | undefined
   /** False: its id was seen only once and briefly, as that of a command line tool. Such a device raises no alarm. */
   readonly isEstablished: boolean

@@ -106,7 +106,9 @@ export class DeviceScan {
   #report(device: Device, key: string, row: DeviceRow): void {
     const { table, store, clock } = this.#context
     const event = row.silentEventMs > row.activeEventMs ? 'active' : 'silent'
-    if (device.state !== event || !device.isEstablished || store.full || !this.#events.isResponsible()) return
+    // A device that is locked out has stopped reporting too.
+    const isDue = event === 'silent' ? device.silentSinceMs !== undefined : device.state === 'active'
+    if (!isDue || !device.isEstablished || store.full || !this.#events.isResponsible()) return
     const atMs = Math.max(Math.floor(clock.wall()), row.silentEventMs + 1, row.activeEventMs + 1)
     store.atomically(() => {
       table.set(key, event === 'silent' ? { ...row, silentEventMs: atMs } : { ...row, activeEventMs: atMs })

@@ -40,6 +40,11 @@ const listing = 'have fallen silent: see godwit devices ls --state silent'
 
 test.for<[string, Part[], string[]]>([
   ['3 of 5', [{ count: 2 }, failed(3)], [`3 of 5 devices in group meters ${listing} --group meters`]],
+  [
+    '3 of 5 that are locked out',
+    [{ count: 2 }, failed(3, { state: 'refused' })],
+    [`3 of 5 devices in group meters ${listing} --group meters`],
+  ],
   ['2 of 2', [failed(2)], []],
   ['3 of 50', [{ count: 47 }, failed(3)], []],
   ['30 of 5,000', [{ count: 4970 }, failed(30)], []],

@@ -219,6 +219,17 @@ describe('events', () => {
     expect(eventsOf(watcher)).toEqual(['$events/active/a%2Flamp'])
   })
 
+  test('tell of a device that is locked out, when it has not reported for its time', () => {
+    const site = new Site({ locked: meter, watcher: meter })
+    const watcher = site.logIn('watcher').subscribe('$events/#')
+    site.logIn('locked').publish('t').close()
+    site.guess('locked')
+    site.advance(30_000)
+    expect(eventsOf(watcher)).toEqual([])
+    site.advance(90_000)
+    expect([site.states.locked, eventsOf(watcher)]).toEqual(['refused', ['$events/silent/locked']])
+  })
+
   test('of many devices are spread over ticks', () => {
     const site = new Site()
     const watcher = site.client('watcher').subscribe('$events/#')

@@ -4,6 +4,7 @@ import { type AlarmCause, maxPerKind, namesText, shortened } from './alarm.ts'
 
 const remedy =
   'check what they share, such as a network or a firmware (godwit devices summary --state silent --by ATTRIBUTE); ' +
+  'those that are locked out have the state refused; ' +
   'if such pauses are normal, raise devices.silentAfter'
 
 export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {

@@ -8,12 +8,13 @@ import { eventTopic } from './event.ts'
 
 /** The message which says that a device has become silent, or is active again. */
 export function deviceEventMessage(event: DeviceEvent, device: Device, topics: TopicTable, wallMs: number): Message {
-  const { id, user, tenant, groups, isConnected, lastMessageMs, attributes } = device
+  const { id, user, tenant, groups, state, isConnected, lastMessageMs, attributes } = device
   const text = JSON.stringify({
     event,
     id,
     user: user ?? null,
     groups,
+    state,
     connected: isConnected,
     lastMessage: lastMessageMs === undefined ? null : new Date(lastMessageMs).toISOString(),
     attributes: Object.fromEntries(attributes),
