@@ -196,10 +196,11 @@ export class MqttHandler implements ConnectionEvents<Session> {
     void from.session?.rights
     if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
     this.#consuming.closed(from, error)
+    const reason = error?.message ?? 'disconnected'
+    // The list needs the identity of the client too.
+    this.parts.devices.closed(from, reason)
     const report = this.parts.peers.closed(from, error)
     const session = from.session
-    const reason = error?.message ?? 'disconnected'
-    this.parts.devices.closed(from, reason)
     if (this.#packetTrace.active) this.#packetTrace.closed(from, reason)
     if (session?.connection !== from) return
     session.resetWindow()

@@ -71,12 +71,10 @@ export class DeviceConnections {
     return this.#clients.size
   }
 
+  /** The rest is left to `#begin`, because a whole fleet may be connecting. */
   connected(client: Client): void {
-    const watched = new Watched(Math.floor(this.#context.clock.wall()), client.session!)
     this.events++
-    this.#clients.set(client, watched)
-    this.#identify(client, watched)
-    this.#noteConnection(client, watched, true)
+    this.#clients.set(client, new Watched(Math.floor(this.#context.clock.wall()), client.session!))
   }
 
   closed(client: Client, reason: string): void {
@@ -84,6 +82,7 @@ export class DeviceConnections {
     if (watched === undefined) return
     this.events++
     this.#clients.delete(client)
+    this.#begin(client, watched)
     this.#noteActivity(client, watched, 'all')
     this.#noteEnd(client, watched, reason)
   }
@@ -91,7 +90,9 @@ export class DeviceConnections {
   /** A message of the client has this value for an attribute. */
   reported(client: Client, name: string, value: string): void {
     const watched = this.#clients.get(client)
-    if (watched?.key !== undefined) (watched.values ??= new Map()).set(name, value)
+    if (watched === undefined) return
+    this.#begin(client, watched)
+    if (watched.key !== undefined) (watched.values ??= new Map()).set(name, value)
   }
 
   /** Looks at one client in each step. */
@@ -100,12 +101,20 @@ export class DeviceConnections {
     for (const [client, watched] of this.#clients) {
       if (left-- === 0) return
       checkClient(client, () => {
+        this.#begin(client, watched)
         this.#review(client, watched)
         this.#noteActivity(client, watched, urgency)
         this.#checkRow(client, watched)
       })
       yield
     }
+  }
+
+  /** Notes a new connection, once. */
+  #begin(client: Client, watched: Watched): void {
+    if (watched.settings !== undefined) return
+    this.#identify(client, watched)
+    this.#noteConnection(client, watched, true)
   }
 
   #identify(client: Client, watched: Watched): void {

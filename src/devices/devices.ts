@@ -25,15 +25,18 @@ import { Runs } from './runs.ts'
 import { type DeviceEvents, DeviceScan, scanItemsPerStep } from './scan.ts'
 import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
+import { UserIndex } from './user-index.ts'
 import { DeviceView } from './view.ts'
 
 type DeviceParts = Pick<
   BrokerServices,
-  'clock' | 'store' | 'cluster' | 'accounts' | 'identities' | 'memory' | 'ledger' | 'host'
+  'clock' | 'store' | 'cluster' | 'collections' | 'accounts' | 'identities' | 'memory' | 'ledger' | 'host'
 >
 
 /** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
 const busy = { connections: 20, copies: 500 } as const
+/** The background work pauses for this long when the ticks become busy. */
+const burstMs = 10_000
 /** After a full store, the waiting changes of all nodes are written within this time. */
 const catchUpMs = 60_000
 /** Rows change all the time, so the digests of two nodes often differ only by what is on its way. */
@@ -59,6 +62,8 @@ export class Devices implements DeviceList {
   #sync: LargeTableSync | undefined = undefined
   #silenceMs = 0
   #thawMs = 0
+  /** The last tick that was not busy. */
+  #calmMs: number
   #counted = { connections: 0, copies: 0 }
   #warnAtMs = 0
   #takesRefusals = true
@@ -73,8 +78,9 @@ export class Devices implements DeviceList {
     const changes = (this.#changes = new PendingChanges(context))
     const connections = (this.#connections = new DeviceConnections(context, changes))
     this.#view = new DeviceView(context)
+    parts.collections.of('stored-users').onChange((user) => this.#view.users.changed(user))
     const scan = (this.#scan = new DeviceScan(context, this.#view, { publish, isResponsible: () => this.#leads() }))
-    const nowMs = clock.now()
+    const nowMs = (this.#calmMs = clock.now())
     this.#rounds = {
       sweep: new Rounds(
         nowMs,
@@ -108,6 +114,7 @@ export class Devices implements DeviceList {
 
   useUsers(users: UserDirectory): void {
     this.#context.users = users
+    this.#view.users = new UserIndex(users)
   }
 
   /** Keeps the list equal to that of the other nodes. Call it before the cluster is restored. */
@@ -214,10 +221,13 @@ export class Devices implements DeviceList {
     const { sweep, write, scan } = this.#rounds
     const part = (divisor: number, maxMs: number): number => Math.max(100, Math.min(maxMs, this.#silenceMs / divisor))
     const isBusy = this.#wasBusy()
+    if (!isBusy) this.#calmMs = nowMs
+    this.#updateTimes()
+    // Most bursts, such as the return of a fleet, are over within seconds.
+    if (isBusy && nowMs - this.#calmMs < part(8, burstMs) && this.#changes.fill <= 0.5) return
     const writes = this.#changes.fill > 0.5 ? 1000 : isBusy ? 16 : 400
     sweep.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(8, 10_000), stepsPerTick: isBusy ? 200 : 1000 })
     write.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(4, 20_000), stepsPerTick: writes })
-    this.#updateTimes()
     this.#warnIfFull(nowMs)
     scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32 })
   }

@@ -6,8 +6,8 @@ import { kindOf } from './keys.ts'
 import { mergeRows } from './merge.ts'
 import { decodeRow, type DeviceRow, emptyRow, encodeRow } from './row.ts'
 
-/** The headers of two strings, and the entries in the maps of the store. */
-const overheadBytes = 110
+/** The headers of two strings, and the entries in the maps of the store and of `UserIndex`. */
+const overheadBytes = 150
 const twoByteCharacter = /[\u0100-\uffff]/
 
 /** The rows of the list, and the memory that they take. */

@@ -7,6 +7,7 @@ import { settingsFor } from './groups.ts'
 import { kindOf, nameOf, userKey } from './keys.ts'
 import { decodeRow, type DeviceRow, emptyRow, isTombstone, lastContactMs, type RowConnection } from './row.ts'
 import type { DeviceState } from './states.ts'
+import { UserIndex } from './user-index.ts'
 
 export interface ListVisitor {
   /** Called for each row of a device or user, before `device`. False: the row is left out. */
@@ -19,21 +20,29 @@ export interface ListVisitor {
 export class DeviceView {
   /** Since then the rows could not be written, so later silence is not known. */
   frozenMs = Infinity
+  /** A reload replaces it. */
+  users: UserIndex
   readonly #context: DeviceContext
   /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */
   #hasUserRows = false
 
   constructor(context: DeviceContext) {
     this.#context = context
+    this.users = new UserIndex(context.users)
     for (const [key] of context.table.rows) this.#hasUserRows ||= kindOf(key) === 'user'
-    context.table.rows.onChange(({ key }) => (this.#hasUserRows ||= kindOf(key) === 'user'))
+    context.table.rows.onChange(({ key, row }) => {
+      this.#hasUserRows ||= kindOf(key) === 'user'
+      if (row === undefined) this.users.forgetRow(key)
+    })
   }
 
   /** Takes a step for every `itemsPerStep` rows and users. @param onlyId as in `DeviceList.visit` */
   *walk(visitor: ListVisitor, itemsPerStep: number, onlyId?: string): Steps<void> {
     const context = this.#context
-    const { table, users } = context
-    const withDevice = new Set<string>()
+    const { table } = context
+    const { users } = this
+    yield* users.update(itemsPerStep)
+    const hasDevice = new Uint8Array(users.names.length)
     /** The refusals of users that have not connected with their name as the id. */
     const refused = new Map<string, DeviceRow>()
     let items = 0
@@ -44,25 +53,27 @@ export class DeviceView {
       // The row may have changed during the pause.
       const current = items % itemsPerStep === 0 ? table.rows.get(key) : text
       const kind = kindOf(key)
-      if (kind === 'run' || current === undefined) continue
+      if (kind === 'run' || current === undefined || (kind !== 'device' && !visitor.row)) continue
       const row = decodeRow(current)
       const name = nameOf(key)
       if (visitor.row?.(key, row, name) === false || kind !== 'device' || isTombstone(row)) continue
       const { id, user, tenant } = name
-      const known = user === undefined ? undefined : users.get(user)
+      const number = users.numberFor(key, user)
+      const known = number < 0 ? undefined : users.affiliations[number]
       const listed = known?.tenant === tenant ? known : undefined
       if (!listed && hasEnded(context, user, row.account)) continue
       if (listed && id === user && !row.connection) {
-        refused.set(user, row)
+        refused.set(id, row)
         continue
       }
       const device = this.#deviceOf(name, row, listed)
-      if (device && listed) withDevice.add(user!)
+      if (device && listed) hasDevice[number] = 1
       if (device) visitor.device(device, row.connection && key, row)
     }
-    for (const user of onlyId === undefined ? users.names() : [onlyId]) {
+    for (let number = hasDevice.indexOf(0); number >= 0; number = hasDevice.indexOf(0, number + 1)) {
       if (++items % itemsPerStep === 0) yield
-      const listed = withDevice.has(user) ? undefined : users.get(user)
+      const user = users.names[number]!
+      const listed = onlyId === undefined || onlyId === user ? users.affiliations[number] : undefined
       const row = listed && (refused.get(user) ?? emptyRow)
       const device = row && this.#deviceOf({ id: user, user, tenant: listed.tenant }, row, listed)
       if (device) visitor.device(device, undefined, row)
@@ -97,7 +108,7 @@ export class DeviceView {
       firstConnectMs: row.firstConnectMs || undefined,
       lastConnectMs: connection?.atMs,
       lastMessageMs: row.lastMessageMs || undefined,
-      silentSinceMs: state === 'silent' ? silentSinceMs : undefined,
+      silentSinceMs,
       isEstablished: row.isEstablished || (listed !== undefined && id === user),
       lastDisconnect,
       lastRefusal: refusal && {

@@ -1,0 +1,72 @@
+import type { Affiliation } from '../access/identity.ts'
+import { BucketMap } from '../util/bucket-map.ts'
+import type { Steps } from '../util/steps.ts'
+import type { UserDirectory } from './context.ts'
+
+/** Further combinations of tenant and groups are not shared between their users. */
+const maxShared = 1000
+
+/**
+ * Gives each user a number, and keeps its tenant and groups. A walk of the list needs these for each device, and would spend most
+ * of its time on parsing stored users and on a set of their names.
+ */
+export class UserIndex {
+  /** By number. A deleted user keeps its number, and has no affiliation. */
+  readonly names: string[] = []
+  readonly affiliations: (Affiliation | undefined)[] = []
+  readonly #numbers = new BucketMap<number>()
+  /** Has the buckets of the table, so a walk finds its entries in the cache of the CPU. */
+  readonly #numbersByRow = new BucketMap<number>()
+  readonly #shared = new Map<string, Affiliation>()
+  readonly #directory: UserDirectory
+  readonly #unread: Iterator<string>
+  readonly #changed: string[] = []
+
+  constructor(directory: UserDirectory) {
+    this.#directory = directory
+    this.#unread = directory.names()[Symbol.iterator]()
+  }
+
+  /** The number of the user in the key of a row. -1: there has been no such user. */
+  numberFor(key: string, user: string | undefined): number {
+    if (user === undefined) return -1
+    const known = this.#numbersByRow.get(key)
+    if (known !== undefined) return known
+    const number = this.#numbers.get(user)
+    if (number !== undefined) this.#numbersByRow.set(key, number)
+    return number ?? -1
+  }
+
+  forgetRow(key: string): void {
+    this.#numbersByRow.delete(key)
+  }
+
+  changed(user: string): void {
+    this.#changed.push(user)
+  }
+
+  /** Reads the users that are new or have changed. Several walks may run this at the same time. */
+  *update(usersPerStep: number): Steps<void> {
+    for (let count = 1; ; count++) {
+      const user = this.#changed.pop() ?? (this.#unread.next().value as string | undefined)
+      if (user === undefined) return
+      this.#read(user)
+      if (count % usersPerStep === 0) yield
+    }
+  }
+
+  #read(user: string): void {
+    let number = this.#numbers.get(user)
+    if (number === undefined) this.#numbers.set(user, (number = this.names.push(user) - 1))
+    const found = this.#directory.get(user)
+    this.affiliations[number] = found && this.#share(found)
+  }
+
+  /** The result also lacks the secrets of the user. */
+  #share({ tenant, groups = [] }: Affiliation): Affiliation {
+    const key = JSON.stringify([tenant, groups])
+    const affiliation = this.#shared.get(key) ?? (tenant === undefined ? { groups } : { tenant, groups })
+    if (this.#shared.size < maxShared) this.#shared.set(key, affiliation)
+    return affiliation
+  }
+}

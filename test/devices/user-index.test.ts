@@ -1,0 +1,42 @@
+import { expect, test } from 'vitest'
+import { UserIndex } from '../../src/devices/user-index.ts'
+import { finish } from '../../src/util/steps.ts'
+
+function setUp(initial: Record<string, object>) {
+  const users = new Map(Object.entries(initial))
+  const index = new UserIndex({
+    size: 0,
+    get: (user) => users.get(user),
+    names: () => users.keys(),
+    accountOf: () => '',
+  })
+  const change = (user: string, value?: object): void => {
+    if (value) users.set(user, value)
+    else users.delete(user)
+    index.changed(user)
+  }
+  const of = (user: string) => {
+    finish(index.update(1))
+    return index.affiliations[index.numberFor(`row of ${user}`, user)]
+  }
+  return { index, change, of }
+}
+
+test('the index follows users that are added, changed, deleted and added again', () => {
+  const { index, change, of } = setUp({ ann: { groups: ['a'], password: 'secret' } })
+  expect([of('ann'), of('bob')]).toEqual([{ groups: ['a'] }, undefined])
+  change('ann', { groups: ['b'], tenant: 'north' })
+  change('bob', {})
+  expect([of('ann'), of('bob')]).toEqual([{ groups: ['b'], tenant: 'north' }, { groups: [] }])
+  change('ann')
+  expect(of('ann')).toBeUndefined()
+  change('ann', { groups: ['c'] })
+  expect([of('ann'), index.names]).toEqual([{ groups: ['c'] }, ['ann', 'bob']])
+})
+
+test('a walk that begins during the first update of another one has all users', () => {
+  const { index, of } = setUp({ ann: {}, bob: {}, eve: {} })
+  const first = index.update(1)
+  first.next()
+  expect([of('eve'), first.next().done, index.names]).toEqual([{ groups: [] }, true, ['ann', 'bob', 'eve']])
+})
