@@ -87,7 +87,7 @@ const details = summary.extend({
   }),
   disconnects: z
     .array(z.object({ at: z.iso.datetime(), address: z.string(), reason: z.string() }))
-    .describe('The last ones on this node, the latest first.'),
+    .describe('The last three of a client in the list of devices, the latest first.'),
 })
 
 // U+0000 and lone surrogates cannot be sent, and other control characters could confuse the logs of the client.
