@@ -27,7 +27,7 @@ import { RecordType, writeHead, writeSettled, writeSubscription } from './record
 import { copiesOf, type LogLoss, report } from './recovery/loss.ts'
 import { type RecoveredStore, recover } from './recovery/recover.ts'
 import type { StoreTime } from './store-time.ts'
-import type { TableName } from './tables/names.ts'
+import { type TableName, unsyncedTables } from './tables/names.ts'
 import type { Codec, Table } from './tables/table.ts'
 import type { StoredTable, Tables } from './tables/tables.ts'
 import type { WriteAheadLog } from './wal/wal.ts'
@@ -100,8 +100,7 @@ export class DiskStore implements Store {
     this.dirtySessions = dirtySessions
     this.#time = time
     this.#tables = replay.tables
-    // Nobody waits for the times of devices.
-    this.#tables.record = (table, key) => this.#recordRow(table, key, this.#syncs && table.name !== 'devices')
+    this.#tables.record = (table, key) => this.#recordRow(table, key, this.#syncs && !unsyncedTables.has(table.name))
     this.offsetMs = time.offsetMs
     this.#copies = new CopyReader(log, dirtySessions, options.topics, time.offsetMs)
     this.replica = options.replica

@@ -126,4 +126,7 @@ export const largeTables = [...collectionTables, 'devices'] as const
 
 export type TableName = keyof typeof tableNumbers
 
+/** Nobody waits for the rows of these tables, so a change causes no sync. */
+export const unsyncedTables: ReadonlySet<TableName> = new Set(['devices'])
+
 export const tableNames = Object.keys(tableNumbers) as TableName[]
