@@ -45,10 +45,6 @@ describe('the rows of a CSV file', () => {
     ['device id,name\na,b', 1, 'each of "device id", "name" could be the username'],
     ['name,pasword\na,planted', 1, '"pasword" "password"'],
     ['name,Passwort\na,planted', 1, '"Passwort" "password"'],
-    ['name,Kennwort\na,planted', 1, '"Kennwort" "password"'],
-    ['name,Contraseña\na,planted', 1, '"Contraseña" "password"'],
-    ['name,accessToken\na,planted', 1, '"accessToken" "password"'],
-    ['name,secert\na,planted', 1, '"secert" "password"'],
     ['name,Tenant ID\na,north', 1, '"Tenant ID" "tenant"'],
     ['sep=;\nname;note\na;"x\ny"\n\nb\na ', 7, '"a" is also on line 3'],
     ['name\na\n1.23E+14', 3, '"1.23E+14" is a number that a spreadsheet has rounded'],
@@ -276,3 +272,12 @@ test('quotes in the wrong place are reported, except in a title', () => {
     faults: [],
   })
 })
+
+test.each(['accessToken', 'Kennwort', 'Contraseña', 'secert'])(
+  'without a column for passwords, the column %s is ignored with a warning',
+  (heading) => {
+    const { users, attributes, faults, warnings } = parseCsvUsers(`name,${heading}\na,planted`)
+    expect([users.length, attributes, faults]).toEqual([1, [], []])
+    expect(warnings).toContainEqual({ line: 1, message: `the column "${heading}" is ignored, as it may hold secrets` })
+  },
+)

@@ -30,7 +30,7 @@ function wordsOf(heading: string): string {
 }
 
 /** Whether the heading is another word for the password, or a misspelt one. */
-export function mayBePassword(heading: string): boolean {
+function mayBePassword(heading: string): boolean {
   const words = wordsOf(heading)
   const joined = words.replaceAll(' ', '')
   if (shortPasswordWords.test(words) || passwordWords.some((word) => joined.includes(word))) return true

@@ -5,7 +5,7 @@ import { parseHash } from '../../../access/login/password-hash.ts'
 import { didYouMean } from '../../../config/suggest.ts'
 import { attributeLimits } from '../../../devices/states.ts'
 import { isTenantName, tenantNameRule } from '../../../message/tenant-name.ts'
-import { attributeName, mayBePassword, whyIgnored } from './attribute-columns.ts'
+import { attributeName, whyIgnored } from './attribute-columns.ts'
 import { maxPasswordBytes } from './password.ts'
 
 // A list of users as a spreadsheet saves it. No message quotes a password, or a line that may contain one.
@@ -253,10 +253,7 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
     columns[column] = only(column, placesOf(header, otherHeadings[column]))
     // If it were ignored, users would get other passwords or rights than the file says.
     const similar = cells.findIndex(
-      (cell) =>
-        headingOf(cell).includes(column) ||
-        didYouMean(headingOf(cell), [column]) !== '' ||
-        (column === 'password' && mayBePassword(cell.text)),
+      (cell) => headingOf(cell).includes(column) || didYouMean(headingOf(cell), [column]) !== '',
     )
     if (columns[column] < 0 && similar >= 0)
       faults.push({ line, message: `name the column ${listed([similar])} "${column}", or remove it` })
