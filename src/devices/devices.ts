@@ -138,7 +138,7 @@ export class Devices implements DeviceList {
 
   /** A client has got CONNACK. */
   connected(client: Client): void {
-    this.#connections.connected(client)
+    if (!this.#isStopped) this.#connections.connected(client)
   }
 
   closed(client: Client, reason: string): void {

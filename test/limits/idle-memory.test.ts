@@ -4,6 +4,7 @@ import { runInNewContext } from 'node:vm'
 import mqttPacket from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import type { ByteStream } from '../../src/host.ts'
+import { finish } from '../../src/util/steps.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
 
@@ -30,8 +31,10 @@ const stream: ByteStream = {
   destroy() {},
 }
 
-test('an idle client needs less than 1,250 bytes besides its socket', () => {
+function bytesOfClient(isListed: boolean): number {
   const server = new InProcessBroker()
+  const { devices } = server.broker
+  if (!isListed) devices.disable()
   const connectFrom = (first: number): void => {
     for (let at = first; at < first + clients; at++) {
       server.nowMs += 0.01
@@ -41,6 +44,7 @@ test('an idle client needs less than 1,250 bytes besides its socket', () => {
       connection.data(connect.subarray(5))
       server.runTurns()
     }
+    finish(devices.refresh())
   }
   // The first clients also cause compiled code, and fill the log of events.
   connectFrom(0)
@@ -48,5 +52,12 @@ test('an idle client needs less than 1,250 bytes besides its socket', () => {
   connectFrom(clients)
   const bytes = (heldBytes() - before) / clients
   expect(server.broker.sessions.online).toBe(2 * clients)
-  expect(bytes).toBeLessThan(1250)
+  expect(devices.bytes > 0).toBe(isListed)
+  return bytes
+}
+
+test('an idle client needs less than 1,250 bytes besides its socket, and less than 500 more in the list of devices', () => {
+  const unlisted = bytesOfClient(false)
+  expect(unlisted).toBeLessThan(1250)
+  expect(bytesOfClient(true) - unlisted).toBeLessThan(500)
 })
