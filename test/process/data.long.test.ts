@@ -111,13 +111,15 @@ test(
     for (const segmentBytes of ['1048576', '67108864', '2097152']) {
       const env = { GODWIT_LIMITS_SYS_SECONDS: '0', GODWIT_STORE_SEGMENT_BYTES: segmentBytes }
       const { program, port } = await startGodwit([...listen, '--data', data], { env })
+      // A client without an id is no device. The row of a device, written at any moment, would change what a start copies to a new file.
+      const client = ['-p', String(port), '-i', '']
       for (let count = 0; count < 3; count++) {
         const topic = `a/${segmentBytes}/${count}`
-        const published = await godwit(['pub', '-p', String(port), '-t', topic, '-f', file, '-q', '1', '-r']).ended()
+        const published = await godwit(['pub', ...client, '-t', topic, '-f', file, '-q', '1', '-r']).ended()
         expect(published.code).toBe(0)
         topics.push(topic)
       }
-      const seen = ['sub', '-p', String(port), '-t', 'a/#', '-F', '%t %l', '-C', String(topics.length)]
+      const seen = ['sub', ...client, '-t', 'a/#', '-F', '%t %l', '-C', String(topics.length)]
       const { out } = await godwit(seen).ended()
       expect(out.trim().split('\n').sort()).toEqual(topics.map((topic) => `${topic} 700000`).sort())
       files.push(readdirSync(join(data, 'log')).length)
