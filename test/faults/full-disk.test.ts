@@ -91,7 +91,10 @@ describe.skipIf(noMounts)('a full disk', () => {
     await clients.idle(...everybody)
     for (const topic of ['once/x', 'twice/x']) clients.send(sender, topic, 2, { kind: 'probe' })
     await clients.idle(...everybody)
-    await clients.until(() => clients.owed() === 0)
+    // `owed` does not count the probes, which can wait behind the messages that are sent again after the kill.
+    const lacksProbe = (): boolean =>
+      check(clients.history).findings.some(({ kind }) => kind === 'subscription vanished')
+    await clients.until(() => clients.owed() === 0 && !lacksProbe())
     for (const client of everybody) client.ping()
     await clients.idle(...everybody)
     clients.end()
