@@ -13,7 +13,7 @@ export class DeviceChange {
   firstConnectMs = 0
   lastMessageMs = 0
   firstDeniedMs = 0
-  /** It gets its stamp when it is written. */
+  /** The connection gets its stamp when the row is written. */
   connection: RowConnection | undefined = undefined
   disconnects = emptyRow.disconnects
   refusal: RowRefusal | undefined = undefined

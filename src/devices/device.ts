@@ -41,7 +41,7 @@ export interface Device extends DeviceName {
   readonly isEstablished: boolean
   readonly lastDisconnect: DeviceDisconnect | undefined
   readonly lastRefusal: DeviceRefusal | undefined
-  /** Its own attributes, and those of its user for which it has no value. */
+  /** The attributes of the device, and those of its user for which the device has no value. */
   readonly attributes: ReadonlyMap<string, string>
 }
 

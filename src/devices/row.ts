@@ -7,7 +7,7 @@ export interface RowConnection {
   /** The version with the later stamp wins. */
   readonly stampMs: number
   readonly atMs: number
-  /** The process that has accepted it. It has not recorded an end while `isOpen`, but may have crashed. */
+  /** The process that has accepted the connection. `isOpen` stays true if that process has crashed. */
   readonly node: string
   readonly run: number
   readonly isOpen: boolean
@@ -41,7 +41,7 @@ export interface DeviceRow {
   readonly isEstablished: boolean
   readonly firstConnectMs: number
   readonly lastMessageMs: number
-  /** Its first message that was refused. Recorded only while none was accepted. */
+  /** The time of the first refused message. It is recorded only while no message was accepted. */
   readonly firstDeniedMs: number
   /** When the events `silent` and `active` were last published. */
   readonly silentEventMs: number

@@ -15,7 +15,7 @@ export class UserIndex {
   readonly names: string[] = []
   readonly affiliations: (Affiliation | undefined)[] = []
   readonly #numbers = new BucketMap<number>()
-  /** Has the buckets of the table, so a walk finds its entries in the cache of the CPU. */
+  /** This map has the same buckets as the table, so a walk finds its entries in the cache of the CPU. */
   readonly #numbersByRow = new BucketMap<number>()
   readonly #shared = new Map<string, Affiliation>()
   readonly #directory: UserDirectory

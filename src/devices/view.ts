@@ -20,7 +20,7 @@ export interface ListVisitor {
 export class DeviceView {
   /** Since then the rows could not be written, so later silence is not known. */
   frozenMs = Infinity
-  /** A reload replaces it. */
+  /** A reload of the configuration replaces the index. */
   users: UserIndex
   readonly #context: DeviceContext
   /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */
@@ -80,7 +80,7 @@ export class DeviceView {
     }
   }
 
-  /** Undefined: the settings leave it out. */
+  /** Undefined: the settings leave the device out of the list. */
   #deviceOf({ id, user, tenant }: DeviceName, row: DeviceRow, listed: Affiliation | undefined): Device | undefined {
     const { settings, runs } = this.#context
     const { connection, refusal } = row
