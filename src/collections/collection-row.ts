@@ -66,6 +66,11 @@ export function entryOf(row: string | undefined, rules: MergeRules): CollectionE
   return { incarnations, ended, endings }
 }
 
+/** Whether the row has the first value of its key, unchanged. Such a history has no comma, so the check needs no parser. */
+export function isOriginal(row: string | undefined): boolean {
+  return hasValue(row) && row.charAt(row.indexOf(',') - 1) === '\n'
+}
+
 /** Whether all functions of this file can handle a row of another node. */
 export function isValidRow(row: string, rules: MergeRules): boolean {
   const isConsistent = (): boolean => {

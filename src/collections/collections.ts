@@ -22,7 +22,17 @@ import {
   withoutValue,
   withValue,
 } from './collection-entry.ts'
-import { entryOf, hasValue, isValidRow, joinRows, rowOf, stampOf, stampText, valueOfRow } from './collection-row.ts'
+import {
+  entryOf,
+  hasValue,
+  isOriginal,
+  isValidRow,
+  joinRows,
+  rowOf,
+  stampOf,
+  stampText,
+  valueOfRow,
+} from './collection-row.ts'
 import { HybridClock } from './hybrid-clock.ts'
 
 type CollectionName = (typeof collectionTables)[number]
@@ -191,6 +201,7 @@ export class Collection<T extends object> {
 
   /** Whether an incarnation was deleted, or has lost against a concurrent one. False for one that has not arrived yet. */
   hasEnded(key: string, incarnation: string): boolean {
+    if (isOriginal(this.rows.get(key))) return false
     const entry = this.#entry(key)
     return isEnded(entry, incarnation) || entry.incarnations.findIndex(({ id }) => id === incarnation) > 0
   }
@@ -208,7 +219,7 @@ export class Collection<T extends object> {
   }
 
   successorOf(key: string, incarnation: string): string | undefined {
-    return successorIn(this.#entry(key), incarnation)
+    return isOriginal(this.rows.get(key)) ? undefined : successorIn(this.#entry(key), incarnation)
   }
 
   /** Called for each later change, also one of another node. */

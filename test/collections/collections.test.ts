@@ -260,3 +260,17 @@ test('an initial value undoes no change and no deletion of another node', () => 
   exchange([a, b])
   expect(Object.fromEntries(b.users.entries())).toEqual({ ann: { password: 'changed' }, eve: { password: 'added' } })
 })
+
+test('an incarnation has ended after a deletion, a replacement or a lost conflict, and not while its value is current', () => {
+  const [one, other] = [replicaOf(), replicaOf(1000)]
+  const created = (name: string): string => (one.users.set(name, ann), one.users.incarnationOf(name)!)
+  const names = ['kept', 'changed', 'deleted', 'reused', 'rival']
+  const incarnations = names.map(created)
+  one.update({ password: 'new' }, 'changed')
+  one.users.delete('deleted')
+  one.users.delete('reused')
+  created('reused')
+  other.users.set('rival', ann)
+  exchange([one, other])
+  expect(names.filter((name, at) => one.users.hasEnded(name, incarnations[at]!))).toEqual(names.slice(2))
+})
