@@ -129,20 +129,62 @@ function flagText(flag: boolean): string {
 
 /** Accepts any text. See `isValidRow`. */
 export function decodeRow(text: string): DeviceRow {
-  const reader = new RowReader(text)
+  const row = new LazyRow(text)
   return {
-    removedMs: reader.time(),
-    account: reader.text(),
-    isEstablished: reader.flag(),
-    firstConnectMs: reader.time(),
-    lastMessageMs: reader.time(),
-    firstDeniedMs: reader.time(),
-    silentEventMs: reader.time(),
-    activeEventMs: reader.time(),
-    connection: reader.skipEmptyField() ? undefined : readConnection(reader),
-    disconnects: reader.list(readDisconnect),
-    refusal: reader.skipEmptyField() ? undefined : readRefusal(reader),
-    attributes: reader.list(readAttribute),
+    removedMs: row.removedMs,
+    account: row.account,
+    isEstablished: row.isEstablished,
+    firstConnectMs: row.firstConnectMs,
+    lastMessageMs: row.lastMessageMs,
+    firstDeniedMs: row.firstDeniedMs,
+    silentEventMs: row.silentEventMs,
+    activeEventMs: row.activeEventMs,
+    connection: row.connection,
+    disconnects: row.disconnects,
+    refusal: row.refusal,
+    attributes: row.attributes,
+  }
+}
+
+/** Decodes the two lists of a row only when they are read, which a walk over all devices rarely does. A spread omits them. */
+export class LazyRow implements DeviceRow {
+  readonly removedMs: number
+  readonly account: string
+  readonly isEstablished: boolean
+  readonly firstConnectMs: number
+  readonly lastMessageMs: number
+  readonly firstDeniedMs: number
+  readonly silentEventMs: number
+  readonly activeEventMs: number
+  readonly connection: RowConnection | undefined
+  readonly refusal: RowRefusal | undefined
+  readonly #text: string
+  readonly #disconnectsAt: number
+  readonly #attributesAt: number
+
+  constructor(text: string) {
+    const reader = new RowReader((this.#text = text), 0)
+    this.removedMs = reader.time()
+    this.account = reader.text()
+    this.isEstablished = reader.flag()
+    this.firstConnectMs = reader.time()
+    this.lastMessageMs = reader.time()
+    this.firstDeniedMs = reader.time()
+    this.silentEventMs = reader.time()
+    this.activeEventMs = reader.time()
+    this.connection = reader.skipEmptyField() ? undefined : readConnection(reader)
+    this.#disconnectsAt = reader.at
+    reader.skipField()
+    this.refusal = reader.skipEmptyField() ? undefined : readRefusal(reader)
+    this.#attributesAt = reader.at
+  }
+
+  get disconnects(): readonly DeviceDisconnect[] {
+    return new RowReader(this.#text, this.#disconnectsAt).list(readDisconnect)
+  }
+
+  get attributes(): readonly RowAttribute[] {
+    return new RowReader(this.#text, this.#attributesAt).list(readAttribute)
   }
 }
 
@@ -183,33 +225,34 @@ function readAttribute(reader: RowReader): RowAttribute {
 const maxTimeDigits = 9
 
 class RowReader {
+  at: number
   readonly #text: string
-  #at = 0
 
-  constructor(text: string) {
+  constructor(text: string, at: number) {
     this.#text = text
+    this.at = at
   }
 
   text(): string {
     const text = this.#text
-    const start = this.#at
+    const start = this.at
     let end = start
     for (; end < text.length; end++) if (isSeparator(text.charCodeAt(end))) break
-    this.#at = end + 1
+    this.at = end + 1
     return text.slice(start, end)
   }
 
   time(): number {
     const text = this.#text
-    const end = Math.min(text.length, this.#at + maxTimeDigits)
-    let at = this.#at
+    const end = Math.min(text.length, this.at + maxTimeDigits)
+    let at = this.at
     let ms = 0
     for (; at < end; at++) {
       const code = text.charCodeAt(at)
       if (code < 0x30) break
       ms = ms * 36 + Math.min(35, code < 0x61 ? code - 0x30 : code - 0x57)
     }
-    this.#at = at + 1
+    this.at = at + 1
     return ms
   }
 
@@ -218,9 +261,13 @@ class RowReader {
   }
 
   skipEmptyField(): boolean {
-    const isEmpty = this.#at >= this.#text.length || this.#text.charCodeAt(this.#at) === 1
-    if (isEmpty) this.#at++
+    const isEmpty = this.at >= this.#text.length || this.#text.charCodeAt(this.at) === 1
+    if (isEmpty) this.at++
     return isEmpty
+  }
+
+  skipField(): void {
+    this.at = this.#text.indexOf(betweenFields, this.at) + 1 || this.#text.length + 1
   }
 
   list<T>(read: (reader: RowReader) => T): T[] {
@@ -229,7 +276,7 @@ class RowReader {
 
   /** The items up to the end of the field. */
   rest<T>(read: (reader: RowReader) => T, items: T[] = []): T[] {
-    while (this.#at <= this.#text.length && this.#text.charCodeAt(this.#at - 1) === 2) items.push(read(this))
+    while (this.at <= this.#text.length && this.#text.charCodeAt(this.at - 1) === 2) items.push(read(this))
     return items
   }
 }
@@ -251,6 +298,6 @@ export function lastContactMs({ connection, lastMessageMs, disconnects }: Device
 }
 
 /** Whether the row only records a removal. */
-export function isTombstone({ connection, refusal, attributes }: DeviceRow): boolean {
-  return connection === undefined && refusal === undefined && attributes.length === 0
+export function isTombstone(row: DeviceRow): boolean {
+  return row.connection === undefined && row.refusal === undefined && row.attributes.length === 0
 }

@@ -111,7 +111,7 @@ export class DeviceScan {
     if (!isDue || !device.isEstablished || store.full || !this.#events.isResponsible()) return
     const atMs = Math.max(Math.floor(clock.wall()), row.silentEventMs + 1, row.activeEventMs + 1)
     store.atomically(() => {
-      table.set(key, event === 'silent' ? { ...row, silentEventMs: atMs } : { ...row, activeEventMs: atMs })
+      table.set(key, { ...table.get(key)!, [event === 'silent' ? 'silentEventMs' : 'activeEventMs']: atMs })
       this.#events.publish(event, device)
     })
   }

@@ -1,0 +1,111 @@
+import { valuesOf } from './attributes.ts'
+import type { Device, DeviceDisconnect, DeviceName, DeviceRefusal } from './device.ts'
+import { type DeviceRow, lastContactMs } from './row.ts'
+import type { Runs } from './runs.ts'
+import type { DeviceState } from './states.ts'
+
+interface DeviceFacts {
+  readonly runs: Runs
+  attributesOfUser(name: DeviceName): Map<string, string> | undefined
+}
+
+/** Derives the state of a device from its row. The getters compute what a walk needs only for few devices. */
+export class ListedDevice implements Device {
+  readonly id: string
+  readonly user: string | undefined
+  readonly tenant: string | undefined
+  readonly state: DeviceState
+  readonly groups: readonly string[]
+  readonly isConnected: boolean
+  readonly silentSinceMs: number | undefined
+  readonly isEstablished: boolean
+  readonly #facts: DeviceFacts
+  readonly #row: DeviceRow
+  #attributes: ReadonlyMap<string, string> | undefined = undefined
+
+  /** @param hasUser a file or the store has its user */
+  constructor(
+    facts: DeviceFacts,
+    { id, user, tenant }: DeviceName,
+    row: DeviceRow,
+    groups: readonly string[],
+    hasUser: boolean,
+    silentAfterMs: number,
+    nowMs: number,
+  ) {
+    this.#facts = facts
+    this.#row = row
+    this.id = id
+    this.user = user
+    this.tenant = tenant
+    this.groups = groups
+    this.isEstablished = row.isEstablished || (hasUser && id === user)
+    this.isConnected = row.connection !== undefined && facts.runs.isLive(row.connection)
+    this.silentSinceMs = this.#findSilence(silentAfterMs, nowMs)
+    this.state = this.#findState()
+  }
+
+  get client(): string | undefined {
+    const { connection } = this.#row
+    return connection && (connection.client || this.id)
+  }
+
+  get node(): string | undefined {
+    return this.#row.connection?.node || undefined
+  }
+
+  get remote(): string | undefined {
+    return this.#row.connection?.remote
+  }
+
+  get firstConnectMs(): number | undefined {
+    return this.#row.firstConnectMs || undefined
+  }
+
+  get lastConnectMs(): number | undefined {
+    return this.#row.connection?.atMs
+  }
+
+  get lastMessageMs(): number | undefined {
+    return this.#row.lastMessageMs || undefined
+  }
+
+  get lastDisconnect(): DeviceDisconnect | undefined {
+    const row = this.#row
+    const { connection } = row
+    if (!connection?.isOpen || this.isConnected) return row.disconnects[0]
+    // The node of the connection could not record its end.
+    return {
+      atMs: Math.max(this.#facts.runs.endOf(connection), lastContactMs(row)),
+      remote: connection.remote,
+      reason: connection.node === '' ? 'the broker has stopped' : `node ${connection.node} was lost or has restarted`,
+    }
+  }
+
+  get lastRefusal(): DeviceRefusal | undefined {
+    const { refusal } = this.#row
+    return refusal && { atMs: refusal.atMs, remote: refusal.remote, reason: refusal.reason, remedy: refusal.remedy }
+  }
+
+  get attributes(): ReadonlyMap<string, string> {
+    return (this.#attributes ??= valuesOf(this.#row, this.#facts.attributesOfUser(this)))
+  }
+
+  #findSilence(silentAfterMs: number, nowMs: number): number | undefined {
+    const { lastMessageMs, firstDeniedMs } = this.#row
+    // A client that only subscribes is silent when it has been away for the time.
+    const heardMs = lastMessageMs || firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
+    if (heardMs === undefined || heardMs + silentAfterMs > nowMs) return undefined
+    const sinceMs = this.#facts.runs.after(heardMs, silentAfterMs)
+    return sinceMs > nowMs ? undefined : sinceMs
+  }
+
+  #findState(): DeviceState {
+    const row = this.#row
+    const { connection, refusal } = row
+    const state = connection === undefined ? 'never-seen' : this.silentSinceMs === undefined ? 'active' : 'silent'
+    if (refusal === undefined || this.isConnected) return state
+    const wasLast = refusal.atMs >= Math.max(lastContactMs(row), this.lastDisconnect?.atMs ?? 0)
+    return wasLast && (refusal.isOwn || state !== 'active') ? 'refused' : state
+  }
+}
