@@ -3,7 +3,8 @@
 // Each device has a stored user in one of ten groups. It connects, reports two attributes, and disconnects. The clients are real
 // to the broker, but for their sockets: their packets go to `broker.accept` in this process.
 // All devices do this twice, first while their groups are not listed. The growth of the heap in the second pass is that of the list.
-// A worker sends the requests. It also is the bystander: a client that sends PINGREQ over TCP each millisecond, and awaits the answer.
+// One worker sends the requests. Another is the bystander: a client that sends PINGREQ over TCP each millisecond, and awaits the answer.
+// The bystander does nothing else, because a pause of its own thread would count as a wait.
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -29,25 +30,31 @@ const hash = `$6$${salt.toString('base64')}$${createHash('sha512').update(passwo
 const connectOf = (name) =>
   packets.generate({ cmd: 'connect', clientId: name, username: name, password, clean: true, keepalive: 0 })
 
-await (isMainThread ? main() : bystander())
+await (isMainThread ? main() : workerData.url ? requester() : bystander())
 
-/** In the worker: answers each message with the longest wait since the last one, after sending the request that it names. */
+/** In a worker: sends the request that each message names, and answers with its time. */
+function requester() {
+  const { url, authorization } = workerData
+  parentPort.on('message', async (target) => {
+    const beganMs = performance.now()
+    const answer = await fetch(url + target, { headers: { authorization } })
+    if (!answer.ok) throw new Error(`${target} was refused`)
+    const { total } = await answer.json()
+    parentPort.postMessage({ ms: performance.now() - beganMs, total })
+  })
+}
+
+/** In a worker: answers each message with the longest wait since the last one. */
 async function bystander() {
-  const { port, url, authorization } = workerData
-  const socket = net.connect({ port, host: '127.0.0.1', noDelay: true })
+  const socket = net.connect({ port: workerData.port, host: '127.0.0.1', noDelay: true })
   socket.write(connectOf('bystander'))
   const [connack] = await once(socket, 'data')
   if (connack[3] !== 0) throw new Error('the bystander was refused')
   let waitMs = 0
   let ping
-  parentPort.on('message', async (target) => {
-    const beganMs = performance.now()
-    const answer = target && (await fetch(url + target, { headers: { authorization } }))
-    if (answer && !answer.ok) throw new Error(`${target} was refused`)
-    const total = answer && (await answer.json()).total
-    const ms = performance.now() - beganMs
+  parentPort.on('message', async () => {
     await ping
-    parentPort.postMessage({ ms, total, waitMs })
+    parentPort.postMessage({ waitMs })
     waitMs = 0
   })
   for (;;) {
@@ -98,9 +105,10 @@ async function main() {
   }
 }
 
-async function measureWaits(broker, workerData, rounds) {
-  const worker = new Worker(new URL(import.meta.url), { workerData })
-  const ask = async (target) => (worker.postMessage(target), (await once(worker, 'message'))[0])
+async function measureWaits(broker, { port, ...admin }, rounds) {
+  const workers = [admin, { port }].map((workerData) => new Worker(new URL(import.meta.url), { workerData }))
+  const call = async (worker, message) => (worker.postMessage(message), (await once(worker, 'message'))[0])
+  const ask = async (target) => ({ ...(target && (await call(workers[0], target))), ...(await call(workers[1], '')) })
   try {
     // The first request loads the routes.
     await ask('/v1/status')
@@ -115,7 +123,7 @@ async function measureWaits(broker, workerData, rounds) {
     const scanMs = await nextScan(broker)
     console.log(`background scan: ${scanMs.toFixed(0)} ms, longest wait ${(await ask('')).waitMs.toFixed(1)} ms`)
   } finally {
-    await worker.terminate()
+    await Promise.all(workers.map((worker) => worker.terminate()))
   }
 }
 
