@@ -73,6 +73,7 @@ export class Godwit {
       // In memory by default, so that no data directory remains.
       env: { GODWIT_DURABILITY: 'memory', ...env },
       invocation: 'godwit',
+      sharesProcess: true,
       onSignal: (signal, handler) => {
         const entry: [Signal, () => void] = [signal, handler]
         this.#handlers.push(entry)

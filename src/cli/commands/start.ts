@@ -54,7 +54,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   let isReloadDue = false
   const offEarlyReload = io.onSignal('SIGHUP', () => (isReloadDue = true))
   const { node, config, log } = await openNode(flags, io, startWith).finally(offEarlyReload)
-  const stopTuning = tuneForClients((config.outputs?.length ?? 0) > 0)
+  const stopTuning = io.sharesProcess ? undefined : tuneForClients((config.outputs?.length ?? 0) > 0)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()
@@ -67,7 +67,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   log.info({}, 'stopped')
   // Removed last, because SIGHUP without a handler would end the process during the shutdown.
   offReload()
-  stopTuning()
+  stopTuning?.()
   stopped.off()
   await throwIfFailed(node)
   if (closeFault !== undefined) throw new CliError(Exit.failure, `not all data could be saved: ${closeFault.message}`)
@@ -133,7 +133,7 @@ async function openNode(
       if (notes.length > 0) log.warn({ notes }, 'some options of Mosquitto are not applied')
     },
   }
-  const shrinkYoungGeneration = growYoungGeneration()
+  const shrinkYoungGeneration = io.sharesProcess ? () => Promise.resolve() : growYoungGeneration()
   const restored = (): Promise<void> => {
     // The rest of the start runs once, unless other nodes send their state.
     if (!config.cluster) useCompilers(false)

@@ -11,6 +11,8 @@ export interface Io {
   readonly env: Readonly<Record<string, string | undefined>>
   /** Command that starts godwit, for examples to paste: `npx godwit`. */
   readonly invocation: string
+  /** Other code runs in the same process, so `start` leaves the garbage collector as it is. */
+  readonly sharesProcess?: true
   /** Calls `run` at each signal, until the returned function is called. */
   onSignal(signal: Signal, run: () => void): () => void
   /** Ends the process at once; only for a second signal. */
