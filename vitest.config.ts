@@ -11,6 +11,12 @@ for (const name of selectedSuites)
   if (!suiteNames.includes(name))
     throw new Error(`TEST_SUITE must list some of ${suiteNames.join(', ')}, not "${name}"`)
 
+// Node.js takes 0.2 s to read these certificates at each start. Only npm needs them, and test/support/program.ts passes them to it.
+if (process.env.NODE_EXTRA_CA_CERTS !== undefined && !selectedSuites.includes('platforms')) {
+  process.env.TEST_NPM_CA_CERTS = process.env.NODE_EXTRA_CA_CERTS
+  delete process.env.NODE_EXTRA_CA_CERTS
+}
+
 const files = readdirSync(new URL('test', import.meta.url), { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.test.ts'))
   .map((name) => `test/${name.replaceAll('\\', '/')}`)
@@ -84,6 +90,8 @@ export default defineConfig({
     // into a function call. Only coverage reports need it.
     experimental: { viteModuleRunner: isNamed('--coverage'), nodeLoader: false },
     execArgv: [
+      // typescript.mjs needs the module loader of Node.js 20.
+      ...(process.versions.node.startsWith('20.') ? ['--expose-internals'] : []),
       `--import=${new URL('test/support/typescript.mjs', import.meta.url).href}`,
       // Simulations create much garbage, which costs less time in a large young generation.
       '--min-semi-space-size=32',

@@ -204,7 +204,8 @@ export async function freePort(): Promise<number> {
 // Removes the variables that npm and vitest set, which a user's shell does not have. NODE_EXTRA_CA_CERTS doubles
 // the start time of Node, and only npm needs it.
 function plainEnvironment(command: string): Record<string, string> {
-  const variables = command === 'npm' ? process.env : { ...process.env, NODE_EXTRA_CA_CERTS: undefined }
+  const certificates = process.env.TEST_NPM_CA_CERTS ?? process.env.NODE_EXTRA_CA_CERTS
+  const variables = { ...process.env, NODE_EXTRA_CA_CERTS: command === 'npm' ? certificates : undefined }
   const entries = Object.entries(variables).filter(
     ([name, value]) =>
       value !== undefined &&
