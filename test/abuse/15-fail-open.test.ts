@@ -100,8 +100,9 @@ describe('abuse 15: an empty or invalid access configuration grants nothing', ()
         causeFault()
         program.signal('SIGHUP')
         refusals++
-        while (program.err.text.split('the previous one remains in use').length - 1 < refusals)
-          await new Promise((resolve) => setImmediate(resolve))
+        await expect
+          .poll(() => program.err.text.split('the previous one remains in use').length - 1)
+          .toBeGreaterThanOrEqual(refusals)
         for (const topic of ['open', 'closed']) {
           client.publish(topic, 'x', { qos: 1, messageId: 1 })
           expect((await client.expect('puback')).reasonCode).toBe(0x87)

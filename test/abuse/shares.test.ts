@@ -290,28 +290,32 @@ function fill(row: Row, user: User, from: number): number {
 }
 
 describe.each([
-  ['two users', 'ann', 'bob'],
-  ['two tenants', 'ann@north', 'bob@south'],
-  ['two users of one tenant', 'ann@north', 'bob@north'],
-])('%s: one takes all it can, and the other notices nothing', (_, first, second) => {
+  ['two users', 'ann', 'bob', 0],
+  ['two tenants', 'ann@north', 'bob@south', 1],
+  ['two users of one tenant', 'ann@north', 'bob@north', 2],
+])('%s: one takes all it can, and the other notices nothing', (_, first, second, turn) => {
   const cases = Object.entries(rows).filter(([, row]) => !(row.noTenants && first.includes('@')))
-  for (const restarts of [false, true])
-    test.each(cases)(`%s${restarts ? ', with a restart' : ''}`, { tags: ['slow'] }, (_name, row) => {
-      const keeps = { segmentBytes: mebibyte, reserveBytes: mebibyte }
-      const node = new DestinationCluster('a', { logIns: true, limits: row.limits, keeps })
-      const [ann, bob] = [new User(node, first), new User(node, second)]
-      row.start?.(ann)
-      row.before?.(bob)
-      const count = fill(row, ann, 0)
-      expect(count).toBeGreaterThan(10)
-      if (restarts) {
-        node.powerCycle('a')
-        for (const user of [ann, bob]) user.restart()
+  for (const [name, row] of cases)
+    for (const restarts of [false, true]) {
+      // In the smaller sizes, each row runs once for each pair of users, and with a restart for one of the pairs.
+      const isSelected = restarts === (row.noTenants ?? Object.keys(rows).indexOf(name) % 3 === turn)
+      test(`${name}${restarts ? ', with a restart' : ''}`, { tags: [isSelected ? 'slow' : 'full'] }, () => {
+        const keeps = { segmentBytes: mebibyte, reserveBytes: mebibyte }
+        const node = new DestinationCluster('a', { logIns: true, limits: row.limits, keeps })
+        const [ann, bob] = [new User(node, first), new User(node, second)]
         row.start?.(ann)
-        fill(row, ann, count)
-      }
-      row.works(bob)
-    })
+        row.before?.(bob)
+        const count = fill(row, ann, 0)
+        expect(count).toBeGreaterThan(10)
+        if (restarts) {
+          node.powerCycle('a')
+          for (const user of [ann, bob]) user.restart()
+          row.start?.(ann)
+          fill(row, ann, count)
+        }
+        row.works(bob)
+      })
+    }
 })
 
 test('the first dead letters of further users replace those of the largest owner', () => {

@@ -32,7 +32,14 @@ export async function brokerWith(faults: Faults): Promise<{ port: number; close:
     sockets.add(socket)
     socket.on('error', () => {})
     let protocolVersion = 4
-    const send = (packet: Packet): void => void socket.write(generate(packet, { protocolVersion }))
+    const send = (packet: Packet): void => {
+      // A system call for each packet would take most of the time of a test.
+      if (socket.writableCorked === 0) {
+        socket.cork()
+        process.nextTick(() => socket.uncork())
+      }
+      socket.write(generate(packet, { protocolVersion }))
+    }
     const route = (packet: Packet & { cmd: 'publish' }): void => {
       const matching = subscribers.filter(({ filter }) => filter.endsWith('#') || filter === packet.topic)
       const shared = matching.some(({ filter }) => filter.startsWith('$share/'))

@@ -8,6 +8,7 @@ import { isSecretName, shownUrl } from '../../src/config/secrets.ts'
 import { operatedNode } from '../admin/operated.ts'
 import { godwit } from '../cli/godwit.ts'
 import { temporaryFolder } from '../support/broker.ts'
+import { bySize } from '../support/size.ts'
 import { errorText } from './given.ts'
 
 // Each secret contains "sesame" or "424242".
@@ -73,11 +74,15 @@ describe('an error shows no secret', () => {
   test('at any key or variable', { tags: ['slow'], timeout: 60_000 }, () => {
     // The keys of these maps are names.
     const others = keys.filter(({ schema }) => typeof schema.additionalProperties !== 'object')
-    const errors = others.flatMap(({ key, variable }) =>
-      evident.flatMap((value) => [
-        errorText({ file: fileWith(key, value) }),
-        variable && typeof value === 'string' ? errorText({ env: { [variable]: value } }) : '',
-      ]),
+    // In the smaller sizes, each key gets three of the texts and one of the structures.
+    const step = bySize(3, 1)
+    const errors = others.flatMap(({ key, variable }, turn) =>
+      evident
+        .filter((_, at) => at % step === turn % step)
+        .flatMap((value) => [
+          errorText({ file: fileWith(key, value) }),
+          variable && typeof value === 'string' ? errorText({ env: { [variable]: value } }) : '',
+        ]),
     )
     expect(errors.filter((text) => leak.test(text))).toEqual([])
   })

@@ -24,7 +24,9 @@ export class RawClient {
   readonly #version: 3 | 4 | 5
   readonly #waiting: (() => void)[] = []
   #pipe!: Pipe
-  #rest = Buffer.alloc(0)
+  /** The bytes of an incomplete packet, and how many more it needs. */
+  #rest: Buffer[] = []
+  #missingBytes = 0
 
   private constructor(version: 3 | 4 | 5) {
     this.#version = version
@@ -175,13 +177,18 @@ export class RawClient {
   }
 
   #data(chunk: Buffer): void {
-    this.#rest = Buffer.concat([this.#rest, chunk])
+    this.#rest.push(chunk)
+    this.#missingBytes -= chunk.length
+    if (this.#missingBytes > 0) return
+    let bytes = Buffer.concat(this.#rest)
     for (;;) {
-      const length = frameLength(this.#rest)
-      if (length === undefined || this.#rest.length < length) break
-      this.packets.push(decode(this.#rest.subarray(0, length), this.#version))
-      this.#rest = this.#rest.subarray(length)
+      const length = frameLength(bytes) ?? bytes.length + 1
+      this.#missingBytes = length - bytes.length
+      if (this.#missingBytes > 0) break
+      this.packets.push(decode(bytes.subarray(0, length), this.#version))
+      bytes = bytes.subarray(length)
     }
+    this.#rest = [bytes]
     this.#wake()
   }
 }

@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { Authority } from '../../support/authority.ts'
 import { startBroker } from '../../support/broker.ts'
 import { SeededRandom } from '../../support/random.ts'
+import { bySize } from '../../support/size.ts'
 
 const tls = { ...(await (await Authority.make('ours')).issue('CN=server')), requestCert: false }
 const random = new SeededRandom(1)
@@ -16,7 +17,15 @@ const edges = sizes.flatMap((size) => Array.from({ length: 13 }, (_, more) => pa
 const filling = Array.from({ length: 500 }, () => payloadOf(15_000))
 const mixed = Array.from({ length: 24 }, () => payloadOf(random.pick([...sizes, 300_000, 1_100_000])))
 
-test.each((['tcp', 'tls', 'ws', 'wss'] as const).flatMap((kind) => [0, 1].map((threads) => [kind, threads] as const)))(
+const covering = [
+  ['tcp', 1],
+  ['tls', 0],
+  ['ws', 0],
+  ['wss', 1],
+] as const
+const others = covering.map(([kind, threads]) => [kind, 1 - threads] as const)
+
+test.each([...covering, ...bySize([], others)])(
   'payloads of all sizes reach a subscriber that pauses, unchanged and in order: %s, %i threads',
   async (kind, threads) => {
     const broker = await startBroker({ tls, config: { threads }, limits: { queueBytes: 1e9 } })
