@@ -15,5 +15,9 @@ if [ "${TEST_SIZE:-}" != medium ]; then
 fi
 # An assignment, so that a pattern without a file ends the script.
 found=$(grep -lE "$opens_sockets" "${candidates[@]}")
+if [ "${TEST_SIZE:-}" = medium ]; then
+  # These files select their engines themselves, or are about permissions and secrets.
+  found=$(grep -vE '/(handshake-queue|probes|renewal|10-substitution|14-overlap|15-fail-open|19-secrets)\.test\.ts$' <<<"$found")
+fi
 mapfile -t files <<<"$found"
 GODWIT_SOCKET_ENGINE=node exec npx vitest run "${files[@]}" "$@"
