@@ -22,7 +22,7 @@ const files = readdirSync(new URL('test', import.meta.url), { recursive: true, e
   .map((name) => `test/${name.replaceAll('\\', '/')}`)
 
 /** The files with a word in their line `// @run …`. */
-function marked(word: 'slow' | 'alone' | 'first'): string[] {
+function marked(word: 'slow' | 'full' | 'alone' | 'first'): string[] {
   const mark = new RegExp(`^// @run .*\\b${word}\\b`, 'm')
   return files.filter((file) => mark.test(readFileSync(new URL(file, import.meta.url), 'utf8')))
 }
@@ -40,7 +40,9 @@ const otherSuites = files.filter((file) => !isInSelectedSuite(file))
 const slowFiles = tagSizes.slow.includes(size)
   ? []
   : marked('slow').filter((file) => isInSelectedSuite(file) && !isSelected(file))
-const excluded = [...otherSuites, ...slowFiles]
+/** All tests of these files have the tag `full`, so their import would be wasted. */
+const fullFiles = tagSizes.full.includes(size) ? [] : marked('full').filter((file) => !isSelected(file))
+const excluded = [...otherSuites, ...slowFiles, ...fullFiles]
 
 /** In the size `short`, a file that the command line names runs with all its tests. */
 const tags = Object.entries(tagSizes).map(([name, sizes]) => ({
