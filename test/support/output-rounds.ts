@@ -7,6 +7,7 @@ import type { DeadLetterItem } from '../../src/api/stored-messages.ts'
 import { Condition } from './condition.ts'
 import { freePort, type Program, startGodwit, temporary } from './program.ts'
 import { SeededRandom } from './random.ts'
+import { bySize } from './size.ts'
 
 // Rounds of failures for an output with a real destination. A client publishes {"n":0}, {"n":1} … to rounds/data all the time.
 
@@ -67,7 +68,11 @@ export async function outputRounds(options: RoundsOptions): Promise<void> {
     [stop, start, ['retrying', 'blocked']],
     [nothing, nothing],
   ].filter((steps) => steps.every(Boolean)) as unknown as RoundsFault[]
-  const broker = new LoadedBroker(config, await freePort(), mixture ? { messages: 1, ms: 25 } : { messages: 10, ms: 5 })
+  const broker = new LoadedBroker(
+    config,
+    await freePort(),
+    mixture ? { messages: 1, ms: 25 } : { messages: 10, ms: bySize(25, 5) },
+  )
   const faults = [...(mixture?.faults ?? []), ...own]
   const configs = [config, ...(mixture?.reloads ?? [])]
   let reloads = 0
