@@ -18,7 +18,10 @@ const flags = [
 const timeout = Number(process.env.UI_TIMEOUT_MS ?? 90_000)
 const wide = { width: 1280, height: 800 }
 const narrow = { width: 390, height: 800 }
-/** axe-core is slow, so it sees each theme and each width once. The last view is the one in which tests continue. */
+/**
+ * axe-core is slow, so it sees each theme and each width once. Below the full size, successive pages take turns with these two
+ * views. The last view is the one in which tests continue.
+ */
 const views = [
   ['dark', 'narrow', true],
   ['light', 'narrow', false],
@@ -35,7 +38,7 @@ let browser: Browser
 export function useBrowser(): void {
   vi.setConfig({ testTimeout: 600_000 })
   beforeAll(async () => {
-    browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: flags })
+    browser = await chromium.launch({ executablePath: '/usr/bin/chromium-headless-shell', args: flags })
   })
   afterAll(() => browser.close())
 }
@@ -44,6 +47,7 @@ export function useBrowser(): void {
 export class Dashboard {
   /** Console errors that the test causes on purpose. */
   expectedErrors: RegExp | undefined
+  #inspections = 0
 
   private constructor(
     readonly page: Page,
@@ -110,6 +114,7 @@ export class Dashboard {
     const { page } = this
     await shows(this.main, text)
     await shows(page.locator('[aria-busy=true]'), /^$/)
+    const axeWidth = this.#inspections++ % 2 === 0 ? 'narrow' : 'wide'
     for (const [colorScheme, width, runsAxe] of views) {
       if (!runsAxe && !hasAllViews) continue
       const view = `${name}-${colorScheme}-${width}`
@@ -124,7 +129,7 @@ export class Dashboard {
           caret: 'initial',
         })
       expect.soft(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), view).toBe(0)
-      if (runsAxe) expect.soft(await this.violations(), view).toEqual([])
+      if (runsAxe && (hasAllViews || width === axeWidth)) expect.soft(await this.violations(), view).toEqual([])
     }
   }
 
