@@ -13,6 +13,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { expect } from 'vitest'
 import type { Finding } from '../prove/checker.ts'
 import { startGodwit } from '../support/program.ts'
 import { Script } from './script.ts'
@@ -169,35 +170,30 @@ function forget({ path, inode, from, to }: Cached): void {
   closeSync(file)
 }
 
-/** Only one in this many calls of a kind fails. */
-const stride = bySize(59, 1)
-/** The first call that fails, if the broker must make that many. */
-const firstCall = bySize(3, 1)
+/** A write or sync in the middle of the script, however many records the broker combines in each. */
+const middleCall = 12
 
-/**
- * Runs attempts in parallel, each with its own folder. Two of them use one core. Each lane ends with an attempt without a fault, so a
- * short series uses only one.
- */
+/** Runs attempts in parallel, each with its own folder. Two of them use one core. */
 export class ParallelAttempts {
   readonly #lanes = Array.from({ length: bySize(1, 2) }, () => new Attempts())
 
   /**
-   * Calls `attempt` with rising numbers of a call until it reports that the fault did not occur.
+   * Calls `attempt` with rising numbers of a call until it reports that the fault did not occur. Below the full size, there is
+   * only one attempt, in which the fault must occur.
    * @param least how many of these calls the broker must make
-   * @returns how often it occurred; with a stride, an upper bound of the number of calls
    */
-  async each(least: number, attempt: (attempts: Attempts, count: number) => Promise<boolean>): Promise<number> {
-    let next = Math.min(least, firstCall)
+  async each(least: number, attempt: (attempts: Attempts, count: number) => Promise<boolean>): Promise<void> {
+    if (bySize(true, false)) return expect(await attempt(this.#lanes[0]!, Math.min(least, middleCall))).toBe(true)
+    let next = 1
     let missed = Infinity
     const run = async (lane: Attempts): Promise<void> => {
       while (missed === Infinity) {
-        const count = next
-        next += stride
+        const count = next++
         if (!(await attempt(lane, count))) missed = Math.min(missed, count)
       }
     }
     await Promise.all(this.#lanes.map(run))
-    return missed - 1
+    expect(missed - 1).toBeGreaterThanOrEqual(least)
   }
 
   async close(): Promise<void> {

@@ -19,12 +19,11 @@ describe.skipIf(noStrace)('SIGKILL at each system call', () => {
       test(
         call,
         async () => {
-          const count = await lanes.each(least, async (attempts, count) => {
+          await lanes.each(least, async (attempts, count) => {
             const code = await attempts.create({ call, effect, when: String(count) })
             expect.soft(await attempts.restart(), `${call} ${count}`).toBe('')
             return code === 'SIGKILL'
           })
-          expect(count).toBeGreaterThanOrEqual(least)
         },
         600_000,
       )
@@ -41,7 +40,7 @@ describe.skipIf(noStrace)('SIGKILL at each system call', () => {
       ['unlink', 'anywhere', 1],
     ] as const)
       test(`${call} (${where})`, async () => {
-        const count = await lanes.each(least, async (attempts, count) => {
+        await lanes.each(least, async (attempts, count) => {
           const fault = { call, effect, when: String(count), ...attempts.paths(where) }
           const { code, err, told, acknowledged, restart, findings } = await attempts.run(fault)
           const at = `${call} ${count}, after ${acknowledged} acknowledgements`
@@ -51,7 +50,6 @@ describe.skipIf(noStrace)('SIGKILL at each system call', () => {
           expect([code, err, told], at).toEqual([0, '', true])
           return false
         })
-        expect(count).toBeGreaterThanOrEqual(least)
       }, 600_000)
   })
 })

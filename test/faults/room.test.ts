@@ -1,3 +1,4 @@
+// @run first
 import { readdirSync, watch, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
@@ -5,6 +6,7 @@ import { check } from '../prove/checker.ts'
 import type { Client } from '../prove/client.ts'
 import { Condition } from '../support/condition.ts'
 import { startGodwit, temporary } from '../support/program.ts'
+import { bySize } from '../support/size.ts'
 import { noMounts } from './machine.ts'
 import { TrackedClients } from './tracked-clients.ts'
 import { SmallDisk } from './small-disk.ts'
@@ -92,34 +94,30 @@ describe('a disk that is full of queued messages', () => {
     ['leaves one old message of somebody else behind', 1],
     ['leaves a message of somebody else behind in every segment', 26],
   ] as const)
-    test(
-      name,
-      async () => {
-        const { clients, log, stop } = await stage(join(temporary(), 'data'))
-        const sender = clients.client({ id: 'sender', version: 5 })
-        await clients.connect(sender)
-        const away = await offline(clients, 'away', 'all/#')
-        const gone = await offline(clients, 'gone', 'all/pin')
-        const isPin = (at: number): boolean => pins > 0 && at % (backlog / pins) === 0
-        for (let sent = 0; sent < backlog; sent++) {
-          clients.send(sender, isPin(sent) ? 'all/pin' : 'all/x', 1, { bytes: messageBytes })
-          if (sent % 100 === 99) await clients.idle(sender)
-        }
-        await clients.idle(sender)
-        expect(log.segments).toBeGreaterThan(15)
-        await drain(clients, away, backlog)
-        await log.until(() => log.segments <= fewSegments)
-        await drain(clients, gone, pins)
-        expect(await stop()).toBe('')
-        expect(check(clients.history).findings).toEqual([])
-      },
-      600_000,
-    )
+    test(name, { tags: pins === 0 ? ['full'] : [], timeout: 600_000 }, async () => {
+      const { clients, log, stop } = await stage(join(temporary(), 'data'))
+      const sender = clients.client({ id: 'sender', version: 5 })
+      await clients.connect(sender)
+      const away = await offline(clients, 'away', 'all/#')
+      const gone = await offline(clients, 'gone', 'all/pin')
+      const isPin = (at: number): boolean => pins > 0 && at % (backlog / pins) === 0
+      for (let sent = 0; sent < backlog; sent++) {
+        clients.send(sender, isPin(sent) ? 'all/pin' : 'all/x', 1, { bytes: messageBytes })
+        if (sent % 100 === 99) await clients.idle(sender)
+      }
+      await clients.idle(sender)
+      expect(log.segments).toBeGreaterThan(15)
+      await drain(clients, away, backlog)
+      await log.until(() => log.segments <= fewSegments)
+      await drain(clients, gone, pins)
+      expect(await stop()).toBe('')
+      expect(check(clients.history).findings).toEqual([])
+    })
 })
 
 describe.skipIf(noMounts)('accepts messages again', () => {
   test.each([
-    ['small files', 24, config, messageBytes],
+    ['small files', bySize(12, 24), config, messageBytes],
     ['default sizes', 90, defaults, 100_000],
   ])(
     'after the queue was delivered: %s',

@@ -21,6 +21,7 @@ export class TrackedClients {
   readonly #bell = new Condition()
   port = 0
   #gone = false
+  #isNotifying = false
 
   /** Sets the current broker. @param ended resolves when it has ended: pending waits then throw a GoneError */
   meet(port: number, ended: Promise<unknown>): void {
@@ -40,7 +41,7 @@ export class TrackedClients {
 
   client(options: ClientOptions): Client {
     const client = new Client(options, this.history)
-    client.onNews = () => this.#bell.notifyAll()
+    client.onNews = () => this.#notifySoon()
     this.clients.push(client)
     return client
   }
@@ -78,7 +79,7 @@ export class TrackedClients {
     await this.until(() => clients.every(({ isIdle }) => isIdle))
   }
 
-  /** Waits until `done()` is true; checks it at each received packet. @throws GoneError */
+  /** Waits until `done()` is true; checks it after received packets. @throws GoneError */
   async until(done: () => boolean): Promise<void> {
     await this.#bell.until(
       () => this.#gone || done(),
@@ -94,6 +95,16 @@ export class TrackedClients {
 
   owedTo({ record }: Client): number {
     return owedIn({ ...this.history, subscribers: [record] })
+  }
+
+  /** Notifies once for all packets of a turn of the event loop, because a condition such as `owed` reads the whole history. */
+  #notifySoon(): void {
+    if (this.#isNotifying) return
+    this.#isNotifying = true
+    setImmediate(() => {
+      this.#isNotifying = false
+      this.#bell.notifyAll()
+    })
   }
 }
 
