@@ -3,10 +3,16 @@ import { check, type Verdict } from '../prove/checker.ts'
 import { Client } from '../prove/client.ts'
 import { History } from '../prove/history.ts'
 import { SeededRandom } from '../support/random.ts'
+import { bySize } from '../support/size.ts'
 import type { Broker } from './broker.ts'
 
 export const patience = { timeout: 90_000, interval: 50 }
 const tickMs = 25
+/**
+ * The load is full while a test waits for progress, and for `moreTicks`, which the next failure interrupts. After them only one in
+ * `idleTicks` publishes, which leaves the cores to the brokers that start.
+ */
+const pace = { moreTicks: 40, idleTicks: bySize(10, 1) }
 const window = 20
 /** Correct answers while a node or the database is unavailable. */
 const unavailable = /refused CONNECT with (3|136|137|151) |sent DISCONNECT 0x(88|89|8b|8e|97|9c|9d) /
@@ -23,6 +29,9 @@ export class Load {
   #avoided: Broker | undefined
   #isLoading = false
   #probes = 0
+  #ticks = 0
+  /** The last tick with the full load. */
+  #busyUntil = 0
 
   constructor(brokers: readonly Broker[], seed: number) {
     this.#brokers = brokers
@@ -55,7 +64,9 @@ export class Load {
         const heard = new Set(numbers.map((number) => publications[number]!.publisher))
         return this.#publishers.flatMap(({ record }) => (heard.has(record.id) ? [] : `${record.id} to ${id}`))
       })
+    this.#busyUntil = Infinity
     await expect.poll(missing, patience).toEqual([])
+    this.#stayBusy()
   }
 
   /** The clients of this broker change to others, as after their keep alive. Undefined: all brokers are used again. */
@@ -71,6 +82,7 @@ export class Load {
     const connect = (...args: Parameters<Client['connect']>): Promise<void> =>
       expect.poll(() => (client.isOffline ? client.connect(...args) : client.isOnline), patience).toBe(true)
     await connect(broker.port, { publication: this.#history.publication(will), delaySeconds: 0 })
+    this.#stayBusy()
     return async ({ port }) => {
       client.crash()
       await connect(port)
@@ -103,6 +115,10 @@ export class Load {
     return expect.poll(waiting, patience).toEqual([])
   }
 
+  #stayBusy(): void {
+    this.#busyUntil = this.#ticks + pace.moreTicks
+  }
+
   #tick(): void {
     const random = this.#random
     const usable = this.#brokers.filter((broker) => broker.port !== 0 && broker !== this.#avoided)
@@ -112,7 +128,8 @@ export class Load {
       this.#places.set(client, broker)
       client.connect(broker.port)
     }
-    if (!this.#isLoading) return
+    this.#ticks++
+    if (!this.#isLoading || (this.#ticks > this.#busyUntil && this.#ticks % pace.idleTicks !== 0)) return
     for (const client of this.#clients.filter(({ isOnline }) => isOnline))
       if (random.once(200)) client.crash()
       else if (random.once(4)) this.#hold(client, random.once(4))
