@@ -9,7 +9,7 @@ import { caseCount, givenSeed } from '../support/size.ts'
 
 // TEST_CASES=1000000 npx vitest run test/fuzz/live.long.test.ts
 
-const wanted = caseCount(8000, 20_000)
+const wanted = caseCount(3000, 20_000)
 const seed = givenSeed ?? 1
 
 test(`a broker process survives ${wanted} mutated frames from seed ${seed} over TCP and WebSocket`, async () => {

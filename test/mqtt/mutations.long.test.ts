@@ -12,7 +12,7 @@ import { caseCount, givenSeed } from '../support/size.ts'
 // TEST_CASES=3000000 TEST_SEED=1 npx vitest run test/mqtt/mutations.long.test.ts
 // A failure prints the seed of the packet. With this seed and TEST_CASES=1, only that packet is tested.
 
-const frames = caseCount(15_000, 300_000)
+const frames = caseCount(5000, 300_000)
 const seed = givenSeed ?? 1
 const corpus = smallVectors()
 

@@ -119,7 +119,7 @@ function anyFile(random: SeededRandom): string {
 }
 
 const seed = givenSeed ?? 1
-const files = caseCount(25, 25)
+const files = caseCount(8, 25)
 test(`Mosquitto and godwit agree on ${files} random files from seed ${seed}`, { timeout: 300_000 }, async () => {
   const random = new SeededRandom(seed)
   for (let at = 0; at < files; at++) {

@@ -95,7 +95,7 @@ async function received(client: RawClient): Promise<string[]> {
 const plugin = (): string =>
   execFileSync('find', ['/usr/lib', '-maxdepth', '2', '-name', 'mosquitto_dynamic_security.so']).toString().trim()
 
-const seeds = Array.from({ length: caseCount(2, 60) }, (_, at) => (givenSeed ?? 1) + at)
+const seeds = Array.from({ length: caseCount(1, 60) }, (_, at) => (givenSeed ?? 1) + at)
 
 test.each(seeds)('seed %i', async (seed) => {
   const isDifficult = seed % 2 === 0

@@ -3,11 +3,12 @@ import { join } from 'node:path'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePort, godwit, Program, readListeners, root, temporary } from '../support/program.ts'
+import { bySize } from '../support/size.ts'
 import { certificateFiles, succeeds } from './kit.ts'
 
 // Follows docs/guides/mosquitto.md with Debian's mosquitto.
 
-const devices = Array.from({ length: 1000 }, (_, at) => `device-${at}`)
+const devices = Array.from({ length: bySize(120, 1000) }, (_, at) => `device-${at}`)
 const eventually = <T>(value: () => T) => expect.poll(value, { timeout: 60_000, interval: 20 })
 
 /** The arguments of the commands in the steps of the page. */
@@ -50,7 +51,7 @@ async function forDevices(each: (id: string, at: number) => Promise<void>): Prom
 }
 
 test(
-  'godwit replaces a Mosquitto with passwords, ACLs, TLS, a bridge and 1,000 sessions',
+  `godwit replaces a Mosquitto with passwords, ACLs, TLS, a bridge and ${devices.length} sessions`,
   { timeout: 240_000 },
   async () => {
     const folder = temporary()

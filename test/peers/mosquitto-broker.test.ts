@@ -1,6 +1,8 @@
+// @run first
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
+import { godwit as inThisProcess } from '../cli/godwit.ts'
 import { freePort, godwit, main, Program, run, temporary } from '../support/program.ts'
 import {
   casesOf,
@@ -74,8 +76,12 @@ beforeEach(async () => {
 })
 
 const sub: Start = (args) => godwit(['sub', '-p', port, ...args])
-const pub = (args: readonly string[], input?: string | Buffer): Promise<string> =>
-  succeeds(process.execPath, [main, 'pub', '-p', port, ...args], input)
+
+/** Runs in this process, which saves a start of Node.js for each message. */
+async function pub(args: readonly string[], input: string | Buffer = ''): Promise<void> {
+  const { code, err } = await inThisProcess(['pub', '-p', port, ...args], { input })
+  expect(code, err).toBe(0)
+}
 
 for (const version of versions)
   describe(version, () => {

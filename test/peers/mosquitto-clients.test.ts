@@ -2,7 +2,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { bytes } from '../clients/kit.ts'
+import { startBroker } from '../support/broker.ts'
 import { godwit, Program, run, startGodwit, temporary } from '../support/program.ts'
+import { bySize } from '../support/size.ts'
 import {
   casesOf,
   certificateFiles,
@@ -20,7 +22,8 @@ import {
 
 let port: string
 beforeEach(async () => {
-  const started = await startGodwit()
+  // The start of a process costs more than most of these tests.
+  const started = await (bySize(true, false) ? startBroker({ data: temporary() }) : startGodwit())
   port = String(started.port)
   await makeReady(started.port)
 })
@@ -245,6 +248,7 @@ test('connects over TLS with a client certificate', async () => {
 })
 
 test('$SYS has the broker version', async () => {
+  port = String((await startGodwit()).port)
   expect(await succeeds('mosquitto_sub', ['-p', port, '-t', '$SYS/broker/version', '-C', '1', '-W', '25'])).toMatch(
     /^godwit version \d/,
   )

@@ -2,6 +2,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } f
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
+import { godwit as inThisProcess } from '../cli/godwit.ts'
 import { godwit, startGodwit, temporary } from '../support/program.ts'
 import { format } from '../../src/platform/files/store-format.ts'
 
@@ -115,12 +116,12 @@ test(
       const client = ['-p', String(port), '-i', '']
       for (let count = 0; count < 3; count++) {
         const topic = `a/${segmentBytes}/${count}`
-        const published = await godwit(['pub', ...client, '-t', topic, '-f', file, '-q', '1', '-r']).ended()
+        const published = await inThisProcess(['pub', ...client, '-t', topic, '-f', file, '-q', '1', '-r'])
         expect(published.code).toBe(0)
         topics.push(topic)
       }
       const seen = ['sub', ...client, '-t', 'a/#', '-F', '%t %l', '-C', String(topics.length)]
-      const { out } = await godwit(seen).ended()
+      const { out } = await inThisProcess(seen)
       expect(out.trim().split('\n').sort()).toEqual(topics.map((topic) => `${topic} 700000`).sort())
       files.push(readdirSync(join(data, 'log')).length)
       program.signal('SIGKILL')
