@@ -6,9 +6,9 @@ import { OperatorGuide } from './support/operator-guide.ts'
 import { root } from './support/program.ts'
 
 for (const [page, tags] of [
-  ['docs/guides/publish-subscribe.md', []],
+  ['docs/guides/publish-subscribe.md', ['full']],
   ['docs/guides/delayed-messages.md', ['full']],
-  ['docs/guides/queues.md', []],
+  ['docs/guides/queues.md', ['full']],
   ['docs/guides/streams.md', ['full']],
   ['docs/guides/partitions.md', ['full']],
   ['docs/guides/transactions.md', ['full']],

@@ -1,3 +1,4 @@
+// @run full
 import { expect, test } from 'vitest'
 import { pages } from './support/markdown.ts'
 import { OperatorGuide } from './support/operator-guide.ts'
@@ -9,17 +10,21 @@ function quoted(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`
 }
 
-test('the producer and the consumer group of the Kafka guide log in and work as printed', async () => {
-  const examples = pages().flatMap(({ name, examples }) => (name === page ? examples : []))
-  const guide = new OperatorGuide()
-  await guide.type(`ln -s ${quoted(root)}/node_modules .`)
-  for (const { text } of examples) {
-    const file = /^\/\/ (\w+\.mjs)\n/.exec(text)?.[1]
-    if (file !== undefined) await guide.type(`printf %s ${quoted(text)} > ${file}`)
-  }
-  await guide.follow(page, (text) => text.replace('node consume.mjs', '$& > printed'))
-  const shown = examples.find(({ language }) => language === 'text')?.text.trim() ?? ''
-  expect(shown).not.toBe('')
-  await guide.type(`printf '%s\\n' ${quoted(shown)} > shown`)
-  await guide.type('diff shown printed')
-})
+test(
+  'the producer and the consumer group of the Kafka guide log in and work as printed',
+  { tags: ['full'] },
+  async () => {
+    const examples = pages().flatMap(({ name, examples }) => (name === page ? examples : []))
+    const guide = new OperatorGuide()
+    await guide.type(`ln -s ${quoted(root)}/node_modules .`)
+    for (const { text } of examples) {
+      const file = /^\/\/ (\w+\.mjs)\n/.exec(text)?.[1]
+      if (file !== undefined) await guide.type(`printf %s ${quoted(text)} > ${file}`)
+    }
+    await guide.follow(page, (text) => text.replace('node consume.mjs', '$& > printed'))
+    const shown = examples.find(({ language }) => language === 'text')?.text.trim() ?? ''
+    expect(shown).not.toBe('')
+    await guide.type(`printf '%s\\n' ${quoted(shown)} > shown`)
+    await guide.type('diff shown printed')
+  },
+)

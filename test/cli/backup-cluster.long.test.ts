@@ -1,3 +1,4 @@
+// @run full
 import { expect, test } from 'vitest'
 import { temporaryFolder } from '../support/broker.ts'
 import { Cluster, type Node } from '../support/cluster.ts'

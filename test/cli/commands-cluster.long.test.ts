@@ -1,3 +1,4 @@
+// @run full
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'

@@ -1,3 +1,4 @@
+// @run full
 import { expect, test } from 'vitest'
 import type { TestBroker } from '../support/broker.ts'
 import { Cluster } from '../support/cluster.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { expect, test } from 'vitest'
 import { campaign } from './campaign.ts'
 import { printScript } from './script.ts'

@@ -198,11 +198,11 @@ const mutants: readonly (readonly [what: string, kind: RegExp, inject: () => () 
   ],
 ]
 
-/** These need the longest campaigns. */
-const rare = /length of a field|TypeError|packet limit|subscription is sometimes not stored/
+/** The bugs that the first frames of a campaign reveal. The others take seconds each. */
+const quick = /hook is pending|closes before CONNACK|rate limits/
 
 for (const [what, kind, inject, on] of mutants)
-  test(`detects: ${what}`, { tags: rare.test(what) ? ['full'] : [], timeout: 600_000 }, async () => {
+  test(`detects: ${what}`, { tags: quick.test(what) ? [] : ['full'], timeout: 600_000 }, async () => {
     const undo = inject()
     try {
       const kinds = brokerSetups.filter(({ name }) => on === undefined || name === on)

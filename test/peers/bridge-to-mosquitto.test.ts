@@ -1,3 +1,4 @@
+// @run first
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import mqtt from 'mqtt'

@@ -1,3 +1,4 @@
+// @run first
 import { execFileSync } from 'node:child_process'
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'

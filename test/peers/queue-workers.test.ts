@@ -1,4 +1,4 @@
-// @run first
+// @run full first
 import { expect, test } from 'vitest'
 import { Program } from '../support/program.ts'
 import { mqttJsWorker, nodeRedWorker, numberedJobs, pahoWorker, startJobs, untilDone } from './queue-workers.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { expect, test } from 'vitest'
 import { godwit } from '../support/program.ts'
 import { startNodes } from './nodes.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -6,48 +7,52 @@ import { freePort, godwit } from '../support/program.ts'
 import { psql, ServiceGuide } from '../support/service-guide.ts'
 import { startPostgres } from './server.ts'
 
-test('in the set-up with three nodes, a message survives the loss of its node, and the node is replaced', async () => {
-  const certificates = await makeCertificates()
-  const postgres = await startPostgres(certificates)
-  const links = [await freePort(), await freePort(), await freePort()]
-  const listeners = [await freePort(), await freePort(), await freePort()]
-  const machine = (name: string, number: number): ServiceGuide => {
-    const guide = new ServiceGuide('docs/guides/three-nodes.md', (text) =>
-      text
-        .replace('node: a', `node: ${name}`)
-        .replace('listen: 10.0.0.1', `listen: 10.0.0.${number}`)
-        .replace('0.0.0.0:1883', `127.0.0.1:${listeners[number - 1]}`)
-        .replace(/10\.0\.0\.(\d):7001/g, (_, host: string) => `127.0.0.1:${links[Number(host) - 1]}`)
-        .replace(/-h 10\.0\.0\.(\d)/g, (_, host: string) => `-h 127.0.0.1 -p ${listeners[Number(host) - 1]}`)
-        .replace('db.example.com', `127.0.0.1:${postgres.port}`)
-        .replace('verify-full', 'verify-full&sslrootcert=ca.pem'),
-    )
-    guide.save('ca.pem', certificates.cert)
-    guide.save('password.txt', 'DATABASE_PASSWORD\n')
-    return guide
-  }
-  const [a, b, c] = [machine('a', 1), machine('b', 2), machine('c', 3)]
-  const start = async (other: ServiceGuide): Promise<void> => {
-    cpSync(join(a.folder, 'cluster-key'), join(other.folder, 'cluster-key'), { recursive: true })
-    await other.followSection('Start each node')
-  }
-  const waitForThreeNodes = async ({ folder }: ServiceGuide): Promise<void> => {
-    const status = async (subject: string): Promise<string> =>
-      (await godwit([subject, 'status', '--data', 'data'], { cwd: folder }).ended()).out
-    await expect.poll(() => status('cluster')).toMatch(/(\balive\b[^]*){2}/)
-    await expect.poll(() => status('replica')).toMatch(/(\breplicating\b[^]*){3}/)
-  }
+test(
+  'in the set-up with three nodes, a message survives the loss of its node, and the node is replaced',
+  { tags: ['full'] },
+  async () => {
+    const certificates = await makeCertificates()
+    const postgres = await startPostgres(certificates)
+    const links = [await freePort(), await freePort(), await freePort()]
+    const listeners = [await freePort(), await freePort(), await freePort()]
+    const machine = (name: string, number: number): ServiceGuide => {
+      const guide = new ServiceGuide('docs/guides/three-nodes.md', (text) =>
+        text
+          .replace('node: a', `node: ${name}`)
+          .replace('listen: 10.0.0.1', `listen: 10.0.0.${number}`)
+          .replace('0.0.0.0:1883', `127.0.0.1:${listeners[number - 1]}`)
+          .replace(/10\.0\.0\.(\d):7001/g, (_, host: string) => `127.0.0.1:${links[Number(host) - 1]}`)
+          .replace(/-h 10\.0\.0\.(\d)/g, (_, host: string) => `-h 127.0.0.1 -p ${listeners[Number(host) - 1]}`)
+          .replace('db.example.com', `127.0.0.1:${postgres.port}`)
+          .replace('verify-full', 'verify-full&sslrootcert=ca.pem'),
+      )
+      guide.save('ca.pem', certificates.cert)
+      guide.save('password.txt', 'DATABASE_PASSWORD\n')
+      return guide
+    }
+    const [a, b, c] = [machine('a', 1), machine('b', 2), machine('c', 3)]
+    const start = async (other: ServiceGuide): Promise<void> => {
+      cpSync(join(a.folder, 'cluster-key'), join(other.folder, 'cluster-key'), { recursive: true })
+      await other.followSection('Start each node')
+    }
+    const waitForThreeNodes = async ({ folder }: ServiceGuide): Promise<void> => {
+      const status = async (subject: string): Promise<string> =>
+        (await godwit([subject, 'status', '--data', 'data'], { cwd: folder }).ended()).out
+      await expect.poll(() => status('cluster')).toMatch(/(\balive\b[^]*){2}/)
+      await expect.poll(() => status('replica')).toMatch(/(\breplicating\b[^]*){3}/)
+    }
 
-  await psql(postgres.url, a.example('sql'))
-  await a.followSection('Prepare the database and the key')
-  await Promise.all([a.followSection('Start each node'), start(b), start(c)])
-  await waitForThreeNodes(c)
-  await a.followSection('Check the cluster')
-  await a.followSection('Store a message')
-  await c.killBrokers()
-  await a.followSection('Lose a machine')
+    await psql(postgres.url, a.example('sql'))
+    await a.followSection('Prepare the database and the key')
+    await Promise.all([a.followSection('Start each node'), start(b), start(c)])
+    await waitForThreeNodes(c)
+    await a.followSection('Check the cluster')
+    await a.followSection('Store a message')
+    await c.killBrokers()
+    await a.followSection('Lose a machine')
 
-  const replacement = machine('c', 3)
-  await start(replacement)
-  await waitForThreeNodes(replacement)
-})
+    const replacement = machine('c', 3)
+    await start(replacement)
+    await waitForThreeNodes(replacement)
+  },
+)

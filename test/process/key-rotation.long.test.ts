@@ -1,3 +1,4 @@
+// @run full
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { godwit } from '../cli/godwit.ts'

@@ -187,11 +187,15 @@ const mutants: readonly (readonly [what: string, rule: RegExp, inject: () => () 
   ],
 ]
 
+/** The bugs that need the most seeds. */
+const rare = /no DUP flag|ids are reused|empty retained message|after DISCONNECT/
+
 // A bug counts as found if the expected rule is violated within the given number of seeds.
-test.each(mutants)('detects: %s', (_what, rule, inject) => {
-  onTestFinished(inject())
-  expect(searchFailure(rule, mostSeeds, runSeed)).toMatch(rule)
-})
+for (const [what, rule, inject] of mutants)
+  test(`detects: ${what}`, { tags: rare.test(what) ? ['full'] : [] }, () => {
+    onTestFinished(inject())
+    expect(searchFailure(rule, mostSeeds, runSeed)).toMatch(rule)
+  })
 
 /** Changes bits of every grant (`packGrant`): QoS, no local 4, retain as published 8, subscription id from bit 16. */
 function maskGrants(keep: number, set = 0): () => void {

@@ -120,7 +120,7 @@ const mutants: readonly Mutant[] = [
 ]
 
 test('the unchanged store with many checkpoints passes', () => {
-  for (let seed = 0; seed < caseCount(20, 200); seed++) liveOnCheckpoints(seed)
+  for (let seed = 0; seed < caseCount(8, 200); seed++) liveOnCheckpoints(seed)
 })
 
 test.each(mutants)('detects: $what', (mutant) => {

@@ -1,3 +1,4 @@
+// @run first
 import mqtt from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { hash } from '../support/stored-access.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import { device } from './broker.ts'

@@ -1,3 +1,4 @@
+// @run full first
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -24,66 +25,70 @@ connectors: { plant: { to: '${url}' } }`,
   return { query, folder, data, sensor }
 }
 
-test('a table follows two updates of the firmware, and a dead letter is replayed, all in the browser', async () => {
-  const { query, data, sensor } = await startPlant()
-  const publish = (payload: object) =>
-    sensor.publishAsync('room/1/air', JSON.stringify(payload), { qos: 1, retain: true })
-  const stored = (columns: string) =>
-    expect.poll(() => query(`select ${columns} from room_air order by ts`), { timeout: 90_000, interval: 200 })
-  const ts = 1_798_500_000
-  await publish({ ts, temp: 20.5 })
-  const ui = await Dashboard.open(data)
-  const { main, page } = ui
+test(
+  'a table follows two updates of the firmware, and a dead letter is replayed, all in the browser',
+  { tags: ['full'] },
+  async () => {
+    const { query, data, sensor } = await startPlant()
+    const publish = (payload: object) =>
+      sensor.publishAsync('room/1/air', JSON.stringify(payload), { qos: 1, retain: true })
+    const stored = (columns: string) =>
+      expect.poll(() => query(`select ${columns} from room_air order by ts`), { timeout: 90_000, interval: 200 })
+    const ts = 1_798_500_000
+    await publish({ ts, temp: 20.5 })
+    const ui = await Dashboard.open(data)
+    const { main, page } = ui
 
-  // The payload is stored.
-  await ui.follow('Topics')
-  await ui.expand('room', '1')
-  await ui.expand('room/1', 'temp')
-  await ui.follow('air')
-  await press(main, 'Store')
-  await shows(ui.card('Preview'), '20.5')
-  await press(main, 'Create table and save')
-  await shows(ui.card('Latest rows'), 'Waiting')
-  await publish({ ts: ts + 1, temp: 21.5 })
-  await stored('ts, temp').toEqual([{ ts: new Date((ts + 1) * 1000), temp: 21.5 }])
+    // The payload is stored.
+    await ui.follow('Topics')
+    await ui.expand('room', '1')
+    await ui.expand('room/1', 'temp')
+    await ui.follow('air')
+    await press(main, 'Store')
+    await shows(ui.card('Preview'), '20.5')
+    await press(main, 'Create table and save')
+    await shows(ui.card('Latest rows'), 'Waiting')
+    await publish({ ts: ts + 1, temp: 21.5 })
+    await stored('ts, temp').toEqual([{ ts: new Date((ts + 1) * 1000), temp: 21.5 }])
 
-  // The first update adds a field, which gets a column.
-  await publish({ ts: ts + 2, temp: 22.5, co2: 412.5 })
-  await ui.inspect('changing-new-field', /New fields .* payload.co2 room\/1\/air/)
-  await press(rows(ui.card('New fields')), 'Add column')
-  await shows(page.locator('dialog'), /alter table .*room_air add column if not exists "co2"/)
-  await submit(page.locator('dialog'), 'Add column', {})
-  await shows(page.getByRole('status'), 'The column co2 was added.')
+    // The first update adds a field, which gets a column.
+    await publish({ ts: ts + 2, temp: 22.5, co2: 412.5 })
+    await ui.inspect('changing-new-field', /New fields .* payload.co2 room\/1\/air/)
+    await press(rows(ui.card('New fields')), 'Add column')
+    await shows(page.locator('dialog'), /alter table .*room_air add column if not exists "co2"/)
+    await submit(page.locator('dialog'), 'Add column', {})
+    await shows(page.getByRole('status'), 'The column co2 was added.')
 
-  // The second update puts the temperature into an object, which its column refuses.
-  await publish({ ts: ts + 3, temp: { celsius: 23.5 }, co2: 415.5 })
-  await shows(ui.card('Summary'), 'Dead letters 1 letter')
-  await ui.follow('Dead letters')
-  await ui.inspect('changing-dead-letter', /payload.temp from \w+ to double precision.*"celsius": ?23.5/)
+    // The second update puts the temperature into an object, which its column refuses.
+    await publish({ ts: ts + 3, temp: { celsius: 23.5 }, co2: 415.5 })
+    await shows(ui.card('Summary'), 'Dead letters 1 letter')
+    await ui.follow('Dead letters')
+    await ui.inspect('changing-dead-letter', /payload.temp from \w+ to double precision.*"celsius": ?23.5/)
 
-  // The expression is repaired, and the letter is replayed.
-  await ui.follow('Outputs', 'room_air')
-  await press(main, 'Change')
-  await main.getByLabel('Expression of column 5').fill('payload.temp.celsius')
-  await shows(ui.card('Preview'), /23.5 415.5/)
-  await press(main, 'Save')
-  await ui.follow('1 letter')
-  await ui.act(rows(main), 'Replay', 'The message was sent')
-  await shows(main, 'No dead letter matches.')
-  await stored('temp, co2').toEqual([
-    { temp: 21.5, co2: null },
-    { temp: 22.5, co2: null },
-    { temp: 23.5, co2: 415.5 },
-  ])
-  await stored('godwit_extra').toEqual([null, { co2: 412.5 }, null].map((extra) => ({ godwit_extra: extra })))
-  await ui.follow('Outputs')
-  await ui.inspect('changing-repaired', /room_air .* 0 letters/)
+    // The expression is repaired, and the letter is replayed.
+    await ui.follow('Outputs', 'room_air')
+    await press(main, 'Change')
+    await main.getByLabel('Expression of column 5').fill('payload.temp.celsius')
+    await shows(ui.card('Preview'), /23.5 415.5/)
+    await press(main, 'Save')
+    await ui.follow('1 letter')
+    await ui.act(rows(main), 'Replay', 'The message was sent')
+    await shows(main, 'No dead letter matches.')
+    await stored('temp, co2').toEqual([
+      { temp: 21.5, co2: null },
+      { temp: 22.5, co2: null },
+      { temp: 23.5, co2: 415.5 },
+    ])
+    await stored('godwit_extra').toEqual([null, { co2: 412.5 }, null].map((extra) => ({ godwit_extra: extra })))
+    await ui.follow('Outputs')
+    await ui.inspect('changing-repaired', /room_air .* 0 letters/)
 
-  await ui.follow('room_air')
-  await press(main, 'Rewind')
-  await page.locator('dialog').getByLabel('Position').fill('earliest')
-  await shows(page.locator('dialog'), 'This inserts up to 4 rows again')
-})
+    await ui.follow('room_air')
+    await press(main, 'Rewind')
+    await page.locator('dialog').getByLabel('Position').fill('earliest')
+    await shows(page.locator('dialog'), 'This inserts up to 4 rows again')
+  },
+)
 
 test(
   'the form takes types and previews from the waiting messages and the dead letters of its output',

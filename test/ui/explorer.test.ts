@@ -1,3 +1,4 @@
+// @run first
 import { expect, test } from 'vitest'
 import { device } from './broker.ts'
 import { press, rows, shows, submit, useBrowser } from './browser.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { expect, onTestFinished, test } from 'vitest'
 import { bySize } from '../support/size.ts'
 import { device } from './broker.ts'

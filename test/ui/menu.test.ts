@@ -1,3 +1,4 @@
+// @run first
 import { expect, test } from 'vitest'
 import { device, populate, startBroker } from './broker.ts'
 import { Dashboard, rows, shows, submit, useBrowser } from './browser.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { expect, test } from 'vitest'
 import { startPostgres } from '../postgres/server.ts'
 import { godwit } from '../support/program.ts'

@@ -1,3 +1,4 @@
+// @run full
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { connect } from 'node:net'

@@ -1,4 +1,4 @@
-// @run first
+// @run full first
 import { expect, test } from 'vitest'
 import { type Broker, startMosquitto, startOneNode, startThreeNodes } from './brokers.ts'
 import { Home } from './home.ts'

@@ -133,7 +133,11 @@ const mutants: readonly (readonly [
   ],
 ]
 
-test.each(mutants)('detects: %s', (_what, rule, firstSeed, profile, insert) => {
-  onTestFinished(insert())
-  expect(searchFailure(rule, mostSeeds, (seed) => runSeed(seed, undefined, profile), firstSeed)).toMatch(rule)
-})
+/** The bugs with the longest simulations. */
+const costly = /pretends to sync|no credit frames|SUBACK does not wait|wall clock alone|forwarded copy/
+
+for (const [what, rule, firstSeed, profile, insert] of mutants)
+  test(`detects: ${what}`, { tags: costly.test(what) ? ['full'] : [] }, () => {
+    onTestFinished(insert())
+    expect(searchFailure(rule, mostSeeds, (seed) => runSeed(seed, undefined, profile), firstSeed)).toMatch(rule)
+  })

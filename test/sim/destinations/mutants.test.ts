@@ -1,3 +1,4 @@
+// @run full
 import { expect, onTestFinished, test } from 'vitest'
 import { KeyQueue } from '../../../src/destinations/dispatch/key-queues.ts'
 import { LogSegment } from '../../../src/destinations/log/segment.ts'
@@ -51,9 +52,13 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
 ]
 
 // The search begins with a seed that is known to find the bug.
-test.each(bugs)('finds an inserted bug: %s', { timeout: 300_000 }, (_name, finding, firstSeed, insert) => {
-  onTestFinished(insert())
-  expect(() => {
-    for (let seed = firstSeed; seed < firstSeed + 100; seed++) new DestinationSimulation(seed, ['a']).run()
-  }).toThrow(finding)
-})
+test.each(bugs)(
+  'finds an inserted bug: %s',
+  { tags: ['full'], timeout: 300_000 },
+  (_name, finding, firstSeed, insert) => {
+    onTestFinished(insert())
+    expect(() => {
+      for (let seed = firstSeed; seed < firstSeed + 100; seed++) new DestinationSimulation(seed, ['a']).run()
+    }).toThrow(finding)
+  },
+)

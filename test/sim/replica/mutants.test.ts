@@ -1,3 +1,4 @@
+// @run full
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Replicator } from '../../../src/replica/replicator.ts'
 import { Snapshots } from '../../../src/replica/snapshots.ts'
@@ -47,7 +48,7 @@ test.each([
   ['deleted files stay in the copy', /keeps deleted|EEXIST/, ['a'], 0, keepFiles],
   ['a start trusts the unsynced part of the copy', /is lost|twice|cannot be read/, ['a'], 25, trustUnsynced],
   ['a replaced node is not fenced', /is lost|twice|no answer|have diverged/, ['a', 'b', 'c'], 4, confirmFenced],
-])('finds an inserted bug: %s', (_name, finding, nodes, firstSeed, insert) => {
+])('finds an inserted bug: %s', { tags: ['full'] }, (_name, finding, nodes, firstSeed, insert) => {
   const remove = insert()
   onTestFinished(remove)
   let seed = firstSeed
