@@ -25,6 +25,8 @@ export class CachedMatch<S extends Subscriber, D> implements Match<S, D> {
 const bucketCount = 1 << 16
 /** The bucket of filters without a literal level: they may match any topic. */
 const anyTopicBucket = 0
+/** Many trees never get a subscription, so all share these zeros until their first change. */
+const noStamps = new Float64Array(bucketCount)
 
 /**
  * Finds out whether a cached match is outdated. A change of a subscription stores its version in one bucket. A match is
@@ -42,7 +44,7 @@ const anyTopicBucket = 0
 export class SubscriptionChanges {
   /** Number of changes. A match with this version is up to date. */
   version = 0
-  readonly #stamps = new Float64Array(bucketCount)
+  #stamps = noStamps
 
   /** Records that a subscription to the filter in `path` was added, removed or changed. Uses `path.levels`. */
   add(path: TopicPath, levels: LevelTable): void {
@@ -63,12 +65,12 @@ export class SubscriptionChanges {
       fewest = uses
       bucket = levelBucket(hash, at)
     }
-    this.#stamps[hasWildcard ? bucket : wholeBucket(whole)] = ++this.version
+    this.#stamp(hasWildcard ? bucket : wholeBucket(whole))
   }
 
   /** Makes all matches outdated. */
   addAll(): void {
-    this.#stamps[anyTopicBucket] = ++this.version
+    this.#stamp(anyTopicBucket)
   }
 
   /** Whether a filter that matches the topic in `path` may have changed after `version`. */
@@ -81,6 +83,11 @@ export class SubscriptionChanges {
       whole = pairHash(whole, hash, at)
     }
     return this.#stamps[wholeBucket(whole)]! > version
+  }
+
+  #stamp(bucket: number): void {
+    if (this.#stamps === noStamps) this.#stamps = new Float64Array(bucketCount)
+    this.#stamps[bucket] = ++this.version
   }
 }
 
