@@ -44,6 +44,8 @@ export type UserProperties = Record<string, string | string[]>
 
 type Any = Packet & Record<string, unknown>
 
+const ackHeaders = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 }
+
 /** An MQTT client without a socket. */
 export class TestClient {
   readonly received: ReceivedMessage[] = []
@@ -215,12 +217,12 @@ export class TestClient {
           dup: packet.dup === true,
         })
         if (!this.acks || packet.qos === 0) return
-        return this.#send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId: id })
+        return this.#sendAck(packet.qos === 1 ? 'puback' : 'pubrec', id)
       case 'pubrel':
-        return this.#send({ cmd: 'pubcomp', messageId: id })
+        return this.#sendAck('pubcomp', id)
       case 'pubrec':
         this.acked.push({ id, reason: packet.reasonCode ?? 0 })
-        return this.#send({ cmd: 'pubrel', messageId: id })
+        return this.#sendAck('pubrel', id)
       case 'puback':
         return void this.acked.push({ id, reason: packet.reasonCode ?? 0 })
       case 'suback':
@@ -236,6 +238,11 @@ export class TestClient {
 
   #send(packet: Packet): void {
     if (this.state !== 'closed') this.#stream.data(mqttPacket.generate(packet, { protocolVersion: this.#version }))
+  }
+
+  /** Faster than `#send`. */
+  #sendAck(type: keyof typeof ackHeaders, id: number): void {
+    if (this.state !== 'closed') this.#stream.data(Buffer.from([ackHeaders[type], 2, id >> 8, id & 255]))
   }
 
   #over(): void {

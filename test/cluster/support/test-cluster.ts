@@ -228,7 +228,8 @@ export class TestCluster {
   until(done: () => boolean, mostMs = 30_000): void {
     const untilMs = this.time.now() + mostMs
     while (!done() && this.time.nextMs <= untilMs) this.time.step()
-    expect(done(), `it should have happened: ${done.toString()}`).toBe(true)
+    // A call of `expect` costs more than most waits.
+    if (!done()) expect.fail(`it should have happened: ${done.toString()}`)
   }
 
   /** Checks that the ledgers of all nodes balance, and that their routing tables are equal. */
