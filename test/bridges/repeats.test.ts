@@ -10,6 +10,7 @@ import { searchSeeds } from '../support/search.ts'
 import { breakingProxy, eventually, numbers, partsOf, scriptedRemote, startSite, watch } from './kit.ts'
 import { variants } from './reconnects.ts'
 import { both, SimulatedPair } from './simulated-pair.ts'
+import { bySize } from '../support/size.ts'
 
 const plain = variants['plain MQTT 3.1.1']
 const live = { retain: false }
@@ -214,7 +215,10 @@ test.for([0, 1] as const)(
       if (packet.cmd !== 'pingresp') return [packet]
       return [...numbers(inFlight).map((n) => ({ ...other, messageId: 1000 + Number(n) })), packet]
     }
+    // Each tick of the bridge causes a round trip with a full window.
+    if (qos === 1) pair.world.time.lazy = bySize(8, 1)
     pair.reconnect(qos === 0 ? 6000 : 130_000)
+    pair.world.time.lazy = 1
     expect(pair.retained('here')).toContain('t/kept x')
     inFlight = 2
     pair.world.run(8000)

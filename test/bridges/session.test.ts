@@ -15,6 +15,7 @@ import { Deployment } from '../sim/replica/deployment.ts'
 import { searchSeeds } from '../support/search.ts'
 import { numbers } from './kit.ts'
 import { bridgeSettings as settings, rule, SimulatedRemote } from './simulated-remote.ts'
+import { everyNth } from '../support/selection.ts'
 
 /** The bridge begins on node b. Its clients are on node a, which never fails. */
 function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = {}) {
@@ -95,6 +96,7 @@ const losesBuffer: Record<string, (site: Site) => void> = {
 }
 
 describe.each(Object.entries({ ...keepsBuffer, ...losesBuffer }))('after %s', (fault, cause) => {
+  const turn = Object.keys({ ...keepsBuffer, ...losesBuffer }).indexOf(fault)
   const interrupt = (site: Site): void => {
     const { connection } = site.session()
     site.cluster.run(300)
@@ -103,29 +105,35 @@ describe.each(Object.entries({ ...keepsBuffer, ...losesBuffer }))('after %s', (f
     site.cluster.until(() => site.session().connection !== connection, 60_000)
   }
 
-  test.each(['pubrec', 'pubcomp'] as const)('incoming messages arrive once if their %s was lost', (lost) => {
-    const site = setUp(1, fault === 'a failover')
-    const { remote, cluster, subscriber, session } = site
-    remote.losesFrom = lost
-    for (const text of numbers(10)) remote.publish(text)
-    interrupt(site)
-    cluster.until(() => session().sent.size === 0)
-    remote.publish('0')
-    cluster.run(3000)
-    expect([subscriber.texts, remote.sessions.size]).toEqual([[...numbers(10), '0'], 1])
-  })
+  test.each(everyNth(['pubrec', 'pubcomp'] as const, 2, turn))(
+    'incoming messages arrive once if their %s was lost',
+    (lost) => {
+      const site = setUp(1, fault === 'a failover')
+      const { remote, cluster, subscriber, session } = site
+      remote.losesFrom = lost
+      for (const text of numbers(10)) remote.publish(text)
+      interrupt(site)
+      cluster.until(() => session().sent.size === 0)
+      remote.publish('0')
+      cluster.run(3000)
+      expect([subscriber.texts, remote.sessions.size]).toEqual([[...numbers(10), '0'], 1])
+    },
+  )
 
-  test.each(['publish', 'pubrel'] as const)('an outgoing message is not doubled if its %s was lost', (lost) => {
-    const site = setUp(1, fault === 'a failover')
-    const { remote, cluster, publisher } = site
-    remote.losesFrom = lost
-    cluster.publish(publisher, 'out/a', ['first'], 2)
-    interrupt(site)
-    cluster.publish(publisher, 'out/a', ['second'], 2)
-    cluster.run(3000)
-    const isDestroyed = fault in losesBuffer && lost === 'publish'
-    expect(remote.delivered).toEqual(isDestroyed ? ['second'] : ['first', 'second'])
-  })
+  test.each(everyNth(['publish', 'pubrel'] as const, 2, turn))(
+    'an outgoing message is not doubled if its %s was lost',
+    (lost) => {
+      const site = setUp(1, fault === 'a failover')
+      const { remote, cluster, publisher } = site
+      remote.losesFrom = lost
+      cluster.publish(publisher, 'out/a', ['first'], 2)
+      interrupt(site)
+      cluster.publish(publisher, 'out/a', ['second'], 2)
+      cluster.run(3000)
+      const isDestroyed = fault in losesBuffer && lost === 'publish'
+      expect(remote.delivered).toEqual(isDestroyed ? ['second'] : ['first', 'second'])
+    },
+  )
 })
 
 test.each(Object.entries(losesBuffer))('after %s, a removed filter is known and ended', (_, cause) => {

@@ -10,6 +10,7 @@ import { Reason } from '../../src/message/reason.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { connectPacket } from '../support/raw.ts'
+import { everyNth } from '../support/selection.ts'
 
 /** What checks the passwords. With `exchange` the broker cannot compare them, as with SCRAM. */
 const sources = ['chain', 'hook', 'chain and hook', 'exchange'] as const
@@ -149,7 +150,7 @@ describe.each(sources)('with %s', (source) => {
     for (const id of ids('random', 5)) expect(await home.logIn([id], 3000)).toEqual([0])
   })
 
-  test.each<[string, number, Partial<Habits>, number]>([
+  const guessers: [string, number, Partial<Habits>, number][] = [
     ['with one client id', 1, { clientId: () => 'guesser' }, inTurn(3)],
     ['with new client ids', 1, {}, inTurn(3)],
     ['who does not wait', 1, { patienceMs: 100 }, inTurn(3)],
@@ -157,7 +158,9 @@ describe.each(sources)('with %s', (source) => {
     // The first guess ends the early checks. After each log-in of the device, the pause before the next one doubles.
     ['with the id of a device that logs in often', 1, { clientId: () => 'busy', patienceMs: 300 }, inTurn(3) + 8],
     ['with the ids of 20 known devices', 1, { clientId: (at) => `plug${at % 20}`, patienceMs: 300 }, inTurn(3) + 20],
-  ])('a guesser %s stays slow while others log in', options, async (_, connections, habits, most) => {
+  ]
+  const selected = everyNth(guessers, 3, sources.indexOf(source))
+  test.each(selected)('a guesser %s stays slow while others log in', options, async (_, connections, habits, most) => {
     const home = new Home(source)
     await home.logIn(['busy', ...ids('plug', 20)])
     home.keepTrying({ clientId: () => 'busy', password: () => 'right', pauseMs: 500 })

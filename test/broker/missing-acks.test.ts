@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import type { Limits } from '../../src/limits/limits.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
+import { bySize } from '../support/size.ts'
 
 const answers = { puback: 0x40, pubrec: 0x50, pubcomp: 0x70 }
 const total = 66_000
@@ -44,12 +45,14 @@ function forgetful(missing: keyof typeof answers, clean: boolean, filter = 'a', 
 }
 
 test.each([
-  ['puback', 'clean', 'a', []],
   ['puback', 'clean', '$share/g/a', ['0']],
   ['puback', 'persistent', 'a', ['0']],
   ['pubrec', 'clean', 'a', []],
-  ['pubcomp', 'clean', 'a', []],
   ['pubcomp', 'persistent', 'a', []],
+  ...bySize([], [
+    ['puback', 'clean', 'a', []],
+    ['pubcomp', 'clean', 'a', []],
+  ] as const),
 ] as const)('without one %s, a %s session on %s continues and repeats %j', (missing, kind, filter, repeated) => {
   const { server, client, received, answer, expectAllDelivered } = forgetful(missing, kind === 'clean', filter)
   server.advance(9000)

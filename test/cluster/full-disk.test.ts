@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { variants } from '../bridges/reconnects.ts'
 import { both, SimulatedPair } from '../bridges/simulated-pair.ts'
 import { TestCluster } from './support/test-cluster.ts'
+import { coveringPairs } from '../support/selection.ts'
 
 const persistent = { clean: false, expirySeconds: 10_000 }
 const texts = ['0', '1', '2', '3', '4', '5']
@@ -210,27 +211,25 @@ test.each([true, false])('a session moves between other nodes, and misses nothin
   expect(moved.texts).toEqual(['early', ...texts])
 })
 
-test.each([
-  [1, true],
-  [1, false],
-  [2, true],
-  [2, false],
-] as const)('QoS %d for a node with a full disk is stored by the sender; restart: %s', (qos, restarts) => {
-  const cluster = new TestCluster(['a', 'b'])
-  cluster.persistentSubscriber('b', 's', 't').disconnect()
-  const live = cluster.client('b', 'live')
-  cluster.subscribe(live, 't')
-  cluster.run(500)
-  cluster.machine('b').disk.capacity = 0
-  cluster.publish(cluster.client('a', 'p'), 't', texts, qos)
-  cluster.run(500)
-  expect(live.texts).toEqual(texts)
-  if (restarts) for (const node of ['a', 'b']) restartWithSpace(cluster, node)
-  cluster.machine('b').disk.capacity = Infinity
-  cluster.run(5000)
-  expect(visit(cluster, 'b', 's')).toEqual(texts)
-  expect(cluster.node('a').forwarding.queueTo('b').storing).toBe(false)
-})
+test.each(coveringPairs([1, 2] as const, [false, true]))(
+  'QoS %d for a node with a full disk is stored by the sender; restart: %s',
+  (qos, restarts) => {
+    const cluster = new TestCluster(['a', 'b'])
+    cluster.persistentSubscriber('b', 's', 't').disconnect()
+    const live = cluster.client('b', 'live')
+    cluster.subscribe(live, 't')
+    cluster.run(500)
+    cluster.machine('b').disk.capacity = 0
+    cluster.publish(cluster.client('a', 'p'), 't', texts, qos)
+    cluster.run(500)
+    expect(live.texts).toEqual(texts)
+    if (restarts) for (const node of ['a', 'b']) restartWithSpace(cluster, node)
+    cluster.machine('b').disk.capacity = Infinity
+    cluster.run(5000)
+    expect(visit(cluster, 'b', 's')).toEqual(texts)
+    expect(cluster.node('a').forwarding.queueTo('b').storing).toBe(false)
+  },
+)
 
 test.each([0, 1])('the drain of a node with a full disk and %d sessions fails', (remaining) => {
   const cluster = new TestCluster(['a', 'b'])

@@ -4,6 +4,7 @@ import { explainPublish } from '../../src/admin/messages/why.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
 import { numbers } from './kit.ts'
+import { coveringPairs } from '../support/selection.ts'
 
 /** Node b had the destination, and is lost with its disk. */
 function withLostNode(address: string, node: string | undefined): DestinationCluster {
@@ -90,23 +91,22 @@ describe.each([queue, stream])('an eviction keeps the messages that wait for %s'
   })
 })
 
-test.each([0, 100, 200, 300].flatMap((ms) => [['a', 'c', ms] as const, ['c', 'a', ms] as const]))(
-  'a message enters a queue once while %s evicts its node and %s publishes, after %i ms',
-  (operator, node, ms) => {
-    const cluster = withLostNode(queue, undefined)
-    cluster.run(ms)
-    const publisher = cluster.client(node, 'publisher')
-    cluster.node(operator).evict('b')
-    for (const text of numbers(0, 50)) {
-      publisher.publish('t/a', text)
-      cluster.run(10)
-    }
-    cluster.run(8000)
-    const accepted = publisher.acked.flatMap(({ id, reason }) => (reason < 0x80 ? [`${id - 1}`] : []))
-    expect(cluster.consume('c', queue).texts.sort()).toEqual(accepted.sort())
-    expect(accepted.length).toBeGreaterThan(0)
-  },
-)
+test.each(
+  coveringPairs([0, 100, 200, 300], ['a', 'c']).map(([ms, node]) => [node, node === 'a' ? 'c' : 'a', ms] as const),
+)('a message enters a queue once while %s evicts its node and %s publishes, after %i ms', (operator, node, ms) => {
+  const cluster = withLostNode(queue, undefined)
+  cluster.run(ms)
+  const publisher = cluster.client(node, 'publisher')
+  cluster.node(operator).evict('b')
+  for (const text of numbers(0, 50)) {
+    publisher.publish('t/a', text)
+    cluster.run(10)
+  }
+  cluster.run(8000)
+  const accepted = publisher.acked.flatMap(({ id, reason }) => (reason < 0x80 ? [`${id - 1}`] : []))
+  expect(cluster.consume('c', queue).texts.sort()).toEqual(accepted.sort())
+  expect(accepted.length).toBeGreaterThan(0)
+})
 
 test.each(['a', 'b'].flatMap((node) => [0, 1, 2, 3, 4].map((ms) => [node, ms] as const)))(
   'kept messages arrive once if node %s crashes %i ms after they were sent',

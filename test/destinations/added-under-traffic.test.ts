@@ -4,6 +4,7 @@ import { DestinationAdmin } from '../../src/admin/destinations/destination-admin
 import { adminServices } from '../../src/admin/services.ts'
 import { type Definition, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
+import { bySize } from '../support/size.ts'
 
 const nodes = ['a', 'b', 'c']
 const stepMs = 50
@@ -54,12 +55,17 @@ class Traffic {
 
 describe('a healthy cluster refuses no message for a new destination, and stores each once and in order', () => {
   test.each<[string, Partial<Definition>, string]>([
-    [queue, {}, 'abc'],
-    [stream, {}, 'bca'],
-    [stream, {}, 'cab'],
     [queue, { node: 'c' }, 'abc'],
+    [stream, {}, 'bca'],
     [stream, { partitions: 3 }, 'abc'],
-    [queue, { partitions: 3, node: 'a' }, 'cba'],
+    ...bySize<[string, Partial<Definition>, string][]>(
+      [],
+      [
+        [queue, {}, 'abc'],
+        [stream, {}, 'cab'],
+        [queue, { partitions: 3, node: 'a' }, 'cba'],
+      ],
+    ),
   ])('%s with %j, reloaded in the order %s', (address, settings, order) => {
     const traffic = new Traffic()
     const definition = { ...(address === queue ? queueDefaults : streamDefaults), filter: 't/#', ...settings }

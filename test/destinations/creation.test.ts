@@ -8,6 +8,8 @@ import { MemoryStore } from '../../src/store/memory-store.ts'
 import { ReplicatedTables } from '../../src/replicated-tables/tables.ts'
 import { jsonCodec } from '../../src/store/tables/codecs.ts'
 import { DestinationCluster, queue, stream } from './destination-cluster.ts'
+import { bySize } from '../support/size.ts'
+import { coveringPairs } from '../support/selection.ts'
 
 const slow = { tags: ['slow'] }
 
@@ -107,29 +109,28 @@ describe('during a partition', () => {
     expect([cluster.hostsOf(stream), read(cluster, 'a')]).toEqual([['b'], ['0 kept']])
   })
 
-  test.each([
-    ['d', false],
-    ['d', true],
-    ['c', false],
-    ['c', true],
-  ])('no new message overtakes those that %s has kept, restarted: %s', slow, (node, restarts) => {
-    const cluster = split('ab', 'cd')
-    define(cluster, 'd')
-    cluster.send(node, ['kept'])
-    if (restarts) cluster.powerCycle(node)
-    cluster.run(3000)
-    const publisher = cluster.client(node, 'fast')
-    const texts = new Map<number, string>()
-    cluster.heal()
-    for (let left = 50; left > 0; left -= cluster.hostsOf(stream).length) {
-      texts.set(publisher.publish('t/1', `${texts.size}`, 1), `${texts.size}`)
-      cluster.run(5)
-    }
-    cluster.run(2000)
-    const accepted = publisher.acked.filter(({ reason }) => reason < 0x80).map(({ id }) => texts.get(id))
-    expect(read(cluster, 'a').map((line) => line.split(' ')[1])).toEqual(['kept', ...accepted])
-    expect(cluster.send(node, ['after'])).toEqual([0])
-  })
+  test.each(coveringPairs(['d', 'c'], [false, true]))(
+    'no new message overtakes those that %s has kept, restarted: %s',
+    slow,
+    (node, restarts) => {
+      const cluster = split('ab', 'cd')
+      define(cluster, 'd')
+      cluster.send(node, ['kept'])
+      if (restarts) cluster.powerCycle(node)
+      cluster.run(3000)
+      const publisher = cluster.client(node, 'fast')
+      const texts = new Map<number, string>()
+      cluster.heal()
+      for (let left = 50; left > 0; left -= cluster.hostsOf(stream).length) {
+        texts.set(publisher.publish('t/1', `${texts.size}`, 1), `${texts.size}`)
+        cluster.run(5)
+      }
+      cluster.run(2000)
+      const accepted = publisher.acked.filter(({ reason }) => reason < 0x80).map(({ id }) => texts.get(id))
+      expect(read(cluster, 'a').map((line) => line.split(' ')[1])).toEqual(['kept', ...accepted])
+      expect(cluster.send(node, ['after'])).toEqual([0])
+    },
+  )
 
   test('no new message overtakes those that a node has kept if it restarts after the stream was pending', slow, () => {
     const cluster = split('ab', 'cd')
@@ -222,7 +223,8 @@ describe('a stream that is created again', () => {
 
   test('begins above the offsets of one that was lost, each time', slow, () => {
     const cluster = new DestinationCluster('abc', { keeps: { checkpointBytes: 512 } }).configure(stream, { node: 'b' })
-    for (let lost = 1; lost <= 5; lost++) {
+    const losses = bySize(3, 5)
+    for (let lost = 1; lost <= losses; lost++) {
       cluster.send('a', ['old'])
       evict(cluster, 'b', 'a')
       cluster.machine('b').replaceDisk()
@@ -236,7 +238,8 @@ describe('a stream that is created again', () => {
     }
     cluster.configure(stream, { node: 'c' }).send('a', ['moved'])
     cluster.powerCycle('c')
-    expect(read(cluster, 'a', 5e9 + 3)).toEqual([`${5e9 + 3} 3`, `${5e9 + 4} moved`])
+    const last = losses * 1e9 + 3
+    expect(read(cluster, 'a', last)).toEqual([`${last} 3`, `${last + 1} moved`])
   })
 
   test('takes the new messages if the evicted node returns with the old one', slow, () => {

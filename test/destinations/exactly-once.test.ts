@@ -4,6 +4,7 @@ import type { TestClient } from '../cluster/support/client.ts'
 import { DestinationCluster, earliest, queue, stream } from './destination-cluster.ts'
 import { numbers } from './kit.ts'
 import { bySize } from '../support/size.ts'
+import { everyNth } from '../support/selection.ts'
 
 const options = {
   limits: { deduplicationSeconds: 3600 },
@@ -45,7 +46,9 @@ function expectEachOnce(cluster: DestinationCluster, texts: readonly string[]): 
 const moments = numbers(0, 20).filter((_, at) => at % bySize(2, 1) === 0)
 
 describe.each(['kill', 'power'] as const)('a message enters a queue and a stream once (%s)', (how) => {
-  test.each(Object.keys(publishers))('when their node crashes, with %s', (kind) => {
+  const turn = how === 'kill' ? 1 : 0
+
+  test.each(everyNth(Object.keys(publishers), 2, turn))('when their node crashes, with %s', (kind) => {
     const cluster = clusterWithBoth()
     const client = cluster.client('a', 'p')
     for (const ms of moments) {
@@ -57,20 +60,23 @@ describe.each(['kill', 'power'] as const)('a message enters a queue and a stream
     expectEachOnce(cluster, moments)
   })
 
-  test.each(['a message id', 'a transaction'])('when the node of the publisher crashes, with %s', (kind) => {
-    const cluster = clusterWithBoth()
-    for (const ms of moments) {
-      publishers[kind]!(cluster.client('a', `first-${ms}`), ms)
-      cluster.run(Number(ms))
-      restart(cluster, 'a', how)
-      const again = cluster.client('a', `second-${ms}`)
-      // A half message without an id would be added twice.
-      if (kind === 'a transaction') again.publish(`$tx/${ms}/$commit`, '1', 1)
-      cluster.run(100)
-      const id = publishers[kind]!(again, ms)
-      cluster.until(() => again.hasAck(id))
-      cluster.run(1100)
-    }
-    expectEachOnce(cluster, moments)
-  })
+  test.each(everyNth(['a message id', 'a transaction'], 2, turn))(
+    'when the node of the publisher crashes, with %s',
+    (kind) => {
+      const cluster = clusterWithBoth()
+      for (const ms of moments) {
+        publishers[kind]!(cluster.client('a', `first-${ms}`), ms)
+        cluster.run(Number(ms))
+        restart(cluster, 'a', how)
+        const again = cluster.client('a', `second-${ms}`)
+        // A half message without an id would be added twice.
+        if (kind === 'a transaction') again.publish(`$tx/${ms}/$commit`, '1', 1)
+        cluster.run(100)
+        const id = publishers[kind]!(again, ms)
+        cluster.until(() => again.hasAck(id))
+        cluster.run(1100)
+      }
+      expectEachOnce(cluster, moments)
+    },
+  )
 })

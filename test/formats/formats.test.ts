@@ -21,6 +21,7 @@ import { finish } from '../../src/util/steps.ts'
 import { recordOf } from '../support/http-outputs.ts'
 import { birth, encoded } from './sparkplug-payloads.ts'
 import { noOrigin } from '../../src/message/origin.ts'
+import { bySize } from '../support/size.ts'
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')
 const json = (format: PayloadFormat, bytes: Uint8Array, note?: string): string =>
@@ -373,7 +374,7 @@ describe('Sparkplug', () => {
   test('any damaged byte gives a value or a reason', () => {
     const whole = encoded({ timestamp: 1, metrics: [{ name: 'm', datatype: 16, datasetValue: dataSet }] })
     for (const format of [sparkplugFormat, cborFormat()])
-      for (let change = 0; change < 256 * whole.length; change++)
+      for (let change = 0; change < 256 * whole.length; change += bySize(5, 1))
         try {
           json(format, whole.with(change >> 8, change & 255))
         } catch (error) {

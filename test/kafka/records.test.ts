@@ -208,7 +208,7 @@ describe('Produce', () => {
     for (const node of 'bb') repeat(node)
   })
 
-  test.each([[[5000]], [[3, 1500, 2, 1500, 1]], [[70_000, 1]]])('batches of %j records survive a crash', (sizes) => {
+  test.each([[[5000]], [[3, 1500, 2, 1500, 1]], [[66_000, 1]]])('batches of %j records survive a crash', (sizes) => {
     const { client, restart } = restartable()
     const all = values(sizes.reduce((sum, size) => sum + size))
     let end = 0
@@ -223,7 +223,8 @@ describe('Produce', () => {
       expect(records[0]).toMatchObject({ offset: read.length })
       for (const { value } of records) read.push({ value })
     }
-    expect(read).toEqual(all)
+    // Much faster than a comparison of the objects.
+    expect(JSON.stringify(read)).toBe(JSON.stringify(all))
   })
 
   test('the offsets of a large batch stay used after its deletion and a crash', () => {

@@ -12,6 +12,7 @@ import { MiB } from '../../src/util/units.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from './support/client.ts'
 import { encodeBatch, fetched, produced } from './support/record-batches.ts'
+import { coveringPairs } from '../support/selection.ts'
 
 type Settings = Readonly<Record<string, string>>
 
@@ -66,20 +67,19 @@ describe('retention', () => {
     { 'retention.bytes': '9223372036854775807', 'retention.ms': '-1' },
   ]
 
-  test.each(policies.flatMap((policy) => unlimited.map((settings) => ({ 'cleanup.policy': policy, ...settings }))))(
-    'an unread topic with %j keeps all records, also in a new partition and after a restart',
-    (settings) => {
-      const { connect, restart } = start()
-      const ann = connect()
-      ann.create(settings)
-      ann.client.call(createPartitions, { topics: [{ name: 's', count: 2 }] })
-      expect(ann.fill(20, 2)).toBe(20)
-      restart()
-      const later = connect()
-      expect([later.count(0), later.count(1)]).toEqual([10, 10])
-      expect(later.settings()).toMatchObject({ 'retention.bytes': '-1', ...settings })
-    },
-  )
+  test.each(
+    coveringPairs(policies, unlimited).map(([policy, settings]) => ({ 'cleanup.policy': policy, ...settings })),
+  )('an unread topic with %j keeps all records, also in a new partition and after a restart', (settings) => {
+    const { connect, restart } = start()
+    const ann = connect()
+    ann.create(settings)
+    ann.client.call(createPartitions, { topics: [{ name: 's', count: 2 }] })
+    expect(ann.fill(20, 2)).toBe(20)
+    restart()
+    const later = connect()
+    expect([later.count(0), later.count(1)]).toEqual([10, 10])
+    expect(later.settings()).toMatchObject({ 'retention.bytes': '-1', ...settings })
+  })
 
   test.each([
     [{ 'retention.bytes': `${clientQueueBytes}` }, 4],
@@ -120,7 +120,7 @@ describe('the share of a user', () => {
     return { ...started, remedies }
   }
 
-  test.each((['disk', 'memory'] as const).flatMap((stores) => policies.map((policy) => [stores, policy] as const)))(
+  test.each(coveringPairs(['disk', 'memory'] as const, policies))(
     'on %s, a full share refuses records with the policy %s until some are deleted',
     (stores, policy) => {
       const { cluster, connect, remedies } = startSmall(stores)

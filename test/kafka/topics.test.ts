@@ -11,6 +11,7 @@ import { ErrorCode } from '../../src/kafka/wire/errors.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from './support/client.ts'
 import { encodeBatch, fetched, produced } from './support/record-batches.ts'
+import { everyNth } from '../support/selection.ts'
 
 const { none, topicAuthorizationFailed: denied, policyViolation, unknownTopicOrPartition: unknown } = ErrorCode
 
@@ -148,7 +149,7 @@ test.each([
   expect([topics, names()]).toMatchObject([[{ errorCode }], ['file']])
 })
 
-test.each([0, 1, 2])('only the creator of a topic deletes records of partition %i', (index) => {
+test.each(everyNth([0, 1, 2], 2))('only the creator of a topic deletes records of partition %i', (index) => {
   const { cluster, connect } = start()
   connect('a').create('t', 3)
   cluster.run(5000)

@@ -42,7 +42,6 @@ interface StoryConfig {
   readonly stream?: string
 }
 
-const keepSeconds = 300
 const empty: Contents = { rows: [], positions: {} }
 const numberOf = (message: Message): number => Number(Buffer.from(message.payload()))
 
@@ -54,6 +53,7 @@ class Story {
   readonly #outputs = new Map<string, Outputs>()
   readonly #connections = new Set<(why: string) => void>()
   readonly #batch: number
+  readonly #keepSeconds: number
   #config: StoryConfig | undefined = { to: 'A', filter: 't' }
   /** The files of the nodes that have not got the last change. */
   readonly #oldConfigs = new Map<string, StoryConfig | undefined>()
@@ -68,7 +68,8 @@ class Story {
   #bad = NaN
 
   /** The buffer is on the first node, and so is the stream q. The other streams are on the last one. */
-  constructor(nodes: string, batch = 2) {
+  constructor(nodes: string, batch = 2, keepSeconds = 300) {
+    this.#keepSeconds = keepSeconds
     this.#batch = batch
     const stream = (name: string, filter: string, node = nodes.at(-1)) =>
       [`$stream/${name}`, { ...streamDefaults, filter, node }] as const
@@ -166,7 +167,7 @@ class Story {
       case 'land':
         return this.#stalled.splice(0).forEach((commit) => commit())
       case 'expire':
-        return cluster.run(keepSeconds * 1000)
+        return cluster.run(this.#keepSeconds * 1000)
       case 'dump':
         return this.#dumps.set(value, this.#databases.get(database) ?? empty)
       case 'restore':
@@ -235,7 +236,12 @@ class Story {
     if (config === undefined) return outputs.configure([])
     const { to, filter, stream } = config
     const definition: LoadedOutput = {
-      ...bufferDefinition('o', { filters: filter ? [`${filter}/#`] : [], stream, node: 'a', keepSeconds }),
+      ...bufferDefinition('o', {
+        filters: filter ? [`${filter}/#`] : [],
+        stream,
+        node: 'a',
+        keepSeconds: this.#keepSeconds,
+      }),
       kind: 'model',
       to,
       when: undefined,
@@ -402,7 +408,7 @@ describe('the position in a database', () => {
     'lost messages that are no longer stored are counted once, on %s: %s',
     { tags: ['slow'] },
     (nodes, steps, result) => {
-      const story = new Story(nodes)
+      const story = new Story(nodes, 2, 20)
       expect([story.tell(steps), story.stats.dropped]).toEqual([result, 2])
       expect(story.warnings[0]).toContain('has lost data')
       expect([story.tell('pause resume crash wait'), story.stats.dropped]).toEqual([result, 2])

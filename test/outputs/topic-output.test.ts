@@ -10,6 +10,7 @@ import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { received, send } from '../publish/admission/site.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
+import { bySize } from '../support/size.ts'
 
 // Outputs to a topic in a whole broker.
 
@@ -142,12 +143,14 @@ test('each message is published once while the node of the output is drained', a
 })
 
 test.for([
-  [0, 'after'],
   [0, 'before'],
   [1, 'after'],
   ['stream', 'after'],
-  ['buffer', 'after'],
   ['buffer', 'before'],
+  ...bySize([], [
+    [0, 'after'],
+    ['buffer', 'after'],
+  ] as const),
 ] as const)(
   'a pause outlasts the eviction of the source or partition %s, and ends with a resume %s its return',
   { tags: ['slow'] },

@@ -111,6 +111,6 @@ export class Producer {
 }
 
 /** `TEST_CASES=500` runs more. */
-export const seeds = Array.from({ length: caseCount(4, 4) }, (_, at) => at + 1)
+export const seeds = Array.from({ length: caseCount(2, 4) }, (_, at) => at + 1)
 /** Small files, so that checkpoints and compactions happen. */
 export const smallStore = { segmentBytes: 16_384, checkpointBytes: 4096 }

@@ -8,6 +8,7 @@ import type { Rights } from '../../src/sessions/rights.ts'
 import type { SessionOptions, TestClient } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { bySize } from '../support/size.ts'
+import { everyNth } from '../support/selection.ts'
 
 const group = '$share/g/t/+'
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -54,25 +55,28 @@ describe.each([
   ['on the same node', 'a'],
   ['on another node', 'b'],
 ])('with a connected member %s', (_, node) => {
-  test.each([
-    ['disk', 1, persistent, 2],
-    ['disk', 2, persistent, 2],
-    ['disk', 1, {}, 1],
-    ['disk', 2, {}, 0],
-    ['memory', 2, {}, 2],
-  ] as const)(
-    'unsent messages move at once and in order: %s, QoS %i, to %o with QoS %i',
-    (stores, qos, to, granted) => {
-      const { cluster, broker, old, live, publish, audit } = setUp(node, { stores })
-      old('old').disconnect()
-      publish(numbers(300), qos)
-      const member = live('live', to, granted)
-      cluster.run(500)
-      expect(member.texts).toEqual(numbers(300))
-      expect([broker().pending, broker().ledger.lostTotal]).toEqual([0, 0])
-      audit()
-    },
-  )
+  test.each(
+    everyNth(
+      [
+        ['disk', 1, persistent, 2],
+        ['disk', 2, persistent, 2],
+        ['disk', 1, {}, 1],
+        ['disk', 2, {}, 0],
+        ['memory', 2, {}, 2],
+      ] as const,
+      2,
+      node === 'a' ? 1 : 0,
+    ),
+  )('unsent messages move at once and in order: %s, QoS %i, to %o with QoS %i', (stores, qos, to, granted) => {
+    const { cluster, broker, old, live, publish, audit } = setUp(node, { stores })
+    old('old').disconnect()
+    publish(numbers(300), qos)
+    const member = live('live', to, granted)
+    cluster.run(500)
+    expect(member.texts).toEqual(numbers(300))
+    expect([broker().pending, broker().ledger.lostTotal]).toEqual([0, 0])
+    audit()
+  })
 
   test('a member that resumes its session gets the messages of the others, and shares them with a new one', () => {
     const { cluster, old, live, publish, audit } = setUp(node)

@@ -6,6 +6,7 @@ import { totalOf } from '../../src/sessions/losses.ts'
 import { DurabilityRules } from '../../src/sessions/durability.ts'
 import { InProcessBroker, type InProcessClient } from '../support/in-process-broker.ts'
 import { SeededRandom } from '../support/random.ts'
+import { bySize } from '../support/size.ts'
 
 const sum = (counts: Record<string, number>): number => Object.values(counts).reduce((all, one) => all + one, 0)
 
@@ -56,7 +57,7 @@ class CountingClient {
 
 describe('after each step of random traffic, all messages are accounted for', () => {
   for (const overflow of ['drop-newest', 'drop-oldest', 'reject'] as const)
-    for (const seed of [1, 2, 3])
+    for (const seed of bySize([1], [1, 2, 3]))
       test(`${overflow}, seed ${seed}`, () => {
         const random = new SeededRandom(seed)
         const below = (limit: number): number => random.below(limit)

@@ -71,7 +71,7 @@ describe('keep alive and timeouts', () => {
   test.each([true, false])(
     'disconnects no client that sent PINGREQ while the process was stopped for 60 s (ticks first: %s)',
     (ticksFirst) => {
-      for (let seed = 0; seed < 20; seed += bySize(3, 1)) {
+      for (let seed = 0; seed < 20; seed += bySize(7, 1)) {
         const simulation = faultFreeSimulation({ seed })
         const clients = [1, 5, 10, 30].map((keepAliveSeconds) =>
           connectClient(

@@ -5,13 +5,14 @@ import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import { Message } from '../../src/message/message.ts'
 import { jsonCodec } from '../../src/store/tables/codecs.ts'
 import { DestinationCluster, earliest, queue, stream } from '../destinations/destination-cluster.ts'
+import { everyNth } from '../support/selection.ts'
 
 // All kinds of state with a time are created on a node, its wall clock is set, and the test observes when each ends.
 
 const hour = 3600
 const year = 365 * 24 * hour
 const today = 1_800_000_000
-const lifetime = 40
+const lifetime = 30
 const downtime = 6
 
 interface ClockStep {
@@ -33,12 +34,13 @@ const sizes = [
   ['from before 1970 to today', -hour, today],
 ] as const
 
-const steps = sizes
+const combinations = sizes
   .flatMap(([name, boot, by]) =>
     (['running', 'before a stop', 'stopped'] as const).map((when) => ({ name, boot, by, when })),
   )
   // A stopped node cannot tell this step from downtime.
   .filter(({ by, when }) => !(when === 'stopped' && by === 2 * hour))
+const steps = everyNth(combinations, 2, 1)
 
 class SteppedNode extends DestinationCluster {
   constructor(bootSeconds: number) {

@@ -3,6 +3,7 @@ import { Message } from '../../src/message/message.ts'
 import { TopicTable } from '../../src/message/topic.ts'
 import { StoreSimulation } from './model.ts'
 import { searchSeeds } from '../support/search.ts'
+import { bySize } from '../support/size.ts'
 
 const tiny = { segmentBytes: 8192, checkpointBytes: 4096, cacheBytes: 16_384, collectBytesPerSecond: 1e6 }
 
@@ -21,7 +22,7 @@ describe('random changes with crashes', () => {
 })
 
 describe('after a regular close', () => {
-  for (let seed = 0; seed < 20; seed++)
+  for (let seed = 0; seed < bySize(6, 20); seed++)
     test(`everything is there, and settled messages are not: seed ${seed}`, async () => {
       const simulation = new StoreSimulation(seed, tiny)
       for (let life = 0; life < 3; life++) {
@@ -33,7 +34,7 @@ describe('after a regular close', () => {
       expect(simulation.store.stats.quarantined).toBe(0)
     })
 
-  for (let seed = 0; seed < 40; seed++)
+  for (let seed = 0; seed < bySize(12, 40); seed++)
     test(`if the last checkpoint takes too long, the log is replayed: seed ${seed}`, async () => {
       const simulation = new StoreSimulation(seed, tiny)
       let cut = 0

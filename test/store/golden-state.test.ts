@@ -41,6 +41,8 @@ test('new stores have the same content as the stored ones', async () => {
 
 describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s', (name) => {
   const golden = join(here, name)
+  // The oldest store needs all conversions, and most upgrades begin with the previous format.
+  const further = { tags: ['state-4', `state-${format - 1}`].includes(name) ? [] : ['full'] }
 
   test('a broker has all its state', () => expectWhole(machinesOf([join(golden, 'broker')])))
 
@@ -59,7 +61,7 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
     expect(rows).toEqual([...stored, '8 new  false'])
   })
 
-  test('after a start, all internal sessions are queues of messages', async () => {
+  test('after a start, all internal sessions are queues of messages', further, async () => {
     const queues = /^\0(delayed$|dead-letters$|source\/.*\/log\/|tx\/(?!outcomes)|out\/|moved\/|arriving\/|in-flight\0)/
     const aedes = await aedesOf(golden)
     await aedes.goOn(25)
@@ -81,7 +83,7 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
     }
   })
 
-  test('a node stores messages for the subscriptions of one that has not started', () => {
+  test('a node stores messages for the subscriptions of one that has not started', further, () => {
     const cluster = machinesOf(nodeFolders(golden))
     for (const start of ['converts', 'reads the new form']) {
       for (const node of ['a', 'b']) cluster.restart(node)
@@ -95,7 +97,7 @@ describe.each(readdirSync(here).filter((name) => name.startsWith('state-')))('%s
     expect(texts.sort()).toEqual(['confirmed', 'converts', 'not confirmed', 'queued', 'reads the new form'])
   })
 
-  test('a node keeps the state of its cluster while it runs alone', () => {
+  test('a node keeps the state of its cluster while it runs alone', further, () => {
     const cluster = machinesOf(nodeFolders(golden), { keeps: { checkpointBytes: 1, reserveBytes: 0 } })
     for (const machine of cluster.machines.values()) machine.startAlone()
     cluster.run(3000)

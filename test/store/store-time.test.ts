@@ -327,7 +327,7 @@ describe('inserted bugs', () => {
         ),
     ],
   ]
-  test.each(mutants)('found: %s', async (_, insert) => {
+  test.each(mutants)('found: %s', { tags: ['full'] }, async (_, insert) => {
     const undo = insert()
     try {
       const wrong: string[] = []

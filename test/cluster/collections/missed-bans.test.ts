@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { banKey, type BanTarget } from '../../../src/access/bans/bans.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { coveringPairs } from '../../support/selection.ts'
 
 const targets: BanTarget[] = [{ user: 'eve' }, { client: 'eve' }, { address: '192.0.2.0/24' }]
 const all = (name: string) => [`${name} delayed`, `${name} delayed will`, `${name} half`]
@@ -56,7 +57,7 @@ function siteOf() {
   }
 }
 
-test.each(targets.flatMap((target) => (['expires', 'is removed'] as const).map((end) => [target, end] as const)))(
+test.each(coveringPairs(targets, ['is removed', 'expires'] as const))(
   'a node that is down while the ban of %j begins and %s withdraws what is older',
   { tags: ['slow'] },
   (target, end) => {

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { bufferDefinition, SimulatedOutputs } from '../../sim/outputs.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
 import { TestCluster } from '../support/test-cluster.ts'
+import { everyNth } from '../../support/selection.ts'
 
 /** The output runs on node a, and has a backlog that it sends one message at a time. */
 function withBacklog<Cluster extends TestCluster>(create: (outputs: SimulatedOutputs) => Cluster) {
@@ -69,6 +70,7 @@ const replicated = (nodes: string) =>
 
 describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
   const others = nodes.split('').slice(1)
+  const timerOrders = everyNth([true, false], 2, nodes.length)
 
   test('stops behind a partition before the successor of its evicted node starts', () => {
     const { cluster, replace, turns, runs, stoppedBy } = plain(nodes)
@@ -81,7 +83,7 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
     expect([turns(), runs('a')]).toEqual(['ab', false])
   })
 
-  test.each([true, false])('sends nothing when its evicted node wakes up, timers first: %s', (timersFirst) => {
+  test.each(timerOrders)('sends nothing when its evicted node wakes up, timers first: %s', (timersFirst) => {
     const { cluster, replace, turns } = plain(nodes)
     cluster.machine('a').process.stop()
     replace()
@@ -152,7 +154,7 @@ describe.each(['ab', 'abc'])('in the cluster %s, an output', (nodes) => {
     expect([senders.slice(sent).includes('a'), turns().length, runs('a')]).toEqual([false, 2, false])
   })
 
-  test.each([true, false])(
+  test.each(timerOrders)(
     'sends nothing when its node wakes up after a failover, timers first: %s',
     { tags: ['slow'] },
     (timersFirst) => {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { TestCluster } from '../support/test-cluster.ts'
+import { coveringPairs } from '../../support/selection.ts'
 
 const persistent = { clean: false, expirySeconds: 10_000 }
 
@@ -21,12 +22,7 @@ function afterMissed(filter: string, restartsB: boolean): TestCluster {
   return cluster
 }
 
-test.for([
-  ['t', false],
-  ['t', true],
-  ['$share/g/t', false],
-  ['$share/g/t', true],
-] as const)(
+test.for(coveringPairs(['t', '$share/g/t'], [false, true]))(
   'a node learns the filter %s of an absent one at its start; third node restarted: %s',
   ([filter, restarts]) => {
     const cluster = afterMissed(filter, restarts)

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 import { remedies } from '../../../src/message/remedies.ts'
+import { bySize } from '../../support/size.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 const persistent = { clean: false, expirySeconds: 10_000 }
@@ -140,10 +141,10 @@ describe.each(stores)('a session moves with its client, %o', (options) => {
       cluster.client('a', 's', wanted).drop()
       cluster.run(5000)
       const back = cluster.client('b', 's', wanted)
-      cluster.run(100_000)
+      cluster.run(bySize(35_000, 100_000))
       expect([back.present, watcher.texts]).toEqual([true, []])
       back.drop()
-      cluster.run(100_000)
+      cluster.run(bySize(35_000, 100_000))
       expect(watcher.texts).toEqual(['gone'])
       // A will without a delay is published at the takeover.
       const third = cluster.client('a', 's', { ...persistent, will: { topic: 'will', payload: 'taken over' } })

@@ -75,6 +75,8 @@ test(
 test('when the old node is killed during the handover, late messages are not lost', () => {
   let late = 0
   for (let atMs = 300; atMs < 900; atMs += 10) {
+    // Both nodes have the session at about 400 ms. Below the full size, the other moments are 100 ms apart.
+    if (bySize(Math.abs(atMs - 400) > 20 && atMs % 100 !== 0, false)) continue
     const cluster = new TestCluster(['a', 'b', 'c'], slowLinks)
     cluster.persistentSubscriber('a', 's', 't').disconnect()
     const publisher = cluster.client('c', 'p')

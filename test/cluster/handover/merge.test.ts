@@ -5,6 +5,7 @@ import { packetIdCount, packetIdOf } from '../../../src/sessions/ring.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 import type { SessionOptions, TestClient } from '../support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { everyNth } from '../../support/selection.ts'
 
 // Sessions of one client id on nodes that cannot reach each other. Each case runs in both directions, so either session wins.
 
@@ -83,10 +84,14 @@ describe.each(directions)('packet ids of the client, held on %s', (one, other) =
     ['a new message with the same payload', 'first', false, ['first', 'first']],
     ['the repeated message', 'first', true, ['first']],
   ])('after the merge, a restart and a move: %s', { tags: ['slow'] }, (_, text, dup, expected) => {
-    for (const [node, version] of [
-      ['a', 4],
-      ['b', 5],
-    ] as const) {
+    for (const [node, version] of everyNth(
+      [
+        ['a', 4],
+        ['b', 5],
+      ] as const,
+      2,
+      one === 'a' ? 1 : 0,
+    )) {
       const cluster = holding({ ...persistent, version })
       heal(cluster)
       for (const name of ['a', 'b']) restart(cluster, name)

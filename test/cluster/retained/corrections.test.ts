@@ -2,6 +2,7 @@ import mqttPacket, { type ISubscribePacket, type ISubscription } from 'mqtt-pack
 import { describe, expect, test, vi } from 'vitest'
 import type { SessionOptions, TestClient } from '../support/client.ts'
 import { TestCluster } from '../support/test-cluster.ts'
+import { coveringPairs } from '../../support/selection.ts'
 
 type QoS = 0 | 1 | 2
 type SubscribeOptions = Pick<ISubscription, 'nl' | 'rap' | 'rh'>
@@ -74,7 +75,7 @@ test.each(levels)('a message with QoS %i arrives once, whenever it is retained a
 })
 
 describe('after a partition', () => {
-  test.each(levels.flatMap((qos) => [[qos, 'online'] as const, [qos, ''] as const]))(
+  test.each(coveringPairs(levels, ['online', '']))(
     'subscriptions that were made during it get the change with QoS %i to "%s"',
     (qos, text) => {
       const { cluster, plug } = partitioned()

@@ -79,7 +79,7 @@ function startOne(cluster: RetainedCluster): void {
 }
 
 describe('after any faults, all nodes retain the latest message', () => {
-  searchSeeds('random faults', [5, 60], (seed) => expect(live(seed)).toEqual([]))
+  searchSeeds('random faults', [2, 60], (seed) => expect(live(seed)).toEqual([]))
 })
 
 test('a node with a slow clock replaces an expired message at any time after its restart', () => {

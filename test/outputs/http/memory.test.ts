@@ -1,4 +1,4 @@
-// @run slow
+// @run slow alone
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'

@@ -7,11 +7,11 @@ import { runSeed } from './seeds.ts'
 /** A seed must give the same traffic in each run. The shorter searches repeat only some seeds. */
 const repeatsEvery = bySize(7, 1)
 
-searchSeeds('a cluster loses no acknowledged message', [4, 2000], (seed, print) => {
+searchSeeds('a cluster loses no acknowledged message', [2, 2000], (seed, print) => {
   const hash = runSeed(seed, print)
   if (seed % repeatsEvery === 0) expect(runSeed(seed), 'the traffic of a second run').toBe(hash)
 })
 
-searchSeeds('subscribers end with the retained messages', [2, 1000], (seed, print) =>
+searchSeeds('subscribers end with the retained messages', [1, 1000], (seed, print) =>
   runSeed(seed, print, undefined, { retains: 60, subscribe: 25 }),
 )

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { bySize } from '../../support/size.ts'
+import { coveringPairs } from '../../support/selection.ts'
 
 // Regression tests for bugs that random seeds found. A scenario that depends on timing tries each delay, so it still
 // reaches the critical step of a protocol after a change.
@@ -241,7 +242,7 @@ test('a merged session gets no second copy after it has moved to a node that doe
   expect(moved.texts).toEqual(['once'])
 })
 
-test.each(['a', 'd'].flatMap((node) => [false, true].map((subscribes) => ({ node, subscribes }))))(
+test.each(coveringPairs(['a', 'd'], [false, true]).map(([node, subscribes]) => ({ node, subscribes })))(
   'a second session on the old node of a moved one does not end its relay: %o',
   { tags: ['slow'] },
   ({ node, subscribes }) => {

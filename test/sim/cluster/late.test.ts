@@ -1,6 +1,7 @@
 // @run slow
 import { expect, test, vi } from 'vitest'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
+import { coveringPairs } from '../../support/selection.ts'
 
 // Clean starts, answers and messages that arrive after the session has changed.
 
@@ -259,7 +260,7 @@ const departures: Record<string, (cluster: TestCluster) => void> = {
   },
 }
 
-test.each(Object.keys(departures).flatMap((kind) => [false, true].map((resumes) => ({ kind, resumes }))))(
+test.each(coveringPairs(Object.keys(departures), [true, false]).map(([kind, resumes]) => ({ kind, resumes })))(
   'a clean start on a node that missed $kind ends the session; resumed afterwards: $resumes',
   ({ kind, resumes }) => {
     const cluster = new TestCluster(['a', 'b', 'c', 'd'], { joinsAll: true, settings: { absentOwner: 'fresh' } })

@@ -13,7 +13,7 @@ for (const nodes of [['a'], cluster])
     expect(simulateLostCommits(seed, nodes, print)).toBeLessThan(200_000_000)
   })
 
-test('finds an inserted bug: a failover leaves no gap', () => {
+test('finds an inserted bug: a failover leaves no gap', { tags: ['full'] }, () => {
   const remove = patch(
     RestoredDestinations.prototype,
     'begin',

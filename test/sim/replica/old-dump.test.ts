@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'
+import { coveringPairs } from '../../support/selection.ts'
 
 /** The offline device gets everything only if no acknowledged message is lost. */
 function loaded(nodes: readonly string[]): Deployment {
@@ -35,7 +36,7 @@ const events = {
 }
 const pairs = Object.keys(events).flatMap((first) => Object.keys(events).map((second) => [first, second]))
 
-test.each(pairs.flatMap((pair) => ['stopped', 'running'].map((state) => [state, ...pair])))(
+test.each(coveringPairs(pairs, ['stopped', 'running']).map(([pair, state]) => [state, ...pair]))(
   'a %s broker keeps its disk when a dump from before %s and %s is restored',
   (state, ...between) => {
     const site = loaded(['a'])

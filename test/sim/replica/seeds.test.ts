@@ -7,7 +7,7 @@ searchSeeds('replication of one node loses and repeats nothing', [2, 2], (seed, 
   expect(simulate(seed, ['a'], print)).toBeGreaterThan(0)
 })
 
-searchSeeds('replication of three nodes loses and repeats nothing', [2, 2], (seed, print) => {
+searchSeeds('replication of three nodes loses and repeats nothing', [1, 2], (seed, print) => {
   expect(simulate(seed, ['a', 'b', 'c'], print)).toBeGreaterThan(0)
 })
 

@@ -8,6 +8,7 @@ import { SimDisk } from '../../sim/disk.ts'
 import { patch } from '../../sim/patch.ts'
 import { clone, storeId, StoreSimulation } from '../model.ts'
 import { aliveIn } from '../queue-entries.ts'
+import { bySize } from '../../support/size.ts'
 
 // The index consists of two files with the same content, which checkpoints write.
 
@@ -42,11 +43,13 @@ describe('damage', () => {
     const files = filesOf(simulation.disk)
     expect(files).toHaveLength(2)
     const whole = contentOf(simulation.disk)
+    const stepShift = bySize(4, 6)
     let found = 0
-    for (const name of files) {
+    for (const [turn, name] of files.entries()) {
       const content = Buffer.from(simulation.disk.contentOf(name)!)
-      // An odd step reaches all fields.
-      for (let at = 0; at < content.length; at += (content.length >> 6) | 1) {
+      // An odd step reaches all fields. The files are equal, so the second one is damaged at other places.
+      const step = (content.length >> stepShift) | 1
+      for (let at = turn * (step >> 1); at < content.length; at += step) {
         simulation.disk.damage(name, at)
         const { damage } = verifyStore(readStore({ disk: simulation.disk, storeId }))
         if (damage.length > 0) found++
@@ -58,7 +61,7 @@ describe('damage', () => {
         simulation.disk.put(name, content)
       }
     }
-    expect(found).toBeGreaterThan(100)
+    expect(found).toBeGreaterThan(bySize(25, 100))
   })
 
   test.each<[what: string, harm: (disk: SimDisk, name: string) => void]>([

@@ -8,6 +8,7 @@ import { Entry, type SessionHead } from '../../../src/store/port.ts'
 import { readHead, writeHead, writeSettled } from '../../../src/store/records/records.ts'
 import { CorruptRecordError, RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
 import { SeededRandom } from '../../support/random.ts'
+import { bySize } from '../../support/size.ts'
 
 const offsetMs = 1_700_000_000_000.25
 const topics = new TopicTable()
@@ -136,7 +137,7 @@ describe('a message record is read as it was written', () => {
   test.each([0, 1, 2, 63, 64, 65, 128, 1000])('with %i recipients', (count) => {
     const random = new SeededRandom(count)
     const reader = new MessageReader()
-    for (let round = 0; round < 20; round++) {
+    for (let round = 0; round < bySize(6, 20); round++) {
       const message = messageOf(random)
       const all = recipients(random, count)
       const publisher = random.once(2) ? 0 : 2 ** 40
@@ -186,7 +187,7 @@ describe('a message record is read as it was written', () => {
   test('truncated or changed, it is refused or read without other errors', { tags: 'slow' }, () => {
     const random = new SeededRandom(1)
     const reader = new MessageReader()
-    for (let round = 0; round < 3000; round++) {
+    for (let round = 0; round < bySize(800, 3000); round++) {
       const bytes = record(messageOf(random), recipients(random, random.below(100)), true, 5, 6)
       const end = random.once(2) ? bytes.length : random.below(bytes.length)
       for (let left = random.below(4); left > 0; left--) bytes[random.below(bytes.length)] = random.below(256)
