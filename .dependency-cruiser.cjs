@@ -22,6 +22,7 @@ const layers = [
   services,
   ['destinations'],
   ['sparkplug', 'devices'],
+  ['commands'],
   ['publish'],
   ['broker'],
   ['kafka'],

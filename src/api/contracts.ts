@@ -2,6 +2,7 @@
 export { accessContract as access } from './access.ts'
 export { banContract as bans } from './bans.ts'
 export { clusterContract as cluster } from './cluster.ts'
+export { commandContract as commands } from './commands.ts'
 export { configContract as config, logLevelContract as logLevel } from './configuration.ts'
 export { deadLetterContract as deadLetters, delayedContract as delayed } from './stored-messages.ts'
 export { deviceContract as devices } from './devices.ts'

@@ -30,6 +30,9 @@ const filterFields = {
     ),
 }
 
+/** The filter in a JSON body. */
+export const deviceSearch = { ...filterFields, connected: z.boolean().optional() }
+
 const ending = { at: z.iso.datetime(), address: z.string(), reason: z.string() }
 
 const device = z.object({

@@ -58,6 +58,14 @@ export const paths = {
     evict: post('/v1/cluster/evict', []),
   },
   partitions: { rebalance: post('/v1/cluster/rebalance') },
+  commands: {
+    send: post('/v1/commands'),
+    preview: post('/v1/command-previews'),
+    list: get('/v1/commands'),
+    show: get('/v1/commands/:id'),
+    devices: get('/v1/commands/:id/devices'),
+    cancel: post('/v1/commands/:id/cancel'),
+  },
   config: {
     show: get('/v1/config'),
     reload: post('/v1/config/reload'),

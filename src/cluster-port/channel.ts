@@ -24,6 +24,7 @@ export const ChannelKind = {
   replicas: 23,
   storedOutputs: 25,
   deletions: 27,
+  commands: 28,
   sharedCommits: 29,
   absentSubscriptions: 30,
   bufferShares: 31,

@@ -1,0 +1,129 @@
+import { z } from 'zod'
+import {
+  commandLimits,
+  type RecipientReason,
+  recipientReasons,
+  recipientResults,
+  recipientStates,
+} from '../commands/states.ts'
+import { deviceSearch } from './devices.ts'
+import { duration, int, wholeNumber } from './fields.ts'
+import { pageQuery, pageSchema } from './pages.ts'
+import { paths } from './paths.ts'
+import { contractOf, type Infer } from './route.ts'
+
+const counted = int.min(0)
+const reason = z.enum(Object.keys(recipientReasons) as [RecipientReason, ...RecipientReason[]])
+const encoding = z.enum(['utf8', 'base64'])
+const onlyForSenders = 'Only for a token that may send commands.'
+
+const namedDevice = z.union([
+  z.string(),
+  z.strictObject({ id: z.string(), user: z.string().optional(), tenant: z.string().optional() }),
+])
+
+const recipients = z
+  .strictObject({
+    devices: z
+      .array(namedDevice)
+      .max(commandLimits.namedDevices)
+      .optional()
+      .describe('Exact ids. Add `user` or `tenant` if several devices have an id.'),
+    failedIn: z.string().optional().describe('The id of a command: its recipients with the result `failed`.'),
+    all: z.literal(true).optional().describe('Needed to select all devices without a condition.'),
+    ...deviceSearch,
+  })
+  .describe('The devices that meet all conditions now. The conditions are those of `GET /v1/devices`.')
+
+const request = z.strictObject({
+  to: recipients,
+  topic: z.string().describe('`%u` stands for the user, `%c` for the client id, and `%%` for a percent sign.'),
+  payload: z.string(),
+  encoding: encoding.default('utf8').describe('Encoding of the payload.'),
+  expires: duration(1, commandLimits.expiresSeconds).default(86_400).describe('How long it waits for a device.'),
+  answer: z.boolean().default(false).describe('Expect an answer, which MQTT 5 identifies by its correlation data.'),
+  answerTopic: z
+    .string()
+    .optional()
+    .describe('Expect an answer on this topic, also from devices with MQTT 3.1.1. It may contain `%u` and `%c`.'),
+  devicesPerMinute: wholeNumber(1, 10_000_000).optional(),
+  idempotencyKey: z.string().min(1).max(200).optional().describe('A repeated request returns the first command.'),
+  wait: duration(0, commandLimits.waitSeconds).optional().describe('Answer when it has finished, or after this time.'),
+})
+
+const recipient = z.object({
+  id: z.string(),
+  user: z.string().optional(),
+  tenant: z.string().optional(),
+  state: z.enum(recipientStates),
+  result: z.enum(recipientResults),
+  reason: reason.optional(),
+  detail: z.string().optional().describe('The reason as a sentence.'),
+  since: z.iso.datetime(),
+  answer: z.object({ payload: z.string(), encoding, isCut: z.boolean() }).optional().describe(onlyForSenders),
+})
+
+const command = z.object({
+  id: z.string(),
+  selection: z.string().describe('Describes how the recipients were selected.'),
+  topic: z.string(),
+  payload: z.string().optional().describe(`${onlyForSenders} Not in lists.`),
+  encoding: encoding.optional(),
+  answer: z.boolean(),
+  answerTopic: z.string().optional(),
+  devicesPerMinute: int.optional(),
+  created: z.iso.datetime(),
+  expires: z.iso.datetime(),
+  cancelled: z.iso.datetime().nullable(),
+  finished: z.boolean().describe('No recipient has the result `open`.'),
+  total: counted.describe('The number of recipients.'),
+  states: z.record(z.enum(recipientStates), counted),
+  results: z.record(z.enum(recipientResults), counted),
+  reasons: z.partialRecord(reason, counted),
+})
+
+const preview = z.object({
+  total: counted,
+  connected: counted,
+  example: z.object({ id: z.string(), topic: z.string() }).nullable().describe('One recipient with its topic.'),
+})
+
+const parameters = z.object({ id: z.string() })
+const bodyBytes = 4 * 1024 * 1024
+
+export const commandContract = contractOf(paths.commands, () => ({
+  send: {
+    summary: 'Sends a command to devices, and keeps it for those that are not connected',
+    scope: 'command',
+    slow: true,
+    bodyBytes,
+    body: request,
+    answer: command.extend({
+      repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
+      devices: z.array(recipient).optional().describe('With `wait`: the first 100 recipients, with their answers.'),
+    }),
+  },
+  preview: {
+    summary: 'The recipients that a command would have. Nothing is sent',
+    scope: 'command',
+    slow: true,
+    bodyBytes,
+    body: request.pick({ to: true, topic: true }),
+    answer: preview,
+  },
+  list: { summary: 'The commands, the latest first', scope: 'read', query: pageQuery, answer: pageSchema(command) },
+  show: { summary: 'A command, with its counts by state', scope: 'read', parameters, answer: command },
+  devices: {
+    summary: 'The recipients of a command',
+    scope: 'read',
+    parameters,
+    query: pageQuery.extend({ state: z.enum(recipientStates).optional(), result: z.enum(recipientResults).optional() }),
+    answer: pageSchema(recipient),
+  },
+  cancel: { summary: 'Stops sending a command', scope: 'command', parameters, answer: command },
+}))
+
+export type CommandRequest = Infer<typeof request>
+export type CommandItem = Infer<typeof command>
+export type CommandPreview = Infer<typeof preview>
+export type RecipientItem = Infer<typeof recipient>

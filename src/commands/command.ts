@@ -1,0 +1,114 @@
+import type { Device, DeviceName } from '../devices/device.ts'
+import type { Steps } from '../util/steps.ts'
+import type { RecipientReason, RecipientResult, RecipientState } from './states.ts'
+
+/** What a sender decides. `%u` and `%c` in the topics stand for the user and the client id, and `%%` for a percent sign. */
+export interface CommandDraft {
+  /** As the devices see it, so without the prefix of a tenant. */
+  readonly topic: string
+  readonly payload: Uint8Array
+  readonly expiresSeconds: number
+  readonly expectsAnswer: boolean
+  /** The device's next message on this topic is its answer. Undefined: only correlation data identifies an answer. */
+  readonly answerTopic: string | undefined
+  readonly devicesPerMinute: number | undefined
+  /** Describes the selection for people, such as `group=pumps`. */
+  readonly selection: string
+  /** Repeats of a request have the same key and the same fingerprint. */
+  readonly idempotency: { readonly key: string; readonly fingerprint: string } | undefined
+}
+
+/** Times are Unix times in milliseconds. */
+export interface Command extends CommandDraft {
+  /** Unique in the cluster and safe in a URL. A later command has a greater id. */
+  readonly id: string
+  readonly createdMs: number
+  readonly expiresMs: number
+  readonly cancelledMs: number | undefined
+  /** The number of its recipients. */
+  readonly size: number
+}
+
+export interface RecipientName extends DeviceName {
+  /** The user had never connected, so a client of the user with any id is the recipient. */
+  readonly isAnyClient: boolean
+}
+
+export interface CommandAnswer {
+  readonly payload: Uint8Array
+  readonly isCut: boolean
+}
+
+export interface Progress {
+  readonly state: RecipientState
+  /** An expired or cancelled recipient keeps the reason for which it was waiting. */
+  readonly reason: RecipientReason | undefined
+  readonly result: RecipientResult
+  /** When the state was reached. */
+  readonly atMs: number
+}
+
+/** One device of one command. */
+export interface Recipient {
+  readonly command: Command
+  /** Its position among the recipients of the command. */
+  readonly index: number
+}
+
+export interface CommandCounts {
+  readonly states: Readonly<Record<RecipientState, number>>
+  readonly results: Readonly<Record<RecipientResult, number>>
+  readonly reasons: Readonly<Partial<Record<RecipientReason, number>>>
+}
+
+/** Collects the recipients of a new command, in a compact form. */
+export interface RecipientSet {
+  readonly size: number
+  /** Add each device once. */
+  add(device: Device): void
+}
+
+export interface CommandRefusal {
+  /** `invalid`: the text begins with the name of a field. `key-reused`: another request had the idempotency key. */
+  readonly kind: 'invalid' | 'key-reused' | 'full'
+  readonly text: string
+}
+
+/** The commands of the cluster, as the admin API uses them. */
+export interface CommandList {
+  /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
+  check(draft: CommandDraft): Command | CommandRefusal | undefined
+  newRecipients(): RecipientSet
+  /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
+  accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal>
+  /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. */
+  cancel(id: string): void
+  /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
+  whenConfirmed(then: () => void): void
+  get(id: string): Command | undefined
+  /** In no order. */
+  all(): Iterable<Command>
+  /** Fast enough to be called for each command of a page. */
+  countsOf(command: Command): CommandCounts
+  /** Visits the recipients in the order of their index. */
+  visit(command: Command, visitor: (name: RecipientName, progress: Progress, index: number) => void): Steps<void>
+  answerOf(recipient: Recipient): CommandAnswer | undefined
+  /** Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait */
+  whenFinished(command: Command, then: () => void): () => void
+}
+
+/** The commands of the cluster, as their delivery uses them. */
+export interface OpenRecipients {
+  /** Whether any recipient is open. A field, because each connect and subscription reads it. */
+  readonly hasOpen: boolean
+  /** The open recipients for a device, including those for any client of its user, the oldest command first. */
+  openFor(device: DeviceName): readonly Recipient[]
+  progressOf(recipient: Recipient): Progress
+  /** The Unix time in milliseconds before which the rate of the command holds the recipient back. */
+  dueMs(recipient: Recipient): number
+  /** Records what this node has seen. An earlier state than the present one is ignored. */
+  advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void
+  answered(recipient: Recipient, payload: Uint8Array): void
+  /** Calls the listener when `openFor` has all recipients of a new command, also one from another node or from the store. */
+  onOpened(listener: (command: Command) => void): void
+}

@@ -1,0 +1,51 @@
+// The command line and the dashboard use this file too, so it imports nothing.
+
+/** In the order in which they advance. An acknowledgement or answer that another node has seen replaces an ending without one. */
+export const recipientStates = [
+  'waiting',
+  'sent',
+  'expired',
+  'cancelled',
+  'refused',
+  'acknowledged',
+  'answered',
+] as const
+export type RecipientState = (typeof recipientStates)[number]
+
+/** Why a recipient is in its state, as users read it. */
+export const recipientReasons = {
+  offline: 'the device is not connected',
+  'not-subscribed': 'the device is connected, but has no subscription that matches the topic',
+  'not-permitted': 'the rules do not permit the device to receive the topic',
+  rate: 'the rate of the command has not reached the device',
+  'earlier-command': 'an earlier command for the device comes first',
+  busy: 'the device has not acknowledged earlier messages',
+  'qos-0': 'the device has subscribed with QoS 0, so it cannot acknowledge the command',
+  'no-acknowledgement': 'the command was sent, but the device has not acknowledged it',
+  'no-answer': 'the device has acknowledged the command, but has not answered in time',
+  'refused-by-device': 'the device has answered PUBACK with an error',
+  'too-large': 'the command is larger than the maximum packet size of the device',
+  'bad-name': 'the topic needs a user name or client id that is missing, or contains /, + or #',
+  'user-deleted': 'the user of the device was deleted',
+} as const
+export type RecipientReason = keyof typeof recipientReasons
+
+/**
+ *   open          the state can still advance
+ *   succeeded     the device has acknowledged the command; or has answered it, if the command expects an answer
+ *   unconfirmed   the command was sent with QoS 0, and expects no answer
+ *   failed        all other endings
+ */
+export const recipientResults = ['open', 'succeeded', 'unconfirmed', 'failed'] as const
+export type RecipientResult = (typeof recipientResults)[number]
+
+export const commandLimits = {
+  payloadBytes: 256 * 1024,
+  /** A longer answer is cut. */
+  answerBytes: 16 * 1024,
+  namedDevices: 10_000,
+  expiresSeconds: 30 * 86_400,
+  waitSeconds: 300,
+  /** How long a finished command is kept. */
+  keptSeconds: 7 * 86_400,
+} as const
