@@ -73,8 +73,19 @@ export const accepted = z.object({
   stopped: refused.optional().describe('The first message for which there was no room. No later one was accepted.'),
 })
 
+const published = accepted.extend({
+  noRecipient: z
+    .array(int)
+    .optional()
+    .describe(
+      'Positions in `messages` of the accepted messages that no subscription, queue, stream or output matches. ' +
+        'Absent if there are none. Retained and delayed messages are never listed.',
+    ),
+})
+
 export type RefusedMessage = Infer<typeof refused>
 export type Accepted = Infer<typeof accepted>
+export type Published = Infer<typeof published>
 export type AcceptOptions = Omit<Infer<ReturnType<typeof messagesOf>>, 'messages'>
 
 export const messageContract = contractOf(paths.messages, () => ({
@@ -84,6 +95,6 @@ export const messageContract = contractOf(paths.messages, () => ({
     slow: true,
     bodyBytes,
     body: z.strictObject(messagesOf(publication)),
-    answer: accepted,
+    answer: published,
   },
 }))

@@ -1,5 +1,11 @@
 import { Slices } from '../../util/steps.ts'
-import { type Accepted, type AcceptOptions, publication, type RefusedMessage } from '../../api/messages.ts'
+import {
+  type Accepted,
+  type AcceptOptions,
+  publication,
+  type Published,
+  type RefusedMessage,
+} from '../../api/messages.ts'
 import type { Message } from '../../message/message.ts'
 import { Reason, MqttError } from '../../message/reason.ts'
 import { type Lsn, type Store, takesDeletions, whyFull } from '../../store/port.ts'
@@ -15,15 +21,24 @@ export type PublishServices = Pick<
 >
 
 /** Publishes in order, without the permissions and rates of clients. Resolves when they are on disk. */
-export function publishAll(
-  services: PublishServices,
+export async function publishAll(
+  services: PublishServices & Pick<AdminServices, 'ledger'>,
   messages: readonly unknown[],
   options: AcceptOptions,
-): Promise<Accepted> {
-  return acceptAll(services, messages, options, {
+): Promise<Published> {
+  const { ledger } = services
+  const noRecipient: number[] = []
+  const answer = await acceptAll(services, messages, options, {
     read: (one) => readMessage(services, one),
-    accept: (message) => publishMessage(services, message),
+    accept(message, index) {
+      const { matched, unmatched } = ledger
+      const lsn = publishMessage(services, message)
+      // A delayed message is not routed yet, so it changes neither count. A retained one waits for later subscribers.
+      if (ledger.unmatched > unmatched && ledger.matched === matched && !message.retain) noRecipient.push(index)
+      return lsn
+    },
   })
+  return { ...answer, ...(noRecipient.length > 0 && { noRecipient }) }
 }
 
 /**
@@ -62,8 +77,8 @@ export function storeFull(store: Store): AdminProblem {
 interface Acceptance<T> {
   /** Undefined: the message has expired. */
   readonly read: (value: unknown) => T | undefined
-  /** @returns the lsn that must be durable; 0: none */
-  readonly accept: (message: T) => Lsn
+  /** @param index position in the request @returns the lsn that must be durable; 0: none */
+  readonly accept: (message: T, index: number) => Lsn
 }
 
 /**
@@ -96,7 +111,7 @@ export async function acceptAll<T>(
   let last: Lsn = 0
   for (const { index, message } of valid) {
     try {
-      last = Math.max(last, accept(message))
+      last = Math.max(last, accept(message, index))
       accepted++
     } catch (error) {
       stopped = { index, reason: reasonOf(error) }

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
-import type { Accepted, AcceptOptions, RefusedMessage } from '../../../api/messages.ts'
+import type { AcceptOptions, Published, RefusedMessage } from '../../../api/messages.ts'
 import type { CommonFlags } from '../flags.ts'
 import { CliError, Exit, type Io, note } from '../io.ts'
 import { countText, plural } from '../text.ts'
@@ -18,7 +18,7 @@ type ParsedRecord = ReturnType<typeof parseRecord>
 export interface ImportTarget {
   /** The message to send; undefined: it is left out. @throws Error */
   readonly convert: (fields: ParsedRecord) => object | undefined
-  readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Accepted>
+  readonly send: (messages: readonly object[], options: AcceptOptions) => Promise<Published>
 }
 
 interface ImportBatch {
@@ -68,6 +68,7 @@ interface ImportTotals {
   accepted: number
   expired: number
   skipped: number
+  noRecipient: number
   /** The first `maxFaults` of `faultCount`. */
   readonly faults: LineError[]
   faultCount: number
@@ -83,7 +84,15 @@ async function send(
   options: AcceptOptions,
   progress: Progress,
 ): Promise<ImportTotals> {
-  const totals: ImportTotals = { accepted: 0, expired: 0, skipped: 0, faults: [], faultCount: 0, stopped: undefined }
+  const totals: ImportTotals = {
+    accepted: 0,
+    expired: 0,
+    skipped: 0,
+    noRecipient: 0,
+    faults: [],
+    faultCount: 0,
+    stopped: undefined,
+  }
   for (const { messages, lines, faults, skipped } of batches(file, target)) {
     const answer = messages.length === 0 ? emptyAnswer : await target.send(messages, options)
     const { accepted, expired, refused, stopped } = answer
@@ -92,6 +101,7 @@ async function send(
     totals.accepted += options.dryRun ? messages.length - refused.length - expired : accepted
     totals.expired += expired
     totals.skipped += skipped
+    totals.noRecipient += answer.noRecipient?.length ?? 0
     totals.faults.push(...all.slice(0, maxFaults - totals.faults.length))
     totals.faultCount += all.length
     progress.show(() => `${options.dryRun ? 'checked' : 'imported'}: ${countText(totals.accepted)}`)
@@ -100,7 +110,7 @@ async function send(
   return totals
 }
 
-const emptyAnswer: Accepted = { accepted: 0, expired: 0, refused: [] }
+const emptyAnswer: Published = { accepted: 0, expired: 0, refused: [] }
 
 function* batches(file: LineFile, { convert }: ImportTarget): Generator<ImportBatch, void, void> {
   const empty = (): ImportBatch => ({ messages: [], lines: [], faults: [], skipped: 0 })
@@ -130,7 +140,7 @@ function* batches(file: LineFile, { convert }: ImportTarget): Generator<ImportBa
 }
 
 function report(file: LineFile, totals: ImportTotals, done: string, progress: Progress, io: Io): void {
-  const { accepted, expired, skipped, faults, faultCount } = totals
+  const { accepted, expired, skipped, noRecipient, faults, faultCount } = totals
   progress.end()
   if (faultCount > 0) {
     for (const line of problems(file, faults, faultCount)) note(io, line)
@@ -139,6 +149,7 @@ function report(file: LineFile, totals: ImportTotals, done: string, progress: Pr
   if (expired > 0) note(io, `${plural(expired, 'expired message')} left out`)
   if (skipped > 0) note(io, `${plural(skipped, 'message')} without the retain flag left out`)
   note(io, `${plural(accepted, 'message')} ${done}`)
+  if (noRecipient > 0) note(io, `${plural(noRecipient, 'message')} had no recipient: nothing subscribes to the topic`)
 }
 
 function invalid(file: LineFile, faults: readonly LineError[], count: number): CliError {
