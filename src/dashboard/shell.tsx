@@ -15,6 +15,7 @@ import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
+import { Command, Commands } from './pages/commands.tsx'
 import { Configuration } from './pages/configuration.tsx'
 import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
@@ -47,6 +48,8 @@ const pages: readonly Page[] = [
   { path: '', title: 'Overview', View: Overview },
   { path: 'devices', title: 'Devices', View: Devices },
   { path: 'device', title: 'Device', View: Device, parent: 'devices' },
+  { path: 'commands', title: 'Commands', View: Commands },
+  { path: 'command', title: 'Command', View: Command, parent: 'commands' },
   { path: 'clients', title: 'Clients', View: Clients },
   { path: 'client', title: 'Client', View: Client, parent: 'clients' },
   { path: 'subscriptions', title: 'Subscriptions', View: Subscriptions },

@@ -12,7 +12,7 @@ const configuration = `
 listeners: [{ url: 'tcp://127.0.0.1:0' }]
 admin:
   listen: 127.0.0.1:0
-  tokens: [{ file: read-token, scope: read }]
+  tokens: [{ file: read-token, scope: read }, { file: command-token, scope: command }]
 auth: { users: users.yaml }
 devices:
   groups:
@@ -142,4 +142,75 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   await ui.follow('Devices', 'pump-1')
   await shows(ui.card('User'), /All its devices Name pump Groups pumps/)
   expect(await ui.card('Attributes').getByRole('button', { name: 'Edit' }).isDisabled()).toBe(true)
+})
+
+test('a command is sent once, is watched until it finishes, and is sent again to the device that failed', async () => {
+  const { ui, folder, importUsers, connect } = await start({ p1: 'pumps', p2: 'pumps', p3: 'pumps', ann: 'apps' })
+  const { page, main } = ui
+  const dialog = page.getByRole('dialog')
+  const logIn = async (file: string): Promise<void> => {
+    await press(page.getByRole('banner'), 'Log out')
+    await submit(main, 'Log in', { Token: readFileSync(join(folder, file), 'utf8').trim() })
+  }
+  /** @param refusals how many commands the pump refuses first */
+  const pump = async (name: string, refusals = 0) => {
+    const client = await connect(name, name, {
+      customHandleAcks: (_topic, _payload, _packet, done) => done(refusals-- > 0 ? 128 : 0),
+    })
+    client.on('message', () => client.publish(`${name}/result`, hostile))
+    await client.subscribeAsync(`${name}/set`, { qos: 1 })
+    return client
+  }
+  await importUsers()
+  const pumps = [await pump('p1'), await pump('p2', 1)]
+  await ui.follow('Topics')
+  await ui.act(main, 'Publish', 'Published to p3/set, but the message had no recipient.', { Topic: 'p3/set' })
+  await press(dialog, 'Close')
+
+  ui.expectedErrors = /status of 40[01]|ERR_FAILED/
+  await logIn('command-token')
+  await ui.follow('Devices')
+  await submit(main, 'Search', { Group: 'pumps' })
+  await shows(ui.card('States'), '3 devices')
+  await press(main, 'Send command')
+  await submit(dialog, 'Preview', { Topic: '%u/#' })
+  await shows(dialog.getByRole('alert'), /^topic/)
+  expect(await dialog.getByRole('button', { name: 'Send' }).isDisabled()).toBe(true)
+  await dialog.getByText('Expect an answer').click()
+  await submit(dialog, 'Preview', { Topic: '%u/set', Payload: 'off', 'On this topic (also MQTT 3.1.1)': '%u/result' })
+  await ui.inspect('send-command', /goes to 3 devices \(2 connected\)\. The topic for (p\d) is \1\/set\./)
+
+  // The broker accepts the first request, but its answer is lost.
+  await page.route('**/v1/commands', (route) => route.fetch().then(() => route.abort()), { times: 1 })
+  await press(dialog, 'Send')
+  await shows(dialog.getByRole('alert'), 'The broker does not answer.')
+  await dialog.getByRole('button', { name: 'Send' }).dblclick()
+  await ui.inspect('command', /p1 answered succeeded .*<img .* p2 refused failed .*PUBACK.* p3 waiting open .*not connected/)
+  expect(await main.locator('img').count()).toBe(0)
+  await ui.card('States').getByTitle('1 waiting').click()
+  await shows(rows(main).getByRole('link'), /^p3$/)
+  pumps.push(await pump('p3'))
+  await shows(main, /State finished Results 2 succeeded, 1 failed .*No recipient is in this state/)
+  await ui.follow('Show those that failed')
+  await shows(rows(main).getByRole('link'), /^p2$/)
+
+  await press(main, 'Send again')
+  await shows(dialog, 'goes to 1 device (1 connected). The topic for p2 is p2/set.')
+  await press(dialog, 'Send')
+  await shows(main, /State finished Results 1 succeeded Sel.* p2 answered/)
+  expect(pumps.map(({ payloads }) => payloads)).toEqual([['off'], ['off'], ['off']])
+
+  await ui.follow('Devices', 'ann')
+  await press(ui.card('Device'), 'Send command')
+  await submit(dialog, 'Preview', { Topic: 'app', Payload: '01 ff', Format: 'hex' })
+  await press(dialog, 'Send')
+  await shows(ui.card('Command'), 'Payload base64: Af8=')
+  await ui.act(main, 'Cancel command', 'The command was cancelled.', {}, 'Stop sending')
+  await shows(rows(main), /^ann cancelled failed/)
+
+  await logIn('read-token')
+  expect(await main.getByRole('button', { name: 'Send again' }).isDisabled()).toBe(true)
+  await ui.follow('Commands')
+  await ui.inspect('commands', /app .* cancelled 1 failed 1 %u\/set .* finished 1 succeeded 1 %u\/set .*pumps/)
+  expect(await rows(main).count()).toBe(3)
 })

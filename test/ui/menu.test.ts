@@ -46,7 +46,7 @@ test('the menu and alarms lead to subscriptions, retained messages and dead lett
   await shows(page.locator('[aria-expanded=false]:focus'), /^Menu$/)
   await page.keyboard.press('Enter')
   await current.waitFor()
-  for (const key of ['Tab', 'Tab', 'Tab', 'Tab']) await page.keyboard.press(key)
+  for (const key of ['Tab', 'Tab', 'Tab', 'Tab', 'Tab']) await page.keyboard.press(key)
   await shows(focused, /^Subscriptions$/)
   await page.keyboard.press('Enter')
   await shows(page.locator('h1:focus'), 'Subscriptions')

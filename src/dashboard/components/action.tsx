@@ -22,6 +22,8 @@ interface ActionProps extends Parent {
   readonly submit?: string
   /** What the action would do. It is shown at once, unless fields are required. */
   readonly preview?: (values: Values) => Promise<ComponentChildren>
+  /** The action can be confirmed only while the preview of its present input is shown. */
+  readonly needsPreview?: boolean
   /** @returns what was done: a text for a toast, or an element that stays in the dialog */
   readonly run: (values: Values) => Promise<string | VNode>
 }
@@ -76,12 +78,13 @@ interface Progress {
 
 /** Stays open until the action has succeeded, so that the input can be corrected. */
 function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void }): VNode {
-  const { label, question, submit = label, children } = action
+  const { label, question, submit = label, needsPreview, children } = action
   const dialog = useRef<HTMLDialogElement>(null)
   const form = useRef<HTMLFormElement>(null)
   const [{ isBusy, error, preview, result }, setProgress] = useState<Progress>({})
   // An answer of a preview is discarded when the input has changed meanwhile.
   const latest = useRef(0)
+  const awaitsPreview = needsPreview && !preview
   const close = (): void => dialog.current?.close()
   const showPreview = async (): Promise<void> => {
     if (!form.current!.reportValidity()) return
@@ -94,12 +97,13 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
   }
   const forgetPreview = (): void => {
     latest.current++
-    if (preview) setProgress({})
+    if (preview) setProgress({ isBusy })
   }
   const confirm = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault()
     if (isBusy) return
-    latest.current++
+    if (awaitsPreview) return showPreview()
+    const turn = ++latest.current
     setProgress({ isBusy: true, preview })
     try {
       const outcome = await action.run(valuesOf(form.current!))
@@ -109,14 +113,16 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
       } else if (dialog.current?.open) setProgress({ result: outcome })
       else toast(`${label} has succeeded. Its result is not shown, as the dialog was closed.`, 'warn')
     } catch (fault) {
-      if (dialog.current?.open) setProgress({ error: (fault as Error).message })
+      const kept = needsPreview && turn === latest.current ? preview : undefined
+      if (dialog.current?.open) setProgress({ error: (fault as Error).message, preview: kept })
       else toast((fault as Error).message, 'bad')
     }
     refresh()
   }
   useLayoutEffect(() => {
     dialog.current!.showModal()
-    if (action.preview && !form.current!.querySelector('[required]')) void showPreview()
+    const isComplete = needsPreview ? form.current!.checkValidity() : !form.current!.querySelector('[required]')
+    if (action.preview && isComplete) void showPreview()
   }, [action])
   return (
     <dialog ref={dialog} aria-label={label} onClose={onClose}>
@@ -130,7 +136,7 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
         </div>
         <div class="buttons">
           {!result && action.preview && children && (
-            <button type="button" disabled={isBusy} onClick={() => void showPreview()}>
+            <button type={awaitsPreview ? 'submit' : 'button'} disabled={isBusy} onClick={awaitsPreview ? undefined : () => void showPreview()}>
               Preview
             </button>
           )}
@@ -138,7 +144,7 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
             {isBusy || result ? 'Close' : 'Cancel'}
           </button>
           {!result && (
-            <button class={action.danger ? 'primary danger' : 'primary'} aria-busy={isBusy}>
+            <button class={action.danger ? 'primary danger' : 'primary'} disabled={awaitsPreview} aria-busy={isBusy}>
               {submit}
             </button>
           )}

@@ -2,8 +2,9 @@ import type { VNode } from 'preact'
 import { api, pagesOf } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
-import { Field, Select, TextArea, type Values } from '../components/form.tsx'
-import { many } from '../format.ts'
+import { Field, Select, type Values } from '../components/form.tsx'
+import { contentOf, PayloadFields } from '../components/payload-fields.tsx'
+import { many, visible } from '../format.ts'
 
 /** A topic as the clients of its tenant write it. */
 interface Named {
@@ -13,30 +14,23 @@ interface Named {
 
 /** Without a topic, the dialog asks for one. @param text the payload that the dialog begins with */
 export function Publish({ topic, tenant, text }: Partial<Named> & { text?: string | undefined }): VNode {
-  const run = async ({ name = topic, payload = '', format, qos, retain }: Values): Promise<string> => {
-    const content = format === 'hex' ? { payload: base64Of(payload), encoding: 'base64' } : { payload }
-    const message = { topic: name, tenant, ...content, qos: Number(qos), retain: retain !== undefined }
-    const { refused, stopped = refused[0] } = await call(api.messages.publish, { messages: [message] })
+  const run = async (values: Values): Promise<string | VNode> => {
+    const { name = topic, qos, retain } = values
+    const message = { topic: name, tenant, ...contentOf(values), qos: Number(qos), retain: retain !== undefined }
+    const { noRecipient, refused, stopped = refused[0] } = await call(api.messages.publish, { messages: [message] })
     if (stopped) throw new Error(stopped.reason)
-    return `Published to ${name}.`
+    if (!noRecipient?.length) return `Published to ${name}.`
+    return <p class="notice warn">{visible(`Published to ${name}, but the message had no recipient.`)}</p>
   }
   const question = topic === undefined ? 'Publish a message.' : `Publish a message to ${topic}${ofTenant(tenant)}.`
   return (
     <Action label="Publish" question={question} primary run={run}>
       {topic === undefined && <Field label="Topic" name="name" required />}
-      <TextArea label="Payload" name="payload" defaultValue={text} />
-      <Select label="Format" name="format" options={['text', 'hex']} />
+      <PayloadFields text={text} />
       <Select label="QoS" name="qos" options={['0', '1', '2']} defaultValue="1" />
       <Field label="Retain" name="retain" type="checkbox" />
     </Action>
   )
-}
-
-function base64Of(hex: string): string {
-  const digits = hex.replace(/\s/g, '')
-  if (digits.length % 2 === 1 || /[^\da-f]/i.test(digits))
-    throw new Error('Payload: must be pairs of hexadecimal digits, such as 01 ff.')
-  return btoa(digits.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16))))
 }
 
 /** Deletes the retained messages that match a filter. */

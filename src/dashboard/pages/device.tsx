@@ -6,6 +6,7 @@ import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.tsx'
 import { Field, type Values } from '../components/form.tsx'
+import { SendCommand } from '../components/send-command.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
@@ -79,7 +80,7 @@ function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNo
 }
 
 function State({ device }: OfDevice): VNode {
-  const { state, lastDisconnect, lastRefusal } = device
+  const { id, user = '', tenant = '', state, lastDisconnect, lastRefusal } = device
   const why = whyOf(device)
   const remedy = state === 'refused' ? lastRefusal?.remedy : undefined
   const facts = {
@@ -104,8 +105,14 @@ function State({ device }: OfDevice): VNode {
     { head: 'Address', cell: (row) => row.address },
     { head: 'Reason', cell: reasonOf },
   ]
+  const actions = (
+    <>
+      <SendCommand to={{ devices: [{ id, user, tenant }] }} whom={id} />
+      {state !== 'never-seen' && <Forget device={device} />}
+    </>
+  )
   return (
-    <Card title="Device" actions={state !== 'never-seen' && <Forget device={device} />}>
+    <Card title="Device" actions={actions}>
       {why !== undefined && (
         <div class={`notice ${state === 'refused' ? 'bad' : 'warn'}`}>
           <b>{visible(why)}</b>

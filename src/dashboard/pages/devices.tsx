@@ -5,6 +5,7 @@ import { api } from '../../api/index.ts'
 import { DeviceCounts, deviceStates } from '../components/device-counts.tsx'
 import { Badge, Card } from '../components/display.tsx'
 import { Field, Form, patternOf, type Values } from '../components/form.tsx'
+import { SendCommand } from '../components/send-command.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
 import { time, visible, words } from '../format.ts'
 import { refresh } from '../polling.ts'
@@ -28,6 +29,16 @@ export function Devices({ query }: PageProps): VNode {
   const state = deviceStates.find((name) => name === query.state)
   const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
   const isFiltered = [state, ...Object.values(filter)].some(Boolean)
+  const conditions = { ...filter, id: patternOf(id), state }
+  const actions = (
+    <>
+      {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
+      <SendCommand
+        to={isFiltered ? conditions : { ...conditions, all: true }}
+        whom={isFiltered ? 'all devices that match the search' : 'all devices'}
+      />
+    </>
+  )
   const search = (values: Values): Promise<void> | void => {
     const link = linkTo('devices', { ...values, state })
     return link === location.hash ? refresh() : goTo(link)
@@ -37,7 +48,7 @@ export function Devices({ query }: PageProps): VNode {
       <DeviceCounts title="States" filter={filter} current={state ?? 'all'} />
       <Card
         title={state === undefined ? 'List' : `List: ${words(state)}`}
-        actions={isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
+        actions={actions}
       >
         <Form submit="Search" run={search}>
           <Field label="Device" name="id" defaultValue={id ?? ''} placeholder="Part of an id, or meter-*" />
@@ -48,7 +59,7 @@ export function Devices({ query }: PageProps): VNode {
         </Form>
         <PagedTable
           route={api.devices.list}
-          query={{ ...filter, id: patternOf(id), state, natural: true }}
+          query={{ ...conditions, natural: true }}
           pace="rare"
           columns={columns}
           rowKey={linkToDevice}

@@ -1,0 +1,107 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import type { CommandItem } from '../../api/commands.ts'
+import { api, type InputOf } from '../../api/index.ts'
+import { formatDuration } from '../../api/units.ts'
+import { call } from '../api.ts'
+import { many, number, visible } from '../format.ts'
+import { goTo, linkTo } from '../router.ts'
+import { Action } from './action.tsx'
+import { secondsOf } from './bulk.tsx'
+import { Code } from './display.tsx'
+import { Field, type Values } from './form.tsx'
+import { contentOf, PayloadFields } from './payload-fields.tsx'
+
+interface SendProps {
+  readonly to: InputOf<typeof api.commands.send>['to']
+  /** Completes "Send a command to …". */
+  readonly whom: string
+  /** The command to send again. Its payload stays, because a text field would change bytes such as line ends. */
+  readonly earlier?: CommandItem
+}
+
+export function SendCommand({ to, whom, earlier }: SendProps): VNode {
+  const preview = async ({ topic = '' }: Values): Promise<VNode> => {
+    const { total, connected, example } = await call(api.commands.preview, { to, topic })
+    if (total === 0) throw new Error('No device is selected.')
+    return (
+      <p class="notice warn">
+        The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected).{' '}
+        {example && (
+          <>
+            The topic for {visible(example.id, 120)} is <Code text={example.topic} />.
+          </>
+        )}
+      </p>
+    )
+  }
+  const run = async (values: Values): Promise<string> => {
+    const { topic = '', expires, rate, answer, answerTopic, idempotencyKey } = values
+    const { id, total } = await call(api.commands.send, {
+      to,
+      topic,
+      ...(earlier ? { payload: earlier.payload!, encoding: earlier.encoding } : contentOf(values)),
+      expires: secondsOf('Expires after', expires),
+      devicesPerMinute: rate === undefined ? undefined : Number(rate),
+      answer: answer !== undefined,
+      answerTopic,
+      idempotencyKey,
+    })
+    await goTo(linkTo('command', { id }))
+    return `The command for ${many(total, 'device')} was accepted.`
+  }
+  return (
+    <Action
+      label={earlier ? 'Send again' : 'Send command'}
+      submit="Send"
+      scope="command"
+      question={`Send ${earlier ? 'the same payload' : 'a command'} to ${whom}.`}
+      needsPreview
+      preview={preview}
+      run={run}
+    >
+      <Fields earlier={earlier} />
+    </Action>
+  )
+}
+
+function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
+  // The key lasts as long as the dialog, so that a retry sends nothing twice. Plain HTTP has no `crypto.randomUUID`.
+  const [key] = useState(() => crypto.getRandomValues(new Uint32Array(4)).join('-'))
+  const seconds = earlier ? Math.round((Date.parse(earlier.expires) - Date.parse(earlier.created)) / 1000) : 86_400
+  return (
+    <>
+      <input type="hidden" name="idempotencyKey" value={key} />
+      <Field
+        label="Topic"
+        name="topic"
+        defaultValue={earlier?.topic}
+        placeholder="e.g. devices/%u/set"
+        hint="%u stands for the user, and %c for the client id."
+        required
+      />
+      {!earlier && <PayloadFields />}
+      <div class="pairs">
+        <Field label="Expires after" name="expires" defaultValue={formatDuration(seconds)} required />
+        <Field
+          label="Devices per minute"
+          name="rate"
+          type="number"
+          min={1}
+          defaultValue={earlier?.devicesPerMinute?.toString()}
+          placeholder="no limit"
+        />
+      </div>
+      <details open={earlier?.answer}>
+        <summary>Expect an answer</summary>
+        <Field label="By correlation data (MQTT 5)" name="answer" type="checkbox" defaultChecked={earlier?.answer} />
+        <Field
+          label="On this topic (also MQTT 3.1.1)"
+          name="answerTopic"
+          defaultValue={earlier?.answerTopic}
+          placeholder="e.g. devices/%u/result"
+        />
+      </details>
+    </>
+  )
+}
