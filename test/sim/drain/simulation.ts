@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { SimulationRandom } from '../random.ts'
+import { ClusterFaults } from './faults.ts'
 import { createOutputs, destinations, Workload } from './workload.ts'
 
 const hourMs = 3_600_000
@@ -16,9 +17,7 @@ export class DrainSimulation {
   readonly #cluster: TestCluster
   readonly #workload: Workload
   readonly #print: ((line: string) => void) | undefined
-  #draining: Machine | undefined = undefined
-  #drains = 0
-  readonly #names = 'defghijklmnopqrstuvwxyz'.split('')
+  readonly #faults: ClusterFaults
 
   constructor(seed: number, print?: (line: string) => void) {
     const random = (this.#random = new SimulationRandom(seed).fork(9))
@@ -37,6 +36,11 @@ export class DrainSimulation {
     this.#print = print
     this.#cluster = new TestCluster(['a', 'b', 'c'], options, seed)
     this.#workload = new Workload(this.#cluster, random, outputs)
+    this.#faults = new ClusterFaults(this.#cluster, random, {
+      clockErrorsMs,
+      crashed: (node) => this.#workload.crashed(node),
+      log: (line) => this.#log(line),
+    })
   }
 
   /** @returns the number of acknowledged messages @throws when a guarantee is broken */
@@ -44,100 +48,40 @@ export class DrainSimulation {
     this.#cluster.run(5000)
     for (let round = 0; round < 3; round++) {
       this.#steps(15)
-      this.#drain(this.#random.pick(this.#machines))
+      this.#faults.drain(this.#random.pick(this.#machines))
       this.#steps(10)
       this.#quiet()
       if (this.#random.chance(0.4)) this.#evict(this.#random.pick(this.#machines))
     }
     // Each seed has at least one complete drain.
     this.#quiet()
-    this.#drain(this.#random.pick(this.#machines))
+    this.#faults.drain(this.#random.pick(this.#machines))
     this.#quiet()
-    assert(this.#drains > 0, 'no drain has succeeded')
+    assert(this.#faults.drains > 0, 'no drain has succeeded')
     this.#check()
     return this.#workload.accepted.size
   }
 
   get #machines(): Machine[] {
-    return [...this.#cluster.machines.values()]
-  }
-
-  get #serving(): Machine[] {
-    return this.#machines.filter(({ isUp, ready, cluster }) => isUp && ready && !cluster.draining)
+    return this.#faults.machines
   }
 
   #steps(count: number): void {
     for (; count > 0; count--) {
       this.#work()
       this.#workload.disturbOutputs(false)
-      this.#disturb(this.#random.pick(this.#machines))
+      this.#faults.disturb(this.#random.pick(this.#machines))
       this.#cluster.run(this.#random.below(this.#random.pick([10, 50, 200, 1000])))
       this.#workload.checkSoFar()
     }
   }
 
   #work(): void {
-    const serving = this.#serving
+    const { serving } = this.#faults
     if (serving.length === 0) return
     this.#workload.consume(this.#random.pick(serving))
     this.#workload.produce(this.#random.pick(serving))
     this.#cluster.run(this.#random.below(60))
-  }
-
-  #disturb({ name, isUp }: Machine): void {
-    const cluster = this.#cluster
-    const others = [...cluster.machines.keys()].filter((node) => node !== name)
-    const actions = {
-      nothing: [8, () => {}],
-      kill: [1, () => this.#crash(name, 'kill')],
-      power: [2, () => this.#crash(name, 'power')],
-      partition: [1, () => cluster.partition([name], others)],
-      unlink: [2, () => others.forEach((other) => cluster.breakLinks(name, other))],
-      heal: [3, () => cluster.heal()],
-      'step the clock': [2, () => (cluster.time.setMs = this.#random.pick(clockErrorsMs))],
-    } as const
-    const [what, act] = this.#random.weighted(
-      Object.entries(actions).map(([key, [weight, run]]) => [weight, [key, run]] as const),
-    )
-    this.#log(`${isUp ? what : 'restart'} ${name}`)
-    if (isUp) act()
-    else cluster.restart(name)
-  }
-
-  #crash(node: string, how: 'kill' | 'power'): void {
-    if (this.#draining?.name === node) this.#draining = undefined
-    this.#workload.crashed(node)
-    this.#cluster.crash(node, how)
-  }
-
-  #drain(machine: Machine): void {
-    const { name, cluster, isUp, ready } = machine
-    if (!isUp || !ready) return
-    this.#log(`drain ${name}`)
-    const isBegun = cluster.drain(1000, (report) => {
-      this.#log(`drained ${name}: ${JSON.stringify(report)}`)
-      if (report.done) cluster.leave()
-      this.#cluster.time.after(200, () => {
-        if (this.#draining !== machine || machine.cluster !== cluster) return
-        // A restart cancels a drain that has failed.
-        this.#crash(name, 'power')
-        if (!report.done) return
-        this.#drains++
-        if (
-          this.#random.chance(0.7) &&
-          this.#machines.every((one) => !one.isUp || !one.cluster.isMember(name) || one === machine)
-        )
-          this.#replace(name)
-      })
-    })
-    if (isBegun) this.#draining = machine
-  }
-
-  #replace(node: string): void {
-    const { machines } = this.#cluster
-    machines.delete(node)
-    const { name } = this.#cluster.add(this.#names.shift()!, [...machines.keys()])
-    this.#log(`${name} replaces ${node}`)
   }
 
   /** The node fails for good. The others go on accepting messages before and after its eviction. */
@@ -150,7 +94,7 @@ export class DrainSimulation {
     const stored = Object.entries(this.#workload.destroy(machine)).filter(([, count]) => count > 0)
     const listed = machine.cluster.inventory.of(name).map(({ kind, name, count }) => [name ?? kind, count] as const)
     for (const [key, count] of stored) assert.equal(new Map(listed).get(key), count, `the inventory of ${key}`)
-    this.#crash(name, 'power')
+    this.#faults.crash(name, 'power')
     cluster.machines.delete(name)
     const operator = this.#random.pick(this.#machines).cluster
     // The third node learns of the eviction late.
@@ -161,26 +105,14 @@ export class DrainSimulation {
     operator.evict(name)
     if (cluster.isCut) cluster.run(this.#random.below(12_000))
     for (let count = 0; count < 3; count++) this.#work()
-    this.#replace(name)
+    this.#faults.replace(name)
     this.#quiet()
   }
 
   /** Repairs everything, lets a drain end, and waits until nothing is in transit. */
   #quiet(): void {
     const cluster = this.#cluster
-    this.#log('repair')
-    cluster.heal()
-    const isWhole = ({ ready, cluster: node }: Machine): boolean =>
-      ready && [...node.reachable()].length === 2 && [...node.nodes.all()].every((one) => cluster.machines.has(one))
-    for (let ms = 0; this.#draining || !this.#machines.every((one) => one.isUp && isWhole(one)); ms += 500) {
-      assert(ms < 120_000, `the cluster does not recover: ${this.#machines.map(viewOf).join('; ')}`)
-      for (const { name, isUp } of this.#machines) if (!isUp) cluster.restart(name)
-      // Nodes that crash just after a leave may forget it.
-      for (const { cluster: node } of this.#machines)
-        for (const gone of [...node.nodes.all()])
-          if (!cluster.machines.has(gone) && !node.membership.isAlive(gone)) node.evict(gone)
-      cluster.run(500)
-    }
+    this.#faults.repair()
     // Acknowledgements that a fault has interrupted are repeated first.
     this.#workload.consume(this.#machines[0]!)
     cluster.run(4000)
@@ -208,8 +140,4 @@ export class DrainSimulation {
   #log(line: string): void {
     this.#print?.(`${Math.floor(this.#cluster.time.now())} ${line}`)
   }
-}
-
-function viewOf({ name, cluster }: Machine): string {
-  return `${name} knows ${[...cluster.nodes.all()].join()} and reaches ${[...cluster.reachable()].join()}`
 }
