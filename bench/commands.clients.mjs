@@ -1,0 +1,34 @@
+// The clients of commands.mjs that use TCP. They have a process of their own, because each socket takes a descriptor at both ends.
+//   devices PORT COUNT   the users from `connected-0` on subscribe to their topics, and acknowledge each message
+//   events PORT          the user `events` subscribes to the outcomes of commands
+// The process sends a message when it has subscribed, and answers each message with the number of PUBLISH packets so far.
+import net from 'node:net'
+import packets from 'mqtt-packet'
+import { batchesOf, connectOf } from './devices.fleet.mjs'
+
+const [role, port, count] = process.argv.slice(2)
+let received = 0
+
+process.on('disconnect', () => process.exit())
+if (role === 'events') await subscribe('events', '$events/command/#', 0)
+else
+  for (const batch of batchesOf(Number(count), 200))
+    await Promise.all(batch.map((at) => subscribe(`connected-${at}`, `devices/connected-${at}/set`, 1)))
+process.on('message', () => process.send(received))
+process.send(received)
+
+function subscribe(name, topic, qos) {
+  return new Promise((resolve, reject) => {
+    const socket = net.connect({ port: Number(port), host: '127.0.0.1', noDelay: true })
+    const send = (packet) => socket.write(packets.generate(packet))
+    const parser = packets.parser().on('packet', ({ cmd, returnCode, granted, messageId }) => {
+      if (cmd === 'publish') {
+        received++
+        if (qos > 0) send({ cmd: 'puback', messageId })
+      } else if (returnCode === 0) send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] })
+      else if (granted?.[0] === qos) resolve()
+      else reject(new Error(`${name} was refused in ${cmd}`))
+    })
+    socket.on('data', (bytes) => parser.parse(bytes)).write(connectOf(name))
+  })
+}
