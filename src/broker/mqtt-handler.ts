@@ -26,6 +26,7 @@ import { SubscribeHandler } from './subscribe-handler.ts'
 import type { Tracing } from '../monitoring/trace.ts'
 import type { Wills } from './connect/wills.ts'
 import type { Broker } from './broker.ts'
+import type { CommandDelivery } from '../commands/delivery/delivery.ts'
 
 /** A few such messages, each with its copy in the store, fill a small memory limit before it is measured again. */
 const hugeMessageBytes = 2 * 2 ** 20
@@ -39,7 +40,7 @@ export interface MqttParts extends BrokerParts, Pick<Broker, 'peers' | 'publishi
  * Handles the events of all MQTT connections. Each event runs to completion.
  *
  *   CONNECT ─▶ `ConnectHandshake`     SUBSCRIBE ─▶ `SubscribeHandler`     PUBLISH ─▶ `PublishPort`
- *   PUBACK, PUBREC ─▶ the queue or stream that has sent the message, or else the session
+ *   PUBACK, PUBREC ─▶ the queue or stream that has sent the message, or else the session; then `CommandDelivery`
  */
 export class MqttHandler implements ConnectionEvents<Session> {
   readonly context: ConnectionContext<Session>
@@ -54,6 +55,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   readonly #publishing: PublishPort
   readonly #packetTrace: Tracing
   readonly #consuming: ConsumerRegistry
+  readonly #commands: CommandDelivery
 
   constructor(parts: MqttParts, createSender?: ConnectionContext<Session>['createSender']) {
     const { limits, topics, turn, pace, clock } = (this.parts = parts)
@@ -63,6 +65,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.#publishing = parts.publishing
     this.#packetTrace = parts.packetTrace
     this.#consuming = parts.consuming
+    this.#commands = parts.commandDelivery
     parts.sessions.listeners.onUnacknowledged = (key, messages) => parts.warnings.unacknowledged(key, messages)
     this.context = {
       events: this,
@@ -149,8 +152,9 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   puback(from: Client, packetId: number, reason: number, reasonString?: string): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
-    if (this.#consuming.feedsOf(from)?.puback(packetId, reason, reasonString) === true) return
-    from.session!.puback(packetId, reason)
+    if (this.#consuming.feedsOf(from)?.puback(packetId, reason, reasonString) !== true)
+      from.session!.puback(packetId, reason)
+    if (this.#commands.isActive) this.#commands.acknowledged(from, packetId, reason)
   }
 
   pubrec(from: Client, packetId: number, reason: number, reasonString?: string): void {
@@ -158,7 +162,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     if (this.#consuming.feedsOf(from)?.pubrec(packetId, reason, reasonString) === true) return
     // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
     const lsn = from.session!.pubrec(packetId, reason)
-    if (reason >= 0x80) return
+    if (reason >= 0x80) return this.#commands.wake(from)
     // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
     const answer = lsn < 0 ? Reason.packetIdNotFound : Reason.success
     this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
@@ -167,6 +171,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   pubcomp(from: Client, packetId: number): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
     from.session!.pubcomp(packetId)
+    this.#commands.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
@@ -187,6 +192,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   drained(from: Client): void {
     from.session?.drained()
+    this.#commands.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
@@ -195,6 +201,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
     if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
+    this.#commands.remove(from)
     this.#consuming.closed(from, error)
     const reason = error?.message ?? 'disconnected'
     // The list needs the identity of the client too.

@@ -25,6 +25,7 @@ import {
 import { RemoteAckCounter } from '../cluster-port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 import type { BrokerServices } from '../broker-services.ts'
+import type { CommandDelivery } from '../commands/delivery/delivery.ts'
 import { remedies, raiseLimit } from '../message/remedies.ts'
 
 type SubscribeParts = Pick<
@@ -45,7 +46,7 @@ type SubscribeParts = Pick<
   | 'hookRunner'
   | 'memory'
   | 'warnings'
->
+> & { readonly commandDelivery: CommandDelivery }
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
 interface RequestedFilter extends FilterToCheck {
@@ -127,6 +128,7 @@ export class SubscribeHandler {
       if (this.#unconfirmed.get(session) === answer.lsn) this.#unconfirmed.delete(session)
       session.releaseRetained()
       for (const start of answer.starts) start()
+      this.#parts.commandDelivery.ready(client)
     }
     if (answer.wait !== undefined) gate.sendWhenConfirmed(from, 0, answer.wait, () => {})
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.

@@ -20,9 +20,16 @@ const maxPeriodMs = 45_000
 /** One connection of this length establishes a device, as does one of half its `silentAfter`. */
 const establishedAfterMs = 3_600_000
 
+/** Which device a connected client is. */
+export interface DeviceConnection {
+  /** A `deviceKey`. Undefined: the client is not listed. */
+  readonly key: string | undefined
+  /** The Unix time of CONNACK. */
+  readonly atMs: number
+}
+
 /** The connection of a client, and how much of it the list knows. */
-class Watched {
-  /** Undefined: the client is not listed. */
+class Watched implements DeviceConnection {
   key: string | undefined = undefined
   /** What `key` was derived from. */
   settings: DeviceSettings | undefined = undefined
@@ -69,6 +76,19 @@ export class DeviceConnections {
 
   get size(): number {
     return this.#clients.size
+  }
+
+  get clients(): ReadonlyMap<Client, unknown> {
+    return this.#clients
+  }
+
+  /** Undefined: the client is not connected. */
+  of(client: Client): DeviceConnection | undefined {
+    const watched = this.#clients.get(client)
+    if (watched === undefined) return undefined
+    this.#begin(client, watched)
+    this.#review(client, watched)
+    return watched
   }
 
   /** The rest is left to `#begin`, because a whole fleet may be connecting. */

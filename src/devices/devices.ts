@@ -11,7 +11,7 @@ import type { Session } from '../sessions/session.ts'
 import { finish, itemsPerStep, type Steps } from '../util/steps.ts'
 import { setAttributes, setUserAttributes, userAttributes } from './attributes.ts'
 import { PendingChanges } from './changes.ts'
-import { DeviceConnections, type Urgency } from './connections.ts'
+import { type DeviceConnection, DeviceConnections, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
 import type { AttributeChanges, Device, DeviceDisconnect, DeviceList, DeviceName, DeviceObserver } from './device.ts'
 import { shortestSilenceMs } from './groups.ts'
@@ -143,6 +143,15 @@ export class Devices implements DeviceList {
 
   closed(client: Client, reason: string): void {
     this.#connections.closed(client, reason)
+  }
+
+  /** The keys are the MQTT clients that have got CONNACK. */
+  get clients(): ReadonlyMap<Client, unknown> {
+    return this.#connections.clients
+  }
+
+  connectionOf(client: Client): DeviceConnection | undefined {
+    return this.#connections.of(client)
   }
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {

@@ -243,24 +243,28 @@ export class Tracing {
   /** Gives a retained message to a new subscription, and records what happens to it. See `Session.deliver`. */
   deliverRetained(session: Session, message: Message, delivery: Delivery<LocalSubscriber>): boolean {
     if (!this.active) return session.deliverUnfiltered(message, delivery, true)
-    const [topic, qos] = [message.topic.shown, Math.min(message.qos, delivery.qos)]
+    const endCopy = this.beginCopy(session, message, Math.min(message.qos, delivery.qos), 'retained')
+    const isRecorded = session.deliverUnfiltered(message, delivery, true)
+    endCopy()
+    return isRecorded
+  }
+
+  /** As `beginRoute`, for a message that only one session gets. */
+  beginCopy(session: Session, message: Message, qos: number, kind: 'retained' | 'command'): () => void {
+    const topic = message.topic.shown
     const recipient = recipientOf(session, qos)
     this.#routed = message
-    const isRecorded = session.deliverUnfiltered(message, delivery, true)
-    this.#routed = undefined
-    if (session.copies === recipient.copies) return isRecorded
-    const { step, detail } = outcomeOf(recipient)
-    for (const trace of this.#traces.values()) {
-      if (!wants(trace, session, topic)) continue
-      this.#append(
-        trace,
-        clientFieldsOf(session),
-        { step, topic, qos, detail: detail ? `retained, ${detail}` : 'retained' },
-        message,
-      )
-      if (qos > 0 && step !== 'dropped' && step !== 'dead-letter') this.#remember(session, topic)
+    return () => {
+      this.#routed = undefined
+      if (session.copies === recipient.copies) return
+      const { step, detail } = outcomeOf(recipient)
+      const fields = { step, topic, qos, detail: detail ? `${kind}, ${detail}` : kind }
+      for (const trace of this.#traces.values()) {
+        if (!wants(trace, session, topic)) continue
+        this.#append(trace, clientFieldsOf(session), fields, message)
+        if (qos > 0 && step !== 'dropped' && step !== 'dead-letter') this.#remember(session, topic)
+      }
     }
-    return isRecorded
   }
 
   /** Sessions that end with their connection do not keep messages that were sent. */

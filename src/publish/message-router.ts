@@ -1,5 +1,6 @@
 import type { BrokerServices } from '../broker-services.ts'
 import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../cluster-port/cluster-port.ts'
+import type { CommandDelivery } from '../commands/delivery/delivery.ts'
 import type { PeerSession } from '../connections/peer.ts'
 import { isDestinationKey, partitionPrefix } from '../destinations/address.ts'
 import type { DeadLetters } from '../destinations/dead-letters.ts'
@@ -29,6 +30,7 @@ export interface RouterParts
   readonly births: SparkplugBirths
   readonly mesh: BridgeMesh
   readonly devices: Devices
+  readonly commandDelivery: CommandDelivery
 }
 
 /** What the receipt of a message waits for: its record, 0 if it has none, or other nodes together with the record. */
@@ -148,6 +150,7 @@ export class MessageRouter {
     // Before the next stage, in which a deletion removes the topic from this list again.
     if (activity.active) activity.record(message)
     if (parts.devices.readsPayloads) parts.devices.published(publisher?.connection, message)
+    if (parts.commandDelivery.isActive) parts.commandDelivery.published(publisher?.connection, message)
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.

@@ -1,3 +1,4 @@
+import { reservedAnswerTopic } from '../commands/delivery/command-message.ts'
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason, assert, errorOf } from '../message/reason.ts'
 import type { Peer, PeerSession } from '../connections/peer.ts'
@@ -153,6 +154,7 @@ export class PublishPort {
 
   #admit(from: Peer, message: Message, id: number): void {
     if (isExtension(message.topic)) return this.#extend(from, message, id)
+    if (message.topic.shown === reservedAnswerTopic) return this.#answer(from, message, id)
     const address = this.admission.address('publish', message.topic)
     if (!(address instanceof MqttError) && address.kind !== 'plain') this.#parts.births.withheld(from, address.topic)
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, address)
@@ -170,6 +172,12 @@ export class PublishPort {
     if (seconds instanceof MqttError) return this.receipts.deny(from, message, id, seconds)
     const reason = this.#rules.extendDeadlines(from, seconds) ? Reason.success : Reason.noMatchingSubscribers
     if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, reason, 'memory', 0)
+  }
+
+  /** An answer needs no permission, because it concerns only a command that the client has. */
+  #answer(from: Peer, message: Message, id: number): void {
+    this.#parts.commandDelivery.published(from, message)
+    if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, Reason.success, 'memory', 0)
   }
 
   #overLimit(from: Peer, message: Message, id: number, error: MqttError): void {

@@ -6,7 +6,7 @@ import { DeliveryQueue } from './delivery-queue.ts'
 import type { DeliveryOptions, OutboxSender } from './outbox-context.ts'
 import type { QueueLimit } from './queue-limits.ts'
 import { packetIdOf, packetIdCount } from './ring.ts'
-import type { LentIds } from './lent-ids.ts'
+import { type Borrower, LentIds } from './lent-ids.ts'
 import { largeMessageBytes } from './message-memory.ts'
 
 /**
@@ -245,9 +245,18 @@ export class Outbox extends DeliveryQueue {
     this.trim()
   }
 
-  /** The connection has ended. Ids that are left await PUBCOMP, which only sessions do that end with their connection. */
-  endLending(): void {
-    for (const packetId of this.lent?.aside.keys() ?? []) this.pubcomp(packetId)
+  lendTo(borrower: Borrower): void {
+    const lent = (this.lent ??= new LentIds())
+    lent.borrowers = [...lent.borrowers, borrower]
+  }
+
+  /** The borrower has settled its messages. Ids that are left await PUBCOMP, which only sessions do that end with their connection. */
+  endLending(borrower: Borrower): void {
+    const { lent } = this
+    if (lent === undefined) return
+    lent.borrowers = lent.borrowers.filter((other) => other !== borrower)
+    if (lent.borrowers.length > 0) return
+    for (const packetId of lent.aside.keys()) this.pubcomp(packetId)
     this.lent = undefined
   }
 
@@ -422,7 +431,7 @@ export class Outbox extends DeliveryQueue {
     for (let seq = this.head, end = seq + maxSpan / 2; seq < end; seq = Math.max(seq + 1, this.head)) {
       const offset = seq - this.head
       const entry = this.entry(offset)
-      // Queues and streams have deadlines of their own.
+      // Queues, streams and commands have deadlines of their own.
       if ((entry & stateBits) === gone || this.lent?.isLent(packetIdOf(seq)) === true) continue
       messages++
       if ((entry & (stateBits | qos2)) === (sent | qos2)) {

@@ -9,9 +9,11 @@ import { AdaptiveWindow, backlogWindow, startWindow } from './adaptive-window.ts
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { type Outbox, PushResult } from './outbox.ts'
+import type { DeliveryOptions } from './outbox-context.ts'
 import type { PropertyFilters } from './property-filters.ts'
 import { automatic, longQueueMessages } from './queue-limits.ts'
 import type { RetainedFeeds } from './retained-feeds.ts'
+import { packetIdOf } from './ring.ts'
 import { SessionRights } from './session-rights.ts'
 import type { Session } from './session.ts'
 import { largeMessageBytes, MemoryAccount } from './message-memory.ts'
@@ -292,7 +294,25 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
   }
 
-  /** `pump`, also for the queues and streams that the client reads. */
+  /** Whether the window has space for a message of a `Borrower`. The messages of the session come first. */
+  canLend(outbox: Outbox): boolean {
+    const hasSpace = outbox.unacked < outbox.window && !outbox.hasUnsent && outbox.findPacketId()
+    if (!hasSpace) this.adaptWindow(outbox)
+    return hasSpace
+  }
+
+  /** Sends a message that a `Borrower` keeps. `canLend` must hold, and the client must take the message. @returns its packet id */
+  sendLent(outbox: Outbox, message: Message, qos: 1 | 2, options: DeliveryOptions): number {
+    if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
+    outbox.findPacketId()
+    const packetId = packetIdOf(outbox.next)
+    outbox.keepUntilAcked = false
+    outbox.sendNow(message, qos, false, options, false, this.connection?.sender)
+    outbox.keepUntilAcked = this.persistent
+    return packetId
+  }
+
+  /** `pump`, also for the borrowers of the outbox. */
   pumpAll(): void {
     this.pump()
     this.outbox?.lent?.wake()

@@ -206,6 +206,10 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).holds++
   }
 
+  get awaitsSuback(): boolean {
+    return (this.retainedFeeds?.holds ?? 0) > 0
+  }
+
   /** Sends the marker after all retained messages. Call it between `holdRetained` and `releaseRetained`. @returns false if it will not come */
   sendEndMarker(marker: EndMarker): boolean {
     return this.retainedFeeds?.addMarker(marker) === true

@@ -3,6 +3,7 @@ import type { Message } from '../../message/message.ts'
 import { Reason } from '../../message/reason.ts'
 import type { QoS } from '../../message/topic.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
+import type { Borrower } from '../../sessions/lent-ids.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import { packetIdOf } from '../../sessions/ring.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -18,7 +19,7 @@ import { Qos0Pace } from './qos0-pace.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
 
-export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'sessions' | 'gate' | 'warnings'>
+export type ClientFeedParts = Pick<BrokerServices, 'clock' | 'gate' | 'warnings'>
 
 /** How the messages of one subscription are sent. */
 export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
@@ -72,7 +73,7 @@ export class ClientTarget implements ProtocolConsumer, DeliveryOptions {
  * The subscriptions of one connection to queues and streams. Their messages use the packet ids and the window of the
  * session, but stay in their destination: when the connection ends, they are not kept for this client.
  */
-export class ClientFeeds {
+export class ClientFeeds implements Borrower {
   readonly #feeds: PeerFeeds
   readonly #client: Client
   readonly #session: Session
@@ -88,8 +89,7 @@ export class ClientFeeds {
     this.#client = client
     this.#session = client.session!
     this.#outbox = this.#session.openOutbox()
-    const isLent = (packetId: number): boolean => this.#unsettled.linkOf(packetId) !== undefined
-    this.#outbox.lent = { isLent, wake: () => this.wake(), aside: new Map(), searchedTo: 0 }
+    this.#outbox.lendTo(this)
     this.#feeds = feeds
     this.#parts = parts
     this.#pace = new Qos0Pace(parts.clock)
@@ -101,11 +101,12 @@ export class ClientFeeds {
     return this.#unsettled.linkOf(lent?.aside.keys().next().value ?? packetIdOf(head))
   }
 
+  holds(packetId: number): boolean {
+    return this.#unsettled.linkOf(packetId) !== undefined
+  }
+
   canSend({ qos, competes }: ClientTarget): boolean {
-    const { hasUnsent, unacked, window } = this.#outbox
-    const hasSpace =
-      qos === 0 ? !competes || this.#pace.allowsMore : unacked < window && !hasUnsent && this.#outbox.findPacketId()
-    if (!hasSpace && qos > 0) this.#session.adaptWindow(this.#outbox)
+    const hasSpace = qos === 0 ? !competes || this.#pace.allowsMore : this.#session.canLend(this.#outbox)
     return hasSpace && !this.#client.sender.congested && !this.#isClosing
   }
 
@@ -129,13 +130,7 @@ export class ClientFeeds {
       if (target.competes) this.#countUnacknowledged(link)
       return 'settled'
     }
-    const outbox = this.#outbox
-    if (outbox.unacked === 0) session.lastAckSeconds = this.#parts.sessions.seconds
-    outbox.findPacketId()
-    this.#unsettled.add(packetIdOf(outbox.next), ticket, link)
-    outbox.keepUntilAcked = false
-    outbox.sendNow(message, qos, false, target, false, sender)
-    outbox.keepUntilAcked = session.persistent
+    this.#unsettled.add(session.sendLent(this.#outbox, message, qos, target), ticket, link)
     if (message.bytes >= largeMessageBytes) session.sentLarge(message)
     return 'in-outbox'
   }
@@ -198,7 +193,7 @@ export class ClientFeeds {
     for (const [packetId] of this.#unsettled.all()) {
       if (!this.#outbox.puback(packetId, 0) && this.#outbox.pubrec(packetId, 0) >= 0) this.#outbox.pubcomp(packetId)
     }
-    this.#outbox.endLending()
+    this.#outbox.endLending(this)
   }
 
   #countUnacknowledged({ request }: FeedLink): void {
