@@ -316,7 +316,8 @@ export class RunningNode {
     replication?.start(cluster, this.broker, start, this.#options.tuneForStandIn)
     void this.failed.then((error) => {
       const isReplaced = error.name === 'ReplicaError'
-      this.#parts.storedOutputs.stop()
+      this.#admin.endWaits()
+    this.#parts.storedOutputs.stop()
       // That is the usual end of a stand-in.
       if (isReplaced && this.#parts.role === 'stand-in') return
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'

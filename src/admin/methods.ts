@@ -11,6 +11,7 @@ import type { Recipient, SubscriptionFilter, SubscriptionSummary } from '../api/
 import { type Verdict, verdictOf } from '../api/verdict.ts'
 import type { Reason } from '../message/reason.ts'
 import { type AccessMethods, accessMethods } from './access/methods.ts'
+import { type CommandMethods, commandMethods } from './commands/methods.ts'
 import { type Api, localCalls, unlessMissing } from './http/requests.ts'
 import { type StreamMethods, streamMethods, type WorkQueueMethods, workQueueMethods } from './destinations/methods.ts'
 import { type DeviceMethods, deviceMethods } from './devices/methods.ts'
@@ -124,6 +125,8 @@ export interface AdminMethods extends AccessMethods {
   }
   /** Which devices report, which are silent, and why. */
   readonly devices: DeviceMethods
+  /** Commands for devices, with an outcome for each device. */
+  readonly commands: CommandMethods
   /** Disconnects a client. Its session is kept if it is persistent. */
   kick(id: string, options?: KickOptions): Promise<SessionSummary>
   readonly subscriptions: {
@@ -168,6 +171,7 @@ export function adminMethods(server: Api): AdminMethods {
       delete: (id, options) => call(api.sessions.delete, { ...options, id }),
     },
     devices: deviceMethods(call),
+    commands: commandMethods(call),
     kick: (id, options) => call(api.sessions.disconnect, { ...options, id }),
     subscriptions: {
       list: (options = {}) => call(api.subscriptions.list, options),

@@ -82,11 +82,18 @@ const command = z.object({
   reasons: z.partialRecord(reason, counted),
 })
 
+const sent = command.extend({
+      repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
+      devices: z.array(recipient).optional().describe('With `wait`: the first 100 recipients with their answers, up to 1 MiB.'),
+    })
+
 const preview = z.object({
   total: counted,
   connected: counted,
   example: z.object({ id: z.string(), topic: z.string() }).nullable().describe('One recipient with its topic.'),
 })
+
+const recipientFilter = { state: z.enum(recipientStates).optional(), result: z.enum(recipientResults).optional() }
 
 const parameters = z.object({ id: z.string() })
 const bodyBytes = 4 * 1024 * 1024
@@ -98,14 +105,12 @@ export const commandContract = contractOf(paths.commands, () => ({
     slow: true,
     bodyBytes,
     body: request,
-    answer: command.extend({
-      repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
-      devices: z.array(recipient).optional().describe('With `wait`: the first 100 recipients, with their answers.'),
-    }),
+    answer: sent,
   },
   preview: {
     summary: 'The recipients that a command would have. Nothing is sent',
     scope: 'command',
+    onlyReads: true,
     slow: true,
     bodyBytes,
     body: request.pick({ to: true, topic: true }),
@@ -114,10 +119,10 @@ export const commandContract = contractOf(paths.commands, () => ({
   list: { summary: 'The commands, the latest first', scope: 'read', query: pageQuery, answer: pageSchema(command) },
   show: { summary: 'A command, with its counts by state', scope: 'read', parameters, answer: command },
   devices: {
-    summary: 'The recipients of a command',
+    summary: 'The recipients of a command, sorted by their ids',
     scope: 'read',
     parameters,
-    query: pageQuery.extend({ state: z.enum(recipientStates).optional(), result: z.enum(recipientResults).optional() }),
+    query: pageQuery.extend(recipientFilter),
     answer: pageSchema(recipient),
   },
   cancel: { summary: 'Stops sending a command', scope: 'command', parameters, answer: command },
@@ -125,5 +130,7 @@ export const commandContract = contractOf(paths.commands, () => ({
 
 export type CommandRequest = Infer<typeof request>
 export type CommandItem = Infer<typeof command>
+export type SentCommand = Infer<typeof sent>
+export type RecipientFilter = Infer<typeof recipientFilter>
 export type CommandPreview = Infer<typeof preview>
 export type RecipientItem = Infer<typeof recipient>

@@ -30,8 +30,13 @@ const filterFields = {
     ),
 }
 
-/** The filter in a JSON body. */
-export const deviceSearch = { ...filterFields, connected: z.boolean().optional() }
+/** The filter in a JSON body. Its values are not converted, because null would become 0 seconds, and match every device. */
+export const deviceSearch = {
+  ...filterFields,
+  connected: z.boolean().optional(),
+  silentSeconds: counted.optional().describe(filterFields.silentSeconds.description!),
+  reportedSeconds: counted.optional().describe(filterFields.reportedSeconds.description!),
+}
 
 const ending = { at: z.iso.datetime(), address: z.string(), reason: z.string() }
 

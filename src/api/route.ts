@@ -25,6 +25,8 @@ export interface RouteSpec {
   readonly combined?: true
   /** Only over HTTP. The request may contain secrets, so it is not forwarded, and its body is not audited. */
   readonly direct?: true
+  /** Changes nothing, although it is no GET and needs more than the scope `read`. So it is not audited. */
+  readonly onlyReads?: true
   readonly parameters?: z.ZodObject
   readonly query?: z.ZodObject
   readonly body?: z.ZodType

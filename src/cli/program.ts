@@ -35,6 +35,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
     trace: async (io) => (await import('./commands/trace.ts')).traceCommand(io),
   },
   'Sessions and messages:': {
+    commands: async (io) => (await import('./commands/commands.ts')).commandsCommand(io),
     sessions: async (io) => (await import('./commands/sessions.ts')).sessionsCommand(io),
     subs: async (io) => (await import('./commands/subs.ts')).subsCommand(io),
     queues: async (io) => (await import('./commands/queues.ts')).queuesCommand(io),

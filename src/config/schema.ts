@@ -299,7 +299,8 @@ const adminToken = object(
     scope: z
       .enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
       .describe(
-        '`metrics`: only `/metrics`. `read`: also lists and figures, without payloads. `operate`: also payloads, and ' +
+        '`metrics`: only `/metrics`. `read`: also lists and figures, without payloads. `command`: also sends and ' +
+          'cancels commands for devices, and sees their payloads and answers. `operate`: also all other payloads, and ' +
           'changes to sessions, queues and retained messages. `admin`: everything.',
       ),
   },

@@ -8,6 +8,7 @@ import type { ConfigurationControl } from '../admin/configuration.ts'
 import { createDashboard, type Dashboard } from '../admin/dashboard/dashboard.ts'
 import { logInLink } from '../admin/dashboard/link.ts'
 import { type AdminOptions, type OpenAdmin, openAdmin } from '../admin/http/listener.ts'
+import { RequestWaits } from '../admin/http/waits.ts'
 import { LoopDelays } from '../admin/metrics/loop-delays.ts'
 import type { MetricSources } from '../admin/metrics/scrape.ts'
 import type { LogLevels } from '../admin/log-levels.ts'
@@ -59,6 +60,7 @@ export class NodeAdmin {
   readonly #delays: LoopDelays
   /** Its first sample covers the time since the start, so it is not created with the routes. */
   readonly #busiest: BusiestSampler
+  readonly #waits: RequestWaits
   #listener: OpenAdmin | undefined
   #api: AdminApi | undefined
   #dashboard: Dashboard | undefined
@@ -67,6 +69,7 @@ export class NodeAdmin {
     this.#node = node
     this.#delays = new LoopDelays(node.host.clock)
     this.#busiest = new BusiestSampler(node.broker)
+    this.#waits = new RequestWaits(node.host.clock)
   }
 
   /** Undefined: there is no listener. */
@@ -104,6 +107,11 @@ export class NodeAdmin {
   stopMeasuring(): void {
     this.#delays.stop()
     this.#dashboard?.history.stop()
+  }
+
+  /** Answers the requests that wait for devices, while the broker can still be read. */
+  endWaits(): void {
+    this.#waits.close()
   }
 
   async close(): Promise<void> {
@@ -164,12 +172,14 @@ export class NodeAdmin {
     return {
       data,
       dashboard,
+      waits: this.#waits,
       // Health checks come regularly, so they must not load the other routes.
       routes: healthRoutes(control),
       loadRoutes: async () =>
         (await loadAdminRoutes()).adminRoutes({
           ...shared,
           busiest: this.#busiest,
+          waits: this.#waits,
           random: host.random,
           storedOutputs: parts.storedOutputs,
           configuration: this.#node.configuration,

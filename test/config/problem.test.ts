@@ -266,7 +266,7 @@ const adminCases: readonly [Given, string][] = [
   [{ file: 'admin: off' }, `${at('1:8')}admin: must be a map with listen, publicUrl, tokenFile or tokens, not "off"`],
   [
     { file: 'admin: { tokens: [{ file: t, scope: write }] }' },
-    `${at('1:37')}admin.tokens.0.scope: must be metrics, read, operate, admin, not "write"`,
+    `${at('1:37')}admin.tokens.0.scope: must be metrics, read, command, operate, admin, not "write"`,
   ],
   [
     { flags: { admin: '0.0.0.0:1' } },

@@ -16,8 +16,8 @@ import { PageSelection } from '../page-selection.ts'
 import { mergePages, shortKey, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 import { DeviceCounts } from './counts.ts'
-import { DeviceScans } from './scans.ts'
-import { deviceTest } from './selection.ts'
+import type { DeviceScans } from './scans.ts'
+import { choicesText, deviceTest, isOwnedBy } from './selection.ts'
 
 export type DeviceServices = Pick<AdminServices, 'devices' | 'clock' | 'store'>
 
@@ -32,9 +32,9 @@ export class DeviceAdmin {
   readonly #services: DeviceServices
   readonly #scans: DeviceScans
 
-  constructor(services: DeviceServices) {
+  constructor(services: DeviceServices, scans: DeviceScans) {
     this.#services = services
-    this.#scans = new DeviceScans(services.devices, services.clock)
+    this.#scans = scans
   }
 
   async list(
@@ -98,17 +98,16 @@ export class DeviceAdmin {
     return item
   }
 
-  async #find({ id, user, tenant }: DeviceChoice): Promise<Device> {
+  async #find({ id, ...owner }: DeviceChoice): Promise<Device> {
     const found: Device[] = []
-    const fits = (given: string | undefined, own = ''): boolean => given === undefined || given === own
     await this.#scans.read({
       id,
       visit(device) {
-        if (device.id === id && fits(user, device.user) && fits(tenant, device.tenant)) found.push(device)
+        if (device.id === id && isOwnedBy(device, owner)) found.push(device)
       },
     })
     if (found.length === 0) throw missing('device', id)
-    if (found.length > 1) throw ambiguous(id, found)
+    if (found.length > 1) throw new AdminProblem(409, 'ambiguous', choicesText(found))
     return found[0]!
   }
 }
@@ -125,21 +124,6 @@ export function attributeChanges(values: AttributeValues): AttributeChanges {
 /** Unique, because names in MQTT contain no U+0000. */
 function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
   return shortKey(`${id}\0${tenant}\0${user}`)
-}
-
-const maxChoices = 5
-
-function ambiguous(id: string, devices: readonly Device[]): AdminProblem {
-  const fields = (['user', 'tenant'] as const).filter((field) =>
-    devices.some((one) => one[field] !== devices[0]![field]),
-  )
-  const choices = devices
-    .slice(0, maxChoices)
-    .map((device) => fields.map((field) => `${field} ${JSON.stringify(device[field] ?? '')}`).join(' with '))
-    .sort()
-  const listed = `${choices.join(', ')}${devices.length > maxChoices ? ' …' : ''}`
-  const detail = `${devices.length} devices have the id ${JSON.stringify(id)}: choose one by ${fields.join(' and ')} (${listed})`
-  return new AdminProblem(409, 'ambiguous', detail)
 }
 
 function itemOf(device: Device): DeviceItem {

@@ -1,4 +1,4 @@
-import type { DeviceFilter } from '../../api/devices.ts'
+import type { DeviceChoice, DeviceFilter } from '../../api/devices.ts'
 import type { Device } from '../../devices/device.ts'
 import { malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
@@ -59,4 +59,25 @@ function attributeTest(condition: string): DeviceTest {
     throw malformed(`where: ${JSON.stringify(condition)} is neither NAME=VALUE nor NAME!=VALUE`)
   const matches = textTest(condition.slice(at + 1).trim(), (device) => device.attributes.get(name))
   return isNegated ? (device) => !matches(device) : matches
+}
+
+/** Whether a device has the user and the tenant, as far as they are given. An empty text stands for none. */
+export function isOwnedBy(device: Device, { user, tenant }: Omit<DeviceChoice, 'id'>): boolean {
+  const fits = (given: string | undefined, own = ''): boolean => given === undefined || given === own
+  return fits(user, device.user) && fits(tenant, device.tenant)
+}
+
+const maxChoices = 5
+
+/** Says how to choose between several devices with the same id. */
+export function choicesText(devices: readonly Device[]): string {
+  const fields = (['user', 'tenant'] as const).filter((field) =>
+    devices.some((one) => one[field] !== devices[0]![field]),
+  )
+  const choices = devices
+    .slice(0, maxChoices)
+    .map((device) => fields.map((field) => `${field} ${JSON.stringify(device[field] ?? '')}`).join(' with '))
+    .sort()
+  const listed = `${choices.join(', ')}${devices.length > maxChoices ? ' …' : ''}`
+  return `${devices.length} devices have the id ${JSON.stringify(devices[0]!.id)}: choose one by ${fields.join(' and ')} (${listed})`
 }

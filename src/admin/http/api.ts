@@ -240,7 +240,7 @@ export class AdminApi {
       if (!route.direct) return this.#answer(head, found, body, audit)
       return route.handle({ ...inputOf(found, body), call: this.#callsFor(head), exchange })
     })
-    const hides = !includes(caller.scope, 'operate') && route.withoutPayloads
+    const hides = !includes(caller.scope, route.seesPayloads ?? 'operate') && route.withoutPayloads
     const answer = routeAnswer(route, hides ? hides(value as never) : value)
     return route.direct
       ? { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }

@@ -74,13 +74,15 @@ export class RequestAudit {
 
   #done(answer: Fields): void {
     const outcome = this.#target['dryRun'] === true ? 'dry-run' : outcomeOf(answer)
-    this.#write({ event: 'administration', ...this.#common(), status: 200, outcome, result: countsOf(answer) })
+    const result = { ...this.#route!.audited?.(answer as never), ...countsOf(answer) }
+    this.#write({ event: 'administration', ...this.#common(), status: 200, outcome, result })
   }
 
   /** Some requests that only read are a POST, as their parameters are too long for a URL. */
   get #isChange(): boolean {
     const route = this.#route
-    return route !== undefined && route.method !== 'GET' && (route.scope !== 'read' || route.direct === true)
+    if (route === undefined || route.method === 'GET' || route.onlyReads) return false
+    return route.scope !== 'read' || route.direct === true
   }
 
   #common() {
@@ -92,6 +94,7 @@ export class RequestAudit {
 function withoutContent(body: object): Fields {
   const { payload: _, properties: __, password, ...fields } = body as Fields
   const entries = Object.entries(fields).flatMap(([name, value]): [string, unknown][] => {
+    if (name === 'to' && typeof value === 'object' && value !== null) return [[name, withoutContent(value)]]
     if (!Array.isArray(value)) return [[name, value]]
     if (name === 'messages' || name === 'lines') return [[name, value.length]]
     if (name === 'attributes')

@@ -5,6 +5,7 @@ import { type OpenHttp, openHttp, sameSecret } from '../../platform/http/server.
 import { AdminApi, type ApiOptions } from './api.ts'
 import { localTarget } from '../dashboard/public-url.ts'
 import { errorAnswer } from './responses.ts'
+import type { RequestWaits } from './waits.ts'
 
 export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> {
   readonly port: number
@@ -15,6 +16,7 @@ export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> 
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
   /** Undefined without a data directory; then `tokenFile` is required. */
   readonly data: string | undefined
+  readonly waits?: RequestWaits
 }
 
 export interface OpenAdmin {
@@ -40,7 +42,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       host,
       port,
       requestSeconds: 10,
-      connections: 64,
+      connections,
       log,
       async open(given) {
         const publicUrl = dashboard?.publicUrl
@@ -58,6 +60,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
     if (options.chosen || (error as { code?: string }).code !== 'EADDRINUSE') throw error
     return listen(0)
   })
+  if (options.waits) options.waits.onChange = (count) => server.limitConnections(connections + count)
   const url = `http://${host.includes(':') ? `[${host}]` : host}:${server.port}`
   const isFound = data !== undefined && writeUrl(data, url, log)
   return {
@@ -83,6 +86,9 @@ function writeUrl(data: string, url: string, log: Log): boolean {
     return false
   }
 }
+
+/** Without those of requests that wait. */
+const connections = 64
 
 /** Time for requests in progress when the node stops. */
 const graceMs = 1000

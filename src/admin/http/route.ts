@@ -61,8 +61,12 @@ interface Handling<Request, Answer> {
   readonly supplement?: (answer: Promise<never>, call: ApiCall) => Promise<object>
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
-  /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `operate`. */
+  /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `seesPayloads`. */
   readonly withoutPayloads?: (answer: never) => object
+  /** Default: `operate`. */
+  readonly seesPayloads?: Scope
+  /** The texts of the answer that belong in the audit log, which otherwise gets only its numbers. */
+  readonly audited?: (answer: never) => object
   /** @throws AdminProblem */
   readonly handle: (request: Request) => Answer | Promise<Answer>
 }

@@ -126,7 +126,7 @@ export function propertiesOf({ properties = {} }: MessageContent, limits: Limits
 }
 
 /** @throws AdminProblem */
-export function payloadOf({ payload, encoding }: MessageContent): Buffer {
+export function payloadOf({ payload, encoding }: Pick<MessageContent, 'payload' | 'encoding'>): Buffer {
   const bytes = Buffer.from(payload, encoding)
   // Node ignores characters that are not base64.
   if (encoding === 'base64' && withoutPadding(bytes.toString('base64')) !== withoutPadding(payload))

@@ -15,6 +15,8 @@ import type { BusiestSampler } from '../sessions/busiest.ts'
 import { QueueAdmin } from '../sessions/queue.ts'
 import { RetainedAdmin } from '../messages/retained.ts'
 import { bind, type Route } from '../http/route.ts'
+import type { RequestWaits } from '../http/waits.ts'
+import { DeviceScans } from '../devices/scans.ts'
 import { adminServices } from '../services.ts'
 import { SessionAdmin } from '../sessions/sessions.ts'
 import { DestinationAdmin } from '../destinations/destination-admin.ts'
@@ -22,6 +24,7 @@ import { SubscriptionAdmin } from '../sessions/subscriptions.ts'
 import { type AccessInUse, accessRoutes } from './access.ts'
 import { banRoutes } from './bans.ts'
 import { clusterRoutes } from './cluster.ts'
+import { commandRoutes } from './commands.ts'
 import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
 import { deviceRoutes } from './devices.ts'
@@ -49,6 +52,7 @@ export interface AdminParts extends ScrapedNode {
   readonly access: () => AccessInUse
   readonly storedOutputs: OutputStore
   readonly busiest: BusiestSampler
+  readonly waits: RequestWaits
   readonly random: Random
   /** The name of this node. */
   readonly name: string
@@ -61,6 +65,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
   const { clock, events, packetTrace } = services
   const sessions = new SessionAdmin(services, node.name)
   const subscriptions = new SubscriptionAdmin(services, node.name, sessions.index)
+  const scans = new DeviceScans(services.devices, clock)
   const routes = [
     ...healthRoutes(control),
     ...clusterRoutes(
@@ -79,7 +84,8 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
     ...sessionRoutes(sessions, services, control),
-    ...deviceRoutes(services),
+    ...deviceRoutes(services, scans),
+    ...commandRoutes(services, scans, node.waits),
     ...queueRoutes(new QueueAdmin(services, sessions)),
     ...retainedRoutes(new RetainedAdmin(services)),
     ...bind(messageContract, { publish: ({ body }) => publishAll(services, body.messages, body) }),

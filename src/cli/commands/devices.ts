@@ -1,15 +1,15 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
-import { type DeviceFilter, type DeviceItem, type DeviceOrder, deviceOrders } from '../../api/devices.ts'
+import { type Command, Option } from 'commander'
+import { type DeviceItem, type DeviceOrder, deviceOrders } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
-import { type DeviceState, deviceStates } from '../../devices/states.ts'
 import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../support/admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { confirm } from '../support/confirm.ts'
-import { commandGroup, duration, repeatedly } from '../support/flags.ts'
+import { commandGroup } from '../support/flags.ts'
 import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
+import { type FilterFlags, filterFlags, filterOf, withChoiceFlags } from './devices/filter.ts'
 import { countColumns, csvColumns, detailRows, listColumns, summarySentence } from './devices/text.ts'
 
 /** `godwit devices`: shows which devices report, which do not, and why. */
@@ -20,49 +20,6 @@ export function devicesCommand(io: Io): Command {
     .addCommand(summaryCommand(io))
     .addCommand(setCommand(io))
     .addCommand(removeCommand(io))
-}
-
-/** Flags that select devices. */
-interface FilterFlags extends AdminFlags {
-  readonly state?: DeviceState
-  readonly id?: string
-  readonly user?: string
-  readonly group?: string
-  readonly connected?: true
-  readonly disconnected?: true
-  readonly silentFor?: number
-  readonly reportedWithin?: number
-  readonly where?: readonly string[]
-}
-
-function filterFlags(command: Command): Command {
-  return command
-    .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
-    .option('--id <pattern>', "id of the device; * stands for any characters: 'meter-*'")
-    .option('--user <pattern>', 'user name; * stands for any characters')
-    .option('--group <name>', 'group of the user')
-    .option('--tenant <name>', "tenant of the devices; '' selects those without one")
-    .option('--connected', 'only connected devices')
-    .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
-    .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
-    .option('--reported-within <time>', 'with a message within this time', duration())
-    .option(
-      '--where <name=value>',
-      'attribute that must match, or with != must not; * stands for any characters; can be repeated',
-      repeatedly(condition),
-    )
-}
-
-/** As the admin API takes it. A comma belongs to the value, unless another `NAME=` follows it. */
-function condition(text: string): string {
-  if (!/^[^=]+=/.test(text)) throw new InvalidArgumentError('It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2.')
-  return text.replace(/\\[\\,]?|,(?![^,]*=)/g, (found) => (found.length === 2 ? found : `\\${found}`))
-}
-
-function filterOf(flags: FilterFlags): DeviceFilter {
-  const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
-  const connected = flags.disconnected ? false : flags.connected
-  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, where: flags.where?.join(',') }
 }
 
 /** A broker of 0.5.0 does not know the paths. @throws CliError */
@@ -147,10 +104,7 @@ function oneDeviceCommand(name: string, description: string): Command {
 
 /** @throws CliError */
 function explainChoice(error: unknown): never {
-  if (error instanceof AdminRefusal && error.error === 'ambiguous')
-    error.message = error.message.replace(/(?<=: choose one by )[a-z ]+(?= \()/, (fields) =>
-      fields.replace(/user|tenant/g, '--$&'),
-    )
+  if (error instanceof AdminRefusal) error.message = withChoiceFlags(error)
   return explainOldBroker(error)
 }
 

@@ -50,6 +50,8 @@ export interface HttpOptions {
 export interface OpenHttp {
   /** The actual port. */
   readonly port: number
+  /** Replaces `HttpOptions.connections`. */
+  limitConnections(count: number): void
   /** Stops listening. Requests in progress have up to `graceMs` to complete. */
   close(graceMs: number): Promise<void>
 }
@@ -84,6 +86,7 @@ export async function openHttp(options: HttpOptions): Promise<OpenHttp> {
   server.on('error', (err) => log.error({ err }, 'the admin listener could not accept a connection'))
   return {
     port: (server.address() as AddressInfo).port,
+    limitConnections: (count) => void (server.maxConnections = count),
     close: (graceMs) =>
       new Promise((resolve) => {
         const cut = setTimeout(() => server.closeAllConnections(), graceMs)

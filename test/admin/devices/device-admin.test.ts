@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { noOtherNodes } from '../../../src/admin/cluster/across-nodes.ts'
 import { deviceMethods } from '../../../src/admin/devices/methods.ts'
+import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import { AdminApi } from '../../../src/admin/http/api.ts'
 import { localCalls } from '../../../src/admin/http/requests.ts'
 import { deviceRoutes } from '../../../src/admin/routes/devices.ts'
@@ -63,7 +64,7 @@ function routesOf(all: readonly Device[]) {
     whenConfirmed: (then: () => void) => then(),
   }
   const api = new AdminApi({
-    routes: deviceRoutes({ devices, clock, store: { stalled: false } } as never),
+    routes: deviceRoutes({ devices, clock, store: { stalled: false } } as never, new DeviceScans(devices, clock)),
     tokens: [],
     sameSecret: () => false,
     host: 'localhost',

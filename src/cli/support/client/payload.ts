@@ -14,12 +14,12 @@ export interface PayloadFlags {
   readonly nullMessage?: true
 }
 
-/** Adds the flags that say what to send, which exclude each other. */
-export function payloadFlags(command: Command): Command {
+/** Adds the flags that say what to send, which exclude each other. @param hasLines the command can send several messages */
+export function payloadFlags(command: Command, hasLines = true): Command {
   const sources = [
     new Option('-m, --message <text>', 'send this text'),
     new Option('-f, --file <file>', 'send the content of a file'),
-    new Option('-l, --stdin-line', 'send each line of stdin as a message'),
+    ...(hasLines ? [new Option('-l, --stdin-line', 'send each line of stdin as a message')] : []),
     new Option('-s, --stdin-file', 'send all of stdin as one message'),
     new Option('-n, --null-message', 'send an empty message'),
   ]
@@ -32,13 +32,18 @@ export function payloadFlags(command: Command): Command {
 
 /** Undefined: the payloads are the lines of stdin. */
 export async function singlePayload(flags: PayloadFlags, io: Io): Promise<Buffer | undefined> {
+  const payload = await wholePayload(flags, io)
+  if (payload === undefined && !flags.stdinLine)
+    throw usageError('name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)')
+  return payload
+}
+
+/** Undefined: no flag names a single payload. */
+export async function wholePayload(flags: PayloadFlags, io: Io): Promise<Buffer | undefined> {
   if (flags.message !== undefined) return Buffer.from(flags.message)
   if (flags.nullMessage) return Buffer.alloc(0)
   if (flags.stdinFile) return wholeInput(io.stdin)
-  if (flags.stdinLine) return undefined
-  if (flags.file === undefined)
-    throw usageError('name a message: -m TEXT, -f FILE, -l (lines of stdin), -s (all of stdin) or -n (nothing)')
-  return readWith(flags.file, readPayload)
+  return flags.file === undefined ? undefined : readWith(flags.file, readPayload)
 }
 
 /** The lines of stdin, in batches. `ended` closes stdin, which would keep the process running. */

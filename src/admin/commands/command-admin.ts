@@ -1,0 +1,94 @@
+import type { CommandItem, RecipientItem, RecipientFilter } from '../../api/commands.ts'
+import type { ListPage, PageRequest } from '../../api/pages.ts'
+import type { Command, CommandList, Progress } from '../../commands/command.ts'
+import type { DeviceName } from '../../devices/device.ts'
+import { inSlices, serial, type Steps } from '../../util/steps.ts'
+import { refuseStalled, untilStored } from '../full-disk.ts'
+import { missing } from '../http/problem.ts'
+import { PageSelection } from '../page-selection.ts'
+import { mergePages, pageSteps, shortKey, showPage } from '../pages.ts'
+import type { AdminServices } from '../services.ts'
+import { commandItem, payloadFields, recipientItem } from './items.ts'
+
+export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
+  readonly commands: CommandList
+}
+
+interface ListedRecipient {
+  readonly name: DeviceName
+  readonly progress: Progress
+  readonly index: number
+}
+
+/** Shows and cancels commands. Each node has all of them, so it asks no other node. */
+export class CommandAdmin {
+  readonly #services: CommandServices
+  /** Lists are read one after the other, so that many dashboards delay clients no more than one does. */
+  readonly #inTurn = serial()
+
+  constructor(services: CommandServices) {
+    this.#services = services
+  }
+
+  async list(request: PageRequest): Promise<ListPage<CommandItem>> {
+    const { commands } = this.#services
+    const idOf = ({ id }: Command): string => id
+    const order = { value: idOf, id: idOf, descending: true }
+    const page = await this.#read(() => pageSteps(commands.all(), request, order, (command) => command))
+    const shown = showPage(page, (command) => commandItem(command, commands.countsOf(command)))
+    return mergePages([shown], request.limit) as ListPage<CommandItem>
+  }
+
+  /** @throws AdminProblem */
+  show(id: string): CommandItem {
+    const command = this.#find(id)
+    return { ...commandItem(command, this.#services.commands.countsOf(command)), ...payloadFields(command.payload) }
+  }
+
+  /** Sorted by the id of the device. @throws AdminProblem */
+  async devices(id: string, request: PageRequest & RecipientFilter): Promise<ListPage<RecipientItem>> {
+    return this.#read(() => this.#recipientPage(this.#find(id), request))
+  }
+
+  /** A finished command stays as it is. @throws AdminProblem */
+  async cancel(id: string): Promise<CommandItem> {
+    const { commands, store } = this.#services
+    if (commands.countsOf(this.#find(id)).results.open > 0) {
+      refuseStalled(store)
+      commands.cancel(id)
+    }
+    // An earlier request may have cancelled the command, and may still be waiting for the disk.
+    await untilStored(this.#services, (done) => commands.whenConfirmed(done))
+    return this.show(id)
+  }
+
+  #find(id: string): Command {
+    const command = this.#services.commands.get(id)
+    if (command === undefined) throw missing('command', id)
+    return command
+  }
+
+  #read<T>(steps: () => Steps<T>): Promise<T> {
+    return this.#inTurn(() => inSlices(steps(), this.#services.clock))
+  }
+
+  *#recipientPage(command: Command, request: PageRequest & RecipientFilter): Steps<ListPage<RecipientItem>> {
+    const { commands } = this.#services
+    const { state, result } = request
+    const selection = new PageSelection<ListedRecipient>(request)
+    const steps = commands.visit(command, (name, progress, index) => {
+      if ((state ?? progress.state) !== progress.state || (result ?? progress.result) !== progress.result) return
+      selection.total++
+      const value = shortKey(name.id)
+      if (selection.mayInclude(value)) selection.offer(value, String(index), { name, progress, index })
+    })
+    while (!steps.next().done) {
+      if (selection.isOverfull) yield* selection.trim()
+      yield
+    }
+    const page = showPage(yield* selection.page(), ({ name, progress, index }) =>
+      recipientItem(name, progress, progress.state === 'answered' ? commands.answerOf({ command, index }) : undefined),
+    )
+    return mergePages([page], request.limit) as ListPage<RecipientItem>
+  }
+}

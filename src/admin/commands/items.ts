@@ -1,0 +1,51 @@
+import { isUtf8 } from 'node:buffer'
+import type { CommandItem, RecipientItem } from '../../api/commands.ts'
+import type { Command, CommandAnswer, CommandCounts, Progress } from '../../commands/command.ts'
+import { recipientReasons } from '../../commands/states.ts'
+import type { DeviceName } from '../../devices/device.ts'
+import { timeText } from '../../platform/host.ts'
+
+// Commands and their recipients as the admin API shows them.
+
+export function payloadFields(bytes: Uint8Array): { payload: string; encoding: 'utf8' | 'base64' } {
+  const encoding = isUtf8(bytes) ? 'utf8' : 'base64'
+  return { payload: Buffer.from(bytes).toString(encoding), encoding }
+}
+
+/** Without the payload. */
+export function commandItem(command: Command, { states, results, reasons }: CommandCounts): CommandItem {
+  const { id, selection, topic, answerTopic, devicesPerMinute, cancelledMs } = command
+  return {
+    id,
+    selection,
+    topic,
+    answer: command.expectsAnswer,
+    ...(answerTopic !== undefined && { answerTopic }),
+    ...(devicesPerMinute !== undefined && { devicesPerMinute }),
+    created: timeText(command.createdMs),
+    expires: timeText(command.expiresMs),
+    cancelled: cancelledMs === undefined ? null : timeText(cancelledMs),
+    finished: results.open === 0,
+    total: command.size,
+    states: { ...states },
+    results: { ...results },
+    reasons: { ...reasons },
+  }
+}
+
+export function recipientItem(
+  { id, user, tenant }: DeviceName,
+  { state, result, reason, atMs }: Progress,
+  answer: CommandAnswer | undefined,
+): RecipientItem {
+  return {
+    id,
+    ...(user !== undefined && { user }),
+    ...(tenant !== undefined && { tenant }),
+    state,
+    result,
+    ...(reason !== undefined && { reason, detail: recipientReasons[reason] }),
+    since: timeText(atMs),
+    ...(answer && { answer: { ...payloadFields(answer.payload), isCut: answer.isCut } }),
+  }
+}

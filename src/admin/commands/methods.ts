@@ -1,0 +1,41 @@
+import type { CommandItem, RecipientItem, SentCommand } from '../../api/commands.ts'
+import { api, type ApiCall, type InputOf } from '../../api/index.ts'
+import type { ListPage } from '../../api/pages.ts'
+import { unlessMissing } from '../http/requests.ts'
+
+/** The fields of `POST /v1/commands`. The payload may also be bytes. */
+export interface CommandOptions extends Omit<InputOf<typeof api.commands.send>, 'node' | 'payload'> {
+  readonly payload: string | Uint8Array
+}
+
+export interface CommandMethods {
+  /** Resolves when the command is on disk; with `wait`, when it has finished, the time is over, or the broker stops. */
+  send(options: CommandOptions): Promise<SentCommand>
+  /** The latest first. */
+  list(options?: Omit<InputOf<typeof api.commands.list>, 'node'>): Promise<ListPage<CommandItem>>
+  /** A command with its counts by state. Undefined: there is none. */
+  show(id: string): Promise<CommandItem | undefined>
+  /** The recipients of a command, with their states and answers. */
+  devices(
+    id: string,
+    options?: Omit<InputOf<typeof api.commands.devices>, 'node' | 'id'>,
+  ): Promise<ListPage<RecipientItem>>
+  /** Sends the command to no further device. */
+  cancel(id: string): Promise<CommandItem>
+}
+
+export function commandMethods(call: ApiCall): CommandMethods {
+  return {
+    send: ({ payload, ...options }) =>
+      call(
+        api.commands.send,
+        payload instanceof Uint8Array
+          ? { ...options, payload: Buffer.from(payload).toString('base64'), encoding: 'base64' }
+          : { ...options, payload },
+      ),
+    list: (options = {}) => call(api.commands.list, options),
+    show: (id) => unlessMissing(call(api.commands.show, { id })),
+    devices: (id, options) => call(api.commands.devices, { ...options, id }),
+    cancel: (id) => call(api.commands.cancel, { id }),
+  }
+}

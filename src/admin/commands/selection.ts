@@ -1,0 +1,159 @@
+import type { CommandRequest } from '../../api/commands.ts'
+import type { DeviceFilter } from '../../api/devices.ts'
+import type { CommandList } from '../../commands/command.ts'
+import type { Device, DeviceName } from '../../devices/device.ts'
+import { ShardedMap } from '../../util/sharded-map.ts'
+import { inSlices } from '../../util/steps.ts'
+import type { DeviceScans } from '../devices/scans.ts'
+import { choicesText, type DeviceTest, deviceTest, isOwnedBy } from '../devices/selection.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
+import type { AdminServices } from '../services.ts'
+
+type Selection = CommandRequest['to']
+type GivenName = NonNullable<Selection['devices']>[number]
+
+export interface SelectionParts extends Pick<AdminServices, 'clock'> {
+  readonly commands: CommandList
+  readonly scans: DeviceScans
+}
+
+/**
+ * Visits each device that meets all conditions of `to` once.
+ * @throws AdminProblem that names the field; some devices may have been visited
+ */
+export async function selectDevices(
+  parts: SelectionParts,
+  to: Selection,
+  visit: (device: Device) => void,
+): Promise<void> {
+  const { devices, failedIn, all, ...filter } = to
+  if (!all && devices === undefined && failedIn === undefined && !hasCondition(filter))
+    throw malformed('to: it has no condition; name devices or a group, or set all to true')
+  const meetsFilter = filterTest(filter, parts.clock.wall())
+  const named = devices && new NamedDevices(devices)
+  const hasFailed = failedIn === undefined ? undefined : await failureTest(parts, failedIn)
+  const isSelected: DeviceTest = hasFailed ? (device) => meetsFilter(device) && hasFailed(device) : meetsFilter
+  await parts.scans.read({
+    ...(named?.onlyId !== undefined && { id: named.onlyId }),
+    visit(device) {
+      if (named ? named.offer(device, isSelected) : isSelected(device)) visit(device)
+    },
+  })
+  named?.check()
+}
+
+/** An empty `where` matches every device, and must not stand in for `all`. */
+function hasCondition({ where = '', ...others }: DeviceFilter): boolean {
+  return /[^,]/.test(where) || Object.values(others).some((value) => value !== undefined)
+}
+
+function filterTest(filter: DeviceFilter, wallMs: number): DeviceTest {
+  try {
+    return deviceTest(filter, wallMs)
+  } catch (error) {
+    throw error instanceof AdminProblem ? malformed(`to.${error.message}`) : error
+  }
+}
+
+/** Whether a device is a failed recipient of a command. @throws AdminProblem */
+async function failureTest({ commands, clock }: SelectionParts, id: string): Promise<DeviceTest> {
+  const command = commands.get(id)
+  if (command === undefined)
+    throw new AdminProblem(404, 'no-such-command', `to.failedIn: there is no command ${quoted(id)}`)
+  const failed = new ShardedMap<true>()
+  // Names in MQTT contain no U+0000.
+  const ownerOf = ({ user = '', tenant = '' }: DeviceName): string => `${tenant}\0${user}`
+  const keyOf = (name: DeviceName): string => `${ownerOf(name)}\0${name.id}`
+  const steps = commands.visit(command, (name, { result }) => {
+    // A user that had never connected may have a device with another id by now.
+    if (result === 'failed') failed.set(name.isAnyClient ? ownerOf(name) : keyOf(name), true)
+  })
+  await inSlices(steps, clock)
+  return (device) => failed.has(keyOf(device)) || failed.has(ownerOf(device))
+}
+
+interface NamedDevice {
+  readonly name: Exclude<GivenName, string>
+  /** Position in `to.devices`. */
+  readonly index: number
+  /** A device has the name, whether it meets the other conditions or not. */
+  isKnown: boolean
+  readonly selected: Device[]
+}
+
+const maxListed = 5
+
+/** Finds the devices of `to.devices`. The other conditions can choose between devices with the same id. */
+class NamedDevices {
+  /** Undefined: there are several ids. */
+  readonly onlyId: string | undefined
+  readonly #all: NamedDevice[] = []
+  readonly #byId = new Map<string, NamedDevice[]>()
+
+  /** @throws AdminProblem */
+  constructor(names: readonly GivenName[]) {
+    if (names.length === 0) throw malformed('to.devices: the list is empty')
+    for (const [index, given] of names.entries()) {
+      const name = typeof given === 'string' ? { id: given } : given
+      const named = { name, index, isKnown: false, selected: [] }
+      this.#all.push(named)
+      if (!this.#byId.get(name.id)?.push(named)) this.#byId.set(name.id, [named])
+    }
+    this.onlyId = this.#byId.size === 1 ? this.#all[0]!.name.id : undefined
+  }
+
+  /** @returns whether the device is named and selected */
+  offer(device: Device, isSelected: DeviceTest): boolean {
+    const candidates = this.#byId.get(device.id)
+    if (candidates === undefined) return false
+    const fitting = candidates.filter(({ name }) => isOwnedBy(device, name))
+    const isTaken = fitting.length > 0 && isSelected(device)
+    for (const named of fitting) {
+      named.isKnown = true
+      if (isTaken) named.selected.push(device)
+    }
+    return isTaken
+  }
+
+  /** Call it after the scan. @throws AdminProblem when a name fits no device, or several */
+  check(): void {
+    const unknown = this.#all.filter(({ isKnown }) => !isKnown)
+    if (unknown.length > 0) {
+      const listed = listText(unknown, ({ name }) => nameText(name))
+      throw new AdminProblem(404, 'no-such-device', `to.devices: there is no device ${listed}`)
+    }
+    const ambiguous = this.#all.find(({ selected }) => selected.length > 1)
+    if (ambiguous)
+      throw new AdminProblem(409, 'ambiguous', `to.devices.${ambiguous.index}: ${choicesText(ambiguous.selected)}`)
+  }
+}
+
+const maxTextChars = 200
+
+function shortened(text: string): string {
+  return text.length > maxTextChars ? `${text.slice(0, maxTextChars - 1)}…` : text
+}
+
+function quoted(text: string): string {
+  return JSON.stringify(shortened(text))
+}
+
+function nameText({ id, user, tenant }: NamedDevice['name']): string {
+  const ofUser = user === undefined ? '' : ` of the user ${quoted(user)}`
+  return `${quoted(id)}${ofUser}${tenant === undefined ? '' : ` in the tenant ${quoted(tenant)}`}`
+}
+
+function listText<Item>(items: readonly Item[], textOf: (item: Item) => string): string {
+  const listed = items.slice(0, maxListed).map(textOf).join(', ')
+  return items.length > maxListed ? `${listed} and ${items.length - maxListed} more` : listed
+}
+
+/** The selection for people, such as `group=pumps, firmware=1.2`. */
+export function selectionText({ devices, all: _, where, ...others }: Selection): string {
+  const parts = [
+    devices && listText(devices, (given) => (typeof given === 'string' ? given : given.id)),
+    ...Object.entries(others).map(([name, value]) => value !== undefined && `${name}=${value}`),
+    where,
+  ]
+  return shortened(parts.filter(Boolean).join(', ') || 'all devices')
+}

@@ -1,0 +1,135 @@
+import type { CommandPreview, CommandRequest, SentCommand } from '../../api/commands.ts'
+import type { Command, CommandDraft, CommandRefusal, RecipientSet } from '../../commands/command.ts'
+import { commandLimits } from '../../commands/states.ts'
+import { topicFor } from '../../commands/topic-template.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import { inSlices, serial } from '../../util/steps.ts'
+import { untilStored } from '../full-disk.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
+import type { RequestWaits } from '../http/waits.ts'
+import { payloadOf } from '../messages/messages.ts'
+import { storeFull } from '../messages/publishing.ts'
+import type { CommandAdmin, CommandServices } from './command-admin.ts'
+import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
+
+interface SenderParts extends CommandServices, SelectionParts {
+  readonly admin: CommandAdmin
+  readonly waits: RequestWaits
+}
+
+interface Acceptance {
+  readonly command: Command
+  readonly repeated: boolean
+}
+
+/** The recipients in the answer to a request with `wait`. */
+const firstRecipients = { limit: 100, cursor: undefined }
+
+/**
+ * Turns requests into commands.
+ *
+ *   request ─▶ draft ─▶ a repeat? ─▶ scan of the devices ─▶ a repeat by now? ─▶ accept ─▶ confirmed ─▶ wait
+ */
+export class CommandSender {
+  readonly #parts: SenderParts
+  /** Commands are accepted one after the other, so that a repeated request finds the command of the first one. */
+  readonly #inTurn = serial()
+
+  constructor(parts: SenderParts) {
+    this.#parts = parts
+  }
+
+  /** @throws AdminProblem; only with the code `not-stored` has a command been sent */
+  async send(request: CommandRequest): Promise<SentCommand> {
+    const { commands, admin, waits } = this.#parts
+    const { wait } = request
+    const draft = draftOf(request)
+    if (wait) waits.checkRoom()
+    const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to))
+    await this.#untilConfirmed(command)
+    if (wait === undefined) return { ...admin.show(command.id), repeated }
+    await waits.until(wait, (done) => commands.whenFinished(command, done))
+    // The counts are read first, so that a finished command lists no open recipient.
+    const shown = admin.show(command.id)
+    const { items } = await admin.devices(command.id, firstRecipients)
+    return { ...shown, repeated, devices: [...items] }
+  }
+
+  /** @throws AdminProblem as `send` does, but not for an empty selection */
+  async preview({ to, topic }: Pick<CommandRequest, 'to' | 'topic'>): Promise<CommandPreview> {
+    const trial = { to, topic, payload: '', encoding: 'utf8', expires: 1, answer: false } as const
+    const refusal = this.#parts.commands.check(draftOf(trial))
+    if (refusal !== undefined && 'kind' in refusal && refusal.kind === 'invalid') throw problemOf(refusal)
+    let [total, connected] = [0, 0]
+    let example: CommandPreview['example'] = null
+    await selectDevices(this.#parts, to, ({ id, user, client, isConnected }) => {
+      total++
+      if (isConnected) connected++
+      if (example !== null && example.id <= id) return
+      // The client id of a user that has never connected is not known yet.
+      const resulting = topicFor(topic, user, client ?? '%c')
+      if (resulting !== undefined) example = { id, topic: resulting }
+    })
+    return { total, connected, example }
+  }
+
+  /** @throws AdminProblem when the draft is refused */
+  #repeatOf(draft: CommandDraft): Acceptance | undefined {
+    const earlier = this.#parts.commands.check(draft)
+    return earlier && { command: unlessRefused(earlier), repeated: true }
+  }
+
+  async #create(draft: CommandDraft, to: CommandRequest['to']): Promise<Acceptance> {
+    const recipients = this.#parts.commands.newRecipients()
+    const scan = selectDevices(this.#parts, to, (device) => recipients.add(device))
+    // A fault of the selection does not count if an overlapping request with the same key has been accepted.
+    await scan.catch(() => {})
+    return this.#inTurn(async () => this.#repeatOf(draft) ?? scan.then(() => this.#accept(draft, recipients)))
+  }
+
+  async #accept(draft: CommandDraft, recipients: RecipientSet): Promise<Acceptance> {
+    const { commands, store, clock, waits } = this.#parts
+    if (recipients.size === 0) throw new AdminProblem(409, 'no-recipients', `to: no device matches ${draft.selection}`)
+    if (waits.isClosed) throw new AdminProblem(503, 'stopping', 'the node is stopping, so nothing was sent')
+    if (store.full) throw storeFull(store)
+    return { command: unlessRefused(await inSlices(commands.accept(draft, recipients), clock)), repeated: false }
+  }
+
+  /** The problem names the command, because devices get it even so. */
+  async #untilConfirmed({ id }: Command): Promise<void> {
+    try {
+      await untilStored(this.#parts, (done) => this.#parts.commands.whenConfirmed(done))
+    } catch (error) {
+      if (!(error instanceof AdminProblem)) throw error
+      throw new AdminProblem(error.status, error.code, `command ${id}: ${error.message}`, {}, { id })
+    }
+  }
+}
+
+/** @throws AdminProblem */
+function draftOf(request: CommandRequest): CommandDraft {
+  const { to, topic, expires, answerTopic, devicesPerMinute, idempotencyKey: key } = request
+  const payload = payloadOf(request)
+  if (payload.length > commandLimits.payloadBytes) {
+    const detail = `payload: it has ${payload.length} bytes, and a command may have ${commandLimits.payloadBytes}`
+    throw new AdminProblem(400, 'too-large', detail)
+  }
+  const expectsAnswer = request.answer || answerTopic !== undefined
+  const content = { topic, expiresSeconds: expires, expectsAnswer, answerTopic, devicesPerMinute }
+  // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
+  const idempotency =
+    key === undefined
+      ? undefined
+      : { key, fingerprint: fingerprint(JSON.stringify([to, content, payload.toString('base64')])) }
+  // A copy, because a short buffer is a slice of a larger one, which the command would keep in memory.
+  return { ...content, payload: new Uint8Array(payload), selection: selectionText(to), idempotency }
+}
+
+function unlessRefused(outcome: Command | CommandRefusal): Command {
+  if ('kind' in outcome) throw problemOf(outcome)
+  return outcome
+}
+
+function problemOf({ kind, text }: CommandRefusal): AdminProblem {
+  return kind === 'invalid' ? malformed(text) : new AdminProblem(409, kind, text)
+}

@@ -1,0 +1,32 @@
+import { commandContract, type CommandItem, type RecipientItem } from '../../api/commands.ts'
+import type { ListPage } from '../../api/pages.ts'
+import { CommandAdmin, type CommandServices } from '../commands/command-admin.ts'
+import { CommandSender } from '../commands/sender.ts'
+import type { DeviceScans } from '../devices/scans.ts'
+import { bind, type Route } from '../http/route.ts'
+import type { RequestWaits } from '../http/waits.ts'
+
+export function commandRoutes(services: CommandServices, scans: DeviceScans, waits: RequestWaits): readonly Route[] {
+  const admin = new CommandAdmin(services)
+  const sender = new CommandSender({ ...services, admin, scans, waits })
+  const audited = ({ id, topic }: CommandItem): object => ({ id, topic })
+  return bind(commandContract, {
+    send: { handle: ({ body }) => sender.send(body), audited },
+    preview: ({ body }) => sender.preview(body),
+    list: ({ query }) => admin.list(query),
+    show: {
+      handle: ({ path }) => admin.show(path.id),
+      seesPayloads: 'command',
+      withoutPayloads: ({ payload: _, encoding: __, ...command }: CommandItem) => command,
+    },
+    devices: {
+      handle: ({ path, query }) => admin.devices(path.id, query),
+      seesPayloads: 'command',
+      withoutPayloads: (page: ListPage<RecipientItem>) => ({
+        ...page,
+        items: page.items.map(({ answer: _, ...recipient }) => recipient),
+      }),
+    },
+    cancel: { handle: ({ path }) => admin.cancel(path.id), audited },
+  })
+}

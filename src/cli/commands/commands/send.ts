@@ -1,0 +1,174 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type Command, Option } from 'commander'
+import type { CommandItem, RecipientItem, SentCommand } from '../../../api/commands.ts'
+import { api, type InputOf } from '../../../api/index.ts'
+import { commandLimits } from '../../../commands/states.ts'
+import { AdminClient, adminCommand, AdminRefusal } from '../../support/admin/client.ts'
+import { type PayloadFlags, payloadFlags, wholePayload } from '../../support/client/payload.ts'
+import { duration, integer } from '../../support/flags.ts'
+import { CliError, Exit, interruptible, type Io, note, usageError } from '../../support/io.ts'
+import { printJson } from '../../support/output.ts'
+import { withProgress } from '../../support/progress.ts'
+import { escapeControlsInLines } from '../../support/terminal.ts'
+import { bytesText, plural } from '../../support/text.ts'
+import { type FilterFlags, filterFlags, filterOf, withChoiceFlags } from '../devices/filter.ts'
+import { progressText, reasonLines, statesText } from './text.ts'
+
+interface SendFlags extends FilterFlags, PayloadFlags {
+  readonly all?: true
+  readonly failedIn?: string
+  readonly topic: string
+  readonly expires?: number
+  readonly answer?: true
+  readonly answerTopic?: string
+  readonly rate?: number
+  readonly key?: string
+  readonly wait?: true
+}
+
+const help = `
+The command goes to the devices that meet all conditions now. It waits for a device until the device is connected and has
+subscribed to the topic. The id of the command is printed.
+
+With --wait, the outcome is printed instead, or the answer if there is only one device. The exit code is 0 only if all
+devices have acknowledged the command, or have answered it if an answer is expected. A device that subscribes with QoS 0
+cannot acknowledge. Ctrl-C ends the wait, but not the command.`
+
+/** `godwit commands send`. */
+export function sendCommand(io: Io): Command {
+  const command = adminCommand('send', 'send a command to devices')
+    .argument('[devices...]', 'ids of devices')
+    .optionsGroup('Devices:')
+  filterFlags(command)
+    .option('--failed-in <id>', 'only the devices for which this command has failed')
+    .option('--all', 'all devices')
+    .optionsGroup('Command:')
+    .requiredOption('-t, --topic <topic>', "%u stands for the user, and %c for the client id: 'devices/%u/set'")
+  return payloadFlags(command, false)
+    .option(
+      '--expires <time>',
+      'how long the command waits for a device (default: 1d)',
+      duration(commandLimits.expiresSeconds / 86_400),
+    )
+    .option('--answer', 'expect an answer with the correlation data of MQTT 5')
+    .option('--answer-topic <topic>', 'expect an answer on this topic, also with MQTT 3.1.1; may have %u and %c')
+    .addOption(new Option('--rate <devices>', 'send it to so many devices a minute').argParser(integer(1, 10_000_000)))
+    .option('--key <text>', 'idempotency key: a repeated call with this key sends nothing twice')
+    .optionsGroup('Output:')
+    .option('--wait', 'wait until the command has finished')
+    .option('--json', 'print JSON')
+    .addHelpText('after', help)
+    .action((ids: readonly string[], flags: SendFlags) => send(ids, flags, io).catch(explainOldBroker))
+}
+
+/** A broker of 0.5.0 does not know the paths. @throws CliError */
+export function explainOldBroker(error: unknown): never {
+  if (!(error instanceof AdminRefusal && error.error === 'not-found')) throw error
+  throw new CliError(Exit.failure, 'the broker is too old to send commands: update it to this version of godwit')
+}
+
+async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<void> {
+  const request = await requestOf(ids, flags, io)
+  const client = await AdminClient.of(flags, io.env)
+  const sent = await client.call(api.commands.send, request, Infinity).catch(explainRefusal)
+  const { id, total, repeated } = sent
+  const what = repeated ? 'was already accepted with this key' : 'was accepted'
+  note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
+  if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
+  if (flags.json) printJson(io, sent)
+  else io.stdout.write(`${id}\n`)
+}
+
+/** @throws CliError */
+async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Promise<InputOf<typeof api.commands.send>> {
+  const { all, failedIn, topic, expires, answer, answerTopic, rate: devicesPerMinute, key: idempotencyKey } = flags
+  const to = { ...filterOf(flags), devices: ids.length > 0 ? ids : undefined, failedIn, all }
+  if (Object.values(to).every((value) => value === undefined))
+    throw usageError('select devices: by their ids, with conditions such as --group, or with --all')
+  if (all && ids.length > 0) throw usageError('give either ids of devices or --all')
+  const bytes = await wholePayload(flags, io)
+  if (bytes === undefined) throw usageError('name a message: -m TEXT, -f FILE, -s (all of stdin) or -n (nothing)')
+  if (bytes.length > commandLimits.payloadBytes)
+    throw usageError(`the message has ${bytes.length} bytes, and a command may have ${commandLimits.payloadBytes}`)
+  const payload = bytes.toString('base64')
+  return { to, topic, payload, encoding: 'base64', expires, answer, answerTopic, devicesPerMinute, idempotencyKey }
+}
+
+const flagsByField: ReadonlyMap<string, string> = new Map([
+  ['to', ''],
+  ['to.devices', ''],
+  ['to.failedIn', '--failed-in: '],
+  ['to.where', '--where: '],
+  ['topic', '--topic: '],
+  ['answerTopic', '--answer-topic: '],
+  ['expires', '--expires: '],
+  ['devicesPerMinute', '--rate: '],
+  ['idempotencyKey', '--key: '],
+])
+
+/** Names flags in place of the fields of the request. @throws CliError */
+function explainRefusal(error: unknown): never {
+  if (error instanceof AdminRefusal)
+    error.message = withChoiceFlags(error).replace(
+      /^([a-zA-Z.]+?)(?:\.\d+)?: /,
+      (found, field: string) => flagsByField.get(field) ?? found,
+    )
+  throw error
+}
+
+/** The pause between two requests doubles, so that a quick answer is shown at once. */
+const pollMs = { first: 20, last: 500 }
+
+/** Asks repeatedly, because a command may take days. @throws CliError, also at Ctrl-C */
+function untilFinished(client: AdminClient, sent: CommandItem, io: Io): Promise<CommandItem> {
+  const { id } = sent
+  const stop = new AbortController()
+  return withProgress(io, async (progress) => {
+    const poll = async (): Promise<CommandItem> => {
+      let command = sent
+      for (let ms = pollMs.first; !command.finished; ms = Math.min(2 * ms, pollMs.last)) {
+        if (io.stderr.isTTY && !stop.signal.aborted) progress.show(() => progressText(command))
+        await sleep(ms, undefined, { signal: stop.signal })
+        command = await client.call(api.commands.show, { id })
+      }
+      return command
+    }
+    try {
+      return await interruptible(io, poll())
+    } catch (error) {
+      progress.end()
+      note(io, `the wait has ended, but the command continues: see ${io.invocation} commands show ${id}`)
+      throw error
+    } finally {
+      stop.abort()
+    }
+  })
+}
+
+/** Prints the outcome of a finished command. @throws CliError unless it has succeeded for all devices */
+async function report(client: AdminClient, command: SentCommand, flags: SendFlags, io: Io): Promise<void> {
+  const { id, total, results } = command
+  const hasAnswer = total === 1 && command.states.answered === 1
+  const devices = flags.json || hasAnswer ? (await client.call(api.commands.devices, { id })).items : []
+  const answer = devices[0]?.answer
+  if (flags.json) printJson(io, { ...command, devices })
+  else if (answer) printAnswer(answer, io)
+  else io.stdout.write(`${statesText(command)}\n`)
+  if (results.succeeded === total) return
+  for (const line of reasonLines(command)) note(io, line)
+  if (results.failed === 0)
+    throw new CliError(
+      Exit.failure,
+      `the delivery to ${plural(results.unconfirmed, 'device')} is not confirmed: a QoS 0 subscriber cannot acknowledge ` +
+        'a command; subscribe with QoS 1, or use --answer-topic',
+    )
+  const list = `${io.invocation} commands show ${id} --result failed`
+  throw new CliError(Exit.failure, `the command has failed for ${plural(results.failed, 'device')}: see ${list}`)
+}
+
+/** A pipe gets the bytes as they are, and a line feed after a text. */
+function printAnswer({ payload, encoding, isCut }: NonNullable<RecipientItem['answer']>, io: Io): void {
+  if (io.stdout.isTTY) io.stdout.write(`${encoding === 'utf8' ? escapeControlsInLines(payload) : `base64:${payload}`}\n`)
+  else io.stdout.write(encoding === 'utf8' ? `${payload}\n` : Buffer.from(payload, encoding))
+  if (isCut) note(io, `the answer was cut after ${bytesText(commandLimits.answerBytes)}`)
+}

@@ -1,0 +1,89 @@
+import type { CommandItem, RecipientItem } from '../../../api/commands.ts'
+import { type RecipientReason, recipientReasons, recipientResults, recipientStates } from '../../../commands/states.ts'
+import { type Column, numbers, shortened } from '../../support/output.ts'
+import { countText, plural } from '../../support/text.ts'
+
+// How `godwit commands` shows commands and their recipients.
+
+export const commandColumns: readonly Column<CommandItem>[] = [
+  'id',
+  'created',
+  { head: 'STATE', plain: stateOf },
+  numbers('DEVICES', ({ total }) => total),
+  ...recipientResults.map((result) => numbers(result.toUpperCase(), ({ results }: CommandItem) => results[result])),
+  shortened('TOPIC', ({ topic }) => topic),
+  shortened('TO', ({ selection }) => selection),
+]
+
+export const recipientColumns: readonly Column<RecipientItem>[] = [
+  shortened('DEVICE', ({ id }) => id),
+  'state',
+  'result',
+  'since',
+  { head: 'WHY', plain: ({ detail }) => detail ?? '-' },
+  shortened('USER', ({ user }) => user),
+  { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
+  shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),
+]
+
+function stateOf({ cancelled, finished }: CommandItem): string {
+  if (cancelled !== null) return 'cancelled'
+  return finished ? 'finished' : 'open'
+}
+
+function payloadText({ payload, encoding }: Pick<CommandItem, 'payload' | 'encoding'>): string | undefined {
+  return encoding === 'base64' ? `base64:${payload}` : payload
+}
+
+const shownPayloadChars = 200
+
+type FieldRow = readonly [field: string, value: string]
+
+export function detailRows(command: CommandItem): readonly FieldRow[] {
+  const { answerTopic, devicesPerMinute, states } = command
+  const payload = payloadText(command)
+  const isLong = payload !== undefined && payload.length > shownPayloadChars
+  const fields: readonly (readonly [string, string | undefined])[] = [
+    ['command', command.id],
+    ['state', stateOf(command)],
+    ['to', command.selection],
+    ['topic', command.topic],
+    ['payload', isLong ? `${payload.slice(0, shownPayloadChars)}… (--json shows all of it)` : payload],
+    ['answer', answerTopic ?? (command.answer ? 'by correlation data' : undefined)],
+    ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} a minute`],
+    ['created', command.created],
+    ['expires', command.expires],
+    ['cancelled at', command.cancelled ?? undefined],
+    ['devices', String(command.total)],
+    ...recipientStates.filter((state) => states[state] > 0).map((state) => [state, String(states[state])] as const),
+    ...reasonLines(command).map((line) => ['reason', line] as const),
+  ]
+  return fields.filter((field): field is FieldRow => field[1] !== undefined)
+}
+
+/** `480 acknowledged, 15 waiting, 5 expired`: the most frequent state first. */
+export function statesText({ states }: CommandItem): string {
+  return recipientStates
+    .filter((state) => states[state] > 0)
+    .sort((a, b) => states[b] - states[a])
+    .map((state) => `${countText(states[state])} ${state}`)
+    .join(', ')
+}
+
+/** `15 devices: the device is not connected`, for each reason. A broker of a later release may know more reasons. */
+export function reasonLines({ reasons }: CommandItem): string[] {
+  return Object.entries(reasons)
+    .filter(([, count]) => count > 0)
+    .sort(([, a], [, b]) => b - a)
+    .map(([reason, count]) => `${plural(count, 'device')}: ${recipientReasons[reason as RecipientReason] ?? reason}`)
+}
+
+const barWidth = 20
+
+/** `[##########----------] 250 of 500: 250 acknowledged, 250 waiting`. */
+export function progressText(command: CommandItem): string {
+  const { total, results } = command
+  const ended = total - results.open
+  const bar = '#'.repeat(Math.floor((barWidth * ended) / total)).padEnd(barWidth, '-')
+  return `[${bar}] ${countText(ended)} of ${countText(total)}: ${statesText(command)}`
+}

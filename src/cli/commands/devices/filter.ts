@@ -1,0 +1,54 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { DeviceFilter } from '../../../api/devices.ts'
+import { type DeviceState, deviceStates } from '../../../devices/states.ts'
+import type { AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
+import { duration, repeatedly } from '../../support/flags.ts'
+
+/** Flags that select devices. */
+export interface FilterFlags extends AdminFlags {
+  readonly state?: DeviceState
+  readonly id?: string
+  readonly user?: string
+  readonly group?: string
+  readonly connected?: true
+  readonly disconnected?: true
+  readonly silentFor?: number
+  readonly reportedWithin?: number
+  readonly where?: readonly string[]
+}
+
+export function filterFlags(command: Command): Command {
+  return command
+    .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
+    .option('--id <pattern>', "id of the device; * stands for any characters: 'meter-*'")
+    .option('--user <pattern>', 'user name; * stands for any characters')
+    .option('--group <name>', 'group of the user')
+    .option('--tenant <name>', "tenant of the devices; '' selects those without one")
+    .option('--connected', 'only connected devices')
+    .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
+    .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
+    .option('--reported-within <time>', 'with a message within this time', duration())
+    .option(
+      '--where <name=value>',
+      'attribute that must match, or with != must not; * stands for any characters; can be repeated',
+      repeatedly(condition),
+    )
+}
+
+/** As the admin API takes it. A comma belongs to the value, unless another `NAME=` follows it. */
+function condition(text: string): string {
+  if (!/^[^=]+=/.test(text)) throw new InvalidArgumentError('It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2.')
+  return text.replace(/\\[\\,]?|,(?![^,]*=)/g, (found) => (found.length === 2 ? found : `\\${found}`))
+}
+
+export function filterOf(flags: FilterFlags): DeviceFilter {
+  const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
+  const connected = flags.disconnected ? false : flags.connected
+  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, where: flags.where?.join(',') }
+}
+
+/** The message of a refusal. For an id that several devices have, it names the flags that choose one. */
+export function withChoiceFlags({ error, message }: AdminRefusal): string {
+  if (error !== 'ambiguous') return message
+  return message.replace(/(?<=: choose one by )[a-z ]+(?= \()/, (fields) => fields.replace(/user|tenant/g, '--$&'))
+}
