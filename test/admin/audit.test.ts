@@ -42,6 +42,8 @@ const changes: readonly Change[] = [
   ['POST /v1/access/preview', { users: [{ name: 'u' }] }, 'dry-run', { users: [{ name: 'u', removed: true }] }],
   ['PUT /v1/log-level', { level: 'warn' }, 'done', { level: 'warn' }],
   ['POST /v1/devices/lamp/attributes', { attributes: { a: 'b' } }, 'done', { ...lamp, attributes: { a: 'b' } }],
+  ['POST /v1/commands', { to: { devices: ['lamp'] }, topic: 'b', payload: 'sesame' }, 'done', { topic: 'b' }],
+  ['POST /v1/commands/x/cancel', undefined, 'failed', { id: 'x' }],
   ['DELETE /v1/devices/lamp', undefined, 'done', lamp],
   ['POST /v1/sessions/lamp/queue', { messages: [message] }, 'done', { ...lamp, ...topics }],
   ['POST /v1/session/queue/add', { ...lamp, messages: [message] }, 'done', { ...lamp, ...topics }],
@@ -99,7 +101,7 @@ const changes: readonly Change[] = [
   ['DELETE /v1/login', undefined, 'done', {}],
 ]
 /** They only read, or have a test below. */
-const others = ['POST /v1/session/show', 'POST /v1/session/queue/show', 'POST /v1/why/outputs', 'POST /v1/login']
+const others = ['POST /v1/session/show', 'POST /v1/session/queue/show', 'POST /v1/why/outputs', 'POST /v1/command-previews', 'POST /v1/login']
 
 test('each change has a line with its target and outcome, and without the content of messages', async () => {
   const { ask, operations, subscriber, auditLines } = await operatedNode()
@@ -130,6 +132,23 @@ test('each change has a line with its target and outcome, and without the conten
   expect(lines).toContainEqual(
     expect.objectContaining({ event: 'administration-started', action: '/v1/cluster/drain' }),
   )
+  expect(JSON.stringify(lines)).not.toContain('sesame')
+})
+
+test('a command has lines with its id, topic and size, and a preview has none', async () => {
+  const { ask, subscriber, auditLines } = await operatedNode()
+  await subscriber('lamp', 'a')
+  const selection = { to: { devices: Array.from({ length: 150 }, () => 'lamp') }, topic: 'door/%c' }
+  expect((await ask('POST', '/v1/command-previews', selection)).status).toBe(200)
+  const { id } = JSON.parse((await ask('POST', '/v1/commands', { ...selection, payload: 'sesame' })).text) as typeof lamp
+  await ask('POST', `/v1/commands/${id}/cancel`)
+  const lines = (await auditLines()).filter((line) => 'scope' in line)
+  const result = { id, topic: 'door/%c', total: 1 }
+  expect(lines).toMatchObject([
+    { event: 'administration-started', target: { to: { devicesNotListed: 50 } } },
+    { event: 'administration', outcome: 'done', result },
+    { event: 'administration', action: `/v1/commands/${id}/cancel`, outcome: 'done', result },
+  ])
   expect(JSON.stringify(lines)).not.toContain('sesame')
 })
 

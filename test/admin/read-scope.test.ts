@@ -79,7 +79,8 @@ async function plantedNode() {
     await publisher.publish(topic, payload, { qos: 1, messageId: 1, retain: topic === 'd/1' }).next()
   const properties = { payloadFormatIndicator: true }
   publisher.publish('d/1', Buffer.concat([Buffer.from(payload), Buffer.of(0xff)]), { properties })
-  return { asAdmin, asReader }
+  const sent = await asAdmin(contracts.commands.send, { to: { devices: ['x'] }, topic: 'c', payload })
+  return { asAdmin, asReader, commandId: (JSON.parse(sent.text) as { id: string }).id }
 }
 
 const values: Readonly<Record<string, unknown>> = {
@@ -100,7 +101,7 @@ function inputOf({ parameters, query, body }: RouteSpec): object {
 }
 
 test('no route shows text of a payload to the scope read', async () => {
-  const { asAdmin, asReader } = await plantedNode()
+  const { asAdmin, asReader, commandId } = await plantedNode()
   const plantedIn = async (route: RouteAddress): Promise<number> =>
     (await asAdmin(route)).text.split('PLANTED').length - 1
   await expect.poll(() => plantedIn(contracts.outputs.list)).toBe(2)
@@ -110,7 +111,7 @@ test('no route shows text of a payload to the scope read', async () => {
   const unanswered: string[] = []
   for (const route of routes) {
     const name = `${route.method} ${route.path}`
-    const input = inputOf(route)
+    const input = { ...inputOf(route), ...(route.path.startsWith('/v1/commands/') && { id: commandId }) }
     const { status, text } = await asReader(route, input)
     expect(text, name).not.toMatch(planted)
     if (!includes('read', route.scope)) expect(status, name).toBe(403)

@@ -146,6 +146,7 @@ describe('export, import and replay', () => {
     await reader.subscribe('again', 0)
     expect(await run(['queue', 'replay', odd, '-t', 'jobs/3', '--to-topic', 'again'])).toMatchObject({ code: 0 })
     expect(await reader.expect('publish')).toMatchObject({ topic: 'again', properties: { contentType: 'a/b' } })
+    expect((await run(['queue', 'replay', odd, '--to-topic', 'typo'])).err).toContain('6 messages had no recipient')
     await (await RawClient.connect(broker, 5, { ...persistent, clientId: 'other' })).disconnect()
     expect(await run(['queue', 'replay', odd, '--to-client', 'other'])).toMatchObject({ code: 0 })
     expect(await received(broker, 'other', 6)).toEqual(everything)

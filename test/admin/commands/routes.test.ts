@@ -1,0 +1,183 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { commandMethods } from '../../../src/admin/commands/methods.ts'
+import { localCalls } from '../../../src/admin/http/requests.ts'
+import * as contracts from '../../../src/api/contracts.ts'
+import { pagesOf } from '../../../src/api/index.ts'
+import type { RouteAddress } from '../../../src/api/paths.ts'
+import type { RouteSpec } from '../../../src/api/route.ts'
+import { includes } from '../../../src/api/scopes.ts'
+import { startBroker, temporaryFolder } from '../../support/broker.ts'
+import { RawClient } from '../../support/raw.ts'
+
+const containing = (text: string): unknown => expect.stringContaining(text)
+const off = { to: { all: true }, topic: 'd/%c/set', payload: 'off' } as const
+
+/** The devices `a`, `b` and `c` are connected, and have no subscription. */
+async function fleet() {
+  const data = temporaryFolder()
+  const tokens = (['read', 'command'] as const).map((scope) => ({ scope, file: join(data, scope) }))
+  const admin = { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined, tokens }
+  const broker = await startBroker({ data, config: { admin, durability: 'memory' } })
+  const [c, a, b] = await Promise.all(['c', 'a', 'b'].map((clientId) => RawClient.connect(broker, 5, { clientId })))
+  const askWith = (scope: string) => async (method: string, path: string, body?: object) => {
+    const authorization = `Bearer ${readFileSync(join(data, scope), 'utf8').trim()}`
+    const answer = await fetch(broker.node.admin! + path, {
+      method,
+      headers: { authorization, 'content-type': 'application/json' },
+      ...(body && { body: JSON.stringify(body) }),
+    })
+    return { ...((await answer.json()) as object), status: answer.status } as Record<string, unknown>
+  }
+  onTestFinished(() => void vi.restoreAllMocks())
+  return {
+    broker,
+    parts: broker.node.broker.parts,
+    clients: { a: a!, b: b!, c: c! },
+    ask: askWith('command'),
+    askAsReader: askWith('read'),
+    commands: commandMethods(localCalls(() => broker.node.api)),
+  }
+}
+
+test('a bad request names its field, and sends nothing', async () => {
+  const { ask, commands, parts } = await fleet()
+  for (const [change, status, detail] of [
+    [{ to: {} }, 400, /^to: /],
+    [{ to: { silentSeconds: null } }, 400, /^to\.silentSeconds: /],
+    [{ to: { groups: 'pumps' } }, 400, /^to: .*groups/],
+    [{ to: { devices: ['a', 'x'] } }, 404, /^to\.devices: .*"x"/],
+    [{ to: { group: 'pumps' } }, 409, /^to: no device matches group=pumps$/],
+    [{ topic: 'd/+/set' }, 400, /^topic: /],
+    [{ topic: '$SYS/x' }, 400, /^topic: /],
+    [{ topic: 'd/%u/set' }, 400, /^topic: /],
+    [{ answerTopic: 'd/#' }, 400, /^answerTopic: /],
+    [{ payload: { on: false } }, 400, /^payload: /],
+    [{ payload: '*', encoding: 'base64' }, 400, /^payload: .*base64/],
+    [{ payload: 'x'.repeat(256 * 1024 + 1) }, 400, /^payload: it has 262145 bytes/],
+    [{ devicesPerMinute: 1, expires: '10s' }, 400, /^(devicesPerMinute|expires): /],
+    [{ wait: '1h' }, 400, /^wait: /],
+  ] as const)
+    expect(await ask('POST', '/v1/commands', { ...off, ...change })).toMatchObject({
+      status,
+      detail: expect.stringMatching(detail) as string,
+    })
+  vi.spyOn(parts.commands, 'check').mockReturnValueOnce({ kind: 'full', text: 'no room' })
+  expect(await ask('POST', '/v1/commands', off)).toMatchObject({ status: 409, error: 'full', detail: 'no room' })
+  expect(await commands.list()).toEqual({ items: [], total: 0 })
+})
+
+test('a preview counts the recipients, and sends nothing', async () => {
+  const { ask, commands } = await fleet()
+  const preview = (to: object, topic: string) => ask('POST', '/v1/command-previews', { to, topic })
+  const example = { id: 'a', topic: 'd/a/100%' }
+  expect(await preview(off.to, 'd/%c/100%%')).toMatchObject({ total: 3, connected: 3, example })
+  expect(await preview({ group: 'none' }, 'd')).toMatchObject({ total: 0, example: null })
+  expect(await preview(off.to, 'd/#')).toMatchObject({ status: 400, detail: containing('topic: ') })
+  expect((await commands.list()).total).toBe(0)
+})
+
+test('a repeated key returns the first command, also during the first request and without recipients', async () => {
+  const { commands, clients, broker } = await fleet()
+  const request = { ...off, to: { id: 'a', connected: true }, idempotencyKey: 'k' }
+  const all = await Promise.all([request, request, request].map((one) => commands.send(one)))
+  const { id } = all[0]!
+  expect(all).toMatchObject([false, true, true].map((repeated) => ({ id, repeated })))
+  await clients.a.disconnect()
+  await expect.poll(() => broker.node.clients).toBe(2)
+  const again = { ...request, to: { connected: true, id: 'a' }, payload: Buffer.from('off'), wait: 0 }
+  expect(await commands.send(again)).toMatchObject({ id, repeated: true, devices: [{ id: 'a' }] })
+  await expect(commands.send({ ...request, payload: 'on' })).rejects.toMatchObject({ status: 409, code: 'key-reused' })
+  await expect(commands.send({ ...request, idempotencyKey: 'new' })).rejects.toMatchObject({ code: 'no-recipients' })
+  expect((await commands.list()).total).toBe(1)
+})
+
+test('lists commands and recipients in pages, cancels, and sends again to those that have failed', async () => {
+  const { commands, clients } = await fleet()
+  await clients.b.subscribe('d/b/set', 1)
+  const { id } = await commands.send({ ...off, payload: Uint8Array.of(0xff) })
+  clients.b.send({ cmd: 'puback', messageId: (await clients.b.expect('publish')).messageId! })
+  await expect.poll(() => commands.show(id)).toMatchObject({ states: { acknowledged: 1, waiting: 2 }, payload: '/w==' })
+  const ids = []
+  for await (const { items } of pagesOf((cursor?: string) => commands.devices(id, { limit: 2, cursor })))
+    ids.push(items.map((item) => item.id))
+  expect(ids).toEqual([['a', 'b'], ['c']])
+  expect(await commands.devices(id, { state: 'waiting', limit: 1 })).toMatchObject({
+    total: 2,
+    items: [{ id: 'a', reason: 'not-subscribed', detail: containing('no subscription') }],
+  })
+  expect(await commands.cancel(id)).toMatchObject({ finished: true, results: { succeeded: 1, failed: 2 } })
+  expect((await commands.devices(id, { result: 'succeeded' })).items).toMatchObject([{ id: 'b' }])
+
+  const second = await commands.send({ ...off, to: { failedIn: id } })
+  expect(second.total).toBe(2)
+  const first = await commands.list({ limit: 1 })
+  expect(first).toMatchObject({ total: 2, items: [{ id: second.id }] })
+  expect((await commands.list({ cursor: first.next })).items).toMatchObject([{ id }])
+  expect(await commands.show('other')).toBeUndefined()
+  await expect(commands.cancel('other')).rejects.toMatchObject({ code: 'no-such-command' })
+})
+
+test('wait returns the answer, which the scope read does not see', async () => {
+  const { ask, askAsReader, clients } = await fleet()
+  await clients.a.subscribe('d/a/set', 1)
+  const request = { ...off, to: { devices: ['a'] }, payload: 'secret-1', answerTopic: 'd/%c/state', wait: '1m' }
+  const waiting = ask('POST', '/v1/commands', request)
+  await clients.a.expect('publish')
+  clients.a.publish('d/a/state', 'secret-2')
+  const sent = await waiting
+  const answer = { payload: 'secret-2', encoding: 'utf8', isCut: false }
+  expect(sent).toMatchObject({ finished: true, answer: true, devices: [{ id: 'a', state: 'answered', answer }] })
+
+  const path = `/v1/commands/${sent['id'] as string}`
+  for (const target of [path, `${path}/devices`]) expect(JSON.stringify(await ask('GET', target))).toContain('secret')
+  for (const target of [path, `${path}/devices`, '/v1/commands']) {
+    const shown = await askAsReader('GET', target)
+    expect([shown['status'], JSON.stringify(shown).includes('secret')]).toEqual([200, false])
+  }
+  expect(await askAsReader('POST', `${path}/cancel`)).toMatchObject({ status: 403 })
+  expect(await ask('POST', `${path}/cancel`)).toMatchObject({ status: 200, cancelled: null })
+})
+
+test('waiting requests leave room for other requests, and are answered at a shutdown', async () => {
+  const { ask, broker, parts } = await fleet()
+  const watches = vi.spyOn(parts.commands, 'whenFinished')
+  const waiting: Promise<object>[] = []
+  for (const count of [35, 70]) {
+    while (waiting.length < count) waiting.push(ask('POST', '/v1/commands', { ...off, idempotencyKey: 'k', wait: 300 }))
+    await expect.poll(() => watches.mock.calls.length, { interval: 10 }).toBe(count)
+  }
+  expect((await fetch(`${broker.node.admin!}/livez`)).status).toBe(200)
+  const closed = broker.node.close()
+  for (const answer of await Promise.all(waiting)) expect(answer).toMatchObject({ status: 200, finished: false })
+  await closed
+})
+
+test('a full disk refuses a command, and one that could not be stored is named', async () => {
+  const { ask, commands, parts } = await fleet()
+  const full = vi.spyOn(parts.store, 'full', 'get').mockReturnValue(true)
+  expect(await ask('POST', '/v1/commands', off)).toMatchObject({ status: 503, error: 'disk-full' })
+  expect((await commands.list()).total).toBe(0)
+  full.mockRestore()
+  vi.spyOn(parts.commands, 'whenConfirmed').mockImplementationOnce(
+    () => void vi.spyOn(parts.store, 'stalled', 'get').mockReturnValue(true),
+  )
+  const refusal = await ask('POST', '/v1/commands', off)
+  const { id } = (await commands.list()).items[0]!
+  expect(refusal).toMatchObject({ status: 503, error: 'not-stored', id, detail: containing(id) })
+  expect(await ask('POST', `/v1/commands/${id}/cancel`)).toMatchObject({ status: 409, error: 'full' })
+  vi.restoreAllMocks()
+})
+
+test('the scope command adds only the routes of commands, also after a log-in to the dashboard', async () => {
+  const routes = Object.values(contracts).flatMap((contract) => Object.values<RouteAddress & RouteSpec>(contract))
+  const added = routes.filter(({ scope, payloadScope = scope }) => scope === 'command' || payloadScope === 'command')
+  expect(added.map(({ path }) => path)).toEqual(['/v1/commands', '/v1/command-previews', '/v1/commands/:id/cancel'])
+  const { ask } = await fleet()
+  for (const { method, path } of routes.filter(({ scope }) => !includes('command', scope)))
+    expect(await ask(method, path.replace(/:\w+/g, 'x')), path).toMatchObject({ status: 403, error: 'scope' })
+  expect(await ask('GET', '/v1/topics?payload=true')).toMatchObject({ status: 403 })
+  const { code } = await ask('POST', '/v1/login/codes')
+  expect(await ask('POST', '/v1/login', { code })).toMatchObject({ status: 200, scope: 'command' })
+})

@@ -1,0 +1,91 @@
+import { expect, test } from 'vitest'
+import { selectDevices, type SelectionParts, selectionText } from '../../../src/admin/commands/selection.ts'
+import { DeviceScans } from '../../../src/admin/devices/scans.ts'
+import type { CommandRequest } from '../../../src/api/commands.ts'
+import type { CommandList, Progress, RecipientName } from '../../../src/commands/command.ts'
+import type { Device } from '../../../src/devices/device.ts'
+import type { Clock } from '../../../src/host.ts'
+import { visitInSteps } from '../../../src/util/steps.ts'
+
+type To = CommandRequest['to']
+
+const device = (id: string, user: string | undefined, more: Partial<Device> = {}): Device =>
+  ({ id, user, tenant: undefined, groups: [], attributes: new Map(), isConnected: false, ...more }) as Device
+
+const fleet = [
+  device('p1', 'ann', { groups: ['pumps'], attributes: new Map([['firmware', '1.2']]) }),
+  device('p2', 'bob', { groups: ['pumps'], isConnected: true }),
+  device('lamp', 'cat', { tenant: 'north' }),
+  device('lamp', 'dan', { tenant: 'south' }),
+  device('open', undefined),
+]
+
+/** The recipients of the command `old`. `bob` had never connected then. */
+const recipients: readonly (readonly [RecipientName, Progress['result']])[] = [
+  [{ id: 'p1', user: 'ann', tenant: undefined, isAnyClient: false }, 'succeeded'],
+  [{ id: 'bob', user: 'bob', tenant: undefined, isAnyClient: true }, 'failed'],
+  [{ id: 'lamp', user: 'cat', tenant: 'north', isAnyClient: false }, 'failed'],
+  [{ id: 'lamp', user: 'dan', tenant: 'south', isAnyClient: false }, 'open'],
+  [{ id: 'open', user: undefined, tenant: undefined, isAnyClient: false }, 'unconfirmed'],
+  [{ id: 'forgotten', user: 'ann', tenant: undefined, isAnyClient: false }, 'failed'],
+]
+
+/** @returns the users of the selected devices */
+async function select(to: To): Promise<string> {
+  const clock: Clock = { now: () => 0, wall: () => 0, every: () => () => {}, endOfTurn: queueMicrotask }
+  const list = {
+    refresh: () => visitInSteps([], 0, () => {}),
+    visit: (visitor: (one: Device) => void, id?: string) =>
+      visitInSteps(fleet, fleet.length, (one) => void ((id ?? one.id) === one.id && visitor(one))),
+  }
+  const commands: Pick<CommandList, 'get' | 'visit'> = {
+    get: (id) => (id === 'old' ? ({} as never) : undefined),
+    visit: (_, visitor) =>
+      visitInSteps(recipients, recipients.length, ([name, result]) => visitor(name, { result } as Progress, 0)),
+  }
+  const users: string[] = []
+  const parts = { clock, commands, scans: new DeviceScans(list, clock) } as SelectionParts
+  await selectDevices(parts, to, ({ user = '-' }) => users.push(user))
+  return users.join(' ')
+}
+
+test.each<[To, string]>([
+  [{ all: true }, 'ann bob cat dan -'],
+  [{ group: 'pumps' }, 'ann bob'],
+  [{ group: 'pumps', where: 'firmware=1.2' }, 'ann'],
+  [{ connected: false, tenant: '' }, 'ann -'],
+  [{ group: 'none' }, ''],
+  [{ devices: ['p2', 'p1', 'p2', { id: 'p2', user: 'bob' }] }, 'ann bob'],
+  [{ devices: [{ id: 'open', user: '' }] }, '-'],
+  [{ devices: [{ id: 'lamp', tenant: 'south' }] }, 'dan'],
+  [{ devices: ['lamp'], tenant: 'north' }, 'cat'],
+  [{ devices: ['p1', 'p2'], connected: true }, 'bob'],
+  [{ failedIn: 'old' }, 'bob cat'],
+  [{ failedIn: 'old', group: 'pumps' }, 'bob'],
+])('%j selects the devices of %j', async (to, users) => {
+  expect(await select(to)).toBe(users)
+})
+
+test.each<[To, number, string]>([
+  [{}, 400, 'to: it has no condition'],
+  [{ where: '' }, 400, 'to: it has no condition'],
+  [{ where: ',' }, 400, 'to: it has no condition'],
+  [{ devices: [], all: true }, 400, 'to.devices: the list is empty'],
+  [{ where: 'firmware>1' }, 400, 'to.where: "firmware>1" is neither'],
+  [{ devices: ['p1', 'p*', 'p3'] }, 404, 'to.devices: there is no device "p*", "p3"'],
+  [{ devices: [{ id: 'p1', user: 'bob' }] }, 404, 'there is no device "p1" of the user "bob"'],
+  [{ devices: 'abcdefg'.split('') }, 404, '"d", "e" and 2 more'],
+  [{ devices: ['p1', 'lamp'] }, 409, 'to.devices.1: 2 devices have the id "lamp": choose one by user and tenant'],
+  [{ failedIn: 'other' }, 404, 'to.failedIn: there is no command "other"'],
+])('%j is refused with %i', async (to, status, text) => {
+  await expect(select(to)).rejects.toMatchObject({ status, message: expect.stringContaining(text) as string })
+})
+
+test.each<[To, string]>([
+  [{ all: true }, 'all devices'],
+  [{ group: 'pumps', connected: false, where: 'firmware=1.2' }, 'group=pumps, connected=false, firmware=1.2'],
+  [{ devices: ['a', { id: 'b', user: 'u' }, 'c', 'd', 'e', 'f'] }, 'a, b, c, d, e and 1 more'],
+  [{ id: 'x'.repeat(300) }, `id=${'x'.repeat(196)}…`],
+])('describes selection %#', (to, text) => {
+  expect(selectionText(to)).toBe(text)
+})

@@ -1,0 +1,123 @@
+import { expect, test } from 'vitest'
+import type { CommandItem } from '../../src/api/commands.ts'
+import { progressText } from '../../src/cli/commands/commands/text.ts'
+import { AuthFiles } from '../support/auth.ts'
+import { RawClient } from '../support/raw.ts'
+import { cells, startAdministered } from './administered.ts'
+import { type Given, godwit } from './godwit.ts'
+
+const containing = (text: string): unknown => expect.stringContaining(text)
+const off = ['-t', 'd/%c/set', '-m', 'off']
+
+/** `pump` has subscribed with QoS 1, `lamp` with QoS 0, and `deaf` not at all. */
+async function fleet() {
+  const broker = await startAdministered({ config: { durability: 'memory' } })
+  const connect = (clientId: string) => RawClient.connect(broker, 5, { clientId })
+  const [pump, lamp] = [await connect('pump'), await connect('lamp'), await connect('deaf')]
+  await pump.subscribe('d/pump/set', 1)
+  await lamp.subscribe('d/lamp/set', 0)
+  return {
+    pump,
+    /** @returns the command as `pump` has got it */
+    acknowledge: async () => {
+      const packet = await pump.expect('publish')
+      pump.send({ cmd: 'puback', messageId: packet.messageId! })
+      return packet
+    },
+    run: (...args: string[]) => broker.run(['commands', ...args]),
+    start: (args: readonly string[], given?: Given) => broker.start(['commands', ...args], given),
+  }
+}
+
+test('sends, shows, lists and cancels a command, and sends it again where it has failed', async () => {
+  const { run, acknowledge } = await fleet()
+  const file = new AuthFiles().write('payload', 'off\u001b')
+  const send = ['send', '--all', '-t', 'd/%c/set', '-f', file, '--expires', '1h', '--rate', '60000', '--key', 'k']
+  const sent = await run(...send)
+  const id = sent.out.trim()
+  expect(sent).toMatchObject({ code: 0, err: `command ${id} was accepted for 3 devices\n` })
+  expect(await run(...send)).toMatchObject({ code: 0, out: sent.out, err: containing('already accepted') })
+  expect((await acknowledge()).payload).toEqual(Buffer.from('off\u001b'))
+  await expect
+    .poll(async () => cells((await run('show', id)).out))
+    .toEqual(
+      expect.arrayContaining([
+        ['payload', 'off\\u001b'],
+        ['rate', '60,000 devices a minute'],
+        ['waiting', '1'],
+        ['sent', '1'],
+        ['acknowledged', '1'],
+        ['reason', containing('1 device: the device is connected, but has no subscription')],
+      ]),
+    )
+  const waiting = cells((await run('show', id, '--state', 'waiting', '--no-headers')).out)
+  expect(waiting.map((row) => [row[0], row[4]])).toEqual([['deaf', containing('no subscription')]])
+  expect(await run('cancel', id)).toMatchObject({ code: 0, err: containing('was cancelled: ') })
+  const [, row] = cells((await run('ls')).out)
+  expect(row).toEqual([id, containing('T'), 'cancelled', '3', '0', '1', '1', '1', 'd/%c/set', 'all devices'])
+  expect(JSON.parse((await run('send', '--failed-in', id, ...off, '--json')).out)).toMatchObject({ total: 1 })
+  expect(await run('show', 'other')).toMatchObject({ code: 4, err: containing('no command "other"') })
+})
+
+test('--wait prints the outcome or the answer, and exits with 0 only if all have succeeded', async () => {
+  const { run, start, pump, acknowledge } = await fleet()
+  const [one] = await Promise.all([run('send', 'pump', ...off, '--wait'), acknowledge()])
+  expect(one).toMatchObject({ code: 0, out: '1 acknowledged\n' })
+  const [two] = await Promise.all([run('send', 'pump', 'lamp', ...off, '--wait'), acknowledge()])
+  expect(two).toMatchObject({ code: 1, err: containing('a QoS 0 subscriber cannot acknowledge') })
+  expect(two.err).not.toContain('[')
+
+  const ask = async (more: readonly string[], given?: Given) => {
+    const command = start(['send', 'pump', ...off, '--answer-topic', 'd/%c/state', '--wait', ...more], given)
+    await acknowledge()
+    pump.publish('d/pump/state', 'is\u001boff')
+    expect(await command.code).toBe(0)
+    return command.out.text
+  }
+  expect(await ask([])).toBe('is\u001boff\n')
+  expect(await ask([], { terminal: true })).toBe('is\\u001boff\n')
+  expect(JSON.parse(await ask(['--json']))).toMatchObject({ finished: true, devices: [{ state: 'answered' }] })
+})
+
+test('a terminal shows a progress bar, and Ctrl-C ends only the wait', async () => {
+  const { run, start } = await fleet()
+  const send = ['send', 'deaf', ...off, '--key', 'k', '--wait']
+  const command = start(send, { terminal: true })
+  await command.err.until('[--------------------] 0 of 1: 1 waiting')
+  command.signal('SIGINT')
+  expect([await command.code, command.listening]).toEqual([130, 0])
+  const id = /commands show (\S+)/.exec(command.err.text)![1]!
+  expect(JSON.parse((await run('show', id, '--json')).out)).toMatchObject({ cancelled: null, finished: false })
+  await run('cancel', id)
+  expect(await run(...send)).toMatchObject({ code: 1, out: '1 cancelled\n', err: containing('failed for 1 device') })
+})
+
+test('a refusal names the flag', async () => {
+  const { run } = await fleet()
+  for (const [args, code, text] of [
+    [['pump', 'pomp', ...off], 4, 'error: there is no device "pomp"'],
+    [['--group', 'fans', ...off], 5, 'error: no device matches group=fans'],
+    [['--failed-in', 'x', ...off], 4, 'error: --failed-in: there is no command'],
+    [['pump', '-t', 'd/#', '-n'], 5, 'error: --topic: '],
+    [['pump', ...off, '--answer-topic', '+'], 5, 'error: --answer-topic: '],
+  ] as const)
+    expect(await run('send', ...args)).toMatchObject({ code, out: '', err: containing(text) })
+})
+
+test.each([
+  [['send', ...off], 'select devices'],
+  [['send', 'a', '--all', ...off], 'either ids'],
+  [['send', 'a', '-t', 't'], 'name a message'],
+  [['send', 'a', '-m', 'x'], '--topic'],
+  [['send', 'a', ...off, '--expires', '31d'], 'up to 30d'],
+  [['show', 'a', '--csv'], '--state'],
+])('%j is a usage error', async (args, text) => {
+  expect(await godwit(['commands', ...args])).toMatchObject({ code: 2, err: containing(text) })
+})
+
+test('the bar counts all recipients that are no longer open', () => {
+  const states = { acknowledged: 480, waiting: 15, expired: 5 }
+  expect(progressText({ total: 500, states, results: { open: 15 } } as CommandItem)).toBe(
+    '[###################-] 485 of 500: 480 acknowledged, 15 waiting, 5 expired',
+  )
+})
