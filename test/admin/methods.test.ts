@@ -33,9 +33,8 @@ test('lists sessions page by page', async () => {
 })
 
 test('sends a command, and ends the wait for it when the broker closes', async () => {
-  const broker = await createBroker({ listen: 'tcp://127.0.0.1:0' })
-  onTestFinished(() => broker.close())
-  await logInAt(Number(new URL(broker.listeners[0]!.url).port), { clientId: 'pump' })
+  const broker = await start()
+  await connect(broker, { clientId: 'pump' })
   const sent = broker.commands.send({ to: { devices: ['pump'] }, topic: 'set', payload: 'off', wait: '5m' })
   await expect.poll(() => broker.commands.list()).toMatchObject({ total: 1 })
   await broker.close()
