@@ -117,6 +117,12 @@ export class Devices implements DeviceList {
     this.#view.users = new UserIndex(users)
   }
 
+  /** Empty: neither a file nor the store has the user. */
+  accountOf(user: string): string {
+    const { users } = this.#context
+    return users.get(user) ? users.accountOf(user) : ''
+  }
+
   /** Keeps the list equal to that of the other nodes. Call it before the cluster is restored. */
   share(): void {
     const { cluster, clock, store } = this.#parts
