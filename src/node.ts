@@ -210,6 +210,7 @@ export class RunningNode {
     this.#sync = parts.cluster && collections.share(parts.cluster.node, clock)
     if (parts.role === 'stand-in') broker.devices.disable()
     else if (cluster) broker.devices.share()
+    if (cluster) broker.commands.share()
     broker.devices.useUsers(userDirectoryOf(config, broker.parts))
     collections.isCurrent = this.#sync === undefined
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
@@ -336,6 +337,8 @@ export class RunningNode {
     this.stored.settle()
     this.#parts.collections.isCurrent = true
     await this.#parts.storedOutputs.applied()
+    // A command may have been cancelled or acknowledged meanwhile.
+    if (this.broker.commands.hasOpen) await new Promise<void>((resolve) => this.broker.commands.whenCaughtUp(resolve))
   }
 
   // Callers may take the following functions from the object, so they are fields.
@@ -438,6 +441,7 @@ export class RunningNode {
     await this.#parts.replication?.stopStandIns()
     this.#sync?.stop()
     this.broker.devices.stop()
+    this.broker.commands.stop()
     this.#fileUsers.stop()
     this.broker.revocation.stop()
     await cluster?.close()

@@ -25,6 +25,7 @@ import type { ProtocolServer } from '../connections/protocol-server.ts'
 import type { BrokerSide, ForwardedMessage } from '../cluster-port/cluster-port.ts'
 import { ClientBans } from '../access/bans/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
+import type { Commands } from '../commands/commands.ts'
 import type { Devices } from '../devices/devices.ts'
 import { readStats } from '../monitoring/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
@@ -66,6 +67,7 @@ export class Broker implements BrokerSide {
   readonly tenants: Tenants
   readonly ledger: Ledger
   readonly devices: Devices
+  readonly commands: Commands
   readonly rates: TrafficRates
   /** Queues and streams, and their consumers. */
   readonly destinations: Destinations
@@ -103,6 +105,7 @@ export class Broker implements BrokerSide {
     this.tenants = parts.tenants
     this.ledger = parts.ledger
     this.devices = parts.devices
+    this.commands = parts.commands
     this.rates = new TrafficRates(parts)
     const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
@@ -180,10 +183,11 @@ export class Broker implements BrokerSide {
   }
 
   /** As `restore`. The clock of the broker, its store and its cluster must not call back between the steps. */
-  restoreInSteps(recovered: Recovered): Steps<void> {
+  *restoreInSteps(recovered: Recovered): Steps<void> {
     this.destinations.restored.marker = recovered.restoreMarker
     this.devices.restore(recovered.stoppedMs)
-    return restoreState(this.parts, recovered)
+    yield* restoreState(this.parts, recovered)
+    yield* this.commands.restore()
   }
 
   /** See `MqttHandler.accept`. */
@@ -293,6 +297,7 @@ export class Broker implements BrokerSide {
     this.bans.tick(nowMs)
     this.#presence.tick(nowMs)
     this.devices.tick(nowMs)
+    this.commands.tick(nowMs)
     for (const server of this.protocols.values()) server.tick?.(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -405,6 +410,7 @@ export class Broker implements BrokerSide {
     this.#isStopped = true
     this.#stopTicking()
     this.devices.stop()
+    this.commands.stop()
     this.publishing.sharedBacklogs.stop()
     this.destinations.stop()
     this.parts.absentDestinations.stop()

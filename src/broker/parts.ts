@@ -48,6 +48,8 @@ import { Formats } from '../formats/formats.ts'
 import { SparkplugBirths } from '../sparkplug/births.ts'
 import { Devices } from '../devices/devices.ts'
 import { deviceEventMessage } from './presence/device-event.ts'
+import { Commands } from '../commands/commands.ts'
+import { commandEventMessage } from './presence/command-event.ts'
 import { Refusals } from '../monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
@@ -56,6 +58,7 @@ type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof BrokerServices> {
   readonly access: Access
   readonly connectionShares: ConnectionShares
+  readonly commands: Commands
   readonly delayed: DelayedMessages
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
@@ -186,6 +189,10 @@ export function createParts(
       void later.publishing.submit('presence', deviceEventMessage(event, device, topics, clock.wall())),
     options.devices,
   )
+  const commands = new Commands(
+    { host, clock, store, cluster, accounts, memory, accountOf: (user) => devices.accountOf(user) },
+    (event) => void later.publishing.submit('presence', commandEventMessage(event, topics)),
+  )
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {
     host,
@@ -221,6 +228,7 @@ export function createParts(
     replicatedTables: new ReplicatedTables(store, cluster, clock),
     accounts,
     devices,
+    commands,
     pastBans: new PastBans(collections, clock),
     ledger,
     events,

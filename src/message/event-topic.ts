@@ -1,11 +1,12 @@
 // Presence is published to `$events/connected/CLIENT` and `$events/disconnected/CLIENT`.
-// The list of devices publishes to `$events/silent/ID` and `$events/active/ID`.
+// The list of devices publishes to `$events/silent/ID` and `$events/active/ID`, and commands to `$events/command/ID`.
 
 export const eventLevel = '$events'
+const deviceEventPrefixes = ['silent', 'active', 'command'].map((event) => `${eventLevel}/${event}/`)
 
 /** Whether a topic, without the prefix of a tenant, is that of an event about a device. */
 export function isDeviceEvent(topic: string): boolean {
-  return topic.startsWith(`${eventLevel}/silent/`) || topic.startsWith(`${eventLevel}/active/`)
+  return deviceEventPrefixes.some((prefix) => topic.startsWith(prefix))
 }
 
 /** Whether a topic or filter, without the prefix of a tenant, refers to events. */

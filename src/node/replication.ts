@@ -181,8 +181,8 @@ export class Replication {
 /** A row of a collection. */
 const rowBytes = 250
 
-/** An estimate of the memory for the retained messages, collections and devices, of which each node has a copy. */
+/** An estimate of the memory for the retained messages, collections, devices and commands, of which each node has a copy. */
 function sharedBytesOf({ parts }: Broker): number {
   const rows = collectionTables.reduce((sum, name) => sum + parts.collections.of(name).size, 0)
-  return parts.retained.bytes + rowBytes * rows + parts.devices.bytes
+  return parts.retained.bytes + rowBytes * rows + parts.devices.bytes + parts.commands.bytes
 }

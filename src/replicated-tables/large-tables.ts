@@ -61,6 +61,9 @@ interface SyncPeer {
   /** The own root at the start of the peer's last pull, and of its last complete one. */
   askedRoot?: number
   pulledRoot?: number
+  /** The number of own changes at the same two moments. */
+  askedChanges?: number
+  pulledChanges?: number
   /** The peer's root has arrived since the last pull began. */
   isDue: boolean
   /** This node has all rows that the other one had when the link came up. */
@@ -72,7 +75,7 @@ interface SyncPeer {
   applied: number
 }
 
-/** For tables that change all the time. They have a channel of their own, and no drain waits for them. */
+/** For tables that change all the time. They have a channel of their own, and their owner decides what a drain waits for. */
 interface BackgroundSync {
   readonly kind: ChannelKind
   /** The least time between two pulls from a node over one link. */
@@ -103,6 +106,7 @@ export class LargeTableSync implements Drainable {
   #pull: RunningPull | undefined = undefined
   #drainTargets: readonly string[] = []
   #ticks = 0
+  #ownChanges = 0
   /** When a pull has last made progress. */
   #progressTick = 0
 
@@ -119,6 +123,7 @@ export class LargeTableSync implements Drainable {
       for (const [key, row] of table) this.#digest.replace(at, key, undefined, row)
       table.onChange(({ key, before, row }) => this.#digest.replace(at, key, before, row))
       table.onUnsent((key, row) => {
+        this.#ownChanges++
         if (this.#unsent.push([at, key, row]) === 1) clock.endOfTurn(() => this.push())
       })
     }
@@ -149,6 +154,13 @@ export class LargeTableSync implements Drainable {
   /** Whether this node has all rows that another one had when their link came up. */
   hasRowsOf(node: string): boolean {
     return this.#peers.get(node)?.isMerged === true
+  }
+
+  /** Whether another node has all changes of this one. Later changes of third nodes do not matter, because they may never pause. */
+  isCopiedBy(node: string): boolean {
+    const peer = this.#peers.get(node)
+    const { root } = this.#digest
+    return peer?.root === root || peer?.pulledRoot === root || peer?.pulledChanges === this.#ownChanges
   }
 
   /** Calls `then` when the reachable nodes have applied all changes so far, or after about a second. */
@@ -253,9 +265,11 @@ export class LargeTableSync implements Drainable {
         break
       case 'askSums':
         peer.askedRoot = this.#digest.root
+        peer.askedChanges = this.#ownChanges
         return this.#sendSums(from)
       case 'pulled':
         peer.pulledRoot = peer.askedRoot!
+        peer.pulledChanges = peer.askedChanges!
         break
       case 'sums':
         if (pull) this.#compare(pull, frame.sums)

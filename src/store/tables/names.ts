@@ -95,6 +95,8 @@ export const tableNumbers = {
   'known-devices': 150,
   /** The list of devices. */
   devices: 151,
+  /** Commands for devices, with their recipients, outcomes and answers. */
+  commands: 152,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
@@ -122,7 +124,7 @@ export const collectionTables = [
 ] as const
 
 /** Each is a `LargeTable`. */
-export const largeTables = [...collectionTables, 'devices'] as const
+export const largeTables = [...collectionTables, 'devices', 'commands'] as const
 
 export type TableName = keyof typeof tableNumbers
 

@@ -1,0 +1,390 @@
+import type { BrokerServices } from '../broker-services.ts'
+import { ChannelKind } from '../cluster-port/channel.ts'
+import type { DeviceName } from '../devices/device.ts'
+import { deviceKey } from '../devices/keys.ts'
+import { LargeTableSync } from '../replicated-tables/large-tables.ts'
+import { whyFull } from '../store/port.ts'
+import type { Steps } from '../util/steps.ts'
+import { MiB } from '../util/units.ts'
+import { CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
+import type {
+  Command,
+  CommandAnswer,
+  CommandCounts,
+  CommandDraft,
+  CommandList,
+  CommandRefusal,
+  OpenRecipients,
+  Progress,
+  Recipient,
+  RecipientName,
+  RecipientSet,
+} from './command.ts'
+import { chunkRowsOf, delayMs, faultOfDraft } from './drafts.ts'
+import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
+import {
+  type Circumstances,
+  deriveProgress,
+  noWitness,
+  outcomeOf,
+  stateOf,
+  timeOf,
+  witnessFor,
+  witnessOf,
+} from './outcomes.ts'
+import { nameAt, namesIn, NewRecipients, offsetOf } from './recipient-names.ts'
+import { chunkSize, commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
+import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
+import { type Chunk, emptyCounts } from './stored-command.ts'
+
+type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' | 'accounts'> & {
+  readonly memory: { readonly limitBytes: number }
+  /** Empty: neither a file nor the store has the user. */
+  readonly accountOf: (user: string) => string
+}
+
+/** A large command is pushed only in part, and the other nodes pull the rest. */
+const pullPauseMs = 1000
+/** The background work in one turn of the event loop. */
+const slice = { ms: 2, steps: 64 } as const
+/** Answers stay in memory while the store is full, so they are cut to this length. */
+const unwrittenAnswerBytes = 256
+
+/**
+ * The commands of the cluster, and the outcome of each recipient.
+ *
+ *   accept, cancel ───────────────────────┐
+ *   advance, answered ─▶ OutcomeWriter ───┴─▶ table ◀─▶ other nodes
+ *                             └─▶ events        └─▶ CommandCatalog ─▶ openFor, countsOf, visit
+ */
+export class Commands implements CommandList, OpenRecipients {
+  hasOpen = false
+  readonly #parts: CommandParts
+  readonly #circumstances: Circumstances
+  readonly #catalog: CommandCatalog
+  readonly #writer: OutcomeWriter
+  readonly #listeners: ((command: Command) => void)[] = []
+  readonly #startedMs: number
+  #sync: LargeTableSync | undefined = undefined
+  #witness = witnessFor('')
+  #isAwake = false
+  #isStopped = false
+
+  constructor(parts: CommandParts, publish: (event: CommandEvent) => void) {
+    const { clock, store, memory, cluster } = (this.#parts = parts)
+    this.#startedMs = Math.floor(clock.wall())
+    this.#circumstances = {
+      wall: () => clock.wall(),
+      isPresent: (witness) =>
+        witness === this.#witness || (witness !== noWitness && this.#others().some((node) => witnessFor(node) === witness)),
+    }
+    this.#catalog = new CommandCatalog({
+      ...this.#circumstances,
+      store,
+      memory,
+      isAlone: cluster.alone && cluster.isIsolated !== true,
+      hasAllRows: () => this.#isCurrent() && this.#sync?.channel.reachesAll() !== false,
+      chunkChanged: (chunk) => this.#dropOldReasons(chunk),
+      opened: ({ header }) => this.#listeners.forEach((listener) => listener(header!)),
+      openChanged: (hasOpen) => (this.hasOpen = hasOpen),
+      wake: () => this.#wake(),
+    })
+    this.#writer = new OutcomeWriter(this.#catalog, store, this.#circumstances, publish)
+  }
+
+  /** An estimate of the memory that the commands take. */
+  get bytes(): number {
+    return this.#catalog.bytes
+  }
+
+  /** Keeps the commands equal to those of the other nodes. Call it before the cluster is restored. */
+  share(): void {
+    const { cluster, clock } = this.#parts
+    const catalog = this.#catalog
+    const sync = (this.#sync = new LargeTableSync([catalog.rows], cluster, clock, {
+      kind: ChannelKind.commands,
+      pullPauseMs,
+      accepts: (key, row) => catalog.accepts(key, row),
+    }))
+    this.#witness = witnessFor(sync.channel.self)
+    let targets: readonly string[] = []
+    cluster.onDrain({
+      handOver: (nodes) => void (targets = nodes),
+      left: () => {
+        const capable = this.#others().filter((node) => targets.includes(node))
+        // Finished commands are no reason to stay among nodes of an earlier release.
+        if (capable.length === 0) return Number(this.hasOpen)
+        return Number(catalog.rows.size > 0 && (this.#writer.isBehind || !capable.some((node) => sync.isCopiedBy(node))))
+      },
+      describe: () => ['commands for devices that no other node has copied'],
+    })
+  }
+
+  /** Loads the commands of the store. */
+  restore(): Steps<void> {
+    return this.#catalog.restore()
+  }
+
+  /** Calls `then` when this node knows what the reachable nodes have sent and cancelled, or one of them does not answer. */
+  whenCaughtUp(then: () => void): void {
+    if (this.#sync) this.#sync.whenCaughtUp(() => then())
+    else then()
+  }
+
+  // ── `CommandList` ──────────────────────────────────────────────────────────────────────────────────────────────
+
+  check(draft: CommandDraft): Command | CommandRefusal | undefined {
+    const earlier = draft.idempotency && this.#catalog.byKey.get(draft.idempotency.key)?.header
+    if (earlier === undefined) return faultOfDraft(draft)
+    if (earlier.idempotency?.fingerprint === draft.idempotency?.fingerprint) return earlier
+    return { kind: 'key-reused', text: `idempotencyKey: another request has used this key for command ${earlier.id}` }
+  }
+
+  newRecipients(): RecipientSet {
+    return new NewRecipients(this.#parts.accountOf)
+  }
+
+  *accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal> {
+    const { clock, host } = this.#parts
+    const catalog = this.#catalog
+    const createdMs = Math.floor(clock.wall())
+    const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
+    if (!Array.isArray(chunks)) return chunks
+    const { size } = recipients
+    catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1)
+    const id = commandId(catalog.latestIdMs, host.random.bytes(4))
+    const expiresMs = createdMs + Math.ceil(draft.expiresSeconds * 1000)
+    const header = encodeHeader({ ...draft, id, createdMs, expiresMs, cancelledMs: undefined, size })
+    const sizes = chunks.map(({ names, outcomes }) => rowBytes(names) + rowBytes(outcomes))
+    const otherBytes = overheadBytes.command + 2 * rowBytes(header) + size * overheadBytes.open
+    let neededBytes = sizes.reduce((sum, bytes) => sum + bytes, otherBytes)
+    for (const [number, { names, outcomes }] of chunks.entries()) {
+      if (number > 0) yield
+      // Another request can have taken the key or the room during the pause.
+      const instead = this.check(draft) ?? this.#lackOfRoom(neededBytes)
+      if (instead && number > 0) catalog.forget(id)
+      if (instead) return instead
+      catalog.rows.replace(rowKey(id, rowKinds.names, number), names)
+      catalog.rows.replace(rowKey(id, rowKinds.outcomes, number), outcomes)
+      neededBytes -= sizes[number]!
+    }
+    catalog.rows.replace(rowKey(id, rowKinds.header), header)
+    const stored = catalog.byId.get(id)!
+    while (catalog.load(stored)) yield
+    return stored.header!
+  }
+
+  #lackOfRoom(neededBytes: number): CommandRefusal | undefined {
+    const { store } = this.#parts
+    if (store.full) return { kind: 'full', text: `the command cannot be stored: ${whyFull(store)}` }
+    const { roomBytes, limitBytes } = this.#catalog
+    if (neededBytes <= roomBytes) return undefined
+    const [needed, left, limit] = [neededBytes, Math.max(0, roomBytes), limitBytes].map((n) => (n / MiB).toFixed(1))
+    return {
+      kind: 'full',
+      text: `the command needs ${needed} MiB, and open commands leave ${left} of ${limit} MiB: cancel some, select fewer devices, or raise memory.limitBytes`,
+    }
+  }
+
+  cancel(id: string): void {
+    const stored = this.#catalog.byId.get(id)
+    if (stored?.phase === 'open') this.#catalog.cancel(stored)
+  }
+
+  whenConfirmed(then: () => void): void {
+    let left = 2
+    const done = (): void => void (--left === 0 && then())
+    this.#writer.whenWritten(() => {
+      this.#parts.store.whenDurable(this.#catalog.rows.lsn, done)
+      if (this.#sync) this.#sync.whenApplied(done)
+      else done()
+    })
+    this.#wake()
+  }
+
+  get(id: string): Command | undefined {
+    const stored = this.#catalog.byId.get(id)
+    return stored?.isInUse ? stored.header : undefined
+  }
+
+  *all(): Iterable<Command> {
+    for (const stored of this.#catalog.byId.values()) if (stored.isInUse) yield stored.header!
+  }
+
+  countsOf({ id, size }: Command): CommandCounts {
+    const stored = this.#catalog.byId.get(id)
+    if (stored !== undefined && stored.phase !== 'partial') return stored.counts(this.#circumstances)
+    const counts = emptyCounts()
+    // `check` can return a command whose recipients are on their way.
+    if (stored) counts.states.waiting = counts.results.open = size
+    return counts
+  }
+
+  *visit(command: Command, visitor: (name: RecipientName, progress: Progress, index: number) => void): Steps<void> {
+    for (const chunk of this.#catalog.byId.get(command.id)?.chunks ?? []) {
+      for (const [offset, { name }] of namesIn(chunk.names).entries())
+        visitor(name, this.#progressAt(chunk, offset), chunk.number * chunkSize + offset)
+      yield
+    }
+  }
+
+  answerOf(recipient: Recipient): CommandAnswer | undefined {
+    const [chunk, offset] = this.#placeOf(recipient)
+    if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) !== 'answered') return undefined
+    const key = rowKey(recipient.command.id, rowKinds.answer, recipient.index)
+    return decodeAnswer(this.#catalog.rows.get(key) ?? chunk.answers?.get(offset))
+  }
+
+  whenFinished({ id }: Command, then: () => void): () => void {
+    const stored = this.#catalog.byId.get(id)
+    const waiter = (): void => then()
+    const waiters = stored?.phase === 'open' || stored?.phase === 'partial' ? (stored.waiters ??= new Set()) : undefined
+    if (waiters) waiters.add(waiter)
+    else then()
+    return () => void waiters?.delete(waiter)
+  }
+
+  // ── `OpenRecipients` ───────────────────────────────────────────────────────────────────────────────────────────
+
+  openFor(device: DeviceName): readonly Recipient[] {
+    const { id, user, tenant } = device
+    const found: Recipient[] = []
+    if (!this.hasOpen) return found
+    this.#findOpen(device, false, found)
+    if (user !== undefined && user !== id) this.#findOpen({ id: user, user, tenant }, true, found)
+    return found.sort((one, other) => (one.command.id < other.command.id ? -1 : 1))
+  }
+
+  #findOpen(device: DeviceName, onlyAnyClient: boolean, found: Recipient[]): void {
+    const key = deviceKey(device)
+    for (const chunk of this.#catalog.index.find(key)) {
+      const offset = chunk.owner.phase === 'open' ? offsetOf(chunk.names, key) : -1
+      if (offset < 0 || this.#progressAt(chunk, offset).result !== 'open') continue
+      const { isAnyClient, account } = nameAt(chunk.names, offset)
+      if (onlyAnyClient && !isAnyClient) continue
+      const recipient = { command: chunk.owner.header!, index: chunk.number * chunkSize + offset }
+      if (account !== '' && this.#parts.accounts.hasEnded(device.user, account))
+        this.advance(recipient, 'refused', 'user-deleted')
+      else found.push(recipient)
+    }
+  }
+
+  progressOf(recipient: Recipient): Progress {
+    const [chunk, offset] = this.#placeOf(recipient)
+    if (chunk) return this.#progressAt(chunk, offset)
+    return { state: 'cancelled', reason: undefined, result: 'failed', atMs: recipient.command.createdMs }
+  }
+
+  dueMs({ command, index }: Recipient): number {
+    // The clock of this node can be behind that of the node which has accepted the command.
+    const heldMs = delayMs(command, index)
+    return heldMs === 0 ? 0 : command.createdMs + heldMs
+  }
+
+  advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void {
+    const [chunk, offset] = this.#placeOf(recipient)
+    if (chunk === undefined) return
+    if (state === 'waiting') reason ??= 'offline'
+    const [before, present] = [chunk.outcomeAt(offset), this.#progressAt(chunk, offset)]
+    const lead = recipientStates.indexOf(state) - recipientStates.indexOf(present.state)
+    if (lead < 0 || (lead === 0 && present.result !== 'open')) return
+    const witness = state === 'waiting' && reason !== 'offline' ? this.#witness : noWitness
+    const isOfOtherNode = witnessOf(before) !== noWitness && witnessOf(before) !== this.#witness
+    // If the device has moved to another node, the end of its connection here says nothing.
+    if (lead === 0 && (isOfOtherNode ? reason === 'offline' : reason === present.reason)) return
+    const atMs = Math.max(this.#parts.clock.wall(), lead === 0 ? timeOf(before) + 1 : 0)
+    this.#writer.record(chunk, offset, outcomeOf(state, atMs, reason, witness))
+    this.#catalog.review(chunk.owner)
+  }
+
+  answered(recipient: Recipient, payload: Uint8Array): void {
+    const { store, clock } = this.#parts
+    const [chunk, offset] = this.#placeOf(recipient)
+    if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) === 'answered') return
+    const maxBytes = store.full ? unwrittenAnswerBytes : commandLimits.answerBytes
+    chunk.answers ??= new Map()
+    chunk.answers.set(offset, encodeAnswer(payload, maxBytes, clock.wall()))
+    this.advance(recipient, 'answered')
+  }
+
+  onOpened(listener: (command: Command) => void): void {
+    this.#listeners.push(listener)
+  }
+
+  #placeOf({ command, index }: Recipient): [chunk: Chunk | undefined, offset: number] {
+    return [this.#catalog.byId.get(command.id)?.chunkOf(index), index % chunkSize]
+  }
+
+  #progressAt(chunk: Chunk, offset: number): Progress {
+    return deriveProgress(chunk.outcomeAt(offset), chunk.owner.header!, this.#circumstances)
+  }
+
+  /** Reasons that this node has recorded before its start are those of connections that no longer exist. */
+  #dropOldReasons(chunk: Chunk): void {
+    if (!chunk.row.includes(this.#witness)) return
+    for (let offset = 0; offset < chunk.size; offset++) {
+      const outcome = chunk.outcomeAt(offset)
+      if (witnessOf(outcome) === this.#witness && timeOf(outcome) < this.#startedMs)
+        this.#writer.record(chunk, offset, outcomeOf('waiting', timeOf(outcome) + 1, 'offline'))
+    }
+  }
+
+  // ── background work ────────────────────────────────────────────────────────────────────────────────────────────
+
+  tick(nowMs: number): void {
+    if (this.#isStopped || this.#catalog.rows.size === 0) return
+    this.#writer.tick(nowMs, this.#catalog.unstored.size > 0 && this.#leads())
+    if (!this.#isAwake) this.#work()
+  }
+
+  /** Writes the states that are waiting. */
+  stop(): void {
+    if (this.#isStopped) return
+    this.#isStopped = true
+    this.#writer.tick(0, false)
+    while (this.#writer.isBehind && this.#writer.step());
+    this.#sync?.push()
+    this.#sync?.stop()
+  }
+
+  #wake(): void {
+    if (this.#isAwake) return
+    this.#isAwake = true
+    this.#parts.clock.endOfTurn(() => {
+      this.#isAwake = false
+      this.#work()
+    })
+  }
+
+  #work(): void {
+    const { clock } = this.#parts
+    const untilMs = clock.now() + slice.ms
+    for (let steps = 0; steps < slice.steps && clock.now() < untilMs; steps++) {
+      if (this.#isStopped) return
+      const hasWritten = this.#writer.step()
+      if (!this.#catalog.step() && !hasWritten) return
+    }
+    this.#wake()
+  }
+
+  /** The reachable nodes that have commands. */
+  #others(): readonly string[] {
+    return this.#sync?.channel.nodes() ?? []
+  }
+
+  /** Whether this node has the rows of the reachable nodes. */
+  #isCurrent(): boolean {
+    const { cluster } = this.#parts
+    const sync = this.#sync
+    if (sync === undefined) return cluster.isIsolated !== true
+    return cluster.ready && this.#others().every((node) => sync.hasRowsOf(node))
+  }
+
+  /** The reachable node with the first name leads. A node that is drained, such as a stand-in, leaves that to the others. */
+  #leads(): boolean {
+    const { cluster } = this.#parts
+    const self = this.#sync?.channel.self ?? ''
+    const isFirst = this.#others().every((node) => node > self || cluster.nodes.isDraining(node))
+    return isFirst && !cluster.draining && this.#isCurrent()
+  }
+}

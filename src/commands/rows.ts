@@ -1,0 +1,119 @@
+import { attempt } from '../util/attempt.ts'
+import type { Command, CommandAnswer } from './command.ts'
+import { isOutcomes, mergeOutcomes, timeChars, timeText } from './outcomes.ts'
+import { isNames } from './recipient-names.ts'
+import { commandLimits } from './states.ts'
+
+// The rows of the table `commands`. An id is a time and 8 random hexadecimal digits.
+//
+//   ID h          header       when the command was cancelled, and its fields as JSON; or only the tombstone
+//   ID n CHUNK    names        of up to 256 recipients; never changes
+//   ID o CHUNK    outcomes     one for each of those names
+//   ID a INDEX    answer       its time, whether it is cut, and its payload in Base64
+//
+// Outcomes are merged one by one. Of two versions of any other row, the lesser text wins: the tombstone, or the earlier time.
+
+export const chunkSize = 256
+export const tombstone = '-'
+const notCancelled = 'z'.repeat(timeChars)
+const idChars = timeChars + 8
+const keyPattern = /^[0-9a-z]{9}[0-9a-f]{8}(h|[noa](0|[1-9]\d{0,8}))$/
+const answerPattern = /^[0-9a-z]{9}[01][\w+/]*={0,2}$/
+
+export const rowKinds = { header: 'h', names: 'n', outcomes: 'o', answer: 'a' } as const
+type RowKind = (typeof rowKinds)[keyof typeof rowKinds]
+
+/** The object of a command stays the same when the command is cancelled. */
+export type Header = Omit<Command, 'cancelledMs'> & { cancelledMs: number | undefined }
+
+export function commandId(timeMs: number, random: Uint8Array): string {
+  return timeText(timeMs) + Buffer.from(random).toString('hex')
+}
+
+export function timeOfId(id: string): number {
+  return parseInt(id.slice(0, timeChars), 36)
+}
+
+// `join` gives flat strings, which take less memory than concatenated ones.
+
+export function rowKey(id: string, kind: RowKind, number?: number): string {
+  return [id, kind, number].join('')
+}
+
+export function partsOfKey(key: string): { id: string; kind: string; number: number } {
+  return { id: key.slice(0, idChars), kind: key.charAt(idChars), number: Number(key.slice(idChars + 1)) }
+}
+
+export function mergeRows(known: string, other: string, key: string): string {
+  if (key.charAt(idChars) === rowKinds.outcomes) return mergeOutcomes(known, other)
+  return other < known ? other : known
+}
+
+/** Checks the row of another node. */
+export function isValidRow(key: string, row: string): boolean {
+  if (!keyPattern.test(key)) return false
+  const { id, kind } = partsOfKey(key)
+  if (kind === rowKinds.header) return row === tombstone || decodeHeader(id, row) !== undefined
+  if (kind === rowKinds.answer) return row.length < 2 * commandLimits.answerBytes && answerPattern.test(row)
+  return kind === rowKinds.names ? isNames(row) : isOutcomes(row)
+}
+
+export function encodeHeader({ id: _, cancelledMs, payload, ...fields }: Command): string {
+  const json = JSON.stringify({ ...fields, payload: Buffer.from(payload).toString('base64') })
+  return [cancelledMs === undefined ? notCancelled : timeText(cancelledMs), json].join('')
+}
+
+export function cancelledHeader(row: string, atMs: number): string {
+  return [timeText(atMs), row.slice(timeChars)].join('')
+}
+
+export function cancelledMsOf(row: string): number | undefined {
+  return row.startsWith(notCancelled) ? undefined : parseInt(row.slice(0, timeChars), 36)
+}
+
+/** Undefined: the row is not a valid header. */
+export function decodeHeader(id: string, row: string): Header | undefined {
+  return attempt(() => {
+    const fields = JSON.parse(row.slice(timeChars)) as Omit<Command, 'payload'> & { payload: string }
+    const { topic, answerTopic, selection, expectsAnswer, devicesPerMinute, idempotency } = fields
+    const { createdMs, expiresMs, expiresSeconds, size } = fields
+    const texts = [topic, answerTopic ?? '', selection, fields.payload]
+    if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
+    const isValid =
+      /^[0-9a-z]{9}\{/.test(row) &&
+      texts.every((text) => typeof text === 'string') &&
+      [createdMs, expiresMs, expiresSeconds, devicesPerMinute ?? 1].every((n) => Number.isFinite(n) && n >= 0 && n < 1e14) &&
+      typeof expectsAnswer === 'boolean' &&
+      Number.isInteger(size) &&
+      size > 0
+    if (!isValid) return undefined
+    // `Buffer.from` would keep a whole block of Node's pool in memory.
+    const payload = Buffer.alloc(Buffer.byteLength(fields.payload, 'base64'))
+    payload.write(fields.payload, 'base64')
+    return {
+      id,
+      topic,
+      payload,
+      expiresSeconds,
+      expectsAnswer,
+      answerTopic,
+      devicesPerMinute,
+      selection,
+      idempotency,
+      createdMs,
+      expiresMs,
+      cancelledMs: cancelledMsOf(row),
+      size,
+    }
+  })
+}
+
+export function encodeAnswer(payload: Uint8Array, maxBytes: number, atMs: number): string {
+  const kept = Buffer.from(payload.subarray(0, maxBytes))
+  return [timeText(atMs), Number(payload.length > maxBytes), kept.toString('base64')].join('')
+}
+
+/** @param row undefined: there was no room for the answer */
+export function decodeAnswer(row: string | undefined): CommandAnswer {
+  return { payload: Buffer.from(row?.slice(timeChars + 1) ?? '', 'base64'), isCut: row?.charAt(timeChars) !== '0' }
+}

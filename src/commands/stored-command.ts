@@ -1,0 +1,165 @@
+import type { CommandCounts } from './command.ts'
+import type { OpenIndex } from './open-index.ts'
+import { type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeChars, timeOf, withoutTime } from './outcomes.ts'
+import { nameAt, namesIn, type StoredName } from './recipient-names.ts'
+import { chunkSize, type Header } from './rows.ts'
+import { type RecipientReason, type RecipientResult, type RecipientState, recipientStates } from './states.ts'
+
+/** The rows with one id, and what this node derives from them. */
+export class StoredCommand {
+  /** Undefined: the header has not arrived. */
+  header: Header | undefined = undefined
+  /** The keys of the rows besides the header. */
+  readonly keys: string[] = []
+  /** Rows of names and of outcomes. */
+  chunkRows = 0
+  /** An estimate of the memory, without the index. */
+  bytes = 0
+  /** The chunks that are loaded. */
+  readonly chunks: Chunk[] = []
+  /** How many loaded recipients have each outcome, by `withoutTime`. */
+  readonly tally = new Map<string, number>()
+  /** The loaded recipients whose outcome is no ending. */
+  unended = 0
+  /** The time of the latest outcome. */
+  changedMs = 0
+  /**
+   *   partial     rows are missing, or are not loaded
+   *   open        a recipient is open
+   *   finished    no recipient is open, but some endings are not stored
+   *   settled     all endings are stored, so the command may be forgotten
+   *   removed     the header is a tombstone
+   */
+  phase: 'partial' | 'open' | 'finished' | 'settled' | 'removed' = 'partial'
+  /** Positions in the heaps of `CommandCatalog`; -1: the command is not in that heap. */
+  dueAt = -1
+  settledAt = -1
+  waiters: Set<() => void> | undefined = undefined
+
+  constructor(readonly id: string) {}
+
+  get isInUse(): boolean {
+    return this.phase !== 'partial' && this.phase !== 'removed'
+  }
+
+  chunkOf(index: number): Chunk | undefined {
+    return this.isInUse ? this.chunks[Math.floor(index / chunkSize)] : undefined
+  }
+
+  count(outcome: string, change: 1 | -1): void {
+    const kind = withoutTime(outcome)
+    const count = (this.tally.get(kind) ?? 0) + change
+    if (count === 0) this.tally.delete(kind)
+    else this.tally.set(kind, count)
+    if (change > 0) this.changedMs = Math.max(this.changedMs, timeOf(outcome))
+  }
+
+  /** `open`: a recipient is open. `due`: an ending shows, and is not stored yet. */
+  has(what: 'open' | 'due', circumstances: Circumstances): boolean {
+    const header = this.header!
+    for (const kind of this.tally.keys())
+      if (!isEnding(kind, header) && (deriveProgress(kind, header, circumstances).result === 'open') === (what === 'open'))
+        return true
+    return false
+  }
+
+  counts(circumstances: Circumstances): CommandCounts {
+    const { states, results, reasons } = emptyCounts()
+    for (const [kind, count] of this.tally) {
+      const { state, result, reason } = deriveProgress(kind, this.header!, circumstances)
+      states[state] += count
+      results[result] += count
+      if (reason) reasons[reason] = (reasons[reason] ?? 0) + count
+    }
+    return { states, results, reasons }
+  }
+}
+
+export function emptyCounts(): {
+  states: Record<RecipientState, number>
+  results: Record<RecipientResult, number>
+  reasons: Partial<Record<RecipientReason, number>>
+} {
+  const states = Object.fromEntries(recipientStates.map((state) => [state, 0])) as Record<RecipientState, number>
+  return { states, results: { open: 0, succeeded: 0, unconfirmed: 0, failed: 0 }, reasons: {} }
+}
+
+/** The recipients of one row of names. The chunk keeps the tally of its command and the index up to date. */
+export class Chunk {
+  /** By offset: outcomes that win over those in `row`, and are not written yet. */
+  unwritten: Map<number, string> | undefined = undefined
+  /** By offset: rows of answers that are not written yet. */
+  answers: Map<number, string> | undefined = undefined
+  readonly #index: OpenIndex<Chunk>
+
+  /** @param row the outcomes in the table */
+  constructor(
+    readonly owner: StoredCommand,
+    readonly number: number,
+    readonly names: string,
+    public row: string,
+    index: OpenIndex<Chunk>,
+  ) {
+    this.#index = index
+    for (const [offset, name] of namesIn(names).entries()) {
+      const outcome = outcomeAt(row, offset)
+      owner.count(outcome, 1)
+      if (!isEnding(outcome, owner.header!)) this.#setOpen(name, true)
+    }
+  }
+
+  get size(): number {
+    return Math.min(chunkSize, this.owner.header!.size - this.number * chunkSize)
+  }
+
+  outcomeAt(offset: number): string {
+    return this.unwritten?.get(offset) ?? outcomeAt(this.row, offset)
+  }
+
+  /** @param outcome must win over the present one */
+  record(offset: number, outcome: string): void {
+    this.#changed(offset, this.outcomeAt(offset), outcome)
+    this.unwritten ??= new Map()
+    this.unwritten.set(offset, outcome)
+  }
+
+  /** The row with the unwritten outcomes. */
+  nextRow(): string {
+    const row = Buffer.from(this.row, 'latin1')
+    for (const [offset, outcome] of this.unwritten ?? []) row.write(outcome, offset * outcomeChars, 'latin1')
+    return row.toString('latin1')
+  }
+
+  /** The table has a new row, from this node or another one. */
+  rowChanged(row: string): void {
+    for (let offset = 0, size = this.size; offset < size; offset++) {
+      const [before, outcome] = [this.outcomeAt(offset), outcomeAt(row, offset)]
+      if (outcome < before) continue
+      this.unwritten?.delete(offset)
+      if (outcome !== before) this.#changed(offset, before, outcome)
+    }
+    if (this.unwritten?.size === 0) this.unwritten = undefined
+    this.row = row
+  }
+
+  /** Removes the recipients from the index. */
+  unload(): void {
+    for (const [offset, name] of namesIn(this.names).entries())
+      if (!isEnding(this.outcomeAt(offset), this.owner.header!)) this.#setOpen(name, false)
+  }
+
+  #changed(offset: number, before: string, outcome: string): void {
+    const { owner } = this
+    owner.count(before, -1)
+    owner.count(outcome, 1)
+    const hadEnded = isEnding(before, owner.header!)
+    // A late acknowledgement opens a cancelled recipient again if an answer is expected.
+    if (hadEnded !== isEnding(outcome, owner.header!)) this.#setOpen(nameAt(this.names, offset), hadEnded)
+  }
+
+  #setOpen({ key }: StoredName, isOpen: boolean): void {
+    if (isOpen) this.#index.add(key, this)
+    else this.#index.delete(key, this)
+    this.owner.unended += isOpen ? 1 : -1
+  }
+}
