@@ -298,6 +298,7 @@ export class Broker implements BrokerSide {
     this.#presence.tick(nowMs)
     this.devices.tick(nowMs)
     this.commands.tick(nowMs)
+    this.parts.commandDelivery.tick()
     for (const server of this.protocols.values()) server.tick?.(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -410,6 +411,7 @@ export class Broker implements BrokerSide {
     this.#isStopped = true
     this.#stopTicking()
     this.devices.stop()
+    this.parts.commandDelivery.stop()
     this.commands.stop()
     this.publishing.sharedBacklogs.stop()
     this.destinations.stop()

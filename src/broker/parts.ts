@@ -49,6 +49,7 @@ import { SparkplugBirths } from '../sparkplug/births.ts'
 import { Devices } from '../devices/devices.ts'
 import { deviceEventMessage } from './presence/device-event.ts'
 import { Commands } from '../commands/commands.ts'
+import { CommandDelivery } from '../commands/delivery/delivery.ts'
 import { commandEventMessage } from './presence/command-event.ts'
 import { Refusals } from '../monitoring/refusals.ts'
 
@@ -193,6 +194,7 @@ export function createParts(
     { host, clock, store, cluster, accounts, memory, accountOf: (user) => devices.accountOf(user) },
     (event) => void later.publishing.submit('presence', commandEventMessage(event, topics)),
   )
+  const packetTrace = new Tracing({ clock, store })
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
   return {
     host,
@@ -229,6 +231,7 @@ export function createParts(
     accounts,
     devices,
     commands,
+    commandDelivery: new CommandDelivery({ commands, devices, sessions, clock, wheel, topics, ledger, packetTrace }),
     pastBans: new PastBans(collections, clock),
     ledger,
     events,
@@ -240,7 +243,7 @@ export function createParts(
       onRefused: (peer, report, reason) => devices.refused(peer, report, reason),
     }),
     activity,
-    packetTrace: new Tracing({ clock, store }),
+    packetTrace,
     watchdogs,
     wheel,
     turn,
