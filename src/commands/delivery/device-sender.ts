@@ -90,7 +90,8 @@ export class DeviceSender implements Borrower, Timed {
 
   /** Notes the topics on which the device may answer. */
   expectAnswers(open: readonly Recipient[]): void {
-    this.#answerTopics = [...new Set(open.flatMap(({ command }) => answerTopicOf(command, this.#client) ?? []))]
+    const topics = this.#withCancelled(open).flatMap(({ command }) => answerTopicOf(command, this.#client) ?? [])
+    this.#answerTopics = [...new Set(topics)]
   }
 
   /** Call it after the outbox has handled a PUBACK. */
@@ -113,7 +114,7 @@ export class DeviceSender implements Borrower, Timed {
     if (this.#answerTopics.length === 0 || !this.#answerTopics.includes(message.topic.shown)) return
     const { commands, clock } = this.#parts
     const id = answeredId(message)
-    for (const recipient of this.#owner.openFor(this.#client)) {
+    for (const recipient of this.#withCancelled(this.#owner.openFor(this.#client))) {
       const { command } = recipient
       if (answerTopicOf(command, this.#client) !== message.topic.shown) continue
       const progress = commands.progressOf(recipient)
@@ -136,7 +137,7 @@ export class DeviceSender implements Borrower, Timed {
     this.#rateOf?.waiters.delete(this)
     for (const packetId of this.#inFlight.keys()) this.#outbox.puback(packetId, 0)
     this.#outbox.endLending(this)
-    for (const recipient of this.#owner.openFor(this.#client)) this.#wait(recipient, 'offline')
+    for (const recipient of this.#owner.openFor(this.#client)) this.#parts.commands.advance(recipient, 'waiting')
   }
 
   #run(): void {
@@ -154,11 +155,10 @@ export class DeviceSender implements Borrower, Timed {
     const unreachable: Recipient[] = []
     let isBlocked = false
     for (const recipient of open) {
-      const { id, cancelledMs } = recipient.command
-      if (this.#sent.has(id) || cancelledMs !== undefined || isDelivered(commands.progressOf(recipient))) continue
+      if (this.#sent.has(recipient.command.id) || isDelivered(commands.progressOf(recipient))) continue
       const reason: RecipientReason | undefined = isBlocked ? 'earlier-command' : this.#offer(recipient, unreachable)
       if (reason === undefined) continue
-      this.#wait(recipient, reason)
+      commands.advance(recipient, 'waiting', reason)
       if (reason === 'not-subscribed' || reason === 'not-permitted') unreachable.push(recipient)
       else isBlocked = true
     }
@@ -237,10 +237,12 @@ export class DeviceSender implements Borrower, Timed {
     commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : undefined)
   }
 
-  #wait(recipient: Recipient, reason: RecipientReason): void {
-    const { commands } = this.#parts
-    const progress = commands.progressOf(recipient)
-    if (progress.state === 'waiting' && progress.reason !== reason) commands.advance(recipient, 'waiting', reason)
+  /** Adds the commands that were cancelled on their way, because their answer can arrive before their PUBACK. */
+  #withCancelled(open: readonly Recipient[]): readonly Recipient[] {
+    const cancelled = [...this.#inFlight.values()]
+      .map(({ recipient }) => recipient)
+      .filter((recipient) => this.#parts.commands.progressOf(recipient).state === 'cancelled')
+    return [...open, ...cancelled].sort((one, other) => (one.command.id < other.command.id ? -1 : 1))
   }
 
   #runAt(atMs: number): void {

@@ -54,6 +54,16 @@ describe.each([4, 5] as const)('on the answer topic, with MQTT version %i', (ver
     expect(payloadsOf(app)).toEqual(['early', 'forged', 'one', 'two'])
   })
 
+  test('a command that is cancelled on its way takes its own answer', () => {
+    const plant = new Plant()
+    const pump = plant.connect({}, version).subscribe('set/pump', 1)
+    const commands = [plant.command('1', onState), plant.command('2', onState)]
+    plant.broker.commands.cancel(commands[0]!.id)
+    plant.advance(5200)
+    pump.publish('state/pump', 'one')
+    expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['answered one', 'sent'])
+  })
+
   test('the first packet of a later connection can be the answer, and a will cannot', () => {
     const plant = new Plant()
     const command = plant.command('reboot', onState)

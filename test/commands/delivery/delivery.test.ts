@@ -213,7 +213,7 @@ describe('acknowledgements', () => {
     plant.advance(6000)
     puback(pump, messagesOf(pump)[0])
     expect(payloadsOf(plant.connect().subscribe('set/pump', 1))).toEqual([])
-    expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['acknowledged', 'cancelled'])
+    expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['acknowledged', 'cancelled no-acknowledgement'])
   })
 })
 

@@ -68,7 +68,7 @@ export class Plant extends Site {
       commands.visit(command, (_, { state, reason }, index) => {
         const answer = commands.answerOf({ command, index })
         const detail = answer ? Buffer.from(answer.payload).toString() : reason
-        all.push(detail === undefined || detail === 'no-acknowledgement' ? state : `${state} ${detail}`)
+        all.push(detail === undefined ? state : `${state} ${detail}`)
       }),
     )
     return all
