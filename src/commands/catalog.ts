@@ -5,12 +5,11 @@ import { Heap } from '../util/heap.ts'
 import { itemsPerStep, type Steps } from '../util/steps.ts'
 import { MiB } from '../util/units.ts'
 import { OpenIndex } from './open-index.ts'
-import { type Circumstances, outcomeChars } from './outcomes.ts'
+import { chunkSize, type Circumstances, outcomeChars } from './outcomes.ts'
 import { namesIn } from './recipient-names.ts'
 import {
   cancelledHeader,
   cancelledMsOf,
-  chunkSize,
   decodeHeader,
   isValidRow,
   mergeRows,
@@ -204,13 +203,15 @@ export class CommandCatalog {
   #rowChanged(key: string, row: string | undefined, before: string | undefined): void {
     if (row === undefined) return
     const { id, kind, number } = partsOfKey(key)
+    if (row === tombstone && !this.byId.has(id)) return this.#tombstones.add(timeOfId(id), key)
     const stored = this.byId.get(id) ?? this.#add(id)
     const isHeader = kind === rowKinds.header
     // The fields of a header are also in memory as values.
     this.#addBytes(stored, (isHeader ? 2 : 1) * (rowBytes(row) - rowBytes(before)))
     if (!isHeader && before === undefined) stored.keys.push(key)
     if (stored.phase === 'removed') return
-    if (row === tombstone) return this.#beginRemoval(stored)
+    // After a crash during a removal, other rows can come before the tombstone.
+    if (this.rows.get(rowKey(id, rowKinds.header)) === tombstone) return this.#beginRemoval(stored)
     const chunk = kind === rowKinds.outcomes ? stored.chunks[number] : undefined
     if (isHeader) this.#headerChanged(stored, row)
     else if (kind !== rowKinds.answer && before === undefined) stored.chunkRows++

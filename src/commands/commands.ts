@@ -23,6 +23,7 @@ import type {
 import { chunkRowsOf, delayMs, faultOfDraft } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
+  chunkSize,
   type Circumstances,
   deriveProgress,
   noWitness,
@@ -33,7 +34,7 @@ import {
   witnessOf,
 } from './outcomes.ts'
 import { nameAt, namesIn, NewRecipients, offsetOf } from './recipient-names.ts'
-import { chunkSize, commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
+import { commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
 
@@ -292,7 +293,8 @@ export class Commands implements CommandList, OpenRecipients {
     const isOfOtherNode = witnessOf(before) !== noWitness && witnessOf(before) !== this.#witness
     // If the device has moved to another node, the end of its connection here says nothing.
     if (lead === 0 && (isOfOtherNode ? reason === 'offline' : reason === present.reason)) return
-    const atMs = Math.max(this.#parts.clock.wall(), lead === 0 ? timeOf(before) + 1 : 0)
+    // The wall clock can go back. A new outcome must still win, and must not look like one from before the start.
+    const atMs = Math.max(this.#parts.clock.wall(), this.#startedMs, lead === 0 ? timeOf(before) + 1 : 0)
     this.#writer.record(chunk, offset, outcomeOf(state, atMs, reason, witness))
     this.#catalog.review(chunk.owner)
   }
@@ -341,8 +343,8 @@ export class Commands implements CommandList, OpenRecipients {
   stop(): void {
     if (this.#isStopped) return
     this.#isStopped = true
-    this.#writer.tick(0, false)
-    while (this.#writer.isBehind && this.#writer.step());
+    this.#writer.whenWritten(() => {})
+    while (this.#writer.writeNext());
     this.#sync?.push()
     this.#sync?.stop()
   }

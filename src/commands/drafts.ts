@@ -1,9 +1,8 @@
 import { maxTopicBytes, parseTopicName } from '../message/topic.ts'
 import type { Steps } from '../util/steps.ts'
 import type { CommandDraft, CommandRefusal } from './command.ts'
-import { outcomeOf } from './outcomes.ts'
+import { chunkSize, outcomeOf } from './outcomes.ts'
 import type { NewRecipients, StoredName } from './recipient-names.ts'
-import { chunkSize } from './rows.ts'
 import { commandLimits, recipientReasons } from './states.ts'
 import { topicFor } from './topic-template.ts'
 

@@ -1,9 +1,9 @@
 import type { Store } from '../store/port.ts'
 import { type CommandCatalog, rowBytes } from './catalog.ts'
 import type { Command, CommandAnswer, Progress, RecipientName } from './command.ts'
-import { type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeOf, stateOf } from './outcomes.ts'
+import { chunkSize, type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeOf, stateOf } from './outcomes.ts'
 import { nameAt } from './recipient-names.ts'
-import { chunkSize, decodeAnswer, rowKey, rowKinds } from './rows.ts'
+import { decodeAnswer, rowKey, rowKinds } from './rows.ts'
 import type { Chunk, StoredCommand } from './stored-command.ts'
 
 /** A recipient has ended. */
@@ -14,6 +14,8 @@ export interface CommandEvent {
   readonly answer: CommandAnswer | undefined
 }
 
+/** The pause after a batch grows with its size, so that the outcomes of a large fleet share their writes. */
+const batchPause = { msPerChunk: 1, maxMs: 600 } as const
 /** Reasons for waiting are written this often, however often devices reconnect. */
 const reasonPauseMs = 2000
 /** An acknowledgement that is on its way gets this long before the leading node stores another ending. */
@@ -33,7 +35,10 @@ export class OutcomeWriter {
   readonly #advanced = new Set<Chunk>()
   readonly #explained = new Set<Chunk>()
   readonly #batch = new Set<Chunk>()
-  #waiters: (() => void)[] = []
+  /** In the order of the count of written chunks that each waits for. */
+  readonly #waiters: { readonly written: number; readonly then: () => void }[] = []
+  #written = 0
+  #batchAtMs = 0
   #reasonsAtMs = 0
   /** The next chunk in which the leading node looks for endings. */
   #sweep: { readonly stored: StoredCommand; number: number } | undefined = undefined
@@ -66,7 +71,8 @@ export class OutcomeWriter {
   /** Begins the next batch. On a full store, outcomes stay in memory. */
   tick(nowMs: number, leads: boolean): void {
     this.#endingsLeft = leads && !this.#store.full ? endingsPerTick : 0
-    if (this.#store.full) return
+    if (this.#store.full || nowMs < this.#batchAtMs) return
+    this.#batchAtMs = nowMs + Math.min(this.#advanced.size * batchPause.msPerChunk, batchPause.maxMs)
     this.#addToBatch(this.#advanced)
     if (nowMs < this.#reasonsAtMs || this.#explained.size === 0) return
     this.#reasonsAtMs = nowMs + reasonPauseMs
@@ -77,16 +83,22 @@ export class OutcomeWriter {
   whenWritten(then: () => void): void {
     if (!this.#store.full) this.#addToBatch(this.#advanced)
     if (this.#batch.size === 0) then()
-    else this.#waiters.push(then)
+    else this.#waiters.push({ written: this.#written + this.#batch.size, then })
   }
 
   /** Writes one chunk. @returns whether there was work */
   step(): boolean {
+    return this.writeNext() || (this.#endingsLeft > 0 && this.#storeEndings())
+  }
+
+  /** @returns whether the batch had another chunk */
+  writeNext(): boolean {
     const [chunk] = this.#batch
-    if (chunk === undefined) return this.#endingsLeft > 0 && this.#storeEndings()
+    if (chunk === undefined) return false
     this.#batch.delete(chunk)
     this.#write(chunk)
-    if (this.#batch.size === 0) for (const then of this.#waiters.splice(0)) then()
+    this.#written++
+    while (this.#waiters[0]?.written === this.#written) this.#waiters.shift()!.then()
     return true
   }
 

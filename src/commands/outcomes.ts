@@ -8,6 +8,8 @@ import { type RecipientReason, type RecipientResult, type RecipientState, recipi
 //
 // The witness is the node whose connection is the reason for waiting.
 
+/** The recipients in one row. */
+export const chunkSize = 256
 export const timeChars = 9
 export const outcomeChars = 14
 export const noWitness = '---'

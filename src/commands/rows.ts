@@ -1,5 +1,6 @@
 import { attempt } from '../util/attempt.ts'
 import type { Command, CommandAnswer } from './command.ts'
+import { faultOfDraft } from './drafts.ts'
 import { isOutcomes, mergeOutcomes, timeChars, timeText } from './outcomes.ts'
 import { isNames } from './recipient-names.ts'
 import { commandLimits } from './states.ts'
@@ -13,7 +14,6 @@ import { commandLimits } from './states.ts'
 //
 // Outcomes are merged one by one. Of two versions of any other row, the lesser text wins: the tombstone, or the earlier time.
 
-export const chunkSize = 256
 export const tombstone = '-'
 const notCancelled = 'z'.repeat(timeChars)
 const idChars = timeChars + 8
@@ -53,7 +53,10 @@ export function mergeRows(known: string, other: string, key: string): string {
 export function isValidRow(key: string, row: string): boolean {
   if (!keyPattern.test(key)) return false
   const { id, kind } = partsOfKey(key)
-  if (kind === rowKinds.header) return row === tombstone || decodeHeader(id, row) !== undefined
+  if (kind === rowKinds.header) {
+    const header = decodeHeader(id, row)
+    return header ? faultOfDraft(header) === undefined : row === tombstone
+  }
   if (kind === rowKinds.answer) return row.length < 2 * commandLimits.answerBytes && answerPattern.test(row)
   return kind === rowKinds.names ? isNames(row) : isOutcomes(row)
 }
@@ -77,7 +80,8 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const fields = JSON.parse(row.slice(timeChars)) as Omit<Command, 'payload'> & { payload: string }
     const { topic, answerTopic, selection, expectsAnswer, devicesPerMinute, idempotency } = fields
     const { createdMs, expiresMs, expiresSeconds, size } = fields
-    const texts = [topic, answerTopic ?? '', selection, fields.payload]
+    const texts = [topic, selection, fields.payload]
+    if (answerTopic !== undefined) texts.push(answerTopic)
     if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
     const isValid =
       /^[0-9a-z]{9}\{/.test(row) &&

@@ -1,8 +1,8 @@
 import type { CommandCounts } from './command.ts'
 import type { OpenIndex } from './open-index.ts'
-import { type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeChars, timeOf, withoutTime } from './outcomes.ts'
+import { chunkSize, type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeChars, timeOf, withoutTime } from './outcomes.ts'
 import { nameAt, namesIn, type StoredName } from './recipient-names.ts'
-import { chunkSize, type Header } from './rows.ts'
+import type { Header } from './rows.ts'
 import { type RecipientReason, type RecipientResult, type RecipientState, recipientStates } from './states.ts'
 
 /** The rows with one id, and what this node derives from them. */
