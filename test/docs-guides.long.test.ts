@@ -54,3 +54,22 @@ test('the guide to devices works as printed, and its webhooks get both events', 
     .poll(() => events()[1], { timeout: 30_000 })
     .toMatchObject({ event: 'active', attributes: { site: 'north', firmware: '1.2' } })
 })
+
+test('the guide to commands works as printed, and its webhook gets the outcomes', async () => {
+  const page = 'docs/guides/commands.md'
+  const { url, requests } = await receiver()
+  const guide = new OperatorGuide()
+  const text = readFileSync(join(root, page), 'utf8')
+  // The settings of the later sections are added before the start, which saves a restart.
+  const init = /^godwit init .*\n/m.exec(text)![0]
+  await guide.type(init.trim())
+  const settings = [...text.matchAll(/```yaml\n([^`]*)```/g)].map(([, block]) => block!).join('')
+  appendFileSync(join(guide.folder, 'godwit.yaml'), settings.replace(/https:\/\/example[^']*/, url))
+  await guide.follow(page, () => text.replace(init, ''))
+  const events = () => requests.map(({ body }) => JSON.parse(String(body)) as { state: string })
+  await expect
+    .poll(() => events().map(({ state }) => state), { timeout: 30_000 })
+    .toEqual(['acknowledged', 'answered', 'cancelled', 'cancelled'])
+  const printed = JSON.parse(/```json\n([^`]*)```/.exec(text)![1]!) as object
+  expect(events()[1]).toEqual({ ...printed, command: expect.any(String), time: expect.any(String) })
+})

@@ -167,7 +167,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await ui.act(main, 'Publish', 'Published to p3/set, but the message had no recipient.', { Topic: 'p3/set' })
   await press(dialog, 'Close')
 
-  ui.expectedErrors = /status of 40[01]|ERR_FAILED/
+  ui.expectedErrors = /status of 40[019]|ERR_FAILED/
   await logIn('command-token')
   await ui.follow('Devices')
   await submit(main, 'Search', { Group: 'pumps' })
@@ -184,6 +184,10 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await page.route('**/v1/commands', (route) => route.fetch().then(() => route.abort()), { times: 1 })
   await press(dialog, 'Send')
   await shows(dialog.getByRole('alert'), 'The broker does not answer.')
+  await submit(dialog, 'Preview', { Payload: 'on' })
+  await press(dialog, 'Send')
+  await shows(dialog.getByRole('alert'), 'already sent with your earlier input')
+  await submit(dialog, 'Preview', { Payload: 'off' })
   await dialog.getByRole('button', { name: 'Send' }).dblclick()
   await ui.inspect('command', /p1 answered succeeded .*<img .* p2 refused failed .*PUBACK.* p3 waiting open .*not connected/)
   expect(await main.locator('img').count()).toBe(0)

@@ -24,14 +24,10 @@ export function SendCommand({ to, whom, earlier }: SendProps): VNode {
   const preview = async ({ topic = '' }: Values): Promise<VNode> => {
     const { total, connected, example } = await call(api.commands.preview, { to, topic })
     if (total === 0) throw new Error('No device is selected.')
+    if (example === null) throw new Error('Topic: no selected device has a name that can stand for %u or %c.')
     return (
       <p class="notice warn">
-        The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected).{' '}
-        {example && (
-          <>
-            The topic for {visible(example.id, 120)} is <Code text={example.topic} />.
-          </>
-        )}
+        The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected). The topic for {visible(example.id, 120)} is <Code text={example.topic} />.
       </p>
     )
   }
@@ -46,6 +42,9 @@ export function SendCommand({ to, whom, earlier }: SendProps): VNode {
       answer: answer !== undefined,
       answerTopic,
       idempotencyKey,
+    }).catch((error: Error) => {
+      if (!error.message.startsWith('idempotencyKey: another')) throw error
+      throw new Error('The command was already sent with your earlier input. You find it under Commands.')
     })
     await goTo(linkTo('command', { id }))
     return `The command for ${many(total, 'device')} was accepted.`

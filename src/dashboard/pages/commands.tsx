@@ -134,7 +134,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
 }
 
 function stateOf({ cancelled, finished }: CommandItem): VNode {
-  return <Badge state={cancelled !== null ? 'cancelled' : finished ? 'finished' : 'running'} />
+  return <Badge state={cancelled !== null ? 'cancelled' : finished ? 'finished' : 'open'} />
 }
 
 /** Such as "480 succeeded, 5 failed". */
