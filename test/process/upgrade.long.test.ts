@@ -29,6 +29,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.5.0 under load loses nothing
   const progress = () => Promise.all([load.untilAcknowledged(100), ...states.map((state) => state.untilRounds(3))])
 
   await progress()
+  let expectCommand: (() => Promise<void>) | undefined
   for (const node of nodes) {
     expect(formatOf(node)).toBe(10)
     await (node.name === 'b' ? node.kill() : node.stop())
@@ -36,6 +37,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.5.0 under load loses nothing
     node.main = main
     await node.start()
     await cluster.untilConnected()
+    expectCommand ??= await sendCommand(node, nodes.at(-1)!)
     await progress()
     expect(formatOf(node)).toBe(format)
   }
@@ -44,7 +46,30 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.5.0 under load loses nothing
   await Promise.all(publishing)
   expect(await load.findErrors()).toEqual([])
   await Promise.all(states.map((state) => state.expectWhole()))
+  await expectCommand!()
 })
+
+/** Sends a command to a device on an upgraded node, and to one on a node of 0.5.0. @returns a check for the end of the upgrade */
+async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<void>> {
+  const received = new Set<string>()
+  const subscribe = async ({ url }: Node, clientId: string): Promise<void> => {
+    const client = await connectAsync(url, { clientId, reconnectPeriod: 200, reconnectOnConnackError: true })
+    onTestFinished(() => void client.end(true))
+    client.on('error', () => {}).on('message', (topic) => received.add(topic))
+    await client.subscribeAsync(`commands/${clientId}`, { qos: 1 })
+  }
+  // Only an upgraded node lists a device.
+  await (await connectAsync(upgraded.url, { clientId: 'far' })).endAsync()
+  await Promise.all([subscribe(upgraded, 'near'), subscribe(old, 'far')])
+  const request = { to: { devices: ['near', 'far'] }, topic: 'commands/%c', payload: 'off' }
+  const path = `/v1/commands/${(await upgraded.ask<{ id: string }>('/v1/commands', 'POST', request)).id}`
+  await expect.poll(() => upgraded.ask(path), patient).toMatchObject({ states: { acknowledged: 1, waiting: 1 } })
+  return async () => {
+    for (const node of [upgraded, old])
+      await expect.poll(() => node.ask(path), patient).toMatchObject({ states: { acknowledged: 2 } })
+    expect(received).toEqual(new Set(['commands/near', 'commands/far']))
+  }
+}
 
 test.skipIf(!hasReleases)(
   'outputs and dead letters know the publisher across 0.5.0 and this release',

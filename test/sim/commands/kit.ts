@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict'
+import type { Broker } from '../../../src/broker/broker.ts'
+import type { Command, CommandDraft, Progress, RecipientName } from '../../../src/commands/command.ts'
+import type { Device } from '../../../src/devices/device.ts'
+import { finish } from '../../../src/util/steps.ts'
+
+export interface Outcome extends Progress {
+  readonly name: RecipientName
+  readonly answer: string | undefined
+}
+
+/** Connects the tables of devices and commands with those of the other nodes, as src/node.ts does. */
+export function shareTables(broker: Broker): void {
+  broker.devices.share()
+  broker.commands.share()
+}
+
+/** Stores a command as the admin API does. The sender has its answer only after `whenConfirmed`. */
+export function accept(
+  { commands }: Broker,
+  devices: readonly Device[],
+  text: string,
+  more: Partial<CommandDraft> = {},
+): Command {
+  const recipients = commands.newRecipients()
+  for (const device of devices) recipients.add(device)
+  const draft: CommandDraft = {
+    topic: 'devices/%u/set',
+    payload: Buffer.from(text),
+    expiresSeconds: 86_400,
+    expectsAnswer: more.answerTopic !== undefined,
+    answerTopic: undefined,
+    devicesPerMinute: undefined,
+    selection: 'some',
+    idempotency: undefined,
+    ...more,
+  }
+  const result = finish(commands.accept(draft, recipients))
+  assert('id' in result, `${text} is refused: ${JSON.stringify(result)}`)
+  return result
+}
+
+/** The recipients of a command as one node shows them. Empty: the node does not have the command. */
+export function outcomesOf({ commands }: Broker, id: string): Outcome[] {
+  const command = commands.get(id)
+  const outcomes: Outcome[] = []
+  if (command === undefined) return outcomes
+  const steps = commands.visit(command, (name, progress, index) => {
+    const answer = commands.answerOf({ command, index })
+    outcomes.push({ ...progress, name, answer: answer && Buffer.from(answer.payload).toString() })
+  })
+  finish(steps)
+  return outcomes
+}

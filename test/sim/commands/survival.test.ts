@@ -1,0 +1,117 @@
+// @run slow
+import { expect, test } from 'vitest'
+import type { DrainProgress } from '../../../src/cluster/drain.ts'
+import type { TestClient } from '../../cluster/support/client.ts'
+import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { listOf } from '../../devices/kit.ts'
+import { Deployment } from '../replica/deployment.ts'
+import { accept, outcomesOf, shareTables } from './kit.ts'
+
+const options: TestClusterOptions = { logIns: true, joinsAll: true, withBroker: shareTables }
+
+/** Connects a device with a clean session, and gives it time to get its commands. */
+function wake(cluster: TestCluster, node: string, id: string): TestClient {
+  const client = cluster.client(node, id, { username: id })
+  cluster.subscribe(client, `devices/${id}/set`, 1)
+  cluster.run(2000)
+  return client
+}
+
+/** Sends "off" to all devices, and returns at the moment of the answer. @returns the states that a node shows */
+function send(cluster: TestCluster, node: string): (node: string) => Record<string, string> {
+  const { broker } = cluster.machine(node)
+  const { id } = accept(broker, listOf(broker), 'off')
+  let isConfirmed = false
+  broker.commands.whenConfirmed(() => (isConfirmed = true))
+  cluster.until(() => isConfirmed)
+  return (at) => Object.fromEntries(outcomesOf(cluster.machine(at).broker, id).map((one) => [one.name.id, one.state]))
+}
+
+function restart(cluster: TestCluster, node: string, how: 'kill' | 'power'): void {
+  cluster.crash(node, how)
+  cluster.restart(node)
+  cluster.until(() => cluster.machine(node).ready)
+}
+
+test.each(['kill', 'power'] as const)('a command survives a crash (%s) at the moment of its acceptance', (how) => {
+  const cluster = new TestCluster(['a'], options)
+  wake(cluster, 'a', 'lamp').disconnect()
+  const states = send(cluster, 'a')
+  restart(cluster, 'a', how)
+  expect(wake(cluster, 'a', 'lamp').texts).toEqual(['off'])
+
+  restart(cluster, 'a', 'kill')
+  expect([wake(cluster, 'a', 'lamp').texts, states('a')]).toEqual([[], { lamp: 'acknowledged' }])
+})
+
+test('a drain hands a command to a node that was unreachable when the command was accepted', () => {
+  const cluster = new TestCluster(['a', 'b'], options)
+  wake(cluster, 'a', 'lamp').disconnect()
+  cluster.partition(['a'], ['b'])
+  cluster.until(() => cluster.node('a').membership.state('b') === 'dead', 60_000)
+  const states = send(cluster, 'a')
+  let report: DrainProgress | undefined
+  cluster.node('a').drain(1000, (progress) => (report = progress))
+  cluster.run(2000)
+  expect([report, states('b')]).toEqual([undefined, {}])
+
+  cluster.heal()
+  cluster.until(() => report !== undefined)
+  expect([report!.done, states('b')]).toEqual([true, { lamp: 'waiting' }])
+  cluster.node('a').leave()
+  cluster.run(20)
+  cluster.crash('a')
+  // The drained node may be deleted now, so the other one must have the command on its disk.
+  restart(cluster, 'b', 'power')
+  expect([wake(cluster, 'b', 'lamp').texts, states('b')]).toEqual([['off'], { lamp: 'acknowledged' }])
+})
+
+test('a command that only the replica of a lost node has reaches its device through another node', () => {
+  const site = new Deployment(['a', 'b', 'c'], { ...options, destinations: new Map() })
+  for (const machine of site.machines.values()) machine.start()
+  site.until(() => site.ready.length === 3)
+  site.run(4000)
+  wake(site, 'a', 'lamp').disconnect()
+  site.partition(['a'], ['b', 'c'])
+  const states = send(site, 'a')
+  site.destroy('a')
+  for (const other of ['b', 'c']) site.breakLinks('a', other)
+  site.heal()
+  expect([states('b'), states('c')]).toEqual([{}, {}])
+
+  site.until(() => states('b').lamp === 'waiting')
+  expect([wake(site, 'b', 'lamp').texts, states('c')]).toEqual([['off'], { lamp: 'acknowledged' }])
+})
+
+test('a node that is restored from a backup learns the outcomes since then, and does not send a command again', () => {
+  const cluster = new TestCluster(['a', 'b'], options)
+  wake(cluster, 'a', 'lamp').disconnect()
+  const states = send(cluster, 'a')
+  const restore = cluster.machine('a').backUp()
+  cluster.until(() => cluster.machine('a').ready)
+  const lamp = wake(cluster, 'b', 'lamp')
+  lamp.disconnect()
+  restore()
+  restart(cluster, 'a', 'kill')
+  expect([lamp.texts, wake(cluster, 'a', 'lamp').texts, states('a')]).toEqual([['off'], [], { lamp: 'acknowledged' }])
+})
+
+test('a node without the channel stays linked, and its device gets the command after the upgrade', () => {
+  let oldNode = 'b'
+  const withBroker: TestClusterOptions['withBroker'] = (broker, { name }) =>
+    name === oldNode ? broker.devices.disable() : shareTables(broker)
+  const cluster = new TestCluster(['a', 'b'], { ...options, withBroker })
+  wake(cluster, 'a', 'lamp').disconnect()
+  const [lamp, door] = [wake(cluster, 'b', 'lamp'), wake(cluster, 'a', 'door')]
+  const flaps = cluster.flaps('a', 'b')
+  const states = send(cluster, 'a')
+  cluster.publish(door, 'devices/lamp/set', ['message'])
+  cluster.run(2000)
+  expect([lamp.texts, door.texts, cluster.flaps('a', 'b')]).toEqual([['message'], ['off'], flaps])
+  expect(states('a')).toEqual({ door: 'acknowledged', lamp: 'waiting' })
+
+  oldNode = ''
+  restart(cluster, 'b', 'kill')
+  expect(wake(cluster, 'b', 'lamp').texts).toEqual(['off'])
+  expect(states('a')).toEqual({ door: 'acknowledged', lamp: 'acknowledged' })
+})
