@@ -130,6 +130,7 @@ export class Machine {
     })
     // A stand-in has a clock of its own, and only gives its state away.
     if (clock === this.process) options.withBroker?.(broker, this)
+    else options.withStandIn?.(broker)
     return broker
   }
 

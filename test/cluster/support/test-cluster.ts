@@ -45,6 +45,8 @@ export interface TestClusterOptions {
   readonly joinsAll?: boolean
   /** Called for each new broker, before its state is restored. */
   readonly withBroker?: (broker: Broker, machine: Machine) => void
+  /** As `withBroker`, for the broker of a stand-in. */
+  readonly withStandIn?: (broker: Broker) => void
   /** Called for all data between nodes. */
   readonly crosses?: (from: NodeId, to: NodeId, bytes: Uint8Array) => void
   /** Called for each log message of the nodes. */

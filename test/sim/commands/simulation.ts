@@ -25,8 +25,8 @@ const profiles = {
   bystander: { id: 'backend', user: 'backend', filter: '#', qos: 1 },
 } as const satisfies Record<string, DeviceProfile>
 
-/** A node may pause between two comparisons of its rows with those of another node. */
-const settleMs = 45_000
+/** The pause before a node repeats a command grows with each connection that has not acknowledged it. */
+const settleMs = 600_000
 
 /** Commands for devices that move between three nodes, which crash, are partitioned, and are drained and replaced. */
 export class CommandSimulation implements DeviceEnvironment {

@@ -67,7 +67,8 @@ test('a drain hands a command to a node that was unreachable when the command wa
 })
 
 test('a command that only the replica of a lost node has reaches its device through another node', () => {
-  const site = new Deployment(['a', 'b', 'c'], { ...options, destinations: new Map() })
+  const withStandIn: TestClusterOptions['withStandIn'] = ({ devices, commands }) => (devices.disable(), commands.share())
+  const site = new Deployment(['a', 'b', 'c'], { ...options, withStandIn, destinations: new Map() })
   for (const machine of site.machines.values()) machine.start()
   site.until(() => site.ready.length === 3)
   site.run(4000)

@@ -1,0 +1,66 @@
+// @run full
+import { expect, onTestFinished, test } from 'vitest'
+import { Commands } from '../../../src/commands/commands.ts'
+import { patch, searchFailure } from '../patch.ts'
+import { CommandSimulation } from './simulation.ts'
+
+const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () => void][] = [
+  [
+    'a command is accepted before it is durable',
+    /lost: . does not have/,
+    0,
+    () => patch(Commands.prototype, 'whenConfirmed', () => (then) => then()),
+  ],
+  [
+    'a command that a connection has lost is not sent again',
+    /lost: .* has not got/,
+    0,
+    () =>
+      patch(
+        Commands.prototype,
+        'openFor',
+        (openFor) =>
+          function (this: Commands, device) {
+            return openFor.call(this, device).filter((recipient) => this.progressOf(recipient).state !== 'sent')
+          },
+      ),
+  ],
+  [
+    'sending a command counts as its acknowledgement',
+    /without a delivery/,
+    0,
+    () =>
+      patch(
+        Commands.prototype,
+        'advance',
+        (advance) =>
+          function (this: Commands, recipient, state, reason) {
+            advance.call(this, recipient, state === 'sent' && reason === undefined ? 'acknowledged' : state, reason)
+          },
+      ),
+  ],
+  [
+    'the latest command is sent first',
+    /out of order/,
+    0,
+    () =>
+      patch(
+        Commands.prototype,
+        'openFor',
+        (openFor) =>
+          function (this: Commands, device) {
+            return [...openFor.call(this, device)].reverse()
+          },
+      ),
+  ],
+]
+
+// The search begins with a seed that is known to find the bug.
+test.each(bugs)(
+  'finds an inserted bug: %s',
+  { tags: ['full'], timeout: 300_000 },
+  (_name, finding, firstSeed, insert) => {
+    onTestFinished(insert())
+    expect(searchFailure(finding, 100, (seed) => new CommandSimulation(seed).run(), firstSeed)).toMatch(finding)
+  },
+)
