@@ -143,7 +143,9 @@ export class LargeTableSync implements Drainable {
   /** Calls `then` when this node has the rows of all reachable nodes, or with false if one of them does not answer. */
   whenCaughtUp(then: (isComplete: boolean) => void): void {
     const since = this.#ticks
-    const isComplete = (): boolean => [...this.#peers.values()].every(({ isMerged }) => isMerged)
+    // Nodes of an earlier release may lack the channel of a background table.
+    const isAwaited = (node: string): boolean => !this.#background || this.channel.nodes().includes(node)
+    const isComplete = (): boolean => [...this.#peers].every(([node, { isMerged }]) => isMerged || !isAwaited(node))
     const isSilent = (): boolean => this.#ticks - Math.max(since, this.#progressTick) >= silentTicks
     this.#wait(
       () => isComplete() || isSilent(),

@@ -9,6 +9,7 @@ import { ownerOf } from '../../src/store/quotas.ts'
 import { tableNames, tableNumbers } from '../../src/store/tables/names.ts'
 import { Godwit } from '../cli/godwit.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { send, shown, sleeping } from '../commands/stored/kit.ts'
 import { listOf } from '../devices/kit.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { temporaryFolder } from '../support/broker.ts'
@@ -72,6 +73,9 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.bans.add({ client: 'banned', reason: '', createdMs: 1, expiresMs: 2 })
   storedOutputs(cluster).set('stored', stored)
   cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
+  const { broker } = cluster.machine('a')
+  const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
+  broker.commands.answered({ command, index: 0 }, Buffer.from('done'))
   const ended = cluster.client('c', 'ended', ann)
   cluster.subscribe(ended, 'site/#')
   ended.disconnect()
@@ -115,6 +119,18 @@ function expectPartition(golden: string): void {
   const listed = { ...device, isConnected: false, lastMessageMs: expect.any(Number) as number }
   expect(sensors).toMatchObject(
     /state-(7|8|9|10)\b/.test(golden) ? [] : [{ ...listed, attributes: new Map([['site', 'north']]) }],
+  )
+  const { broker } = cluster.machine('a')
+  const commands = Array.from(broker.commands.all(), (command) => [
+    command.topic,
+    command.payload,
+    ...shown(broker, command),
+    broker.commands.answerOf({ command, index: 0 })?.payload,
+  ])
+  expect(commands).toEqual(
+    /state-(7|8|9|10)\b/.test(golden)
+      ? []
+      : [['devices/%c/set', Buffer.from('off'), 'answered - succeeded', 'waiting offline open', Buffer.from('done')]],
   )
   expect(cluster.client('c', 'ended', ann).present).toBe(false)
   expect(read(cluster, 'pending')).toEqual(['0 kept'])
