@@ -40,32 +40,31 @@ export class CommandAdmin {
   }
 
   /** @throws AdminProblem */
-  show(id: string): CommandItem {
-    const command = this.#find(id)
+  find(id: string): Command {
+    const command = this.#services.commands.get(id)
+    if (command === undefined) throw missing('command', id)
+    return command
+  }
+
+  show(command: Command): CommandItem {
     return { ...commandItem(command, this.#services.commands.countsOf(command)), ...payloadFields(command.payload) }
   }
 
-  /** Sorted by the id of the device. @throws AdminProblem */
-  async devices(id: string, request: PageRequest & RecipientFilter): Promise<ListPage<RecipientItem>> {
-    return this.#read(() => this.#recipientPage(this.#find(id), request))
+  /** Sorted by the id of the device. */
+  devices(command: Command, request: PageRequest & RecipientFilter): Promise<ListPage<RecipientItem>> {
+    return this.#read(() => this.#recipientPage(command, request))
   }
 
   /** A finished command stays as it is. @throws AdminProblem */
   async cancel(id: string): Promise<CommandItem> {
     const { commands, store } = this.#services
-    if (commands.countsOf(this.#find(id)).results.open > 0) {
+    if (commands.countsOf(this.find(id)).results.open > 0) {
       refuseStalled(store)
       commands.cancel(id)
     }
     // An earlier request may have cancelled the command, and may still be waiting for the disk.
     await untilStored(this.#services, (done) => commands.whenConfirmed(done))
-    return this.show(id)
-  }
-
-  #find(id: string): Command {
-    const command = this.#services.commands.get(id)
-    if (command === undefined) throw missing('command', id)
-    return command
+    return this.show(this.find(id))
   }
 
   #read<T>(steps: () => Steps<T>): Promise<T> {

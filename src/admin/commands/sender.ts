@@ -47,11 +47,11 @@ export class CommandSender {
     if (wait) waits.checkRoom()
     const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to))
     await this.#untilConfirmed(command)
-    if (wait === undefined) return { ...admin.show(command.id), repeated }
+    if (wait === undefined) return { ...admin.show(command), repeated }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
     // The counts are read first, so that a finished command lists no open recipient.
-    const shown = admin.show(command.id)
-    const { items } = await admin.devices(command.id, firstRecipients)
+    const shown = admin.show(command)
+    const { items } = await admin.devices(command, firstRecipients)
     return { ...shown, repeated, devices: [...items] }
   }
 
@@ -92,7 +92,10 @@ export class CommandSender {
     if (recipients.size === 0) throw new AdminProblem(409, 'no-recipients', `to: no device matches ${draft.selection}`)
     if (waits.isClosed) throw new AdminProblem(503, 'stopping', 'the node is stopping, so nothing was sent')
     if (store.full) throw storeFull(store)
-    return { command: unlessRefused(await inSlices(commands.accept(draft, recipients), clock)), repeated: false }
+    const beganMs = Math.floor(clock.wall())
+    const command = unlessRefused(await inSlices(commands.accept(draft, recipients), clock))
+    // An earlier command with the same key can arrive from another node between two slices.
+    return { command, repeated: command.createdMs < beganMs }
   }
 
   /** The problem names the command, because devices get it even so. */

@@ -15,12 +15,12 @@ export function commandRoutes(services: CommandServices, scans: DeviceScans, wai
     preview: ({ body }) => sender.preview(body),
     list: ({ query }) => admin.list(query),
     show: {
-      handle: ({ path }) => admin.show(path.id),
+      handle: ({ path }) => admin.show(admin.find(path.id)),
       seesPayloads: 'command',
       withoutPayloads: ({ payload: _, encoding: __, ...command }: CommandItem) => command,
     },
     devices: {
-      handle: ({ path, query }) => admin.devices(path.id, query),
+      handle: ({ path, query }) => admin.devices(admin.find(path.id), query),
       seesPayloads: 'command',
       withoutPayloads: (page: ListPage<RecipientItem>) => ({
         ...page,
