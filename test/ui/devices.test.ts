@@ -189,7 +189,10 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await shows(dialog.getByRole('alert'), 'already sent with your earlier input')
   await submit(dialog, 'Preview', { Payload: 'off' })
   await dialog.getByRole('button', { name: 'Send' }).dblclick()
-  await ui.inspect('command', /p1 answered succeeded .*<img .* p2 refused failed .*PUBACK.* p3 waiting open .*not connected/)
+  await ui.inspect(
+    'command',
+    /p1 answered succeeded .*<img .* p2 refused failed .*PUBACK.* p3 waiting open .*not connected/,
+  )
   expect(await main.locator('img').count()).toBe(0)
   await ui.card('States').getByTitle('1 waiting').click()
   await shows(rows(main).getByRole('link'), /^p3$/)

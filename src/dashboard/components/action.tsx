@@ -136,7 +136,11 @@ function Dialog({ action, onClose }: { action: ActionProps; onClose: () => void 
         </div>
         <div class="buttons">
           {!result && action.preview && children && (
-            <button type={awaitsPreview ? 'submit' : 'button'} disabled={isBusy} onClick={awaitsPreview ? undefined : () => void showPreview()}>
+            <button
+              type={awaitsPreview ? 'submit' : 'button'}
+              disabled={isBusy}
+              onClick={awaitsPreview ? undefined : () => void showPreview()}
+            >
               Preview
             </button>
           )}

@@ -38,7 +38,9 @@ export function DeviceCounts({ title, filter, current }: CountsProps): VNode {
   return (
     <Card title={title} actions={total}>
       {error === undefined ? (
-        <Loaded from={{ data }}>{(counts) => <StateBar meanings={meanings} counts={counts} linkOf={linkOf} current={current} />}</Loaded>
+        <Loaded from={{ data }}>
+          {(counts) => <StateBar meanings={meanings} counts={counts} linkOf={linkOf} current={current} />}
+        </Loaded>
       ) : (
         <Empty>The devices cannot be counted. {visible(error)}</Empty>
       )}

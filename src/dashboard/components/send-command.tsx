@@ -27,7 +27,8 @@ export function SendCommand({ to, whom, earlier }: SendProps): VNode {
     if (example === null) throw new Error('Topic: no selected device has a name that can stand for %u or %c.')
     return (
       <p class="notice warn">
-        The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected). The topic for {visible(example.id, 120)} is <Code text={example.topic} />.
+        The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected). The topic for{' '}
+        {visible(example.id, 120)} is <Code text={example.topic} />.
       </p>
     )
   }

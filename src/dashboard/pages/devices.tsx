@@ -46,10 +46,7 @@ export function Devices({ query }: PageProps): VNode {
   return (
     <>
       <DeviceCounts title="States" filter={filter} current={state ?? 'all'} />
-      <Card
-        title={state === undefined ? 'List' : `List: ${words(state)}`}
-        actions={actions}
-      >
+      <Card title={state === undefined ? 'List' : `List: ${words(state)}`} actions={actions}>
         <Form submit="Search" run={search}>
           <Field label="Device" name="id" defaultValue={id ?? ''} placeholder="Part of an id, or meter-*" />
           <Field label="User" name="user" defaultValue={user ?? ''} />
