@@ -65,7 +65,11 @@ describe('the recipient', () => {
   test('belongs to its tenant, whose prefix it does not see', () => {
     const retained = { messages: Infinity, bytes: Infinity }
     const others = { connections: Infinity, sessions: Infinity, subscriptions: Infinity, retained, rates: {} }
-    const plant = new Plant({ pump: { tenant: 'a' }, twin: { tenant: 'b' } }, {}, { tenants: { named: new Map(), others } })
+    const plant = new Plant(
+      { pump: { tenant: 'a' }, twin: { tenant: 'b' } },
+      {},
+      { tenants: { named: new Map(), others } },
+    )
     const [pump, twin] = ['pump', 'twin'].map((user) => plant.logIn('id', user).subscribe('#', 1))
     const commands = [{ expectsAnswer: true }, { answerTopic: 'done' }].map((more) =>
       plant.command('off', { topic: 'set/%c', ...more }),
@@ -129,7 +133,12 @@ describe('subscriptions', () => {
     const plant = new Plant()
     const pump = plant.connect()
     for (const [topic, qos, subscriptionIdentifier] of [['set/#', 0, 7] as const, ['+/pump', 1, 8] as const])
-      pump.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }], properties: { subscriptionIdentifier } })
+      pump.send({
+        cmd: 'subscribe',
+        messageId: 1,
+        subscriptions: [{ topic, qos }],
+        properties: { subscriptionIdentifier },
+      })
     plant.command('off', { expiresSeconds: 60 })
     expect(messagesOf(pump)).toMatchObject([
       { qos: 1, properties: { subscriptionIdentifier: [7, 8], messageExpiryInterval: 60 } },
@@ -236,6 +245,19 @@ describe('the limits of a client', () => {
     if (qos === 1) pump.send({ cmd: 'puback', messageId })
     else pump.send({ cmd: 'pubrec', messageId }).send({ cmd: 'pubcomp', messageId })
     expect([acknowledge(pump), acknowledge(pump)]).toEqual([['1'], ['2']])
+  })
+
+  test('hold a command back until the socket takes data again', () => {
+    const plant = new Plant({ pump: {}, app: {} })
+    const pump = plant.connect().subscribe('#', 0)
+    const app = plant.logIn('app')
+    pump.confirmsWrites = false
+    while (!pump.connection.sender.congested) app.publish('t', Buffer.alloc(60_000))
+    const command = plant.command('off')
+    expect(plant.outcomes(command)).toEqual(['waiting busy'])
+    pump.confirmsWrites = true
+    pump.confirmWrites()
+    expect(plant.outcomes(command)).toEqual(['sent qos-0'])
   })
 
   test('are shared with a queue, whose backlog does not keep a command waiting', () => {

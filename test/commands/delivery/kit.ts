@@ -1,4 +1,4 @@
-import type { IConnectPacket, IPublishPacket } from 'mqtt-packet'
+import type { IConnectPacket, IPublishPacket, Packet } from 'mqtt-packet'
 import { onTestFinished } from 'vitest'
 import type { Affiliation } from '../../../src/access/identity.ts'
 import { type Action, actions, compileRules } from '../../../src/access/rules/rules.ts'
@@ -29,7 +29,7 @@ export class Plant extends Site {
     return this.open(version).send(this.connectPacket(more, version))
   }
 
-  connectPacket(more: Partial<IConnectPacket> = {}, version: 4 | 5 = 5): IConnectPacket {
+  connectPacket(more: Partial<IConnectPacket> = {}, version: 4 | 5 = 5): Packet {
     return connectPacket(version, { clientId: 'pump', username: 'pump', password: Buffer.from('right'), ...more })
   }
 
