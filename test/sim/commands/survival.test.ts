@@ -48,10 +48,11 @@ test('a drain hands a command to a node that was unreachable when the command wa
   const cluster = new TestCluster(['a', 'b'], options)
   wake(cluster, 'a', 'lamp').disconnect()
   cluster.partition(['a'], ['b'])
-  cluster.until(() => cluster.node('a').membership.state('b') === 'dead', 60_000)
   const states = send(cluster, 'a')
   let report: DrainProgress | undefined
-  cluster.node('a').drain(1000, (progress) => (report = progress))
+  expect(cluster.node('a').drain(1000, (progress) => (report = progress))).toBe(true)
+  // The rows that were on their way are lost.
+  cluster.breakLinks('a', 'b')
   cluster.run(2000)
   expect([report, states('b')]).toEqual([undefined, {}])
 
