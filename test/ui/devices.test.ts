@@ -178,7 +178,10 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   expect(await dialog.getByRole('button', { name: 'Send' }).isDisabled()).toBe(true)
   await dialog.getByText('Expect an answer').click()
   await submit(dialog, 'Preview', { Topic: '%u/set', Payload: 'off', 'On this topic (also MQTT 3.1.1)': '%u/result' })
-  await ui.inspect('send-command', /goes to 3 devices \(2 connected\)\. The topic for (p\d) is \1\/set\./)
+  await ui.inspect(
+    'send-command',
+    /all devices with group=pumps\..*goes to 3 devices \(2 connected\)\. The topic for (p\d) is \1\/set\./,
+  )
 
   // The broker accepts the first request, but its answer is lost.
   await page.route('**/v1/commands', (route) => route.fetch().then(() => route.abort()), { times: 1 })

@@ -18,9 +18,9 @@ const meanings: Readonly<Record<RecipientState, string>> = {
   acknowledged: 'receipt confirmed',
   sent: 'not confirmed',
   waiting: 'not sent yet',
-  expired: 'not reached in time',
+  expired: 'not confirmed in time',
   refused: 'cannot be delivered',
-  cancelled: 'stopped before receipt',
+  cancelled: 'no longer sent',
 }
 
 const commandColumns: Column<CommandItem>[] = [
@@ -100,7 +100,11 @@ function Summary({ command }: { command: CommandItem }): VNode {
   const actions = (
     <>
       {results.failed > 0 && (
-        <SendCommand to={{ failedIn: id }} whom="the devices for which this command has failed" earlier={command} />
+        <SendCommand
+          to={{ failedIn: id }}
+          whom="the devices for which this command has failed. Those with the reason 'no answer' or 'no acknowledgement' may have carried it out already"
+          earlier={command}
+        />
       )}
       {!command.finished && cancelled === null && (
         <Action
@@ -137,10 +141,10 @@ function stateOf({ cancelled, finished }: CommandItem): VNode {
   return <Badge state={cancelled !== null ? 'cancelled' : finished ? 'finished' : 'open'} />
 }
 
-/** Such as "480 succeeded, 5 failed". */
+/** Such as "480 succeeded, 5 failed". A line does not break after a number. */
 function countsText(counts: Readonly<Partial<Record<string, number>>>): string {
   return Object.entries(counts)
-    .flatMap(([name, count]) => (count ? [`${number(count)} ${words(name)}`] : []))
+    .flatMap(([name, count]) => (count ? [`${number(count)}\u00a0${words(name)}`] : []))
     .join(', ')
 }
 

@@ -35,7 +35,7 @@ export function Devices({ query }: PageProps): VNode {
       {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
-        whom={isFiltered ? 'all devices that match the search' : 'all devices'}
+        whom={isFiltered ? `all devices with ${searchText(conditions)}` : 'all devices'}
       />
     </>
   )
@@ -70,6 +70,11 @@ export function Devices({ query }: PageProps): VNode {
       </Card>
     </>
   )
+}
+
+function searchText({ where, ...conditions }: Values): string {
+  const texts = Object.entries(conditions).map(([name, value]) => value !== undefined && `${name}=${value}`)
+  return [...texts, where].filter(Boolean).join(', ')
 }
 
 export function linkToDevice({ id, user, tenant }: DeviceItem): string {
