@@ -317,8 +317,7 @@ export class RunningNode {
     replication?.start(cluster, this.broker, start, this.#options.tuneForStandIn)
     void this.failed.then((error) => {
       const isReplaced = error.name === 'ReplicaError'
-      this.#admin.endWaits()
-    this.#parts.storedOutputs.stop()
+      this.#parts.storedOutputs.stop()
       // That is the usual end of a stand-in.
       if (isReplaced && this.#parts.role === 'stand-in') return
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
@@ -429,6 +428,7 @@ export class RunningNode {
 
   async #stop(): Promise<void> {
     const { cluster, access, tracing, closeStore } = this.#parts
+    this.#admin.endWaits()
     this.#parts.storedOutputs.stop()
     this.#alarms.stop()
     this.#comparison?.stop()

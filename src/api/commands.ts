@@ -83,9 +83,12 @@ const command = z.object({
 })
 
 const sent = command.extend({
-      repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
-      devices: z.array(recipient).optional().describe('With `wait`: the first 100 recipients with their answers, up to 1 MiB.'),
-    })
+  repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
+  devices: z
+    .array(recipient)
+    .optional()
+    .describe('With `wait`: the first 100 recipients with their answers, up to 1 MiB.'),
+})
 
 const preview = z.object({
   total: counted,

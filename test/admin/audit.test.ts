@@ -101,7 +101,13 @@ const changes: readonly Change[] = [
   ['DELETE /v1/login', undefined, 'done', {}],
 ]
 /** They only read, or have a test below. */
-const others = ['POST /v1/session/show', 'POST /v1/session/queue/show', 'POST /v1/why/outputs', 'POST /v1/command-previews', 'POST /v1/login']
+const others = [
+  'POST /v1/session/show',
+  'POST /v1/session/queue/show',
+  'POST /v1/why/outputs',
+  'POST /v1/command-previews',
+  'POST /v1/login',
+]
 
 test('each change has a line with its target and outcome, and without the content of messages', async () => {
   const { ask, operations, subscriber, auditLines } = await operatedNode()
@@ -140,7 +146,9 @@ test('a command has lines with its id, topic and size, and a preview has none', 
   await subscriber('lamp', 'a')
   const selection = { to: { devices: Array.from({ length: 150 }, () => 'lamp') }, topic: 'door/%c' }
   expect((await ask('POST', '/v1/command-previews', selection)).status).toBe(200)
-  const { id } = JSON.parse((await ask('POST', '/v1/commands', { ...selection, payload: 'sesame' })).text) as typeof lamp
+  const { id } = JSON.parse(
+    (await ask('POST', '/v1/commands', { ...selection, payload: 'sesame' })).text,
+  ) as typeof lamp
   await ask('POST', `/v1/commands/${id}/cancel`)
   const lines = (await auditLines()).filter((line) => 'scope' in line)
   const result = { id, topic: 'door/%c', total: 1 }

@@ -80,7 +80,10 @@ export class CommandSender {
   }
 
   async #create(draft: CommandDraft, to: CommandRequest['to']): Promise<Acceptance> {
-    const recipients = this.#parts.commands.newRecipients()
+    const { commands, store } = this.#parts
+    // Checked before the scan, because the list of devices lacks those that have connected since.
+    if (store.full) throw storeFull(store)
+    const recipients = commands.newRecipients()
     const scan = selectDevices(this.#parts, to, (device) => recipients.add(device))
     // A fault of the selection does not count if an overlapping request with the same key has been accepted.
     await scan.catch(() => {})

@@ -175,7 +175,11 @@ test('the scope command adds only the routes of commands, also after a log-in to
   const added = routes.filter(({ scope, payloadScope = scope }) => scope === 'command' || payloadScope === 'command')
   expect(added.map(({ path }) => path)).toEqual(['/v1/commands', '/v1/command-previews', '/v1/commands/:id/cancel'])
   const { ask } = await fleet()
-  for (const { method, path } of routes.filter(({ scope }) => !includes('command', scope)))
+  // Only `godwit start` has the routes of the configuration and of the log level.
+  const others = routes.filter(
+    ({ scope, path }) => !includes('command', scope) && !/^\/v1\/(config|log-level)/.test(path),
+  )
+  for (const { method, path } of others)
     expect(await ask(method, path.replace(/:\w+/g, 'x')), path).toMatchObject({ status: 403, error: 'scope' })
   expect(await ask('GET', '/v1/topics?payload=true')).toMatchObject({ status: 403 })
   const { code } = await ask('POST', '/v1/login/codes')

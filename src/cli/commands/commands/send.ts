@@ -168,7 +168,8 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
 
 /** A pipe gets the bytes as they are, and a line feed after a text. */
 function printAnswer({ payload, encoding, isCut }: NonNullable<RecipientItem['answer']>, io: Io): void {
-  if (io.stdout.isTTY) io.stdout.write(`${encoding === 'utf8' ? escapeControlsInLines(payload) : `base64:${payload}`}\n`)
+  if (io.stdout.isTTY)
+    io.stdout.write(`${encoding === 'utf8' ? escapeControlsInLines(payload) : `base64:${payload}`}\n`)
   else io.stdout.write(encoding === 'utf8' ? `${payload}\n` : Buffer.from(payload, encoding))
   if (isCut) note(io, `the answer was cut after ${bytesText(commandLimits.answerBytes)}`)
 }
