@@ -3,7 +3,7 @@ import { api, type ApiCall, type InputOf } from '../../api/index.ts'
 import type { ListPage } from '../../api/pages.ts'
 import { unlessMissing } from '../http/requests.ts'
 
-/** The fields of `POST /v1/commands`. The payload may also be bytes. */
+/** The fields of the admin request that sends a command. The payload may also be bytes. */
 export interface CommandOptions extends Omit<InputOf<typeof api.commands.send>, 'node' | 'payload'> {
   readonly payload: string | Uint8Array
 }
