@@ -49,7 +49,7 @@ export class CommandChecker {
   /** No node may claim more than a device has done. */
   checkStates({ name: node, broker }: Machine): void {
     for (const { command, text, recipients } of this.sent.values())
-      for (const { name, state, reason, answer } of outcomesOf(broker, command.id)) {
+      for (const { name, state, reason, answer, isCut } of outcomesOf(broker, command.id)) {
         const device = recipients.find((one) => one.is(name))
         assert(device, `wrong client: ${node} lists ${name.id} for ${text}`)
         const claim = `${node} shows ${text} as ${state} (${reason}) for ${device.name}`
@@ -57,7 +57,8 @@ export class CommandChecker {
           assert(device.received.has(text), `without a delivery: ${claim}`)
         if (state === 'acknowledged') assert(device.acknowledged.has(text), `without PUBACK: ${claim}`)
         if (state === 'refused') assert(device.refused.has(text), `without a refusal: ${claim}`)
-        if (answer !== undefined) assert(answer === device.name, `wrong answer: ${claim}, from ${answer}`)
+        // A node that catches up can have a state before its answer, which then shows as cut to nothing.
+        if (answer !== undefined) assert(answer === (isCut ? '' : device.name), `wrong answer: ${claim}: "${answer}"`)
       }
   }
 
@@ -78,7 +79,8 @@ export class CommandChecker {
     if (!this.#isInForce(sent)) return undefined
     const outcomes = outcomesOf(machines[0]!.broker, command.id)
     for (const device of recipients.filter((one) => awake.includes(one))) {
-      const { state, reason } = outcomes.find(({ name }) => device.is(name))!
+      const { state, reason, isCut } = outcomes.find(({ name }) => device.is(name))!
+      if (isCut) return `lost: the answer of ${device.name} to ${text}`
       const isAtMostOnce = device.profile.qos === 0 && state !== 'waiting'
       if (isAtMostOnce) continue
       if (!device.received.has(text)) return `lost: ${device.name} has not got ${text}, which is ${state} (${reason})`

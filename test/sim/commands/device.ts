@@ -96,7 +96,7 @@ export class SimulatedDevice {
         this.#hasSubscribed = packet.granted[0] === this.profile.qos
         if (!this.#hasSubscribed) client.drop()
       } else if (packet.cmd === 'publish' && packet.topic.endsWith('/set')) {
-        const text = String(packet.payload)
+        const text = String(packet.payload).trimEnd()
         this.#environment.delivered(this, text, name)
         this.received.add(text)
         afterWork(() => this.#respond(client, packet))
@@ -119,7 +119,7 @@ export class SimulatedDevice {
 
   #respond(client: TestClient, packet: IPublishPacket): void {
     const { random, hasFaults, log } = this.#environment
-    const text = String(packet.payload)
+    const text = String(packet.payload).trimEnd()
     if (packet.qos > 0) {
       const refuses = hasFaults && this.#version === 5 && random.chance(0.05)
       log(`${this.name} ${refuses ? 'refuses' : 'acknowledges'} ${text}`)

@@ -7,6 +7,7 @@ import { finish } from '../../../src/util/steps.ts'
 export interface Outcome extends Progress {
   readonly name: RecipientName
   readonly answer: string | undefined
+  readonly isCut: boolean
 }
 
 /** Connects the tables of devices and commands with those of the other nodes, as src/node.ts does. */
@@ -47,7 +48,8 @@ export function outcomesOf({ commands }: Broker, id: string): Outcome[] {
   if (command === undefined) return outcomes
   const steps = commands.visit(command, (name, progress, index) => {
     const answer = commands.answerOf({ command, index })
-    outcomes.push({ ...progress, name, answer: answer && Buffer.from(answer.payload).toString() })
+    const text = answer && Buffer.from(answer.payload).toString()
+    outcomes.push({ ...progress, name, answer: text, isCut: answer?.isCut === true })
   })
   finish(steps)
   return outcomes

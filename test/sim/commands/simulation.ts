@@ -46,6 +46,7 @@ export class CommandSimulation implements DeviceEnvironment {
       logIns: true,
       joinsAll: true,
       withBroker: prepare,
+      bytesPerMs: random.pick([1000, 100_000]),
       skewMs: random.pick([0, 3000]),
       limits: { inflightMessages: random.pick([2, 1024]) },
       settings: { absentOwner: random.pick(['wait', 'fresh'] as const) },
@@ -139,7 +140,8 @@ export class CommandSimulation implements DeviceEnvironment {
       [1, { answerTopic: 'answers/%u' }],
     ])
     const text = `${more.answerTopic === undefined ? 'command' : 'question'}-${sent.size}`
-    const command = accept(broker, devices, text, more)
+    // A large command fills a frame between the nodes.
+    const command = accept(broker, devices, text.padEnd(random.chance(0.1) ? 40_000 : 0), more)
     const names = outcomesOf(broker, command.id).map(({ name }) => name)
     const recipients = this.#devices.filter((device) => names.some((name) => device.is(name)))
     assert.deepEqual(recipients.map(({ profile }) => profile.user).sort(), devices.map(({ user }) => user!).sort())

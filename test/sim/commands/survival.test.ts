@@ -67,6 +67,22 @@ test('a drain hands a command to a node that was unreachable when the command wa
   expect([wake(cluster, 'b', 'lamp').texts, states('b')]).toEqual([['off'], { lamp: 'acknowledged' }])
 })
 
+test('a node that was cut off sends the commands that it has missed in their order', () => {
+  const cluster = new TestCluster(['a', 'b'], { ...options, bytesPerMs: 1000 })
+  const lamp = wake(cluster, 'b', 'lamp')
+  const { broker } = cluster.machine('a')
+  cluster.until(() => listOf(broker).length > 0)
+  const texts = ['1', '2', '3', '4', '5', '6']
+  cluster.partition(['a'], ['b'])
+  cluster.breakLinks('a', 'b')
+  // Each payload fills a frame, so the commands arrive one by one.
+  for (const text of texts) accept(broker, listOf(broker), text.padEnd(40_000))
+  cluster.run(500)
+  cluster.heal()
+  cluster.until(() => lamp.received.length === texts.length)
+  expect(lamp.texts.map((text) => text.trimEnd())).toEqual(texts)
+})
+
 test('a command that only the replica of a lost node has reaches its device through another node', () => {
   const withStandIn: TestClusterOptions['withStandIn'] = ({ devices, commands }) => (devices.disable(), commands.share())
   const site = new Deployment(['a', 'b', 'c'], { ...options, withStandIn, destinations: new Map() })
