@@ -80,7 +80,12 @@ export class CommandCatalog {
 
   constructor(context: CatalogContext) {
     this.#context = context
-    this.rows = new ReplicatedTable(context.store, { name: 'commands', isStored: true, codec: textCodec, merge: mergeRows })
+    this.rows = new ReplicatedTable(context.store, {
+      name: 'commands',
+      isStored: true,
+      codec: textCodec,
+      merge: mergeRows,
+    })
     this.rows.onChange(({ key, row, before }) => this.#rowChanged(key, row, before))
   }
 
@@ -120,7 +125,8 @@ export class CommandCatalog {
 
   cancel({ id, header }: StoredCommand): void {
     const key = rowKey(id, rowKinds.header)
-    if (header?.cancelledMs === undefined) this.rows.merge(key, cancelledHeader(this.rows.get(key)!, this.#context.wall()))
+    if (header?.cancelledMs === undefined)
+      this.rows.merge(key, cancelledHeader(this.rows.get(key)!, this.#context.wall()))
   }
 
   /** Removes a command from all nodes. */

@@ -77,7 +77,8 @@ export class Commands implements CommandList, OpenRecipients {
     this.#circumstances = {
       wall: () => clock.wall(),
       isPresent: (witness) =>
-        witness === this.#witness || (witness !== noWitness && this.#others().some((node) => witnessFor(node) === witness)),
+        witness === this.#witness ||
+        (witness !== noWitness && this.#others().some((node) => witnessFor(node) === witness)),
     }
     this.#catalog = new CommandCatalog({
       ...this.#circumstances,
@@ -115,7 +116,9 @@ export class Commands implements CommandList, OpenRecipients {
         const capable = this.#others().filter((node) => targets.includes(node))
         // Finished commands are no reason to stay among nodes of an earlier release.
         if (capable.length === 0) return Number(this.hasOpen)
-        return Number(catalog.rows.size > 0 && (this.#writer.isBehind || !capable.some((node) => sync.isCopiedBy(node))))
+        return Number(
+          catalog.rows.size > 0 && (this.#writer.isBehind || !capable.some((node) => sync.isCopiedBy(node))),
+        )
       },
       describe: () => ['commands for devices that no other node has copied'],
     })

@@ -19,12 +19,19 @@ function invalid(text: string): CommandRefusal {
 }
 
 /** Checks what does not depend on the recipients. */
-export function faultOfDraft({ topic, answerTopic, payload, expiresSeconds }: CommandDraft): CommandRefusal | undefined {
+export function faultOfDraft({
+  topic,
+  answerTopic,
+  payload,
+  expiresSeconds,
+}: CommandDraft): CommandRefusal | undefined {
   if (payload.length > commandLimits.payloadBytes)
     return invalid(`payload: a command may have ${commandLimits.payloadBytes} bytes at most`)
   if (!(expiresSeconds > 0 && expiresSeconds <= commandLimits.expiresSeconds))
     return invalid(`expires: a command can wait from 1 to ${commandLimits.expiresSeconds} seconds`)
-  return faultOfTopic('topic', topic) ?? (answerTopic === undefined ? undefined : faultOfTopic('answerTopic', answerTopic))
+  return (
+    faultOfTopic('topic', topic) ?? (answerTopic === undefined ? undefined : faultOfTopic('answerTopic', answerTopic))
+  )
 }
 
 function faultOfTopic(field: string, template: string): CommandRefusal | undefined {

@@ -86,7 +86,9 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const isValid =
       /^[0-9a-z]{9}\{/.test(row) &&
       texts.every((text) => typeof text === 'string') &&
-      [createdMs, expiresMs, expiresSeconds, devicesPerMinute ?? 1].every((n) => Number.isFinite(n) && n >= 0 && n < 1e14) &&
+      [createdMs, expiresMs, expiresSeconds, devicesPerMinute ?? 1].every(
+        (n) => Number.isFinite(n) && n >= 0 && n < 1e14,
+      ) &&
       typeof expectsAnswer === 'boolean' &&
       Number.isInteger(size) &&
       size > 0

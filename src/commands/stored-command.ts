@@ -1,6 +1,15 @@
 import type { CommandCounts } from './command.ts'
 import type { OpenIndex } from './open-index.ts'
-import { chunkSize, type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeChars, timeOf, withoutTime } from './outcomes.ts'
+import {
+  chunkSize,
+  type Circumstances,
+  deriveProgress,
+  isEnding,
+  outcomeAt,
+  outcomeChars,
+  timeOf,
+  withoutTime,
+} from './outcomes.ts'
 import { nameAt, namesIn, type StoredName } from './recipient-names.ts'
 import type { Header } from './rows.ts'
 import { type RecipientReason, type RecipientResult, type RecipientState, recipientStates } from './states.ts'
@@ -58,7 +67,10 @@ export class StoredCommand {
   has(what: 'open' | 'due', circumstances: Circumstances): boolean {
     const header = this.header!
     for (const kind of this.tally.keys())
-      if (!isEnding(kind, header) && (deriveProgress(kind, header, circumstances).result === 'open') === (what === 'open'))
+      if (
+        !isEnding(kind, header) &&
+        (deriveProgress(kind, header, circumstances).result === 'open') === (what === 'open')
+      )
         return true
     return false
   }

@@ -33,7 +33,11 @@ export function setOf({ commands }: Broker, devices: readonly Device[]): Recipie
   return recipients
 }
 
-export function offer(broker: Broker, devices: readonly Device[], more?: Partial<CommandDraft>): Command | CommandRefusal {
+export function offer(
+  broker: Broker,
+  devices: readonly Device[],
+  more?: Partial<CommandDraft>,
+): Command | CommandRefusal {
   return finish(broker.commands.accept(draftOf(more), setOf(broker, devices)))
 }
 

@@ -249,7 +249,7 @@ test('answers without room are only in their events, and leave room for new comm
 test('a full store refuses commands, and outcomes wait for it', () => {
   const { site, broker, commands, writes } = start()
   const command = send(broker, [pump])
-  const full = vi.spyOn(site.store, 'full', 'get').mockReturnValue(true)
+  const full = vi.spyOn(broker.parts.store, 'full', 'get').mockReturnValue(true)
   writes.mockClear()
   expect(offer(broker, [pump])).toMatchObject({ kind: 'full', text: expect.stringContaining('disk') as string })
   commands.advance({ command, index: 0 }, 'acknowledged')

@@ -26,7 +26,12 @@ const randomRows: Record<string, (random: SeededRandom) => string> = {
   a0: (random) => encodeAnswer(random.bytes(random.below(4)), 2, random.below(3)),
   o0: (random) =>
     Array.from({ length: 4 + random.below(2) }, () =>
-      outcomeOf(random.pick(recipientStates), random.below(80), random.pick(reasons), witnessFor(random.pick(['a', 'b']))),
+      outcomeOf(
+        random.pick(recipientStates),
+        random.below(80),
+        random.pick(reasons),
+        witnessFor(random.pick(['a', 'b'])),
+      ),
     ).join(''),
 }
 
