@@ -38,6 +38,8 @@ export interface CatalogContext extends Circumstances {
   readonly isAlone: boolean
   /** Whether this node has the rows of all other nodes. */
   hasAllRows(): boolean
+  /** Whether rows of earlier commands may still be on their way. */
+  isCatchingUp(): boolean
   /** The chunk has a new row, or was loaded. */
   chunkChanged(chunk: Chunk): void
   opened(stored: StoredCommand): void
@@ -136,7 +138,7 @@ export class CommandCatalog {
 
   /** Does a small part of the background work. @returns whether there was any */
   step(): boolean {
-    const [loading] = this.#loading
+    const loading = this.#nextToLoad()
     const [removing] = this.#removing
     if (loading) this.load(loading)
     else if (removing) this.#removeSome(removing)
@@ -145,6 +147,12 @@ export class CommandCatalog {
     else if (this.#settled.size > 0 && this.bytes > this.limitBytes) this.forget(this.#settled.first.id)
     else return false
     return true
+  }
+
+  /** A device gets a command as soon as that is loaded, so the earliest one comes first. */
+  #nextToLoad(): StoredCommand | undefined {
+    if (this.#loading.size === 0 || this.#context.isCatchingUp()) return undefined
+    return [...this.#loading].reduce((one, other) => (one.id < other.id ? one : other))
   }
 
   /** Loads the next chunk of a command that has all its rows. @returns whether there was one */

@@ -86,6 +86,7 @@ export class Commands implements CommandList, OpenRecipients {
       memory,
       isAlone: cluster.alone && cluster.isIsolated !== true,
       hasAllRows: () => this.#isCurrent() && this.#sync?.channel.reachesAll() !== false,
+      isCatchingUp: () => this.#sync?.isCatchingUp === true,
       chunkChanged: (chunk) => this.#dropOldReasons(chunk),
       opened: ({ header }) => this.#listeners.forEach((listener) => listener(header!)),
       openChanged: (hasOpen) => (this.hasOpen = hasOpen),

@@ -88,6 +88,8 @@ interface RunningPull {
   readonly node: string
   /** The buckets to ask for, with their rows on both nodes. Undefined: the sums have not arrived. */
   buckets: (readonly [bucket: number, rows: number])[] | undefined
+  /** The pull has brought a key that this node did not have. */
+  hasNewKeys: boolean
 }
 
 /**
@@ -151,6 +153,12 @@ export class LargeTableSync implements Drainable {
       () => isComplete() || isSilent(),
       () => then(isComplete()),
     )
+  }
+
+  /** Whether rows that this node has missed are arriving. Such rows do not come in the order of their writes. */
+  get isCatchingUp(): boolean {
+    const peers = [...this.#peers.values()]
+    return this.#pull?.hasNewKeys === true || peers.some(({ root, isMerged }) => root !== undefined && !isMerged)
   }
 
   /** Whether this node has all rows that another one had when their link came up. */
@@ -246,7 +254,7 @@ export class LargeTableSync implements Drainable {
       if (!peer.isDue || this.#pull || (peer.isMerged && this.#ticks < peer.pullTick)) continue
       peer.pullTick = this.#ticks + (this.#background?.pullPauseMs ?? 0) / tickMs
       peer.isDue = false
-      this.#pull = { node, buckets: undefined }
+      this.#pull = { node, buckets: undefined, hasNewKeys: false }
       this.#progressTick = this.#ticks
       this.#send(node, { type: 'askSums' })
       // To the end, so that the nodes take turns.
@@ -279,6 +287,7 @@ export class LargeTableSync implements Drainable {
       case 'askRows':
         return this.#answer(from, frame.buckets)
       case 'rows':
+        if (pull) pull.hasNewKeys ||= frame.rows.some(([table, key]) => this.#tables[table]?.get(key) === undefined)
         return this.#merge(frame.rows)
       case 'answered':
         if (pull?.buckets) this.#askRows(pull.node, pull.buckets)
