@@ -23,7 +23,7 @@ import { commandLimits } from './states.ts'
 import { Chunk, StoredCommand } from './stored-command.ts'
 
 /** Estimates of the memory besides the texts: for a row, for the objects of a command, and for an entry of the index. */
-export const overheadBytes = { row: 250, command: 1500, open: 48 } as const
+export const overheadBytes = { row: 250, command: 800, open: 48 } as const
 const twoByteCharacter = /[\u0100-\uffff]/
 const keptMs = commandLimits.keptSeconds * 1000
 /** No node has a command for longer. */
