@@ -55,7 +55,7 @@ test('the guide to devices works as printed, and its webhooks get both events', 
     .toMatchObject({ event: 'active', attributes: { site: 'north', firmware: '1.2' } })
 })
 
-test('the guide to commands works as printed, and its webhook gets the outcomes', async () => {
+test('the guide to commands works as printed, and its webhook gets the outcomes', { tags: ['full'] }, async () => {
   const page = 'docs/guides/commands.md'
   const { url, requests } = await receiver()
   const guide = new OperatorGuide()
