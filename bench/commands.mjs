@@ -35,7 +35,11 @@ async function measureConnected(site, count, events) {
   await withClients(['devices', site.port, count], (received) =>
     withSteps(site, `${count} connected devices`, beganMs, async (request, step) => {
       await step('sent and acknowledged', targets.acknowledgedMs, async () => {
-        const { states } = await request('/v1/commands', { ...command, to: { group: 'connected' }, wait: patienceSeconds })
+        const { states } = await request('/v1/commands', {
+          ...command,
+          to: { group: 'connected' },
+          wait: patienceSeconds,
+        })
         expectCount('acknowledged recipients', states.acknowledged, count)
       })
       await step('remaining events', undefined, () => untilEvents(events, count))

@@ -151,6 +151,15 @@ export class CommandSimulation implements DeviceEnvironment {
     broker.commands.whenConfirmed(() => {
       this.log(`${node} accepts ${text}`)
       record.isAccepted = true
+      if (random.chance(0.1)) this.#cutPowerSoon(machine)
+    })
+  }
+
+  #cutPowerSoon({ name, process }: Machine): void {
+    process.endOfTurn(() => {
+      if (!this.hasFaults) return
+      this.log(`power ${name}`)
+      this.#faults.crash(name, 'power')
     })
   }
 
@@ -176,9 +185,9 @@ export class CommandSimulation implements DeviceEnvironment {
 
   /** Waits until the devices have all commands, and the nodes agree. */
   #settle(): void {
-    for (let ms = 0; ; ms += 500) {
+    for (let ms = 0, stepMs = 500; ; ms += stepMs, stepMs = Math.max(500, ms / 4)) {
       this.#connect(1)
-      this.#pass(500)
+      this.#pass(stepMs)
       const absent = this.#awake.find(({ isSubscribed }) => !isSubscribed)
       const problem = absent
         ? `${absent.name} cannot subscribe`

@@ -84,7 +84,10 @@ test('a node that was cut off sends the commands that it has missed in their ord
 })
 
 test('a command that only the replica of a lost node has reaches its device through another node', () => {
-  const withStandIn: TestClusterOptions['withStandIn'] = ({ devices, commands }) => (devices.disable(), commands.share())
+  const withStandIn: TestClusterOptions['withStandIn'] = ({ devices, commands }) => (
+    devices.disable(),
+    commands.share()
+  )
   const site = new Deployment(['a', 'b', 'c'], { ...options, withStandIn, destinations: new Map() })
   for (const machine of site.machines.values()) machine.start()
   site.until(() => site.ready.length === 3)

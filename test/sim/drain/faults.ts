@@ -46,7 +46,10 @@ export class ClusterFaults {
       partition: [1, () => cluster.partition([name], others)],
       unlink: [2, () => others.forEach((other) => cluster.breakLinks(name, other))],
       heal: [3, () => cluster.heal()],
-      'step the clock': [clockErrorsMs.length > 0 ? 2 : 0, () => (cluster.time.setMs = this.#random.pick(clockErrorsMs))],
+      'step the clock': [
+        clockErrorsMs.length > 0 ? 2 : 0,
+        () => (cluster.time.setMs = this.#random.pick(clockErrorsMs)),
+      ],
     } as const
     const [what, act] = this.#random.weighted(
       Object.entries(actions).map(([key, [weight, run]]) => [weight, [key, run]] as const),
