@@ -3,7 +3,7 @@ import type { DeviceFilter } from '../../api/devices.ts'
 import type { CommandList } from '../../commands/command.ts'
 import type { Device, DeviceName } from '../../devices/device.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
-import { inSlices } from '../../util/steps.ts'
+import { inSlices, type Steps, visitInSteps } from '../../util/steps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { choicesText, type DeviceTest, deviceTest, isOwnedBy } from '../devices/selection.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
@@ -30,7 +30,7 @@ export async function selectDevices(
   if (!all && devices === undefined && failedIn === undefined && !hasCondition(filter))
     throw malformed('to: it has no condition; name devices or a group, or set all to true')
   const meetsFilter = filterTest(filter, parts.clock.wall())
-  const named = devices && new NamedDevices(devices)
+  const named = devices && (await inSlices(NamedDevices.of(devices), parts.clock))
   const hasFailed = failedIn === undefined ? undefined : await failureTest(parts, failedIn)
   const isSelected: DeviceTest = hasFailed ? (device) => meetsFilter(device) && hasFailed(device) : meetsFilter
   await parts.scans.read({
@@ -85,21 +85,26 @@ const maxListed = 5
 
 /** Finds the devices of `to.devices`. The other conditions can choose between devices with the same id. */
 class NamedDevices {
-  /** Undefined: there are several ids. */
-  readonly onlyId: string | undefined
   readonly #all: NamedDevice[] = []
   readonly #byId = new Map<string, NamedDevice[]>()
 
   /** @throws AdminProblem */
-  constructor(names: readonly GivenName[]) {
+  static *of(names: readonly GivenName[]): Steps<NamedDevices> {
     if (names.length === 0) throw malformed('to.devices: the list is empty')
-    for (const [index, given] of names.entries()) {
-      const name = typeof given === 'string' ? { id: given } : given
-      const named = { name, index, isKnown: false, selected: [] }
-      this.#all.push(named)
-      if (!this.#byId.get(name.id)?.push(named)) this.#byId.set(name.id, [named])
-    }
-    this.onlyId = this.#byId.size === 1 ? this.#all[0]!.name.id : undefined
+    const devices = new NamedDevices()
+    yield* visitInSteps(names, names.length, (given) => devices.#add(typeof given === 'string' ? { id: given } : given))
+    return devices
+  }
+
+  /** Undefined: there are several ids. */
+  get onlyId(): string | undefined {
+    return this.#byId.size === 1 ? this.#all[0]!.name.id : undefined
+  }
+
+  #add(name: NamedDevice['name']): void {
+    const named = { name, index: this.#all.length, isKnown: false, selected: [] }
+    this.#all.push(named)
+    if (!this.#byId.get(name.id)?.push(named)) this.#byId.set(name.id, [named])
   }
 
   /** @returns whether the device is named and selected */
