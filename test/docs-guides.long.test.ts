@@ -71,5 +71,6 @@ test('the guide to commands works as printed, and its webhook gets the outcomes'
     .poll(() => events().map(({ state }) => state), { timeout: 30_000 })
     .toEqual(['acknowledged', 'answered', 'cancelled', 'cancelled'])
   const printed = JSON.parse(/```json\n([^`]*)```/.exec(text)![1]!) as object
-  expect(events()[1]).toEqual({ ...printed, command: expect.any(String), time: expect.any(String) })
+  expect(Object.keys(events()[1]!)).toEqual(Object.keys(printed))
+  expect(printed).toEqual({ ...events()[1], command: 'ID', time: '2026-03-01T12:00:00.000Z' })
 })
