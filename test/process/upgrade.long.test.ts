@@ -53,10 +53,11 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.5.0 under load loses nothing
 async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<void>> {
   const received = new Set<string>()
   const subscribe = async ({ url }: Node, clientId: string): Promise<void> => {
-    const client = await connectAsync(url, { clientId, reconnectPeriod: 200, reconnectOnConnackError: true })
+    const client = connect(url, { clientId, resubscribe: false, reconnectPeriod: 200, reconnectOnConnackError: true })
     onTestFinished(() => void client.end(true))
     client.on('error', () => {}).on('message', (topic) => received.add(topic))
-    await client.subscribeAsync(`commands/${clientId}`, { qos: 1 })
+    client.on('connect', () => client.subscribe(`commands/${clientId}`, { qos: 1 }))
+    await expect.poll(() => client.connected, patient).toBe(true)
   }
   // Only an upgraded node lists a device.
   await (await connectAsync(upgraded.url, { clientId: 'far' })).endAsync()

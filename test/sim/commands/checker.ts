@@ -40,7 +40,7 @@ export class CommandChecker {
     for (const other of device.received) {
       const later = this.sent.get(other)!
       const informed = later.earlier.get(sent)
-      // Commands from different nodes have no order on a node that a fault has kept from the earlier one.
+      // Commands from different nodes have an order if all three nodes had the earlier one.
       const isOrdered = informed !== undefined && (later.node === sent.node || informed.length === 3)
       assert(!isOrdered, `out of order: ${device.name} has got ${text} from ${node} after ${other}`)
     }

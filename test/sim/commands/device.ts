@@ -19,7 +19,7 @@ export interface DeviceEnvironment {
   readonly hasFaults: boolean
   /** Called before the device records the delivery. */
   delivered(device: SimulatedDevice, text: string, node: string): void
-  log(line: string): void
+  readonly log: (line: string) => void
 }
 
 /** A client that moves between nodes. During the faults it subscribes and acknowledges late, and refuses some commands. */

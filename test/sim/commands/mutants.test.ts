@@ -4,17 +4,15 @@ import { Commands } from '../../../src/commands/commands.ts'
 import { patch, searchFailure } from '../patch.ts'
 import { CommandSimulation } from './simulation.ts'
 
-const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () => void][] = [
+const bugs: [name: string, finding: RegExp, insert: () => () => void][] = [
   [
     'a command is accepted before it is durable',
     /lost: . does not have/,
-    0,
     () => patch(Commands.prototype, 'whenConfirmed', () => (then) => then()),
   ],
   [
     'a command that a connection has lost is not sent again',
     /lost: .* has not got/,
-    0,
     () =>
       patch(
         Commands.prototype,
@@ -28,7 +26,6 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
   [
     'sending a command counts as its acknowledgement',
     /without a delivery/,
-    0,
     () =>
       patch(
         Commands.prototype,
@@ -42,7 +39,6 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
   [
     'the latest command is sent first',
     /out of order/,
-    0,
     () =>
       patch(
         Commands.prototype,
@@ -55,12 +51,7 @@ const bugs: [name: string, finding: RegExp, firstSeed: number, insert: () => () 
   ],
 ]
 
-// The search begins with a seed that is known to find the bug.
-test.each(bugs)(
-  'finds an inserted bug: %s',
-  { tags: ['full'], timeout: 300_000 },
-  (_name, finding, firstSeed, insert) => {
-    onTestFinished(insert())
-    expect(searchFailure(finding, 100, (seed) => new CommandSimulation(seed).run(), firstSeed)).toMatch(finding)
-  },
-)
+test.each(bugs)('finds an inserted bug: %s', { tags: ['full'], timeout: 300_000 }, (_name, finding, insert) => {
+  onTestFinished(insert())
+  expect(searchFailure(finding, 100, (seed) => new CommandSimulation(seed).run())).toMatch(finding)
+})
