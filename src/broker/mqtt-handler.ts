@@ -152,8 +152,10 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   puback(from: Client, packetId: number, reason: number, reasonString?: string): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
+    // The refusal of a command is its outcome, and no loss of a message.
+    const isRefusedCommand = reason >= 0x80 && this.#commands.holds(from, packetId)
     if (this.#consuming.feedsOf(from)?.puback(packetId, reason, reasonString) !== true)
-      from.session!.puback(packetId, reason)
+      from.session!.puback(packetId, isRefusedCommand ? Reason.success : reason)
     if (this.#commands.isActive) this.#commands.acknowledged(from, packetId, reason)
   }
 

@@ -50,6 +50,11 @@ export class CommandDelivery implements SenderOwner {
     if (this.#parts.commands.hasOpen && this.#senderFor(client) !== undefined) this.review(client)
   }
 
+  /** Whether a packet id of the client is in use for a command. */
+  holds(client: Client, packetId: number): boolean {
+    return this.#senders.get(client)?.holds(packetId) === true
+  }
+
   /** Call it while `isActive`, after the outbox has handled a PUBACK. */
   acknowledged(client: Client, packetId: number, reason: number): void {
     this.#senders.get(client)?.acknowledged(packetId, reason)

@@ -16,6 +16,8 @@ import type { CommandHistory } from './history.ts'
 const startMs = 5000
 /** Rare changes, such as the end of an earlier command or a merge of sessions, are noticed within this time. */
 const reviewMs = 5000
+/** A device answers the commands that it has got within this time in their order. */
+const togetherMs = 5000
 
 export interface SenderParts extends Pick<BrokerServices, 'clock' | 'wheel' | 'topics' | 'ledger' | 'packetTrace'> {
   readonly commands: OpenRecipients
@@ -114,15 +116,16 @@ export class DeviceSender implements Borrower, Timed {
     if (this.#answerTopics.length === 0 || !this.#answerTopics.includes(message.topic.shown)) return
     const { commands, clock } = this.#parts
     const id = answeredId(message)
-    for (const recipient of this.#withCancelled(this.#owner.openFor(this.#client))) {
-      const { command } = recipient
-      if (answerTopicOf(command, this.#client) !== message.topic.shown) continue
-      const progress = commands.progressOf(recipient)
-      // Correlation data proves the delivery, also if this node has not heard of it yet.
-      if (id === undefined ? progress.state === 'waiting' : id !== command.id) continue
+    const asking = this.#withCancelled(this.#owner.openFor(this.#client))
+      .filter(({ command }) => answerTopicOf(command, this.#client) === message.topic.shown)
+      .map((recipient) => ({ recipient, progress: commands.progressOf(recipient) }))
+    // Correlation data proves the delivery, also if this node has not heard of it yet.
+    const candidates =
+      id === undefined ? lastSent(asking) : asking.filter(({ recipient }) => recipient.command.id === id)
+    for (const { recipient, progress } of candidates) {
       const payload = Uint8Array.from(message.payload())
       if (id === undefined && message.retain && !isDelivered(progress)) {
-        const copy = this.#inFlight.get(this.#sent.get(command.id) ?? 0)
+        const copy = this.#inFlight.get(this.#sent.get(recipient.command.id) ?? 0)
         if (copy === undefined) continue
         if (copy.sentMs < this.#startEndMs) return void (copy.state = { payload, atMs: clock.now() })
       }
@@ -166,7 +169,7 @@ export class DeviceSender implements Borrower, Timed {
 
   /** Sends or refuses a command. @returns why it must wait instead */
   #offer(recipient: Recipient, unreachable: readonly Recipient[]): RecipientReason | undefined {
-    const { commands, clock, ledger } = this.#parts
+    const { commands, clock } = this.#parts
     const { sender } = this.#client
     const session = this.#session
     const message = messageOf(recipient.command, this.#client, this.#parts)
@@ -177,11 +180,8 @@ export class DeviceSender implements Borrower, Timed {
     const history = this.#owner.historyOf(recipient.command)
     history.heldBackOn.delete(recipient.index)
     if (this.#awaitsSubscriptions(unreachable)) return 'earlier-command'
-    if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, delivery.qos, delivery.subscriptionIds)) {
-      session.copies++
-      ledger.loseUncounted('too-large', session)
+    if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, delivery.qos, delivery.subscriptionIds))
       return void commands.advance(recipient, 'refused', 'too-large')
-    }
     const isRepeat = commands.progressOf(recipient).state === 'sent'
     const waitMs = isRepeat ? history.pauseMs(recipient.index) : commands.dueMs(recipient) - clock.wall()
     if (waitMs > 0) {
@@ -248,6 +248,13 @@ export class DeviceSender implements Borrower, Timed {
   #runAt(atMs: number): void {
     this.#parts.wheel.schedule(this, Math.min(this.dueMs, atMs))
   }
+}
+
+/** An earlier command that the device has ignored would otherwise shift all later answers by one. */
+function lastSent<T extends { readonly progress: Progress }>(all: readonly T[]): T[] {
+  const sent = all.filter(({ progress }) => progress.state !== 'waiting')
+  const lastMs = sent.reduce((ms, { progress }) => Math.max(ms, progress.atMs), 0)
+  return sent.filter(({ progress }) => progress.atMs >= lastMs - togetherMs)
 }
 
 /** For an open recipient: the command is not sent again, and only its answer is missing. */

@@ -54,6 +54,20 @@ describe.each([4, 5] as const)('on the answer topic, with MQTT version %i', (ver
     expect(payloadsOf(app)).toEqual(['early', 'forged', 'one', 'two'])
   })
 
+  test('a command that was never answered does not take the answers to later ones', () => {
+    const plant = new Plant()
+    const pump = plant.connect({}, version).subscribe('set/pump', 1)
+    const commands = [plant.command('unknown', onState)]
+    acknowledge(pump)
+    plant.advance(6000)
+    commands.push(plant.command('2', onState), plant.command('3', onState))
+    acknowledge(pump)
+    pump.publish('state/pump', 'two').publish('state/pump', 'three')
+    expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['acknowledged', 'answered two', 'answered three'])
+    pump.publish('state/pump', 'late')
+    expect(plant.outcomes(commands[0]!)).toEqual(['answered late'])
+  })
+
   test('a command that is cancelled on its way takes its own answer', () => {
     const plant = new Plant()
     const pump = plant.connect({}, version).subscribe('set/pump', 1)

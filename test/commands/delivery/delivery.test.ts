@@ -179,7 +179,7 @@ describe('acknowledgements', () => {
     expect(plant.outcomes(command)).toEqual(['sent'])
     puback(pump, own, 0x83)
     expect(plant.outcomes(command)).toEqual(['refused refused-by-device'])
-    expect(plant.broker.ledger.lost['refused-by-client']).toBe(1)
+    expect(plant.broker.ledger.lost['refused-by-client']).toBe(0)
   })
 
   test('are counted and traced like those of other messages', () => {
@@ -233,7 +233,7 @@ describe('the limits of a client', () => {
     const plant = new Plant()
     const [large] = [plant.command('x'.repeat(200)), plant.command('small')]
     expect(payloadsOf(plant.connect({ properties: { maximumPacketSize: 100 } }).subscribe('#', 1))).toEqual(['small'])
-    expect([plant.outcomes(large), plant.broker.ledger.lost['too-large']]).toEqual([['refused too-large'], 1])
+    expect([plant.outcomes(large), plant.broker.ledger.lost['too-large']]).toEqual([['refused too-large'], 0])
   })
 
   test.each([1, 2] as const)('hold a command back while a message with QoS %i fills the window', (qos) => {
