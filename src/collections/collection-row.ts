@@ -67,8 +67,13 @@ export function entryOf(row: string | undefined, rules: MergeRules): CollectionE
 }
 
 /** Whether the row has the first value of its key, unchanged. Such a history has no comma, so the check needs no parser. */
-export function isOriginal(row: string | undefined): boolean {
+export function isOriginal(row: string | undefined): row is string {
   return hasValue(row) && row.charAt(row.indexOf(',') - 1) === '\n'
+}
+
+/** The incarnation of a row for which `isOriginal` is true. */
+export function originalIncarnation(row: string): string {
+  return JSON.parse(row.slice(row.indexOf(':[[[') + 4, row.indexOf(']]]\n'))) as string
 }
 
 /** Whether all functions of this file can handle a row of another node. */

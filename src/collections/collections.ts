@@ -26,6 +26,7 @@ import {
   entryOf,
   hasValue,
   isOriginal,
+  originalIncarnation,
   isValidRow,
   joinRows,
   rowOf,
@@ -191,7 +192,8 @@ export class Collection<T extends object> {
 
   /** Differs from that of an earlier value that was deleted. Undefined: the key has no value. */
   incarnationOf(key: string): string | undefined {
-    return this.#entry(key).incarnations[0]?.id
+    const row = this.rows.get(key)
+    return isOriginal(row) ? originalIncarnation(row) : this.#entry(key).incarnations[0]?.id
   }
 
   /** The incarnation that applies, and then those that have lost against it. */

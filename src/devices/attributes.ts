@@ -70,7 +70,7 @@ function change(context: DeviceContext, key: string, changes: AttributeChanges):
   const [added] = [...changes].find(([, value]) => value !== undefined) ?? []
   if (added !== undefined && table.fill >= 1) return `${added}: the list of devices is full; raise memory.limitBytes`
   const { user } = nameOf(key)
-  const account = row.account || (user !== undefined && users.get(user) ? users.accountOf(user) : '')
+  const account = row.account || (user === undefined ? '' : users.accountOf(user))
   table.set(key, { ...next, account, isEstablished: true })
   return undefined
 }

@@ -10,7 +10,7 @@ export interface UserDirectory {
   get(user: string): Affiliation | undefined
   /** Each name once. */
   names(): Iterable<string>
-  /** For a user that `get` knows. */
+  /** Empty: `get` does not know the user. */
   accountOf(user: string): string
 }
 

@@ -37,6 +37,8 @@ type DeviceParts = Pick<
 const busy = { connections: 20, copies: 500 } as const
 /** The background work pauses for this long when the ticks become busy. */
 const burstMs = 10_000
+/** Each kind of background work may take this long in a tick, unless it is behind. */
+const sliceMs = 3
 /** After a full store, the waiting changes of all nodes are written within this time. */
 const catchUpMs = 60_000
 /** Rows change all the time, so the digests of two nodes often differ only by what is on its way. */
@@ -80,20 +82,20 @@ export class Devices implements DeviceList {
     this.#view = new DeviceView(context)
     parts.collections.of('stored-users').onChange((user) => this.#view.users.changed(user))
     const scan = (this.#scan = new DeviceScan(context, this.#view, { publish, isResponsible: () => this.#leads() }))
-    const nowMs = (this.#calmMs = clock.now())
+    this.#calmMs = clock.now()
     this.#rounds = {
       sweep: new Rounds(
-        nowMs,
+        clock,
         () => connections.sweep('due'),
         () => connections.size,
       ),
       write: new Rounds(
-        nowMs,
+        clock,
         () => changes.writeAll(),
         () => changes.size,
       ),
       scan: new Rounds(
-        nowMs,
+        clock,
         () => scan.run(),
         () => (table.rows.size + context.users.size) / scanItemsPerStep,
       ),
@@ -119,8 +121,7 @@ export class Devices implements DeviceList {
 
   /** Empty: neither a file nor the store has the user. */
   accountOf(user: string): string {
-    const { users } = this.#context
-    return users.get(user) ? users.accountOf(user) : ''
+    return this.#context.users.accountOf(user)
   }
 
   /** Keeps the list equal to that of the other nodes. Call it before the cluster is restored. */
@@ -240,11 +241,19 @@ export class Devices implements DeviceList {
     this.#updateTimes()
     // Most bursts, such as the return of a fleet, are over within seconds.
     if (isBusy && nowMs - this.#calmMs < part(8, burstMs) && this.#changes.fill <= 0.5) return
-    const writes = this.#changes.fill > 0.5 ? 1000 : isBusy ? 16 : 400
-    sweep.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(8, 10_000), stepsPerTick: isBusy ? 200 : 1000 })
-    write.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(4, 20_000), stepsPerTick: writes })
+    const writes =
+      this.#changes.fill > 0.5
+        ? { stepsPerTick: 1000, sliceMs: Infinity }
+        : { stepsPerTick: isBusy ? 16 : 400, sliceMs }
+    sweep.tick(nowMs, {
+      everyMs: part(16, 2000),
+      withinMs: part(8, 10_000),
+      stepsPerTick: isBusy ? 200 : 1000,
+      sliceMs,
+    })
+    write.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(4, 20_000), ...writes })
     this.#warnIfFull(nowMs)
-    scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32 })
+    scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32, sliceMs })
   }
 
   /** The node is stopping, so its refusals are not the fault of a device. */

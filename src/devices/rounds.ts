@@ -1,3 +1,4 @@
+import type { Clock } from '../host.ts'
 import type { Steps } from '../util/steps.ts'
 
 export interface RoundPace {
@@ -7,6 +8,8 @@ export interface RoundPace {
   readonly withinMs: number
   /** The steps of a tick, if that is fast enough. */
   readonly stepsPerTick: number
+  /** After this time, a tick takes only the steps that `withinMs` needs. */
+  readonly sliceMs: number
 }
 
 /** A late tick does not make up for more than this, so that no client waits for it. */
@@ -14,6 +17,7 @@ const maxTickMs = 200
 
 /** Repeats long work, and spreads each round over the ticks of the broker. */
 export class Rounds {
+  readonly #clock: Pick<Clock, 'now'>
   readonly #begin: () => Steps<void>
   readonly #count: () => number
   #running: Steps<void> | undefined = undefined
@@ -22,13 +26,14 @@ export class Rounds {
   #tickMs: number
 
   /** @param count estimates the steps of a round that begins now */
-  constructor(nowMs: number, begin: () => Steps<void>, count: () => number) {
-    this.#begunMs = this.#tickMs = nowMs
+  constructor(clock: Pick<Clock, 'now'>, begin: () => Steps<void>, count: () => number) {
+    this.#clock = clock
+    this.#begunMs = this.#tickMs = clock.now()
     this.#begin = begin
     this.#count = count
   }
 
-  tick(nowMs: number, { everyMs, withinMs, stepsPerTick }: RoundPace): void {
+  tick(nowMs: number, { everyMs, withinMs, stepsPerTick, sliceMs }: RoundPace): void {
     const elapsedMs = Math.min(nowMs - this.#tickMs, maxTickMs)
     this.#tickMs = nowMs
     if (this.#running === undefined) {
@@ -37,7 +42,11 @@ export class Rounds {
       this.#steps = this.#count()
       this.#running = this.#begin()
     }
-    let left = Math.max(stepsPerTick, (this.#steps * elapsedMs) / withinMs)
-    for (; left > 0 && this.#running; left--) if (this.#running.next().done) this.#running = undefined
+    const needed = (this.#steps * elapsedMs) / withinMs
+    const untilMs = this.#clock.now() + sliceMs
+    for (let taken = 0; this.#running; taken++) {
+      if (taken >= needed && (taken >= stepsPerTick || this.#clock.now() >= untilMs)) return
+      if (this.#running.next().done) this.#running = undefined
+    }
   }
 }

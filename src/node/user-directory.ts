@@ -28,6 +28,6 @@ export function userDirectoryOf(
         for (const user of users.keys()) if (!has(earlier, user)) yield user
       }
     },
-    accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : accounts.ofStored(user)),
+    accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : stored?.has(user) ? accounts.ofStored(user) : ''),
   }
 }

@@ -67,7 +67,7 @@ export class Site extends InProcessBroker {
       size: known.size,
       get: (user) => known.get(user),
       names: () => known.keys(),
-      accountOf: (user) => this.broker.parts.accounts.ofFile(user),
+      accountOf: (user) => (known.has(user) ? this.broker.parts.accounts.ofFile(user) : ''),
     })
     this.advance(1000)
   }

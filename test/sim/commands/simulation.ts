@@ -206,6 +206,6 @@ function prepare(broker: Broker): void {
     size: users.size,
     get: (user) => users.get(user),
     names: () => users.keys(),
-    accountOf: (user) => broker.parts.accounts.ofFile(user),
+    accountOf: (user) => (users.has(user) ? broker.parts.accounts.ofFile(user) : ''),
   })
 }
