@@ -33,7 +33,7 @@ import {
   witnessFor,
   witnessOf,
 } from './outcomes.ts'
-import { nameAt, namesIn, NewRecipients, offsetOf } from './recipient-names.ts'
+import { findName, namesIn, NewRecipients } from './recipient-names.ts'
 import { commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
@@ -263,11 +263,11 @@ export class Commands implements CommandList, OpenRecipients {
   #findOpen(device: DeviceName, onlyAnyClient: boolean, found: Recipient[]): void {
     const key = deviceKey(device)
     for (const chunk of this.#catalog.index.find(key)) {
-      const offset = chunk.owner.phase === 'open' ? offsetOf(chunk.names, key) : -1
-      if (offset < 0 || this.#progressAt(chunk, offset).result !== 'open') continue
-      const { isAnyClient, account } = nameAt(chunk.names, offset)
+      const place = chunk.owner.phase === 'open' ? findName(chunk.names, key) : undefined
+      if (place === undefined || this.#progressAt(chunk, place.offset).result !== 'open') continue
+      const { isAnyClient, account } = place.name
       if (onlyAnyClient && !isAnyClient) continue
-      const recipient = { command: chunk.owner.header!, index: chunk.number * chunkSize + offset }
+      const recipient = { command: chunk.owner.header!, index: chunk.number * chunkSize + place.offset }
       if (account !== '' && this.#parts.accounts.hasEnded(device.user, account))
         this.advance(recipient, 'refused', 'user-deleted')
       else found.push(recipient)

@@ -57,18 +57,22 @@ export function namesIn(row: string): StoredName[] {
 export function nameAt(row: string, offset: number): StoredName {
   let start = 0
   for (let left = 2 * offset; left > 0; left--) start = row.indexOf(separator, start + 1)
+  return nameFrom(row, start)
+}
+
+function nameFrom(row: string, start: number): StoredName {
   const middle = row.indexOf(separator, start + 1)
   const end = row.indexOf(separator, middle + 1)
   return new StoredName(row.slice(start + 1, middle), row.slice(middle + 1, end < 0 ? undefined : end))
 }
 
-/** The position of a device among the names of a row. -1: the row lacks it. */
-export function offsetOf(row: string, key: string): number {
+/** Finds a device and its position among the names of a row. */
+export function findName(row: string, key: string): { name: StoredName; offset: number } | undefined {
   const start = row.indexOf(separator + key + separator)
-  if (start < 0) return -1
+  if (start < 0) return undefined
   let separators = 0
   for (let at = 0; at < start; at = row.indexOf(separator, at + 1)) separators++
-  return separators / 2
+  return { name: nameFrom(row, start), offset: separators / 2 }
 }
 
 export class NewRecipients implements RecipientSet, Iterable<StoredName> {

@@ -15,6 +15,8 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
 }
 
 const reviewsPerTurn = 2 * itemsPerStep
+/** The first reviews run in code that is not optimized yet, and take much longer. */
+const sliceMs = 3
 /** For a command with few recipients, comparing keys is much faster than asking `openFor` for each client. */
 const maxSoughtKeys = 1000
 const comparisonsPerTurn = 4096
@@ -164,17 +166,19 @@ export class CommandDelivery implements SenderOwner {
   }
 
   #work(): void {
+    const { clock } = this.#parts
     if (this.#isStopped) return
     if (this.#search === undefined && this.#sought !== undefined) {
       this.#search = this.#searchClients(this.#sought)
       this.#sought = undefined
     }
-    if (this.#search?.next().done === true) this.#search = undefined
+    const untilMs = clock.now() + sliceMs
+    if (this.#toReview.size < reviewsPerTurn && this.#search?.next().done === true) this.#search = undefined
     let left = reviewsPerTurn
     for (const client of this.#toReview) {
-      if (left-- === 0) break
       this.#toReview.delete(client)
       checkClient(client, () => this.#senderFor(client)?.run())
+      if (--left === 0 || clock.now() >= untilMs) break
     }
     this.#isScheduled = false
     if (this.#toReview.size > 0 || this.#search !== undefined || this.#sought !== undefined) this.#schedule()

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { outcomeAt, outcomeOf, stateOf, timeOf, witnessFor } from '../../../src/commands/outcomes.ts'
-import { nameAt, namesIn, NewRecipients, offsetOf } from '../../../src/commands/recipient-names.ts'
+import { findName, nameAt, namesIn, NewRecipients } from '../../../src/commands/recipient-names.ts'
 import {
   cancelledHeader,
   commandId,
@@ -84,6 +84,6 @@ test('names with any characters are found at their positions', () => {
   for (const name of ['ab', 'a', 'a\nb', 'a\u0002=', '日本', 'x'.repeat(999)]) recipients.add(sleeping(name))
   const row = Array.from(recipients, ({ text }) => text).join('')
   expect(isValidRow(`${id}n0`, row)).toBe(true)
-  expect(namesIn(row).map(({ key }) => offsetOf(row, key))).toEqual([0, 1, 2, 3, 4, 5])
+  expect(namesIn(row).map(({ key }) => findName(row, key)?.offset)).toEqual([0, 1, 2, 3, 4, 5])
   expect(namesIn(row).map((_, at) => nameAt(row, at))).toEqual(namesIn(row))
 })
