@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import packets from 'mqtt-packet'
 import { freePorts, removeFolder, temporaryFolder } from './processes.mjs'
@@ -57,6 +58,7 @@ async function bystander() {
 
 /** Runs `work` with a broker whose users are stored. The members of the group `staff` are no devices. */
 export async function withBroker(durability, settings, work) {
+  const tuneAfterStart = await tuneAsCommand()
   const { loadConfig } = await import('../dist/config/config.js')
   const { startNode } = await import('../dist/node.js')
   const folder = temporaryFolder()
@@ -70,6 +72,7 @@ export async function withBroker(durability, settings, work) {
   }
   const node = await startNode(configOf(settings), { debug() {}, info() {}, warn() {}, error: console.error })
   try {
+    tuneAfterStart()
     await addUsers(node, 1, () => ['bystander', 'staff'])
     const authorization = `Bearer ${readFileSync(path.join(folder, 'admin-token'), 'utf8').trim()}`
     await work({ node, port, authorization, reload: (next) => node.reload(configOf(next)) })
@@ -77,6 +80,17 @@ export async function withBroker(durability, settings, work) {
     await node.close()
     removeFolder(folder)
   }
+}
+
+/** Gives the garbage collector the settings of `godwit start`, because its pauses are the longest waits. @returns the last step */
+async function tuneAsCommand() {
+  const keepYoungGenerationSmall = () => setFlagsFromString('--semi-space-growth-factor=1')
+  keepYoungGenerationSmall()
+  process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall))
+  const { keepHeapHeadroom } = await import('../dist/platform/process/process.js')
+  const { tuneForClients } = await import('../dist/platform/process/broker-runtime.js')
+  keepHeapHeadroom()
+  return () => tuneForClients(false)
 }
 
 /** @param userOf gives the name and the group for each number below `count` */
