@@ -43,6 +43,8 @@ export interface Device extends DeviceName {
   readonly lastRefusal: DeviceRefusal | undefined
   /** The attributes of the device, and those of its user for which the device has no value. */
   readonly attributes: ReadonlyMap<string, string>
+  /** One of `attributes`, which is faster to read. */
+  attribute(name: string): string | undefined
 }
 
 /** Undefined removes an attribute. */

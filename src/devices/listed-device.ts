@@ -1,6 +1,7 @@
 import { valuesOf } from './attributes.ts'
 import type { Device, DeviceDisconnect, DeviceName, DeviceRefusal } from './device.ts'
-import { type DeviceRow, lastContactMs } from './row.ts'
+import type { LazyRow } from './lazy-row.ts'
+import { lastContactMs } from './row.ts'
 import type { Runs } from './runs.ts'
 import type { DeviceState } from './states.ts'
 
@@ -20,14 +21,13 @@ export class ListedDevice implements Device {
   readonly silentSinceMs: number | undefined
   readonly isEstablished: boolean
   readonly #facts: DeviceFacts
-  readonly #row: DeviceRow
-  #attributes: ReadonlyMap<string, string> | undefined = undefined
+  readonly #row: LazyRow
 
   /** @param hasUser a file or the store has its user */
   constructor(
     facts: DeviceFacts,
     { id, user, tenant }: DeviceName,
-    row: DeviceRow,
+    row: LazyRow,
     groups: readonly string[],
     hasUser: boolean,
     silentAfterMs: number,
@@ -88,13 +88,17 @@ export class ListedDevice implements Device {
   }
 
   get attributes(): ReadonlyMap<string, string> {
-    return (this.#attributes ??= valuesOf(this.#row, this.#facts.attributesOfUser(this)))
+    return valuesOf(this.#row, this.#facts.attributesOfUser(this))
+  }
+
+  attribute(name: string): string | undefined {
+    return this.#row.attribute(name) ?? this.#facts.attributesOfUser(this)?.get(name)
   }
 
   #findSilence(silentAfterMs: number, nowMs: number): number | undefined {
-    const { lastMessageMs, firstDeniedMs } = this.#row
+    const row = this.#row
     // A client that only subscribes is silent when it has been away for the time.
-    const heardMs = lastMessageMs || firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
+    const heardMs = row.lastMessageMs || row.firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
     if (heardMs === undefined || heardMs + silentAfterMs > nowMs) return undefined
     const sinceMs = this.#facts.runs.after(heardMs, silentAfterMs)
     return sinceMs > nowMs ? undefined : sinceMs

@@ -1,4 +1,5 @@
 import type { DeviceDisconnect, DeviceRefusal } from './device.ts'
+import { RowReader } from './row-reader.ts'
 
 // A row is one flat string, because objects would take three times the memory. U+0001 separates the fields in the order of
 // `encodeRow`, and U+0002 the parts of a field. Times are Unix times in milliseconds, in base 36; 0 means never and is left out.
@@ -129,62 +130,20 @@ function flagText(flag: boolean): string {
 
 /** Accepts any text. See `isValidRow`. */
 export function decodeRow(text: string): DeviceRow {
-  const row = new LazyRow(text)
+  const reader = new RowReader(text, 0)
   return {
-    removedMs: row.removedMs,
-    account: row.account,
-    isEstablished: row.isEstablished,
-    firstConnectMs: row.firstConnectMs,
-    lastMessageMs: row.lastMessageMs,
-    firstDeniedMs: row.firstDeniedMs,
-    silentEventMs: row.silentEventMs,
-    activeEventMs: row.activeEventMs,
-    connection: row.connection,
-    disconnects: row.disconnects,
-    refusal: row.refusal,
-    attributes: row.attributes,
-  }
-}
-
-/** Decodes the two lists of a row only when they are read, which a walk over all devices rarely does. A spread omits them. */
-export class LazyRow implements DeviceRow {
-  readonly removedMs: number
-  readonly account: string
-  readonly isEstablished: boolean
-  readonly firstConnectMs: number
-  readonly lastMessageMs: number
-  readonly firstDeniedMs: number
-  readonly silentEventMs: number
-  readonly activeEventMs: number
-  readonly connection: RowConnection | undefined
-  readonly refusal: RowRefusal | undefined
-  readonly #text: string
-  readonly #disconnectsAt: number
-  readonly #attributesAt: number
-
-  constructor(text: string) {
-    const reader = new RowReader((this.#text = text), 0)
-    this.removedMs = reader.time()
-    this.account = reader.text()
-    this.isEstablished = reader.flag()
-    this.firstConnectMs = reader.time()
-    this.lastMessageMs = reader.time()
-    this.firstDeniedMs = reader.time()
-    this.silentEventMs = reader.time()
-    this.activeEventMs = reader.time()
-    this.connection = reader.skipEmptyField() ? undefined : readConnection(reader)
-    this.#disconnectsAt = reader.at
-    reader.skipField()
-    this.refusal = reader.skipEmptyField() ? undefined : readRefusal(reader)
-    this.#attributesAt = reader.at
-  }
-
-  get disconnects(): readonly DeviceDisconnect[] {
-    return new RowReader(this.#text, this.#disconnectsAt).list(readDisconnect)
-  }
-
-  get attributes(): readonly RowAttribute[] {
-    return new RowReader(this.#text, this.#attributesAt).list(readAttribute)
+    removedMs: reader.time(),
+    account: reader.text(),
+    isEstablished: reader.flag(),
+    firstConnectMs: reader.time(),
+    lastMessageMs: reader.time(),
+    firstDeniedMs: reader.time(),
+    silentEventMs: reader.time(),
+    activeEventMs: reader.time(),
+    connection: reader.skipEmptyField() ? undefined : readConnection(reader),
+    disconnects: reader.list(readDisconnect),
+    refusal: reader.skipEmptyField() ? undefined : readRefusal(reader),
+    attributes: reader.list(readAttribute),
   }
 }
 
@@ -206,83 +165,21 @@ function readText(reader: RowReader): string {
   return reader.text()
 }
 
-function readDisconnect(reader: RowReader): DeviceDisconnect {
+export function readDisconnect(reader: RowReader): DeviceDisconnect {
   return { atMs: reader.time(), remote: reader.text(), reason: reader.text() }
 }
 
-function readRefusal(reader: RowReader): RowRefusal {
+export function readRefusal(reader: RowReader): RowRefusal {
   return { ...readDisconnect(reader), remedy: reader.text() || undefined, isOwn: reader.flag() }
 }
 
-function readAttribute(reader: RowReader): RowAttribute {
-  const atMs = reader.time()
-  const name = reader.text()
+export function readAttribute(reader: RowReader): RowAttribute {
+  return { atMs: reader.time(), name: reader.text(), value: readValue(reader) }
+}
+
+export function readValue(reader: RowReader): string | undefined {
   const value = reader.text()
-  return { name, atMs, value: value === '' ? undefined : value.slice(1) }
-}
-
-/** Nine digits reach beyond the year 5000, and are a valid `Date`. */
-const maxTimeDigits = 9
-
-class RowReader {
-  at: number
-  readonly #text: string
-
-  constructor(text: string, at: number) {
-    this.#text = text
-    this.at = at
-  }
-
-  text(): string {
-    const text = this.#text
-    const start = this.at
-    let end = start
-    for (; end < text.length; end++) if (isSeparator(text.charCodeAt(end))) break
-    this.at = end + 1
-    return text.slice(start, end)
-  }
-
-  time(): number {
-    const text = this.#text
-    const end = Math.min(text.length, this.at + maxTimeDigits)
-    let at = this.at
-    let ms = 0
-    for (; at < end; at++) {
-      const code = text.charCodeAt(at)
-      if (code < 0x30) break
-      ms = ms * 36 + Math.min(35, code < 0x61 ? code - 0x30 : code - 0x57)
-    }
-    this.at = at + 1
-    return ms
-  }
-
-  flag(): boolean {
-    return this.text() !== ''
-  }
-
-  skipEmptyField(): boolean {
-    const isEmpty = this.at >= this.#text.length || this.#text.charCodeAt(this.at) === 1
-    if (isEmpty) this.at++
-    return isEmpty
-  }
-
-  skipField(): void {
-    this.at = this.#text.indexOf(betweenFields, this.at) + 1 || this.#text.length + 1
-  }
-
-  list<T>(read: (reader: RowReader) => T): T[] {
-    return this.skipEmptyField() ? [] : this.rest(read, [read(this)])
-  }
-
-  /** The items up to the end of the field. */
-  rest<T>(read: (reader: RowReader) => T, items: T[] = []): T[] {
-    while (this.at <= this.#text.length && this.#text.charCodeAt(this.at - 1) === 2) items.push(read(this))
-    return items
-  }
-}
-
-function isSeparator(code: number): boolean {
-  return code === 1 || code === 2
+  return value === '' ? undefined : value.slice(1)
 }
 
 const maxRowChars = 128 * 1024

@@ -80,8 +80,10 @@ export class Runs {
   }
 
   /** Whether a connection still exists. */
-  isLive({ isOpen, node, run }: RowConnection): boolean {
-    if (!isOpen || node === this.node) return isOpen && run === this.run
+  isLive(connection: RowConnection): boolean {
+    if (!connection.isOpen) return false
+    const { node, run } = connection
+    if (node === this.node) return run === this.run
     return run >= (this.#latest.get(node)?.run ?? 0) && this.#reachable.includes(node)
   }
 

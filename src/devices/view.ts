@@ -5,8 +5,9 @@ import { type DeviceContext, hasEnded } from './context.ts'
 import type { Device, DeviceName } from './device.ts'
 import { settingsFor } from './groups.ts'
 import { kindOf, nameOf, userKey } from './keys.ts'
+import { LazyRow } from './lazy-row.ts'
 import { ListedDevice } from './listed-device.ts'
-import { type DeviceRow, emptyRow, isTombstone, LazyRow } from './row.ts'
+import { type DeviceRow, isTombstone } from './row.ts'
 import type { Runs } from './runs.ts'
 import { UserIndex } from './user-index.ts'
 
@@ -16,6 +17,8 @@ export interface ListVisitor {
   /** @param key undefined: the device has never connected */
   device(device: Device, key: string | undefined, row: DeviceRow): void
 }
+
+const emptyRow = new LazyRow('')
 
 /** Derives the devices from the rows and the users. */
 export class DeviceView {
@@ -45,7 +48,7 @@ export class DeviceView {
     yield* users.update(itemsPerStep)
     const hasDevice = new Uint8Array(users.names.length)
     /** The refusals of users that have not connected with their name as the id. */
-    const refused = new Map<string, DeviceRow>()
+    const refused = new Map<string, LazyRow>()
     let items = 0
     let nowMs = clock.wall()
     for (const [key, text] of table.rows) {
@@ -86,7 +89,7 @@ export class DeviceView {
   }
 
   /** Undefined: the settings leave the device out of the list. */
-  #deviceOf(name: DeviceName, row: DeviceRow, listed: Affiliation | undefined, nowMs: number): Device | undefined {
+  #deviceOf(name: DeviceName, row: LazyRow, listed: Affiliation | undefined, nowMs: number): Device | undefined {
     const groups = (listed ?? row.connection)?.groups ?? []
     const { isListed, identifyBy, silentAfterMs } = settingsFor(this.#context.settings, groups)
     if (!isListed || (identifyBy === 'user' && name.user !== undefined && name.id !== name.user)) return undefined

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { settingsFor } from '../../src/devices/groups.ts'
 import { deviceKey, nameOf } from '../../src/devices/keys.ts'
+import { LazyRow } from '../../src/devices/lazy-row.ts'
 import { mergeDisconnects, mergeRows } from '../../src/devices/merge.ts'
 import { decodeRow, type DeviceRow, emptyRow, encodeRow, isValidRow } from '../../src/devices/row.ts'
 import { defaultDeviceSettings } from '../../src/devices/settings.ts'
@@ -80,4 +81,18 @@ test.each([
     ['people', { isListed: false }],
   ])
   expect(settingsFor({ ...defaultDeviceSettings, groups }, names)).toEqual(settings)
+})
+
+test('a lazy row has the fields and attributes of the decoded one', () => {
+  const fieldsOf = (lazy: object, plain: object) =>
+    Object.fromEntries(Object.keys(plain).map((key) => [key, Reflect.get(lazy, key)]))
+  for (let seed = 1; seed <= 200; seed++) {
+    const row = randomRow(new SeededRandom(seed))
+    const lazy = new LazyRow(encodeRow(row))
+    const connection = lazy.connection && fieldsOf(lazy.connection, row.connection!)
+    expect({ ...fieldsOf(lazy, row), connection }, `seed ${seed}`).toEqual(row)
+    for (const { name, value } of row.attributes)
+      expect([lazy.attribute(name), lazy.attribute(`${name}?`)]).toEqual([value, undefined])
+  }
+  expect(fieldsOf(new LazyRow(''), emptyRow)).toEqual(emptyRow)
 })

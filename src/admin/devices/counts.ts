@@ -26,7 +26,7 @@ export class DeviceCounts {
     const by = this.#by
     count(this.#all, device)
     if (by === undefined) return
-    if (by !== 'group') this.#addTo((by === 'tenant' ? device.tenant : device.attributes.get(by)) || null, device)
+    if (by !== 'group') this.#addTo((by === 'tenant' ? device.tenant : device.attribute(by)) || null, device)
     else if (device.groups.length === 0) this.#addTo(null, device)
     else for (const group of device.groups) this.#addTo(group, device)
   }

@@ -12,6 +12,8 @@ export interface DeviceReader {
 
 /** Keeps a step of the scan short. */
 const maxReaders = 32
+/** A person waits for the scan, and each turn of the event loop between its slices adds to its time. */
+const sliceMs = 5
 
 /**
  * Visits all devices in time slices. One scan runs at a time, and the requests that arrive meanwhile share the next one.
@@ -32,7 +34,7 @@ export class DeviceScans {
   read(reader: DeviceReader): Promise<void> {
     if (this.#next === undefined || this.#next.readers.length === maxReaders) {
       const readers: DeviceReader[] = []
-      this.#next = { readers, ended: this.#inTurn(() => inSlices(this.#scan(readers), this.#clock)) }
+      this.#next = { readers, ended: this.#inTurn(() => inSlices(this.#scan(readers), this.#clock, sliceMs)) }
     }
     this.#next.readers.push(reader)
     return this.#next.ended

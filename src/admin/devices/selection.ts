@@ -57,7 +57,7 @@ function attributeTest(condition: string): DeviceTest {
   // `firmware>=1.2` would ask for an attribute `firmware>`, and match nothing.
   if (at < 0 || name === '' || /[<>~]$/.test(name) || condition[at + 1] === '=')
     throw malformed(`where: ${JSON.stringify(condition)} is neither NAME=VALUE nor NAME!=VALUE`)
-  const matches = textTest(condition.slice(at + 1).trim(), (device) => device.attributes.get(name))
+  const matches = textTest(condition.slice(at + 1).trim(), (device) => device.attribute(name))
   return isNegated ? (device) => !matches(device) : matches
 }
 

@@ -10,10 +10,10 @@ import { visitInSteps } from '../../../src/util/steps.ts'
 type To = CommandRequest['to']
 
 const device = (id: string, user: string | undefined, more: Partial<Device> = {}): Device =>
-  ({ id, user, tenant: undefined, groups: [], attributes: new Map(), isConnected: false, ...more }) as Device
+  ({ id, user, tenant: undefined, groups: [], attribute: () => undefined, isConnected: false, ...more }) as Device
 
 const fleet = [
-  device('p1', 'ann', { groups: ['pumps'], attributes: new Map([['firmware', '1.2']]) }),
+  device('p1', 'ann', { groups: ['pumps'], attribute: (name) => (name === 'firmware' ? '1.2' : undefined) }),
   device('p2', 'bob', { groups: ['pumps'], isConnected: true }),
   device('lamp', 'cat', { tenant: 'north' }),
   device('lamp', 'dan', { tenant: 'south' }),

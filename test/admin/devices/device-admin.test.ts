@@ -33,6 +33,9 @@ function device(id: string, more: Partial<Device> = {}, attributes: Record<strin
     lastDisconnect: undefined,
     lastRefusal: undefined,
     attributes: new Map(Object.entries(attributes)),
+    attribute(name) {
+      return this.attributes.get(name)
+    },
     ...more,
   }
 }

@@ -1,0 +1,145 @@
+import type { DeviceDisconnect } from './device.ts'
+import { RowReader } from './row-reader.ts'
+import {
+  type DeviceRow,
+  readAttribute,
+  readDisconnect,
+  readRefusal,
+  readValue,
+  type RowAttribute,
+  type RowConnection,
+  type RowRefusal,
+} from './row.ts'
+
+/** As the result of `decodeRow`, but the getters decode what a walk over all devices rarely reads. A spread omits those. */
+export class LazyRow implements DeviceRow {
+  readonly isEstablished: boolean
+  readonly lastMessageMs: number
+  readonly connection: RowConnection | undefined
+  readonly refusal: RowRefusal | undefined
+  readonly #text: string
+  readonly #accountAt: number
+  readonly #firstConnectAt: number
+  readonly #firstDeniedAt: number
+  readonly #disconnectsAt: number
+  readonly #attributesAt: number
+
+  constructor(text: string) {
+    const reader = new RowReader((this.#text = text), 0)
+    reader.skipPart()
+    this.#accountAt = reader.at
+    reader.skipField()
+    this.isEstablished = reader.flag()
+    this.#firstConnectAt = reader.at
+    reader.skipPart()
+    this.lastMessageMs = reader.time()
+    this.#firstDeniedAt = reader.at
+    for (let left = 3; left > 0; left--) reader.skipPart()
+    this.connection = reader.skipEmptyField() ? undefined : new LazyConnection(text, reader)
+    this.#disconnectsAt = reader.at
+    reader.skipField()
+    this.refusal = reader.skipEmptyField() ? undefined : readRefusal(reader)
+    this.#attributesAt = reader.at
+  }
+
+  get removedMs(): number {
+    return partAt(this.#text, 0).time()
+  }
+
+  get account(): string {
+    return partAt(this.#text, this.#accountAt).text()
+  }
+
+  get firstConnectMs(): number {
+    return partAt(this.#text, this.#firstConnectAt).time()
+  }
+
+  get firstDeniedMs(): number {
+    return partAt(this.#text, this.#firstDeniedAt).time()
+  }
+
+  get silentEventMs(): number {
+    return partAt(this.#text, this.#firstDeniedAt, 1).time()
+  }
+
+  get activeEventMs(): number {
+    return partAt(this.#text, this.#firstDeniedAt, 2).time()
+  }
+
+  get disconnects(): readonly DeviceDisconnect[] {
+    return partAt(this.#text, this.#disconnectsAt).list(readDisconnect)
+  }
+
+  get attributes(): readonly RowAttribute[] {
+    return partAt(this.#text, this.#attributesAt).list(readAttribute)
+  }
+
+  /** The value of one attribute. */
+  attribute(name: string): string | undefined {
+    const reader = partAt(this.#text, this.#attributesAt)
+    if (reader.skipEmptyField()) return undefined
+    do {
+      reader.skipPart()
+      if (reader.matches(name)) return readValue(reader)
+      reader.skipPart()
+    } while (reader.hasPart)
+    return undefined
+  }
+}
+
+class LazyConnection implements RowConnection {
+  readonly isOpen: boolean
+  readonly #text: string
+  readonly #start: number
+
+  /** @param reader is at the start of the field, and moves to its end */
+  constructor(text: string, reader: RowReader) {
+    this.#text = text
+    this.#start = reader.at
+    for (let left = 4; left > 0; left--) reader.skipPart()
+    this.isOpen = reader.flag()
+    reader.skipField()
+  }
+
+  get stampMs(): number {
+    return this.#part(0).time()
+  }
+
+  get atMs(): number {
+    return this.#part(1).time()
+  }
+
+  get run(): number {
+    return this.#part(2).time()
+  }
+
+  get node(): string {
+    return this.#part(3).text()
+  }
+
+  get isTool(): boolean {
+    return this.#part(5).flag()
+  }
+
+  get client(): string {
+    return this.#part(6).text()
+  }
+
+  get remote(): string {
+    return this.#part(7).text()
+  }
+
+  get groups(): readonly string[] {
+    return this.#part(8).rest((reader) => reader.text())
+  }
+
+  #part(skipped: number): RowReader {
+    return partAt(this.#text, this.#start, skipped)
+  }
+}
+
+function partAt(text: string, at: number, skipped = 0): RowReader {
+  const reader = new RowReader(text, at)
+  for (let left = skipped; left > 0; left--) reader.skipPart()
+  return reader
+}
