@@ -35,7 +35,10 @@ test('the steps of an upgrade keep a message', slow, async () => {
 })
 
 test('the requests in the reference of the admin API succeed', slow, () => {
-  const start = '```yaml\n# godwit.yaml\nadmin: { listen: 127.0.0.1:18083 }\n```\n```sh\ngodwit start\n```\n'
+  const config = '```yaml\n# godwit.yaml\nadmin: { listen: 127.0.0.1:18083 }\nauth: { stored: true }\n```\n'
+  const addPump =
+    "printf 'name,password,groups\\npump-1,secret-1,pumps\\n' > pumps.csv\ngodwit users import pumps.csv --stored"
+  const start = `${config}\`\`\`sh\ngodwit start\n${addPump}\n\`\`\`\n`
   return new OperatorGuide().follow(
     'docs/reference/admin-api.md',
     (text) => start + text.replaceAll('curl ', 'curl --fail '),
