@@ -10,6 +10,8 @@ export interface UserDirectory {
   get(user: string): Affiliation | undefined
   /** Each name once. */
   names(): Iterable<string>
+  /** Only if the store has the other users. A reload then changes only these, and the stored ones need not be parsed again. */
+  readonly namesInFiles?: (() => Iterable<string>) | undefined
   /** Empty: `get` does not know the user. */
   accountOf(user: string): string
 }

@@ -25,7 +25,6 @@ import { Runs } from './runs.ts'
 import { type DeviceEvents, DeviceScan, scanItemsPerStep } from './scan.ts'
 import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
-import { UserIndex } from './user-index.ts'
 import { DeviceView } from './view.ts'
 
 type DeviceParts = Pick<
@@ -116,7 +115,7 @@ export class Devices implements DeviceList {
 
   useUsers(users: UserDirectory): void {
     this.#context.users = users
-    this.#view.users = new UserIndex(users)
+    this.#view.users = this.#view.users.reloaded(users)
   }
 
   /** Empty: neither a file nor the store has the user. */

@@ -18,13 +18,23 @@ export class UserIndex {
   /** This map has the same buckets as the table, so a walk finds its entries in the cache of the CPU. */
   readonly #numbersByRow = new BucketMap<number>()
   readonly #shared = new Map<string, Affiliation>()
-  readonly #directory: UserDirectory
-  readonly #unread: Iterator<string>
+  #directory: UserDirectory
+  /** Lists of users that are still to be read. */
+  readonly #unread: Iterator<string>[]
   readonly #changed: string[] = []
 
   constructor(directory: UserDirectory) {
     this.#directory = directory
-    this.#unread = directory.names()[Symbol.iterator]()
+    this.#unread = [directory.names()[Symbol.iterator]()]
+  }
+
+  /** The index for the users after a reload: this one, if it can keep the stored users. */
+  reloaded(directory: UserDirectory): UserIndex {
+    const [before, after] = [this.#directory.namesInFiles, directory.namesInFiles]
+    if (before === undefined || after === undefined) return new UserIndex(directory)
+    this.#directory = directory
+    this.#unread.push(before()[Symbol.iterator](), after()[Symbol.iterator]())
+    return this
   }
 
   /** The number of the user in the key of a row. -1: there has been no such user. */
@@ -48,11 +58,19 @@ export class UserIndex {
   /** Reads the users that are new or have changed. Several walks may run this at the same time. */
   *update(usersPerStep: number): Steps<void> {
     for (let count = 1; ; count++) {
-      const user = this.#changed.pop() ?? (this.#unread.next().value as string | undefined)
+      const user = this.#changed.pop() ?? this.#nextUnread()
       if (user === undefined) return
       this.#read(user)
       if (count % usersPerStep === 0) yield
     }
+  }
+
+  #nextUnread(): string | undefined {
+    for (; this.#unread.length > 0; this.#unread.shift()) {
+      const next = this.#unread[0]!.next()
+      if (!next.done) return next.value
+    }
+    return undefined
   }
 
   #read(user: string): void {

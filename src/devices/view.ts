@@ -24,7 +24,7 @@ const emptyRow = new LazyRow('')
 export class DeviceView {
   /** Since then the rows could not be written, so later silence is not known. */
   frozenMs = Infinity
-  /** A reload of the configuration replaces the index. */
+  /** A reload of the configuration can replace the index. */
   users: UserIndex
   readonly #context: DeviceContext
   /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */

@@ -28,6 +28,11 @@ export function userDirectoryOf(
         for (const user of users.keys()) if (!has(earlier, user)) yield user
       }
     },
+    namesInFiles:
+      stored &&
+      function* () {
+        for (const file of files) yield* file.keys()
+      },
     accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : stored?.has(user) ? accounts.ofStored(user) : ''),
   }
 }

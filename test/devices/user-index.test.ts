@@ -40,3 +40,20 @@ test('a walk that begins during the first update of another one has all users', 
   first.next()
   expect([of('eve'), first.next().done, index.names]).toEqual([{ groups: [] }, true, ['ann', 'bob', 'eve']])
 })
+
+test('a reload reads the users of the old and the new files again, and no stored one', () => {
+  const read: string[] = []
+  const directoryOf = (inFiles: Record<string, { groups: string[] }>) => {
+    const users = new Map(Object.entries({ stored: { groups: ['s'] }, hidden: { groups: ['h'] }, ...inFiles }))
+    const get = (user: string) => (read.push(user), users.get(user))
+    return { size: 0, get, names: () => users.keys(), namesInFiles: () => Object.keys(inFiles), accountOf: () => '' }
+  }
+  const first = new UserIndex(directoryOf({ gone: { groups: ['g'] }, hidden: { groups: ['f'] } }))
+  finish(first.update(1))
+  read.length = 0
+  const index = first.reloaded(directoryOf({ added: { groups: ['a'] } }))
+  finish(index.update(1))
+  const groupsOf = (user: string) => index.affiliations[index.numberFor(user, user)]?.groups
+  expect(['stored', 'hidden', 'gone', 'added'].map(groupsOf)).toEqual([['s'], ['h'], undefined, ['a']])
+  expect(read).not.toContain('stored')
+})
