@@ -150,7 +150,7 @@ async function openNode(
     .catch((error: unknown) => {
       throw startFault(error, config, startWith)
     })
-    .finally(() => useCompilers(true))
+    .finally(() => useCompilers(true, config.memory?.limitBytes))
   return { node, config, log }
 }
 

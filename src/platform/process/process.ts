@@ -24,15 +24,18 @@ const compilers = ['turbofan', 'sparkplug']
 /** Node.js 20 does not use the intermediate compiler Maglev, and may not know its flag. */
 const hasMaglev = Number.parseInt(process.versions.node) >= 22
 
+/** Maglev shortens the slow phase after a start, but its jobs leave 35 MB in the allocator under load. */
+const minMemoryForMaglevBytes = 512 * 2 ** 20
+
 /**
  * Turns V8's compilers of machine code off or on. While modules are loaded, they compile code that never runs again,
  * which takes time and memory.
+ * @param memoryLimitBytes Maglev runs only if this limit is known and has room for it
  */
-export function useCompilers(isOn: boolean): void {
+export function useCompilers(isOn: boolean, memoryLimitBytes = 0): void {
   if (compilerOption.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
   for (const name of compilers) setFlagsFromString(isOn ? `--${name}` : `--no-${name}`)
-  // Maglev stays off: its jobs leave 30 MB in the allocator under load, and TurboFan replaces its code on the hot paths anyway.
-  if (hasMaglev) setFlagsFromString('--no-maglev')
+  if (hasMaglev) setFlagsFromString(isOn && memoryLimitBytes >= minMemoryForMaglevBytes ? '--maglev' : '--no-maglev')
 }
 
 let youngGrowthUsers = 0
