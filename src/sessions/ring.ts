@@ -251,8 +251,8 @@ export abstract class Ring implements QueueView, QueueContents {
     if (counted !== 0) {
       this.#count(slot, -counted, -1)
       this.entries[slot] = entry & flagMask
+      this.#forgetInMemory(slot)
     }
-    this.#forgetInMemory(slot)
     this.page.forget(slot)
   }
 
