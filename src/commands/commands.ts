@@ -4,6 +4,7 @@ import type { DeviceName } from '../devices/device.ts'
 import { deviceKey } from '../devices/keys.ts'
 import { LargeTableSync } from '../replicated-tables/large-tables.ts'
 import { whyFull } from '../store/port.ts'
+import { BackgroundWork } from '../util/background-work.ts'
 import type { Steps } from '../util/steps.ts'
 import { MiB } from '../util/units.ts'
 import { CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
@@ -46,7 +47,6 @@ type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' 
 
 /** A large command is pushed only in part, and the other nodes pull the rest. */
 const pullPauseMs = 1000
-/** The background work in one turn of the event loop. */
 const slice = { ms: 2, steps: 64 } as const
 /** Answers stay in memory while the store is full, so they are cut to this length. */
 const unwrittenAnswerBytes = 256
@@ -64,16 +64,20 @@ export class Commands implements CommandList, OpenRecipients {
   readonly #circumstances: Circumstances
   readonly #catalog: CommandCatalog
   readonly #writer: OutcomeWriter
+  readonly #work: BackgroundWork
   readonly #listeners: ((command: Command) => void)[] = []
   readonly #startedMs: number
   #sync: LargeTableSync | undefined = undefined
   #witness = witnessFor('')
-  #isAwake = false
   #isStopped = false
 
   constructor(parts: CommandParts, publish: (event: CommandEvent) => void) {
     const { clock, store, memory, cluster } = (this.#parts = parts)
     this.#startedMs = Math.floor(clock.wall())
+    this.#work = new BackgroundWork(clock, slice, () => {
+      const hasWritten = this.#writer.step()
+      return this.#catalog.step() || hasWritten
+    })
     this.#circumstances = {
       wall: () => clock.wall(),
       isPresent: (witness) =>
@@ -90,7 +94,7 @@ export class Commands implements CommandList, OpenRecipients {
       chunkChanged: (chunk) => this.#dropOldReasons(chunk),
       opened: ({ header }) => this.#listeners.forEach((listener) => listener(header!)),
       openChanged: (hasOpen) => (this.hasOpen = hasOpen),
-      wake: () => this.#wake(),
+      wake: () => this.#work.wake(),
     })
     this.#writer = new OutcomeWriter(this.#catalog, store, this.#circumstances, publish)
   }
@@ -204,7 +208,7 @@ export class Commands implements CommandList, OpenRecipients {
       if (this.#sync) this.#sync.whenApplied(done)
       else done()
     })
-    this.#wake()
+    this.#work.wake()
   }
 
   get(id: string): Command | undefined {
@@ -237,7 +241,9 @@ export class Commands implements CommandList, OpenRecipients {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) !== 'answered') return undefined
     const key = rowKey(recipient.command.id, rowKinds.answer, recipient.index)
-    return decodeAnswer(this.#catalog.rows.get(key) ?? chunk.answers?.get(offset))
+    const row = this.#catalog.rows.get(key) ?? chunk.answers?.get(offset)
+    // A node that catches up can get the state before the answer, which must not show as cut.
+    return row === undefined && this.#sync?.isCatchingUp === true ? undefined : decodeAnswer(row)
   }
 
   whenFinished({ id }: Command, then: () => void): () => void {
@@ -340,37 +346,18 @@ export class Commands implements CommandList, OpenRecipients {
   tick(nowMs: number): void {
     if (this.#isStopped || this.#catalog.rows.size === 0) return
     this.#writer.tick(nowMs, this.#catalog.unstored.size > 0 && this.#leads())
-    if (!this.#isAwake) this.#work()
+    this.#work.run()
   }
 
   /** Writes the states that are waiting. */
   stop(): void {
     if (this.#isStopped) return
     this.#isStopped = true
+    this.#work.stop()
     this.#writer.whenWritten(() => {})
     while (this.#writer.writeNext());
     this.#sync?.push()
     this.#sync?.stop()
-  }
-
-  #wake(): void {
-    if (this.#isAwake) return
-    this.#isAwake = true
-    this.#parts.clock.endOfTurn(() => {
-      this.#isAwake = false
-      this.#work()
-    })
-  }
-
-  #work(): void {
-    const { clock } = this.#parts
-    const untilMs = clock.now() + slice.ms
-    for (let steps = 0; steps < slice.steps && clock.now() < untilMs; steps++) {
-      if (this.#isStopped) return
-      const hasWritten = this.#writer.step()
-      if (!this.#catalog.step() && !hasWritten) return
-    }
-    this.#wake()
   }
 
   /** The reachable nodes that have commands. */

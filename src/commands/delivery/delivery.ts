@@ -4,6 +4,7 @@ import { checkClient, type Peer } from '../../connections/peer.ts'
 import type { Devices } from '../../devices/devices.ts'
 import { deviceKey, nameOf } from '../../devices/keys.ts'
 import type { Message } from '../../message/message.ts'
+import { BackgroundWork } from '../../util/background-work.ts'
 import { finish, itemsPerStep, type Steps } from '../../util/steps.ts'
 import type { Command, CommandList, OpenRecipients, Recipient } from '../command.ts'
 import { DeviceSender, type SenderOwner, type SenderParts } from './device-sender.ts'
@@ -14,12 +15,11 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
   readonly devices: Pick<Devices, 'clients' | 'connectionOf'>
 }
 
-const reviewsPerTurn = 2 * itemsPerStep
 /** The first reviews run in code that is not optimized yet, and take much longer. */
-const sliceMs = 3
+const slice = { ms: 3, steps: 2 * itemsPerStep } as const
 /** For a command with few recipients, comparing keys is much faster than asking `openFor` for each client. */
 const maxSoughtKeys = 1000
-const comparisonsPerTurn = 4096
+const comparisonsPerStep = 1024
 
 /**
  * Sends commands to the devices that are connected to this node. Only a connection with open commands has a `DeviceSender`.
@@ -31,6 +31,7 @@ export class CommandDelivery implements SenderOwner {
   /** A connected device has open commands. A field, because each PUBLISH and PUBACK reads it. */
   isActive = false
   readonly #parts: DeliveryParts
+  readonly #work: BackgroundWork
   readonly #senders = new Map<Peer | undefined, DeviceSender>()
   readonly #histories = new Map<string, CommandHistory>()
   readonly #toReview = new Set<Client>()
@@ -38,11 +39,10 @@ export class CommandDelivery implements SenderOwner {
   #sought: Set<string> | 'all' | undefined = undefined
   #search: Steps<void> | undefined = undefined
   #rulesVersion: number
-  #isScheduled = false
-  #isStopped = false
 
   constructor(parts: DeliveryParts) {
     this.#parts = parts
+    this.#work = new BackgroundWork(parts.clock, slice, () => this.#reviewNext() || this.#continueSearch())
     this.#rulesVersion = parts.sessions.rulesVersion
     parts.commands.onOpened((command) => this.#opened(command))
   }
@@ -89,7 +89,7 @@ export class CommandDelivery implements SenderOwner {
   }
 
   stop(): void {
-    this.#isStopped = true
+    this.#work.stop()
   }
 
   openFor(client: Client): readonly Recipient[] {
@@ -110,7 +110,7 @@ export class CommandDelivery implements SenderOwner {
 
   review(client: Client): void {
     this.#toReview.add(client)
-    this.#schedule()
+    this.#work.wake()
   }
 
   /** Undefined: the client has no open command. */
@@ -142,7 +142,7 @@ export class CommandDelivery implements SenderOwner {
 
   #seek(keys: Set<string> | 'all'): void {
     this.#sought = keys
-    this.#schedule()
+    this.#work.wake()
   }
 
   *#searchClients(keys: Set<string> | 'all'): Steps<void> {
@@ -155,32 +155,25 @@ export class CommandDelivery implements SenderOwner {
       checkClient(client, () => {
         if (keys === 'all' || keys.has(devices.connectionOf(client)?.key ?? '')) this.#toReview.add(client)
       })
-      if (++count % comparisonsPerTurn === 0 || this.#toReview.size >= reviewsPerTurn) yield
+      if (++count % comparisonsPerStep === 0 || this.#toReview.size >= slice.steps) yield
     }
   }
 
-  #schedule(): void {
-    if (this.#isScheduled) return
-    this.#isScheduled = true
-    this.#parts.clock.endOfTurn(() => this.#work())
+  #reviewNext(): boolean {
+    const [client] = this.#toReview
+    if (client === undefined) return false
+    this.#toReview.delete(client)
+    checkClient(client, () => this.#senderFor(client)?.run())
+    return true
   }
 
-  #work(): void {
-    const { clock } = this.#parts
-    if (this.#isStopped) return
-    if (this.#search === undefined && this.#sought !== undefined) {
+  #continueSearch(): boolean {
+    if (this.#search === undefined) {
+      if (this.#sought === undefined) return false
       this.#search = this.#searchClients(this.#sought)
       this.#sought = undefined
     }
-    const untilMs = clock.now() + sliceMs
-    if (this.#toReview.size < reviewsPerTurn && this.#search?.next().done === true) this.#search = undefined
-    let left = reviewsPerTurn
-    for (const client of this.#toReview) {
-      this.#toReview.delete(client)
-      checkClient(client, () => this.#senderFor(client)?.run())
-      if (--left === 0 || clock.now() >= untilMs) break
-    }
-    this.#isScheduled = false
-    if (this.#toReview.size > 0 || this.#search !== undefined || this.#sought !== undefined) this.#schedule()
+    if (this.#search.next().done === true) this.#search = undefined
+    return true
   }
 }

@@ -368,6 +368,6 @@ describe('the cost', () => {
     const atEndOfTurn = plant.atEndOfTurn.bind(plant)
     plant.atEndOfTurn = (run) => atEndOfTurn(() => (run(), copies.push(plant.broker.ledger.copies)))
     plant.command('off', {}, all)
-    expect([...new Set(copies)].filter((count) => count > 0)).toEqual([128, 256, 300])
+    expect([...new Set(copies)].filter((count) => count > 0)).toEqual([127, 254, 300])
   })
 })

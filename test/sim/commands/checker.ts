@@ -57,8 +57,7 @@ export class CommandChecker {
           assert(device.received.has(text), `without a delivery: ${claim}`)
         if (state === 'acknowledged') assert(device.acknowledged.has(text), `without PUBACK: ${claim}`)
         if (state === 'refused') assert(device.refused.has(text), `without a refusal: ${claim}`)
-        // A node that catches up can have a state before its answer, which then shows as cut to nothing.
-        if (answer !== undefined) assert(answer === (isCut ? '' : device.name), `wrong answer: ${claim}: "${answer}"`)
+        if (answer !== undefined) assert(answer === device.name && !isCut, `wrong answer: ${claim}: "${answer}"`)
       }
   }
 
@@ -79,8 +78,8 @@ export class CommandChecker {
     if (!this.#isInForce(sent)) return undefined
     const outcomes = outcomesOf(machines[0]!.broker, command.id)
     for (const device of recipients.filter((one) => awake.includes(one))) {
-      const { state, reason, isCut } = outcomes.find(({ name }) => device.is(name))!
-      if (isCut) return `lost: the answer of ${device.name} to ${text}`
+      const { state, reason, answer } = outcomes.find(({ name }) => device.is(name))!
+      if (state === 'answered' && answer !== device.name) return `lost: the answer of ${device.name} to ${text}`
       const isAtMostOnce = device.profile.qos === 0 && state !== 'waiting'
       if (isAtMostOnce) continue
       if (!device.received.has(text)) return `lost: ${device.name} has not got ${text}, which is ${state} (${reason})`
