@@ -3,12 +3,15 @@
 //   events PORT          the user `events` subscribes to the outcomes of commands
 // The process sends a message when it has subscribed, and answers each message with the number of PUBLISH packets so far.
 import net from 'node:net'
+import { setPriority } from 'node:os'
 import packets from 'mqtt-packet'
 import { batchesOf, connectOf } from './devices.fleet.mjs'
 
 const [role, port, count] = process.argv.slice(2)
 let received = 0
 
+// Real devices do not take CPU time from the broker and the bystander.
+setPriority(10)
 process.on('disconnect', () => process.exit())
 if (role === 'events') await subscribe('events', '$events/command/#', 0)
 else

@@ -6,7 +6,7 @@ import { itemsPerStep, type Steps } from '../util/steps.ts'
 import { MiB } from '../util/units.ts'
 import { OpenIndex } from './open-index.ts'
 import { chunkSize, type Circumstances, outcomeChars } from './outcomes.ts'
-import { namesIn } from './recipient-names.ts'
+import { NameLookup, namesIn } from './recipient-names.ts'
 import {
   cancelledHeader,
   cancelledMsOf,
@@ -166,7 +166,7 @@ export class CommandCatalog {
     const isValid = namesIn(names).length === size && row.length >= size * outcomeChars
     if (!isValid || left === size) this.#loading.delete(stored)
     if (!isValid) return false
-    const chunk = new Chunk(stored, chunks.length, names, row, this.index)
+    const chunk = new Chunk(stored, chunks.length, new NameLookup(names), row, this.index)
     chunks.push(chunk)
     this.#context.chunkChanged(chunk)
     if (left > size) return true

@@ -34,7 +34,7 @@ import {
   witnessFor,
   witnessOf,
 } from './outcomes.ts'
-import { findName, namesIn, NewRecipients } from './recipient-names.ts'
+import { NewRecipients } from './recipient-names.ts'
 import { commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
@@ -231,7 +231,7 @@ export class Commands implements CommandList, OpenRecipients {
 
   *visit(command: Command, visitor: (name: RecipientName, progress: Progress, index: number) => void): Steps<void> {
     for (const chunk of this.#catalog.byId.get(command.id)?.chunks ?? []) {
-      for (const [offset, { name }] of namesIn(chunk.names).entries())
+      for (const [offset, { name }] of chunk.names.all().entries())
         visitor(name, this.#progressAt(chunk, offset), chunk.number * chunkSize + offset)
       yield
     }
@@ -269,7 +269,7 @@ export class Commands implements CommandList, OpenRecipients {
   #findOpen(device: DeviceName, onlyAnyClient: boolean, found: Recipient[]): void {
     const key = deviceKey(device)
     for (const chunk of this.#catalog.index.find(key)) {
-      const place = chunk.owner.phase === 'open' ? findName(chunk.names, key) : undefined
+      const place = chunk.owner.phase === 'open' ? chunk.names.find(key) : undefined
       if (place === undefined || this.#progressAt(chunk, place.offset).result !== 'open') continue
       const { isAnyClient, account } = place.name
       if (onlyAnyClient && !isAnyClient) continue

@@ -2,7 +2,6 @@ import type { Store } from '../store/port.ts'
 import { type CommandCatalog, rowBytes } from './catalog.ts'
 import type { Command, CommandAnswer, Progress, RecipientName } from './command.ts'
 import { chunkSize, type Circumstances, deriveProgress, isEnding, outcomeAt, outcomeOf, stateOf } from './outcomes.ts'
-import { nameAt } from './recipient-names.ts'
 import { decodeAnswer, rowKey, rowKinds } from './rows.ts'
 import type { Chunk, StoredCommand } from './stored-command.ts'
 
@@ -145,7 +144,7 @@ export class OutcomeWriter {
       if (!isEnding(outcome, command) || (isEnding(before, command) && stateOf(before) === stateOf(outcome))) continue
       const answer = answers?.has(offset) ? decodeAnswer(answers.get(offset)) : undefined
       const progress = deriveProgress(outcome, command, this.#circumstances)
-      events.push({ command, name: nameAt(chunk.names, offset).name, progress, answer })
+      events.push({ command, name: chunk.names.at(offset).name, progress, answer })
     }
     this.#store.atomically(() => {
       for (const [offset, row] of answers ?? [])

@@ -54,25 +54,51 @@ export function namesIn(row: string): StoredName[] {
   return names
 }
 
-export function nameAt(row: string, offset: number): StoredName {
-  let start = 0
-  for (let left = 2 * offset; left > 0; left--) start = row.indexOf(separator, start + 1)
-  return nameFrom(row, start)
-}
+/** A lookup passes at most this many names. */
+const namesPerMark = 16
 
-function nameFrom(row: string, start: number): StoredName {
-  const middle = row.indexOf(separator, start + 1)
-  const end = row.indexOf(separator, middle + 1)
-  return new StoredName(row.slice(start + 1, middle), row.slice(middle + 1, end < 0 ? undefined : end))
-}
+/** Reads single names of a row. */
+export class NameLookup {
+  readonly #row: string
+  /** Where the names begin whose offset is a multiple of `namesPerMark`. */
+  readonly #marks: number[] = []
 
-/** Finds a device and its position among the names of a row. */
-export function findName(row: string, key: string): { name: StoredName; offset: number } | undefined {
-  const start = row.indexOf(separator + key + separator)
-  if (start < 0) return undefined
-  let separators = 0
-  for (let at = 0; at < start; at = row.indexOf(separator, at + 1)) separators++
-  return { name: nameFrom(row, start), offset: separators / 2 }
+  constructor(row: string) {
+    this.#row = row
+    for (let start = 0, offset = 0; start >= 0; start = this.#next(start), offset++)
+      if (offset % namesPerMark === 0) this.#marks.push(start)
+  }
+
+  all(): StoredName[] {
+    return namesIn(this.#row)
+  }
+
+  at(offset: number): StoredName {
+    let start = this.#marks[Math.floor(offset / namesPerMark)]!
+    for (let left = offset % namesPerMark; left > 0; left--) start = this.#next(start)
+    return this.#nameFrom(start)
+  }
+
+  /** Finds a device and its position. */
+  find(key: string): { name: StoredName; offset: number } | undefined {
+    const start = this.#row.indexOf(separator + key + separator)
+    if (start < 0) return undefined
+    const mark = this.#marks.findLastIndex((at) => at <= start)
+    let offset = mark * namesPerMark
+    for (let at = this.#marks[mark]!; at >= 0 && at < start; at = this.#next(at)) offset++
+    return { name: this.#nameFrom(start), offset }
+  }
+
+  /** The start of the following name; -1: there is none. */
+  #next(start: number): number {
+    return this.#row.indexOf(separator, this.#row.indexOf(separator, start + 1) + 1)
+  }
+
+  #nameFrom(start: number): StoredName {
+    const middle = this.#row.indexOf(separator, start + 1)
+    const end = this.#next(start)
+    return new StoredName(this.#row.slice(start + 1, middle), this.#row.slice(middle + 1, end < 0 ? undefined : end))
+  }
 }
 
 export class NewRecipients implements RecipientSet, Iterable<StoredName> {

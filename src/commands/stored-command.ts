@@ -10,7 +10,7 @@ import {
   timeOf,
   withoutTime,
 } from './outcomes.ts'
-import { nameAt, namesIn, type StoredName } from './recipient-names.ts'
+import type { NameLookup, StoredName } from './recipient-names.ts'
 import type { Header } from './rows.ts'
 import { type RecipientReason, type RecipientResult, type RecipientState, recipientStates } from './states.ts'
 
@@ -108,12 +108,12 @@ export class Chunk {
   constructor(
     readonly owner: StoredCommand,
     readonly number: number,
-    readonly names: string,
+    readonly names: NameLookup,
     public row: string,
     index: OpenIndex<Chunk>,
   ) {
     this.#index = index
-    for (const [offset, name] of namesIn(names).entries()) {
+    for (const [offset, name] of names.all().entries()) {
       const outcome = outcomeAt(row, offset)
       owner.count(outcome, 1)
       if (!isEnding(outcome, owner.header!)) this.#setOpen(name, true)
@@ -156,7 +156,7 @@ export class Chunk {
 
   /** Removes the recipients from the index. */
   unload(): void {
-    for (const [offset, name] of namesIn(this.names).entries())
+    for (const [offset, name] of this.names.all().entries())
       if (!isEnding(this.outcomeAt(offset), this.owner.header!)) this.#setOpen(name, false)
   }
 
@@ -166,7 +166,7 @@ export class Chunk {
     owner.count(outcome, 1)
     const hadEnded = isEnding(before, owner.header!)
     // A late acknowledgement opens a cancelled recipient again if an answer is expected.
-    if (hadEnded !== isEnding(outcome, owner.header!)) this.#setOpen(nameAt(this.names, offset), hadEnded)
+    if (hadEnded !== isEnding(outcome, owner.header!)) this.#setOpen(this.names.at(offset), hadEnded)
   }
 
   #setOpen({ key }: StoredName, isOpen: boolean): void {

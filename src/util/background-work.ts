@@ -1,4 +1,4 @@
-import type { SliceClock } from './steps.ts'
+import type { Clock } from '../host.ts'
 
 /** The most work in one turn of the event loop. */
 interface SliceSize {
@@ -6,16 +6,18 @@ interface SliceSize {
   readonly steps: number
 }
 
+type WorkClock = Pick<Clock, 'now' | 'every' | 'endOfTurn'>
+
 /** Does work that arises at any time in slices, one in each turn, until none is left. */
 export class BackgroundWork {
-  readonly #clock: SliceClock
+  readonly #clock: WorkClock
   readonly #slice: SliceSize
   readonly #step: () => boolean
   #isAwake = false
   #isStopped = false
 
   /** @param step does a small part of the work, and returns whether there was any */
-  constructor(clock: SliceClock, slice: SliceSize, step: () => boolean) {
+  constructor(clock: WorkClock, slice: SliceSize, step: () => boolean) {
     this.#clock = clock
     this.#slice = slice
     this.#step = step
@@ -31,13 +33,25 @@ export class BackgroundWork {
     })
   }
 
-  /** Begins at once, unless a slice is already due in this turn. */
+  /** Begins at once, unless the next slice is already scheduled. */
   run(): void {
     if (this.#isAwake) return
     const untilMs = this.#clock.now() + this.#slice.ms
-    for (let steps = 0; steps < this.#slice.steps && this.#clock.now() < untilMs; steps++)
+    for (let steps = 0; steps < this.#slice.steps; steps++) {
       if (this.#isStopped || !this.#step()) return
+      if (this.#clock.now() >= untilMs) return this.#pause()
+    }
     this.wake()
+  }
+
+  /** On few cores, a main thread without pauses keeps the I/O threads waiting, and then waits as long for them. */
+  #pause(): void {
+    this.#isAwake = true
+    const cancel = this.#clock.every(this.#slice.ms, () => {
+      cancel()
+      this.#isAwake = false
+      this.run()
+    })
   }
 
   stop(): void {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { outcomeAt, outcomeOf, stateOf, timeOf, witnessFor } from '../../../src/commands/outcomes.ts'
-import { findName, nameAt, namesIn, NewRecipients } from '../../../src/commands/recipient-names.ts'
+import { NameLookup, namesIn, NewRecipients } from '../../../src/commands/recipient-names.ts'
 import {
   cancelledHeader,
   commandId,
@@ -81,9 +81,11 @@ test.each([
 
 test('names with any characters are found at their positions', () => {
   const recipients = new NewRecipients(() => 'd\u0002')
-  for (const name of ['ab', 'a', 'a\nb', 'a\u0002=', '日本', 'x'.repeat(999)]) recipients.add(sleeping(name))
+  for (const name of ['ab', 'a', 'a\nb', 'a\u0002=', '日本', 'x'.repeat(999), ...'0123456789ABCDEFGHIJKLMNOPQRSTUV'])
+    recipients.add(sleeping(name))
   const row = Array.from(recipients, ({ text }) => text).join('')
   expect(isValidRow(`${id}n0`, row)).toBe(true)
-  expect(namesIn(row).map(({ key }) => findName(row, key)?.offset)).toEqual([0, 1, 2, 3, 4, 5])
-  expect(namesIn(row).map((_, at) => nameAt(row, at))).toEqual(namesIn(row))
+  const lookup = new NameLookup(row)
+  expect(namesIn(row).map(({ key }) => lookup.find(key)?.offset)).toEqual([...Array(38).keys()])
+  expect(namesIn(row).map((_, at) => lookup.at(at))).toEqual(namesIn(row))
 })
