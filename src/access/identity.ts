@@ -105,6 +105,13 @@ export interface Authenticator {
   authenticate(credentials: Credentials): AuthenticationResult | Promise<AuthenticationResult>
   /** For authenticators that compare passwords: hides by equal work whether a user exists. */
   readonly decoys?: Decoys
+  /** For authenticators that can find a user without its password. Undefined: there is no such user. Rejects if that is not known now. */
+  lookUp?(user: string): UserRecord | undefined | Promise<UserRecord | undefined>
+}
+
+/** What an authenticator has about a user at present. */
+export interface UserRecord extends UserTraits {
+  readonly password: { readonly text: string }
 }
 
 export interface Decoys {

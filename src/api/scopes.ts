@@ -1,5 +1,5 @@
 /** What a token allows. Each scope includes those before it. `public` needs no token. */
-export const tokenScopes = ['metrics', 'read', 'command', 'operate', 'admin'] as const
+export const tokenScopes = ['metrics', 'read', 'inspect', 'command', 'operate', 'admin'] as const
 const scopes = ['public', ...tokenScopes] as const
 export type Scope = (typeof scopes)[number]
 

@@ -47,6 +47,7 @@ export function storedAuthenticator(
   return {
     source: 'users',
     decoys: passwords,
+    lookUp: table.get,
     async authenticate(credentials) {
       const { version } = users
       const result = await passwords.authenticate(credentials)

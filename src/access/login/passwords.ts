@@ -152,6 +152,10 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     return this.#table.size
   }
 
+  lookUp(user: string): PasswordUser | undefined {
+    return this.#table.get(user)
+  }
+
   async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
     const salt = this.#passwords.derive('salt', username)
     const expected = this.#passwords.derive('hash', username)
