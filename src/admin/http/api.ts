@@ -10,7 +10,7 @@ import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
 import { checkOrigin, cookieOf } from '../dashboard/log-ins.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
-import { isPublicHost } from '../dashboard/public-url.ts'
+import { foreignHost, isAllowedHost, type ListenerNames } from './hosts.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
 import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
 import type { Caller, Exchange, Route } from './route.ts'
@@ -22,14 +22,12 @@ export interface AdminToken {
   readonly scope: Scope
 }
 
-export interface ApiOptions {
+export interface ApiOptions extends ListenerNames {
   readonly routes: readonly Route[]
   /** Gives all routes, in place of `routes`. It is called when a request needs one that `routes` lacks. */
   readonly loadRoutes?: (() => Promise<readonly Route[]>) | undefined
   readonly tokens: readonly AdminToken[]
   readonly sameSecret: (a: string, b: string) => boolean
-  /** The configured host. */
-  readonly host: string
   readonly log: Log
   /** Called for each change, and for each request that is refused for its token or origin. */
   readonly audited: (event: AdminEvent) => void
@@ -133,21 +131,14 @@ export class AdminApi {
   }
 
   #checkHost({ method, target, header }: HttpRequest): void {
-    // Prevents DNS rebinding, where a web page sends requests under its own host name.
     if (this.#isAllowedHost(header('host'))) return
     // Prometheus finds nodes by names that are not configured here. A web page does not have the token.
     const found = this.#router.find(method as findMyWay.HTTPMethod, target)?.store as Route | undefined
-    if (found?.scope !== 'metrics')
-      throw new AdminProblem(
-        403,
-        'host',
-        'the Host header is neither an address of this listener nor localhost; behind a proxy, set admin.publicUrl',
-      )
+    if (found?.scope !== 'metrics') throw foreignHost
   }
 
   #isAllowedHost(header: string | undefined): boolean {
-    const { host, dashboard } = this.#options
-    return isOwnHost(header, host) || isPublicHost(header, dashboard?.publicUrl)
+    return isAllowedHost(header, this.#options, this.#options.dashboard?.publicUrl)
   }
 
   #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Caller {
@@ -240,7 +231,7 @@ export class AdminApi {
       if (!route.direct) return this.#answer(head, found, body, audit)
       return route.handle({ ...inputOf(found, body), call: this.#callsFor(head), exchange })
     })
-    const hides = !includes(caller.scope, route.seesPayloads ?? 'operate') && route.withoutPayloads
+    const hides = !includes(caller.scope, route.seesPayloads ?? 'inspect') && route.withoutPayloads
     const answer = routeAnswer(route, hides ? hides(value as never) : value)
     return route.direct
       ? { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }
@@ -356,14 +347,4 @@ function inputOf(
 
 function checked(schema: z.ZodType | undefined, value: unknown): unknown {
   return schema === undefined ? {} : checkedBy(schema, value)
-}
-
-const loopbackNames = new Set(['localhost', 'localhost.'])
-
-/** Whether a Host header excludes DNS rebinding: an IP address, localhost or the configured host. */
-function isOwnHost(header: string | undefined, host: string): boolean {
-  const name = /^(\[[0-9a-f:.]+\]|[^:]+)(:[0-9]{1,5})?$/i.exec(header ?? '')?.[1]?.toLowerCase()
-  if (name === undefined) return false
-  const isAddress = name.startsWith('[') || /^[0-9]{1,3}(\.[0-9]{1,3}){3}$/.test(name)
-  return isAddress || loopbackNames.has(name) || name === host.toLowerCase()
 }
