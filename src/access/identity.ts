@@ -4,7 +4,7 @@ import type { JwtKey } from './login/jwt-keys.ts'
 import type { Rule } from './rules/rules.ts'
 
 /** Kinds of authenticators, as named in the configuration. */
-export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http'] as const
+export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http', 'sql'] as const
 export type CredentialSource = (typeof sources)[number]
 /** What can deny a log-in. */
 export type DenyingSource = CredentialSource | 'host-program'

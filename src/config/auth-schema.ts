@@ -7,7 +7,7 @@ import { isLoopback } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
 /** Log-in methods in their default order. */
-export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'http'] as const
+export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'sql', 'http'] as const
 export type AuthStep = (typeof authOrder)[number]
 
 /** What happens when a user connects with the client id of another user. */
@@ -98,6 +98,44 @@ const http = object(
   'a map with a url',
 )
 
+const statement = z.string('must be an SQL query').regex(/\S/, 'must be an SQL query')
+
+const goAuth = object(
+  {
+    aclQuery: statement
+      .optional()
+      .describe(
+        'ACL query of mosquitto-go-auth: it takes the user name and the access number, and returns topics. Without it, each user may use all topics.',
+      ),
+    superuserQuery: statement
+      .optional()
+      .describe('Superuser query of mosquitto-go-auth: a user for whom it returns more than 0 may use all topics.'),
+  },
+  'a map with aclQuery or superuserQuery, or {}',
+)
+
+const sql = object(
+  {
+    // Checked in `sqlOf`: errors of the schema show the value, which may contain a password.
+    url: z
+      .string('must be a URL like postgres://user@host/database or mysql://user@host/database')
+      .describe(
+        'The database: a URL of libpq, or `mysql://user@host:3306/database` (also `mariadb://`) with the parameters `sslmode`, `sslrootcert`, `sslcert`, `sslkey` and `socket`.',
+      ),
+    passwordFile: fileName.optional().describe('File with the password of the database. It overrides one in the URL.'),
+    query: statement.describe(
+      'Query for one user, with the user name as parameter 1 and optionally the client id as parameter 2. It returns `hash`, and optionally `user`, `groups` and `tenant`.',
+    ),
+    rulesQuery: statement
+      .optional()
+      .describe(
+        'Query for the rules of a user, with the same parameters. Each row has `topic`, and optionally `actions` or `rw`, and `effect`.',
+      ),
+    goAuth: goAuth.optional().describe('Queries for the rules as mosquitto-go-auth has them, instead of `rulesQuery`.'),
+  },
+  'a map with a url and a query',
+)
+
 export const authSchema = object(
   {
     order: z
@@ -121,6 +159,7 @@ export const authSchema = object(
       description: 'Log-in by SCRAM-SHA-256 (MQTT 5 and Kafka) for users who have a verifier.',
       default: false,
     }),
+    sql: sql.optional().describe('Log-in of users in a table of PostgreSQL, MySQL or MariaDB.'),
     http: http.optional().describe('Log-in that an HTTP service decides.'),
     sameClientId: z
       .enum(sameClientIds, `must be ${sameClientIds.join(', ')}`)
@@ -129,7 +168,7 @@ export const authSchema = object(
         'What happens when a user connects with the client id of another user: `refuse` denies it, `separate` gives each user client ids of their own, and `takeover` gives it the session, as Mosquitto does.',
       ),
   },
-  'a map with users, mosquitto, jwt, certificate, scram or http',
+  'a map with users, mosquitto, jwt, certificate, scram, sql or http',
 )
 export type FileAuth = z.output<typeof authSchema>
 
