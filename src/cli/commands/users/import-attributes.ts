@@ -1,8 +1,8 @@
 import { batchLength } from '../../../api/access-changes.ts'
 import { api, type ApiCall } from '../../../api/index.ts'
+import type { CsvUser } from '../../../devices/csv/reader.ts'
 import { AdminRefusal } from '../../support/admin/client.ts'
 import { CliError } from '../../support/io.ts'
-import type { CsvUser } from './csv.ts'
 
 /** The broker parses a request in one step, while its clients wait. */
 const batchChars = 200_000

@@ -1,12 +1,12 @@
 import { lstatSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { dirname } from 'node:path'
-import { generatePassword } from '../../../access/login/generated-password.ts'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../../../access/login/password-hash.ts'
 import { makeVerifier } from '../../../access/login/scram.ts'
 import type { StoredUser } from '../../../access/stored-access.ts'
 import { faultText } from '../../../config/files.ts'
-import { definedOnly } from '../../../util/defined-only.ts'
+import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../../devices/csv/plan.ts'
+import { type CsvUser, parseCsvUsers } from '../../../devices/csv/reader.ts'
 import { sync } from '../../../platform/files/file-system.ts'
 import { random } from '../../../platform/host.ts'
 import { digests } from '../../../platform/passwords/digests.ts'
@@ -17,7 +17,6 @@ import { csvLine } from '../../support/table.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
-import { type CsvUser, parseCsvUsers } from './csv.ts'
 import { type ImportedFile, reportLines } from './import.ts'
 import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
 
@@ -42,13 +41,6 @@ export interface UsersTarget {
   apply(names: readonly string[]): Promise<void>
 }
 
-interface PlannedUser {
-  readonly row: CsvUser
-  readonly old: StoredUser | undefined
-  readonly password: string
-  readonly keepsPassword: boolean
-}
-
 /** `godwit users import` for a CSV file. Nothing is changed unless all rows can be imported. */
 export async function importCsv(
   { path, text }: ImportedFile,
@@ -66,7 +58,8 @@ export async function importCsv(
   reportLines(path, withoutPassword, warnings, io)
 
   const regenerates = flags.replace === true && generate !== undefined
-  const planned = (await inParallel(rows, 'compare', io, (row) => plan(row, target, regenerates))).filter(isChange)
+  const plan = (row: CsvUser) => planUser(row, target.users.get(row.name), { hasher: parallelHasher, random, regenerates })
+  const planned = (await inParallel(rows, 'compare', io, plan)).filter(isChange)
   if (!flags.replace) refuseExisting(planned, path, target)
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
   if (generated.length > 0 && lstatSync(generate!, { throwIfNoEntry: false })) throw fileExists(generate!)
@@ -108,38 +101,6 @@ function attributesText(names: readonly string[], { changed, obstacle }: Attribu
   return `${dryRun ? 'would set ' : 'set '}${what} for ${plural(changed.size, 'user')}`
 }
 
-function hasSecret(user: StoredUser | undefined): boolean {
-  return (user?.password ?? user?.scram) !== undefined
-}
-
-/** @param regenerates an empty cell replaces the password of an existing user */
-async function plan(row: CsvUser, { users }: UsersTarget, regenerates: boolean): Promise<PlannedUser> {
-  const old = users.get(row.name)
-  const keepsPassword =
-    row.password === undefined ? !regenerates && hasSecret(old) : await isPasswordOf(row.password, old?.password)
-  return { row, old, password: row.password ?? passwordForCell(), keepsPassword }
-}
-
-async function isPasswordOf(password: string, stored = ''): Promise<boolean> {
-  const hash = parseHash(stored)
-  if (typeof hash === 'string') return false
-  if (password === stored) return true
-  return Buffer.compare(await parallelHasher.hash(hash.work(Buffer.from(password))), hash.expected) === 0
-}
-
-/** A spreadsheet would take digits, also with one `e` among them, for a number. */
-function passwordForCell(): string {
-  const password = generatePassword(random)
-  return /[a-df]/.test(password) ? password : passwordForCell()
-}
-
-function isChange({ row: { tenant, groups }, old, keepsPassword }: PlannedUser): boolean {
-  const listed = (names: readonly string[] = []): string => JSON.stringify([...names].sort())
-  return (
-    !keepsPassword || (tenant ?? old?.tenant) !== old?.tenant || listed(groups ?? old?.groups) !== listed(old?.groups)
-  )
-}
-
 function refuseExisting(planned: readonly PlannedUser[], path: string, target: UsersTarget): void {
   const existing = planned.filter(({ old }) => old).map(({ row }) => `${row.name} (line ${row.line})`)
   if (existing.length === 0) return
@@ -148,13 +109,6 @@ function refuseExisting(planned: readonly PlannedUser[], path: string, target: U
   const advice =
     '--replace sets the passwords, tenants and groups that are given; with --generate, also new passwords for empty cells'
   throw new CliError(Exit.refused, `${message}; ${advice}`)
-}
-
-/** An empty cell leaves the tenant or the groups of an existing user as they are. */
-function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser): [string, StoredUser] {
-  const { password, scram } = keepsPassword ? old! : secrets
-  const [tenant, groups] = [row.tenant ?? old?.tenant, row.groups ?? old?.groups]
-  return [row.name, definedOnly({ password, scram, tenant, groups })]
 }
 
 async function secretsOf(user: PlannedUser, { hasScram }: UsersTarget): Promise<StoredUser> {

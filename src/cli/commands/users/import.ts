@@ -1,11 +1,11 @@
 import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
 import { guessedText } from '../../../config/files.ts'
 import { firstProblems } from '../../../config/problem.ts'
+import { hasCsvHeader } from '../../../devices/csv/reader.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { readTextPieces, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
-import { hasCsvHeader } from './csv.ts'
 
 /** The file of `godwit users import`. It is read once, because it may be a pipe. */
 export interface ImportedFile {

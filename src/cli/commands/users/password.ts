@@ -5,7 +5,7 @@ import { readFile } from '../../support/read-file.ts'
 import type { PasswordFlags } from '../users.ts'
 
 /** Longest password in CONNECT, in bytes. */
-export const maxPasswordBytes = 65_535
+const maxPasswordBytes = 65_535
 
 /**
  * Gets a new password from a file, a terminal or stdin, but never from an argument, which other users can see.

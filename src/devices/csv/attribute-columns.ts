@@ -1,5 +1,5 @@
-import { attributeLimits } from '../../../devices/states.ts'
-import { closest } from '../../../platform/text/spelling.ts'
+import { closest } from '../../platform/text/spelling.ts'
+import { attributeLimits } from '../states.ts'
 
 // Which further columns of a list of users become attributes. Each token with the scope read can see attributes, so a
 // column that may hold secrets is left out.

@@ -1,14 +1,16 @@
 import { CsvError, type Info, parse } from 'csv-parse/sync'
-import { isName } from '../../../access/identity.ts'
-import type { LineError } from '../../../access/login/mosquitto-passwords.ts'
-import { parseHash } from '../../../access/login/password-hash.ts'
-import { didYouMean } from '../../../config/suggest.ts'
-import { attributeLimits } from '../../../devices/states.ts'
-import { isTenantName, tenantNameRule } from '../../../message/tenant-name.ts'
+import { isName } from '../../access/identity.ts'
+import type { LineError } from '../../access/login/mosquitto-passwords.ts'
+import { parseHash } from '../../access/login/password-hash.ts'
+import { isTenantName, tenantNameRule } from '../../message/tenant-name.ts'
+import { closest } from '../../platform/text/spelling.ts'
+import { attributeLimits } from '../states.ts'
 import { attributeName, whyIgnored } from './attribute-columns.ts'
-import { maxPasswordBytes } from './password.ts'
 
 // A list of users as a spreadsheet saves it. No message quotes a password, or a line that may contain one.
+
+/** Longest password in CONNECT. */
+const maxPasswordBytes = 65_535
 
 /** Empty cells are undefined. */
 export interface CsvUser {
@@ -253,7 +255,7 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
     columns[column] = only(column, placesOf(header, otherHeadings[column]))
     // If it were ignored, users would get other passwords or rights than the file says.
     const similar = cells.findIndex(
-      (cell) => headingOf(cell).includes(column) || didYouMean(headingOf(cell), [column]) !== '',
+      (cell) => headingOf(cell).includes(column) || closest(headingOf(cell), [column]) !== undefined,
     )
     if (columns[column] < 0 && similar >= 0)
       faults.push({ line, message: `name the column ${listed([similar])} "${column}", or remove it` })

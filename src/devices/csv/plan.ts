@@ -1,0 +1,63 @@
+import { generatePassword } from '../../access/login/generated-password.ts'
+import { parseHash } from '../../access/login/password-hash.ts'
+import type { StoredUser } from '../../access/stored-access.ts'
+import type { PasswordHasher, Random } from '../../host.ts'
+import { definedOnly } from '../../util/defined-only.ts'
+import type { CsvUser } from './reader.ts'
+
+// What a row of a CSV file does to its user. The command and the dashboard share these rules.
+
+export interface PlannedUser {
+  readonly row: CsvUser
+  readonly old: StoredUser | undefined
+  /** That of the row, or a generated one. */
+  readonly password: string
+  readonly keepsPassword: boolean
+}
+
+export interface PlanOptions {
+  readonly hasher: PasswordHasher
+  readonly random: Random
+  /** An empty cell replaces the password of an existing user. */
+  readonly regenerates: boolean
+}
+
+export function hasSecret(user: StoredUser | undefined): boolean {
+  return (user?.password ?? user?.scram) !== undefined
+}
+
+export async function planUser(row: CsvUser, old: StoredUser | undefined, options: PlanOptions): Promise<PlannedUser> {
+  const { hasher, random, regenerates } = options
+  const keepsPassword =
+    row.password === undefined
+      ? !regenerates && hasSecret(old)
+      : await isPasswordOf(hasher, row.password, old?.password)
+  return { row, old, password: row.password ?? passwordForCell(random), keepsPassword }
+}
+
+async function isPasswordOf(hasher: PasswordHasher, password: string, stored = ''): Promise<boolean> {
+  const hash = parseHash(stored)
+  if (typeof hash === 'string') return false
+  if (password === stored) return true
+  return Buffer.compare(await hasher.hash(hash.work(Buffer.from(password))), hash.expected) === 0
+}
+
+/** A spreadsheet would take digits, also with one `e` among them, for a number. */
+function passwordForCell(random: Random): string {
+  const password = generatePassword(random)
+  return /[a-df]/.test(password) ? password : passwordForCell(random)
+}
+
+export function isChange({ row: { tenant, groups }, old, keepsPassword }: PlannedUser): boolean {
+  const listed = (names: readonly string[] = []): string => JSON.stringify([...names].sort())
+  return (
+    !keepsPassword || (tenant ?? old?.tenant) !== old?.tenant || listed(groups ?? old?.groups) !== listed(old?.groups)
+  )
+}
+
+/** An empty cell leaves the tenant or the groups of an existing user as they are. */
+export function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser): [string, StoredUser] {
+  const { password, scram } = keepsPassword ? old! : secrets
+  const [tenant, groups] = [row.tenant ?? old?.tenant, row.groups ?? old?.groups]
+  return [row.name, definedOnly({ password, scram, tenant, groups })]
+}
