@@ -204,7 +204,11 @@ export type PasswordWork =
       readonly salt: Bytes
       readonly iterations: number
       readonly bytes: number
+      /** Unless the result is the given one, the hash with this other salt is the result. */
+      readonly retry?: { readonly unless: Bytes; readonly salt: Bytes }
     }
+  /** The result is the last 31 characters of the hash's text. Only the first 72 bytes of the password count. */
+  | { readonly kind: 'bcrypt'; readonly password: Bytes; readonly salt: Bytes; readonly cost: number }
   /** SHA-512 of the password followed by the salt. */
   | { readonly kind: 'sha512'; readonly password: Bytes; readonly salt: Bytes }
 

@@ -1,21 +1,38 @@
-import { createHash, pbkdf2Sync } from 'node:crypto'
+import { createHash, pbkdf2Sync, timingSafeEqual } from 'node:crypto'
+import { createRequire } from 'node:module'
 import { hashRaw, hashRawSync, type Options } from '@node-rs/argon2'
+import type * as Bcrypt from '@node-rs/bcrypt'
 import type { Bytes, PasswordHasher, PasswordWork } from '../../host.ts'
 
 // The library's constants are const enums, which do not exist at run time.
 const argon2id = 2
 const version0x13 = 1
+const bcryptHashChars = 31
 
 /** Computes a hash, and blocks the current thread. @throws when the parameters are invalid */
 export function hashNow(work: PasswordWork): Bytes {
   switch (work.kind) {
     case 'argon2id':
       return hashRawSync(work.password, optionsOf(work))
-    case 'pbkdf2':
-      return pbkdf2Sync(work.password, work.salt, work.iterations, work.bytes, work.digest)
+    case 'bcrypt':
+      return Buffer.from(bcrypt().hashSync(work.password, work.cost, work.salt).slice(-bcryptHashChars))
+    case 'pbkdf2': {
+      const { password, iterations, bytes, digest, retry } = work
+      const hash = pbkdf2Sync(password, work.salt, iterations, bytes, digest)
+      if (!retry || timingSafeEqual(hash, retry.unless)) return hash
+      return pbkdf2Sync(password, retry.salt, iterations, bytes, digest)
+    }
     case 'sha512':
       return createHash('sha512').update(work.password).update(work.salt).digest()
   }
+}
+
+let loadedBcrypt: typeof Bcrypt | undefined
+
+/** Few brokers have bcrypt hashes, so the library is loaded for the first one. Unlike an import, a failed `require` can be repeated. */
+function bcrypt(): typeof Bcrypt {
+  const require = createRequire(import.meta.url)
+  return (loadedBcrypt ??= require('@node-rs/bcrypt') as typeof Bcrypt)
 }
 
 function optionsOf(work: Extract<PasswordWork, { kind: 'argon2id' }>): Options {

@@ -26,7 +26,7 @@ export function readImport(path: string, io: Io): ImportedFile {
 
 function formatOf(path: string, text: string): ImportedFile['format'] {
   if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text)) return 'json'
-  if (/:[ \t]*\$(6|7|argon2id)\$/.test(text)) return 'mosquitto'
+  if (/:[ \t]*(\$(6|7|2[aby]|argon2id)|PBKDF2)\$/.test(text)) return 'mosquitto'
   return /\.[ct]sv$/i.test(path) || hasCsvHeader(text) ? 'csv' : 'mosquitto'
 }
 
