@@ -179,7 +179,7 @@ export const rewind = z
 const read = { parameters, query: partitionQuery, nodes: 'first', scope: 'read' } as const
 const changeAll = { parameters, nodes: 'first', scope: 'operate' } as const
 const change = { ...changeAll, query: partitionQuery } as const
-const peek = { ...read, payloadScope: 'operate', answer: peekPage } as const
+const peek = { ...read, payloadScope: 'inspect', answer: peekPage } as const
 
 /** The routes that queues and streams have in common. */
 function commonSpecs<Kind extends DestinationKind>(kind: Kind) {

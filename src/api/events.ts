@@ -95,7 +95,7 @@ export const traceContract = contractOf(paths.traces, () => ({
   start: {
     summary: 'Starts to record the packets of a client, topic or address; ends after 30 s without a reader',
     // Topics and payloads of any client.
-    scope: 'operate',
+    scope: 'inspect',
     nodes: 'all',
     body: z.strictObject({
       ...target,
@@ -106,7 +106,7 @@ export const traceContract = contractOf(paths.traces, () => ({
   },
   read: {
     summary: 'What a trace has recorded',
-    scope: 'operate',
+    scope: 'inspect',
     nodes: 'all',
     query: z.object({ ...target, after: positions }),
     answer: z.object({

@@ -63,7 +63,7 @@ const summary = z.object({
       }),
     )
     .optional()
-    .describe('Fields that arrive and are in no column. Only for a single output, and with the scope `operate`.'),
+    .describe('Fields that arrive and are in no column. Only for a single output, and with the scope `inspect`.'),
   failingSeconds: int.describe('Since the first of the attempts that have failed in a row.'),
   offset: int.describe('Of the oldest message that is not confirmed.'),
   partitions: z
@@ -186,6 +186,7 @@ export const outputContract = contractOf(paths.outputs, () => ({
   preview: {
     ...change,
     summary: 'The rows or requests for stored messages; nothing is sent',
+    scope: 'inspect',
     query: z.object({
       from: position.optional().describe('Default: the oldest message that is not confirmed.'),
       limit: z.coerce.number().int().min(1).max(1000).default(10),

@@ -35,7 +35,7 @@ export const retainedContract = contractOf(paths.retained, () => ({
     ...one,
     summary: 'The retained message of a topic',
     scope: 'read',
-    payloadScope: 'operate',
+    payloadScope: 'inspect',
     query: named.extend({ payload }),
   },
   set: {
@@ -53,7 +53,7 @@ export const retainedContract = contractOf(paths.retained, () => ({
   list: {
     summary: 'Retained messages, sorted by topic. A page also ends after 1 MiB of payload',
     scope: 'read',
-    payloadScope: 'operate',
+    payloadScope: 'inspect',
     query: z.object({ ...search, limit: pageLimit, cursor, payload }),
     answer: z.object({
       items: z.array(item),

@@ -114,7 +114,7 @@ const deadLetterItem = z.object({
     .string()
     .optional()
     .describe(
-      'The last error of a job, or why the target of an output has rejected the message. It may quote the payload, so it needs the scope `operate`.',
+      'The last error of a job, or why the target of an output has rejected the message. It may quote the payload, so it needs the scope `inspect`.',
     ),
   worker: z.string().optional().describe('Client id of the consumer at which the last attempt of a job has failed.'),
   publisher: z.object(publisherFields).optional().describe('Who has published a message that an output has rejected.'),
@@ -200,7 +200,7 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   },
   show: {
     summary: 'A dead letter with its payload',
-    scope: 'operate',
+    scope: 'inspect',
     parameters: named,
     answer: deadLetterItem.extend(shownContent).extend(decodedFields),
   },

@@ -135,7 +135,7 @@ export const storedOutputContract = contractOf(paths.storedOutputs, () => ({
   },
   samples: {
     summary: 'The latest messages in the buffer of an output, for the preview of a change',
-    scope: 'admin',
+    scope: 'inspect',
     nodes: 'first',
     parameters,
     answer: z.object({ messages: z.array(sample).describe('The newest first, without payloads above 64 KiB.') }),

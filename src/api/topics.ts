@@ -117,7 +117,7 @@ const topicPage = z.object({
 })
 export type TopicPage = z.infer<typeof topicPage>
 
-const read = { scope: 'read', payloadScope: 'operate' } as const
+const read = { scope: 'read', payloadScope: 'inspect' } as const
 const topics = { ...read, nodes: 'all', combined: true, answer: topicPage } as const
 
 export const topicContract = contractOf(paths.topics, () => ({

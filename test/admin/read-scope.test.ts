@@ -45,7 +45,8 @@ async function plantedNode() {
   }
   const sections = { outputs, queues: { x: { filter: 'd/#' } }, streams: { x: { filter: 'd/#' } }, deadLetters: {} }
   const text = Object.entries(sections).map(([name, value]) => `${name}: ${JSON.stringify(value)}`)
-  const { command, file } = await started(text.join('\n'), undefined, 'tokens: [{ file: read.token, scope: read }]')
+  const tokens = 'tokens: [{ file: read.token, scope: read }, { file: inspect.token, scope: inspect }]'
+  const { command, file } = await started(text.join('\n'), undefined, tokens)
   const url = /http:\/\/127\.0\.0\.1:\d+/.exec(command.out.text)![0]
   const port = Number(/tcp:\/\/127\.0\.0\.1:(\d+)/.exec(command.out.text)![1])
   const askWith =
@@ -80,7 +81,7 @@ async function plantedNode() {
   const properties = { payloadFormatIndicator: true }
   publisher.publish('d/1', Buffer.concat([Buffer.from(payload), Buffer.of(0xff)]), { properties })
   const sent = await asAdmin(contracts.commands.send, { to: { devices: ['x'] }, topic: 'c', payload })
-  return { asAdmin, asReader, commandId: (JSON.parse(sent.text) as { id: string }).id }
+  return { asAdmin, asReader, asInspector: askWith('inspect.token'), commandId: (JSON.parse(sent.text) as { id: string }).id }
 }
 
 const values: Readonly<Record<string, unknown>> = {
@@ -100,8 +101,8 @@ function inputOf({ parameters, query, body }: RouteSpec): object {
   return Object.fromEntries(required.map((name) => [name, values[name]]))
 }
 
-test('no route shows text of a payload to the scope read', async () => {
-  const { asAdmin, asReader, commandId } = await plantedNode()
+test('no route shows text of a payload to the scope read, and the scope inspect sees each payload', async () => {
+  const { asAdmin, asReader, asInspector, commandId } = await plantedNode()
   const plantedIn = async (route: RouteAddress): Promise<number> =>
     (await asAdmin(route)).text.split('PLANTED').length - 1
   await expect.poll(() => plantedIn(contracts.outputs.list)).toBe(2)
@@ -121,4 +122,22 @@ test('no route shows text of a payload to the scope read', async () => {
   // They need a cluster or a code, and have no messages.
   expect(unanswered).toEqual(['GET /v1/cluster/routes', 'POST /v1/login'])
   expect((await asReader(contracts.outputs.show, { name: 'x' })).text).toContain('"lastError":"HTTP 500"')
+
+  const showing: string[] = []
+  for (const route of routes.filter(({ method, payloadScope }) => method === 'GET' || payloadScope)) {
+    const input = {
+      ...inputOf(route),
+      ...(route.path.startsWith('/v1/commands/') && { id: commandId }),
+      ...(route.payloadScope && { payload: 'true' }),
+    }
+    if (route.direct || !planted.test((await asAdmin(route, input)).text)) continue
+    showing.push(route.path)
+    expect((await asInspector(route, input)).text, route.path).toMatch(planted)
+  }
+  expect(showing.length).toBeGreaterThanOrEqual(10)
+})
+
+test('the scope inspect adds only routes that read, and traces', () => {
+  const added = routes.filter(({ scope, method }) => scope === 'inspect' && method !== 'GET')
+  expect(added.map(({ path }) => path)).toEqual(['/v1/trace'])
 })

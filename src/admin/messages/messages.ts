@@ -14,7 +14,7 @@ import type { Limits } from '../../limits/limits.ts'
 import { AdminProblem, malformed, parseField } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 
-/** The payload and the properties, which only tokens with the scope `operate` may see. */
+/** The payload and the properties, which only tokens with the scope `inspect` may see. */
 export function contentOf(message: Message): ShownContent {
   const payload = Buffer.from(message.payload())
   const isText = isUtf8(payload)

@@ -16,12 +16,10 @@ export function commandRoutes(services: CommandServices, scans: DeviceScans, wai
     list: ({ query }) => admin.list(query),
     show: {
       handle: ({ path }) => admin.show(admin.find(path.id)),
-      seesPayloads: 'command',
       withoutPayloads: ({ payload: _, encoding: __, ...command }: CommandItem) => command,
     },
     devices: {
       handle: ({ path, query }) => admin.devices(admin.find(path.id), query),
-      seesPayloads: 'command',
       withoutPayloads: (page: ListPage<RecipientItem>) => ({
         ...page,
         items: page.items.map(({ answer: _, ...recipient }) => recipient),

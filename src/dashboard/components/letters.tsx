@@ -30,7 +30,7 @@ const mostCharacters = 65_536
 export function LetterPayload({ letter: { id, node, bytes: size } }: { letter: DeadLetterItem }): VNode {
   const [{ data, error }, setAnswer] = useState<Polled<Payload>>({})
   const [showsAll, setShowsAll] = useState(false)
-  const isAllowed = useScope('operate')
+  const isAllowed = useScope('inspect')
   const isWanted = isAllowed && size !== undefined && size > 0 && (showsAll || size <= loadedBytes)
   useEffect(() => {
     if (!isWanted) return
@@ -41,7 +41,7 @@ export function LetterPayload({ letter: { id, node, bytes: size } }: { letter: D
   }, [isWanted, id, node])
   if (size === undefined) return <>–</>
   if (size === 0) return <span class="muted">empty</span>
-  if (!isAllowed) return <span class="muted">{bytes(size)}, needs the scope operate</span>
+  if (!isAllowed) return <span class="muted">{bytes(size)}, needs the scope inspect</span>
   if (error !== undefined) return <span class="muted">{visible(error)}</span>
   if (!isWanted) return <button onClick={() => setShowsAll(true)}>Show {bytes(size)}</button>
   if (data === undefined) return <span aria-busy="true">Loading…</span>

@@ -71,7 +71,7 @@ interface SessionProps {
 export function Session(props: SessionProps): VNode {
   const { session } = props
   const { client: id, tenant, user } = session
-  const payload = useScope('operate')
+  const payload = useScope('inspect')
   return (
     <>
       <Summary {...props} />

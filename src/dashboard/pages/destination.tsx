@@ -61,7 +61,7 @@ const origins = { configuration: 'the configuration file', api: 'an operator', c
 export function DestinationPage({ kind, query: { name = '' } }: PageProps & { kind: DestinationKind }): VNode {
   const routes = api[`${kind}s`]
   const address = `$${kind}/${name}`
-  const payload = useScope('operate')
+  const payload = useScope('inspect')
   return (
     <Loaded from={useAnswer(routes.show, { name })}>
       {(destination) => (

@@ -27,7 +27,7 @@ const columns: Column<RetainedItem>[] = [
 
 export function Retained({ query }: PageProps): VNode {
   const { filter = '#', tenant } = query
-  const payload = useScope('operate')
+  const payload = useScope('inspect')
   // Deleting everything needs a search for `#`.
   const actions = query.filter && <DeleteRetained label="Delete in bulk" filter={filter} tenant={tenant} />
   return (

@@ -49,7 +49,7 @@ export function Topic({ query }: PageProps): VNode {
 
 function Explored({ name, query }: PageProps & { name: string }): VNode {
   const { topic, tenant } = splitTenant(name)
-  const payload = useScope('operate')
+  const payload = useScope('inspect')
   const [{ chart }, setState] = usePageState('topic', query)
   const [selected, select] = useState<Value>()
   const recent = useRecent(name, payload)
@@ -85,7 +85,7 @@ function Explored({ name, query }: PageProps & { name: string }): VNode {
                   <>
                     <Facts of={factsOf(value, tenant)} />
                     {payload && <Formatted value={value} charted={charted} onChart={onChart} />}
-                    {!payload && <p class="hint">Payloads need a token with the scope operate.</p>}
+                    {!payload && <p class="hint">Payloads need the scope inspect.</p>}
                   </>
                 )
               }

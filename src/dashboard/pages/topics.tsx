@@ -52,7 +52,7 @@ export function Topics({ query }: PageProps): VNode {
   const [state, setState] = usePageState('topics', query)
   const { search } = state
   const view: View = { search, open: listOf(state.open), pages: listOf(state.pages) }
-  const payload = useScope('operate')
+  const payload = useScope('inspect')
   const listing = usePolling(JSON.stringify(view), () => load(search ? searchList : rootList, 0, view, payload), 'live')
   const toggle = (key: 'open' | 'pages', item: string): void => setState({ [key]: listText(toggled(view[key], item)) })
   const find = (text: string | undefined): void =>
