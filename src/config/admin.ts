@@ -1,4 +1,5 @@
 import type { Scope } from '../api/scopes.ts'
+import { type AdminAddress, defaultAdminPort } from './admin-listen.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
 import { besideFile } from './files.ts'
 import { type HostPort, hostPortText } from '../util/host-port.ts'
@@ -6,7 +7,7 @@ import { isLoopback } from './listener.ts'
 import type { Overrides } from './overrides.ts'
 import type { Problem } from './problem.ts'
 
-export interface AdminConfig extends HostPort {
+export interface AdminConfig extends AdminAddress {
   /** The address is configured. If not, another port is used when this one is taken. */
   readonly chosen: boolean
   /** Undefined: `admin-token` in the data directory. */
@@ -17,7 +18,7 @@ export interface AdminConfig extends HostPort {
   readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
 }
 
-const defaultAddress: HostPort = { host: '127.0.0.1', port: 18_083 }
+const defaultAddress: HostPort = { host: '127.0.0.1', port: defaultAdminPort }
 
 interface AdminInput {
   readonly flags: Overrides['admin']
@@ -55,12 +56,16 @@ export function adminListener(given: AdminInput, problems: Problem[]): AdminConf
         'the admin listener keeps its token in the data directory, and with durability memory there is none. ' +
         'Name a file for the token with GODWIT_ADMIN_TOKEN_FILE or admin.tokenFile, or choose durability os or fsync',
     })
-  if (!allowPublic && !isLoopback(address.host))
+  if (!allowPublic && !address.lan && !isLoopback(address.host))
     problems.push({
       ...place,
-      message: `${hostPortText(address)} is open to other machines, and the token would cross the network unencrypted. To open it all the same: --allow-public, GODWIT_ALLOW_PUBLIC=true or allowPublic: true`,
+      message: `${hostPortText(address)} is open to other machines, and the token would cross the network unencrypted. To open it only to your local network, write ${lanText(address)} instead. To open it to all: --allow-public, GODWIT_ALLOW_PUBLIC=true or allowPublic: true`,
     })
   return { ...address, chosen: true, tokenFile, ...more }
+}
+
+function lanText({ port }: HostPort): string {
+  return port === defaultAdminPort ? 'lan' : `lan:${port}`
 }
 
 function placeOf({ flags, env, file }: AdminInput): ProblemPlace {

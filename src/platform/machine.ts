@@ -4,7 +4,13 @@ import { dirname, join, resolve } from 'node:path'
 import { attempt } from '../util/attempt.ts'
 import { readText } from './files/read-file.ts'
 
-/** What the meaning of a mosquitto.conf depends on, besides its text. */
+/** The addresses of each network interface. */
+function interfaces(): ReadonlyMap<string, readonly string[]> {
+  const found = Object.entries(attempt(networkInterfaces) ?? {})
+  return new Map(found.map(([name, all = []]) => [name, all.map(({ address }) => address)]))
+}
+
+/** What the meaning of a configuration depends on, besides its text. */
 export const machine = {
   hostname,
   dirname,
@@ -14,10 +20,9 @@ export const machine = {
   absolute: (path: string): string => resolve(path),
   namesIn: (directory: string): string[] => readdirSync(directory),
   /** The addresses of one network interface, or of all. */
-  addresses(name?: string): string[] {
-    const interfaces = Object.entries(attempt(networkInterfaces) ?? {})
-    return interfaces.flatMap(([own, all = []]) => ((name ?? own) === own ? all.map(({ address }) => address) : []))
-  },
+  addresses: (name?: string): string[] =>
+    [...interfaces()].flatMap(([own, addresses]) => ((name ?? own) === own ? addresses : [])),
+  interfaces,
   /** Read once, so that a reload after the change of the user gets the same result. */
   startedAsRoot: process.getuid?.() === 0,
   hasUser: (name: string): boolean =>

@@ -359,6 +359,9 @@ describe('the admin listener', () => {
     ['a flag turns on what the file has off', { flags: { admin: '[::1]:0' }, file: 'admin: { listen: off }' }, '::1 0'],
     ['a variable', { env: { GODWIT_ADMIN_LISTEN: 'localhost:1' } }, 'localhost 1'],
     ['open to others', { flags: { admin: '10.0.0.1:1', allowPublic: true } }, '10.0.0.1 1'],
+    ['the local network', { flags: { admin: 'lan' } }, { ...plain, host: '0.0.0.0', chosen: true, lan: true }],
+    ['the local network by variable', { env: { GODWIT_ADMIN_LISTEN: 'lan:81' } }, '0.0.0.0 81'],
+    ['the local network by file', { file: 'admin:\n  listen: lan:81' }, '0.0.0.0 81'],
     ['nothing is kept on disk', { flags: memory }, undefined],
     [
       'nothing but the token',

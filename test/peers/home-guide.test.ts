@@ -14,7 +14,7 @@ test(
     const port = await freePort()
     const url = `mqtt://127.0.0.1:${port}`
     const pi = new ServiceGuide('docs/guides/home.md', (text) =>
-      text.replace('0.0.0.0:1883', `127.0.0.1:${port}`).replace('godwit sub ', `godwit sub -p ${port} `),
+      text.replace('0.0.0.0:1883', `127.0.0.1:${port}`).replace('  listen: lan', '  listen: lan:0').replace('godwit sub ', `godwit sub -p ${port} `),
     )
     await pi.followSection('Configure the broker')
 
@@ -42,6 +42,7 @@ test(
     zigbee.stream.destroy()
     await expect.poll(() => assistant.received).toContain(`${bridgeState} {"state":"offline"}`)
 
+    await pi.followSection('Open the dashboard from your laptop')
     await pi.followSection('Add other devices')
     const plug = await pi.logIn(url, 'tasmota', {
       will: { topic: 'tele/plug/LWT', payload: Buffer.from('Offline'), qos: 1, retain: true },

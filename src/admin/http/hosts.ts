@@ -1,3 +1,5 @@
+import { isLoopbackAddress } from '../../access/address.ts'
+import { machine } from '../../platform/machine.ts'
 import { isPublicHost } from '../dashboard/public-url.ts'
 import { AdminProblem } from './problem.ts'
 
@@ -14,6 +16,11 @@ const loopbackNames = new Set(['localhost', 'localhost.'])
 /** Public DNS has no names below these, so no web page can have one. */
 const privateName = /^([\w-]+\.)+(local|home\.arpa|internal|lan)\.?$/
 
+export function listenerNames(host: string): ListenerNames {
+  const isLocal = loopbackNames.has(host.toLowerCase()) || isLoopbackAddress(host)
+  return { host, machineName: isLocal ? undefined : machine.hostname() }
+}
+
 /** Whether a Host header is an IP address, or a name that no foreign web page can have. */
 export function isAllowedHost(header: string | undefined, names: ListenerNames, publicUrl: URL | undefined): boolean {
   if (isPublicHost(header, publicUrl)) return true
@@ -21,8 +28,8 @@ export function isAllowedHost(header: string | undefined, names: ListenerNames, 
   if (name === undefined) return false
   const isAddress = name.startsWith('[') || /^[0-9]{1,3}(\.[0-9]{1,3}){3}$/.test(name)
   if (isAddress || loopbackNames.has(name) || name === names.host.toLowerCase()) return true
-  const machine = names.machineName?.toLowerCase()
-  return machine !== undefined && (name === machine || name === machine.split('.')[0] || privateName.test(name))
+  const own = names.machineName?.toLowerCase()
+  return own !== undefined && (name === own || name === own.split('.')[0] || privateName.test(name))
 }
 
 export const foreignHost = new AdminProblem(

@@ -4,11 +4,15 @@ import { openToken, removeAdminUrl, tokenFileOf, writeAdminUrl } from '../../pla
 import { type OpenHttp, openHttp, sameSecret } from '../../platform/http/server.ts'
 import { AdminApi, type ApiOptions } from './api.ts'
 import { localTarget } from '../dashboard/public-url.ts'
+import { gated } from './gate.ts'
+import { listenerNames } from './hosts.ts'
 import { errorAnswer } from './responses.ts'
 import type { RequestWaits } from './waits.ts'
 
 export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> {
   readonly port: number
+  /** Only clients of the local network are served. */
+  readonly lan?: boolean
   /** The port is configured. Otherwise a free one is used when it is taken. */
   readonly chosen: boolean
   /** Undefined: `admin-token` in the data directory. */
@@ -36,7 +40,9 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
     { secret: openToken(options.tokenFile ?? tokenFileOf(data!)), scope: 'admin' as const },
     ...(options.tokens ?? []).map(({ file, scope }) => ({ secret: openToken(file), scope })),
   ]
-  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, sameSecret, host, audited, dashboard, log })
+  const names = listenerNames(host)
+  const publicUrl = dashboard?.publicUrl
+  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, sameSecret, ...names, audited, dashboard, log })
   const listen = (port: number): Promise<OpenHttp> =>
     openHttp({
       host,
@@ -44,8 +50,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
       requestSeconds: 10,
       connections,
       log,
-      async open(given) {
-        const publicUrl = dashboard?.publicUrl
+      open: gated({ ...names, lan: options.lan === true, publicUrl, audited }, async (given) => {
         const request = { ...given, target: localTarget(given.target, publicUrl) }
         // The addresses in the page are relative, so its own must end with a slash.
         const lacksSlash = publicUrl && `${given.target}/` === publicUrl.pathname
@@ -53,7 +58,7 @@ export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
           ? { status: 307, headers: { location: publicUrl.pathname }, body: '' }
           : api.file(request)
         return file ? { bodyBytes: 0, answer: () => Promise.resolve(file) } : api.loadAndOpen(request)
-      },
+      }),
       malformed: (status, reason) => errorAnswer(status, 'malformed', reason),
     })
   const server = await listen(options.port).catch((error: unknown) => {

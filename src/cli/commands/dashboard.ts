@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
-import { logInLink } from '../../admin/dashboard/link.ts'
+import { atAddress, logInLink } from '../../admin/dashboard/link.ts'
 import { api } from '../../api/index.ts'
+import { machine } from '../../platform/machine.ts'
 import { AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import type { Io } from '../support/io.ts'
 import { escapeControls } from '../support/terminal.ts'
@@ -11,8 +12,10 @@ export function dashboardCommand(io: Io): Command {
     .option('--json', 'print JSON')
     .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const { code, publicUrl, ...rest } = await client.call(api.logIn.code, {})
-      const url = logInLink(publicUrl ?? client.origin, code)
+      const { code, publicUrl, lanAddress, ...rest } = await client.call(api.logIn.code, {})
+      // Through a tunnel, the local network of the broker is not that of the browser.
+      const ownAddress = machine.addresses().find((address) => address === lanAddress)
+      const url = logInLink(publicUrl ?? atAddress(client.origin, ownAddress), code)
       io.stdout.write(`${flags.json ? JSON.stringify({ ...rest, url }) : escapeControls(url)}\n`)
     })
 }

@@ -27,7 +27,7 @@ export function configFlags(command: Command): Command {
     )
     .option('--join <host:port>', 'address of another node of the cluster; may be repeated', repeated)
     .option('--join-token <token>', 'token from godwit cluster token, for a machine without the cluster directory')
-    .option('--admin <host:port>', 'address of the admin listener, or off')
+    .option('--admin <host:port>', 'address of the admin listener, lan for the local network, or off')
     .option('--log-level <level>', `least severe messages to log: ${logLevels.join(', ')}`)
     .option('--allow-public', 'let other machines connect although clients need no log-in')
 }

@@ -1,4 +1,4 @@
-import { dashboardUrl } from '../../../admin/dashboard/link.ts'
+import { browserUrl, dashboardUrl } from '../../../admin/dashboard/link.ts'
 import type { Config } from '../../../config/config.ts'
 import { hostPortText } from '../../../util/host-port.ts'
 import { isLoopback, parseAddress, type ListenAddress } from '../../../config/listener.ts'
@@ -30,7 +30,7 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
     data === undefined ? '  data: in memory, nothing survives a restart' : `  data: ${data}`,
     ...(replica ? [`  replica: ${replica.url}, schema ${replica.schema}, durability ${config.durability}`] : []),
     ...(admin === undefined ? [] : [`  admin: ${admin}`]),
-    ...(admin === undefined ? [] : [`  dashboard: ${dashboardText(config.admin?.publicUrl ?? admin, node, io)}`]),
+    ...(admin === undefined ? [] : [`  dashboard: ${dashboardText(browserUrl(admin, config.admin), node, io)}`]),
     ...(cluster ? [`  cluster: node ${cluster.node} at ${cluster.address}`] : []),
   ]
   if (ofMqtt.length > 0)

@@ -1,0 +1,63 @@
+import { apiPrefix } from '../../api/paths.ts'
+import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
+
+// The answers for a person who has typed an address into a browser. Strangers get them too, so they name no address or
+// name of this machine.
+
+/** Whether a browser is opening a page. Some HTTP libraries also accept text/html by default, but send a token. */
+export function wantsPage({ method, header }: HttpRequest): boolean {
+  return method === 'GET' && /\btext\/html\b/i.test(header('accept') ?? '') && !/^bearer /i.test(header('authorization') ?? '')
+}
+
+/** Whether a path is outside of the admin API, whose errors stay JSON. */
+export function isPagePath(target: string): boolean {
+  return !target.startsWith(apiPrefix) && target.split('?', 1)[0] !== '/metrics'
+}
+
+export function foreignHostPage(host = ''): HttpAnswer {
+  return page(403, 'This name is not allowed', [
+    `The dashboard of godwit does not answer to the name <code>${escaped(host.slice(0, 300))}</code>, so that other web pages cannot reach it.`,
+    'Use the IP address of the broker, or the link that <code>godwit dashboard</code> prints on its machine. With <code>admin.listen: lan</code>, the name of that machine works too, as in <code>raspberrypi.local</code>.',
+    'Behind a reverse proxy, set <code>admin.publicUrl</code> to the address of this page, and restart the broker.',
+  ])
+}
+
+export function outsideLanPage(address: string): HttpAnswer {
+  return page(403, 'Only for the local network', [
+    `The dashboard of godwit is open only to its local network (<code>admin.listen: lan</code>), and your address <code>${escaped(address)}</code> is not a private one.`,
+    'Connect from that network, or through a VPN or an SSH tunnel. For access from the Internet, put a reverse proxy with HTTPS in front of the broker, and set <code>admin.publicUrl</code>.',
+  ])
+}
+
+export function notFoundPage(publicUrl: URL | undefined): HttpAnswer {
+  return page(404, 'Page not found', [
+    `This address has no page. <a href="${escaped(publicUrl?.href ?? '/')}">Open the dashboard of godwit</a>.`,
+  ])
+}
+
+const headers = {
+  'content-type': 'text/html; charset=utf-8',
+  'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
+  'cache-control': 'no-store',
+  'x-content-type-options': 'nosniff',
+  connection: 'close',
+}
+
+/** @param paragraphs HTML */
+function page(status: number, title: string, paragraphs: readonly string[]): HttpAnswer {
+  const lines = [
+    '<!doctype html>',
+    '<html lang="en">',
+    '<meta name="viewport" content="width=device-width, initial-scale=1">',
+    '<meta name="color-scheme" content="light dark">',
+    `<title>${title} · godwit</title>`,
+    `<main><h1>${title}</h1>`,
+    ...paragraphs.map((text) => `<p>${text}</p>`),
+    '</main></html>\n',
+  ]
+  return { status, headers, body: lines.join('\n') }
+}
+
+function escaped(text: string): string {
+  return text.replace(/[&<>"']/g, (character) => `&#${character.charCodeAt(0)};`)
+}

@@ -1,0 +1,25 @@
+import { z } from 'zod'
+import { parsedText } from '../api/fields.ts'
+import { type HostPort, parseHostPort } from '../util/host-port.ts'
+
+export const defaultAdminPort = 18_083
+
+export interface AdminAddress extends HostPort {
+  /** The listener is on all IPv4 addresses, and serves only clients of the local network. */
+  readonly lan?: true
+}
+
+const rule = 'must be an address like 127.0.0.1:18083, lan, lan:PORT or off'
+
+/** The value of `admin.listen`. */
+export const adminListen = z
+  .union([z.literal('off'), parsedText(rule, parseAdminAddress)], rule)
+  .describe(
+    'Address of the admin listener, `lan`, `lan:PORT` or `off`. `lan` listens on all IPv4 addresses, and serves only clients with private, shared, link-local or loopback addresses. If the default port is taken, the broker takes a free one; if a configured port is taken, also that of `lan`, it does not start.',
+  )
+
+function parseAdminAddress(text: string): AdminAddress {
+  const address = parseHostPort(/^lan$/i.test(text) ? `lan:${defaultAdminPort}` : text)
+  if (typeof address === 'string') throw new Error(address)
+  return address.host.toLowerCase() === 'lan' ? { host: '0.0.0.0', port: address.port, lan: true } : address
+}
