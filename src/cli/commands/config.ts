@@ -57,7 +57,8 @@ function diffCommand(io: Io): Command {
 }
 
 const convertHelp = `
-Writes the configuration that godwit start -c runs for this file, with the passwords of bridges.
+Writes the configuration that godwit start -c runs for this file, with the passwords of bridges. The database password
+of mosquitto-go-auth is not printed: with --output, it goes into the file sql-password, which only its owner can read.
 Reports on stderr whether each option is converted, ignored or unsupported. A listener is left out if it would give
 clients more access than in Mosquitto. The exit code is 1 when the result can be used but options are unsupported, and 3
 when there is no result or it does not pass godwit config check.`

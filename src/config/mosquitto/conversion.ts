@@ -3,6 +3,7 @@ import { isLoopback } from '../listener.ts'
 import type { Problem } from '../problem.ts'
 import { bridgeOf } from './bridge.ts'
 import { denyAll } from './dynamic-security/import.ts'
+import type { GoAuth } from './go-auth.ts'
 import { limitKeys, limitsOf, memoryOf } from './limits.ts'
 import { type ConfLine, readConf } from './lines.ts'
 import { ConfListener, listenerKeys } from './listener.ts'
@@ -34,6 +35,8 @@ export class Conversion {
   readonly omitsListeners: boolean
   /** Behaviour that the author of the file may not expect. */
   readonly hints: Problem[] = []
+  /** The plugin that has become the general `auth`. */
+  readonly goAuth: GoAuth | undefined
   readonly #source: string
   readonly #places = new Map<string, ConfLine>()
 
@@ -44,6 +47,8 @@ export class Conversion {
     const { global, listeners, bridges } = sectionsOf(this.lines, awaitsImport)
     const kept = this.#usable(listeners.map((section) => new ConfListener(section, global)))
     this.omitsListeners = this.leftOut.length > 0
+    this.goAuth = kept.find(({ goAuth }) => goAuth)?.goAuth
+    this.hints.push(...(this.goAuth?.hints ?? []))
     const storage = storageOf(global)
     const values = {
       ...this.#access(kept, global.get('dynamic_security') !== undefined),
@@ -63,6 +68,7 @@ export class Conversion {
     }
     for (const [key, option] of Object.entries(globalKeys)) this.#place(key, global.get(option))
     for (const [option, [key]] of limitKeys) this.#place(`limits.${key}`, global.get(option))
+    for (const [key, line] of this.goAuth?.places ?? []) this.#place(`auth.${key}`, line)
     this.#hintAtPayloadLimit(global.get('message_size_limit'))
     this.config = kept.length === 0 ? undefined : stringify(values, { lineWidth: 0, aliasDuplicateObjects: false })
   }
@@ -84,8 +90,10 @@ export class Conversion {
 
   #usable(all: readonly ConfListener[]): ConfListener[] {
     const merged = new Set(all.flatMap((listener) => mergeWithIpv4(listener, all) ?? []))
+    const database = all.find(({ goAuth, obstacle }) => goAuth && !obstacle)?.goAuth
     return all.filter((listener) => {
-      const { obstacle, name, own } = listener
+      const { name, own } = listener
+      const obstacle = listener.obstacle ?? otherDatabase(listener, database)
       if (obstacle) this.#leaveOut(name, own, ...obstacle)
       else this.#hint(listener)
       return !obstacle && !merged.has(listener)
@@ -100,7 +108,7 @@ export class Conversion {
 
   #hint(listener: ConfListener): void {
     const { line, name } = listener
-    const isSet = listener.get('allow_anonymous') !== undefined
+    const isSet = (listener.get('allow_anonymous') ?? listener.goAuth) !== undefined
     const hint = (message: string): void =>
       void this.hints.push(line?.problem(message) ?? { source: this.#source, message })
     if (!line)
@@ -137,10 +145,12 @@ export class Conversion {
         url,
         ...listener.settings(),
         ...(!isShared &&
+          !listener.goAuth &&
           !(importsUsers && Object.keys(listener.auth).length === 0) && { auth: withTakeover(listener.auth) }),
       })),
       ...(isPublic && { allowPublic: true }),
       ...(isShared && !isOpen && { auth: withTakeover(kept[0]!.auth) }),
+      ...(this.goAuth && { auth: withTakeover(this.goAuth.auth) }),
       ...(importsUsers && { auth: withTakeover({ users: importedUsersFile }), permissions: [denyAll] }),
     }
   }
@@ -163,6 +173,13 @@ export class Conversion {
   #place(key: string, line: ConfLine | undefined): void {
     if (line) this.#places.set(key, line)
   }
+}
+
+/** Only the general `auth` can have a database. @returns an obstacle if the listener has another one than `first` */
+function otherDatabase(listener: ConfListener, first: GoAuth | undefined): readonly [ConfLine, string] | undefined {
+  const { goAuth } = listener
+  if (!goAuth || JSON.stringify(goAuth.auth) === JSON.stringify(first?.auth)) return undefined
+  return [listener.get('go_auth')!, 'all listeners with mosquitto-go-auth need the same options']
 }
 
 /** In Mosquitto, a device keeps its session when it gets another user name. */

@@ -1,5 +1,6 @@
 import { machine } from '../../platform/machine.ts'
 import { hostPortText } from '../../util/host-port.ts'
+import type { GoAuth } from './go-auth.ts'
 import type { ConfLine } from './lines.ts'
 import type { Section } from './sections.ts'
 
@@ -46,11 +47,18 @@ export class ConfListener {
     const domain = own.get('socket_domain')?.choice('ipv4', 'ipv6')
     this.hosts = this.port === 0 ? [] : this.#hostsOf(domain)
     this.isIpv6Only = /^[0:]*:[0:]*$/.test(this.hosts[0] ?? '') && (this.#named ?? domain) !== undefined
-    this.allowsAnonymous = (this.get('allow_anonymous')?.flag() ?? !this.line) && this.#identity === undefined
+    const anonymous = this.get('allow_anonymous')
+    this.allowsAnonymous = (anonymous?.flag() ?? !this.line) && this.#identity === undefined && !this.goAuth
+    if (this.goAuth && anonymous?.flag()) anonymous.mark('ignored', 'mosquitto-go-auth refuses clients without a user name')
   }
 
   get(option: string): ConfLine | undefined {
     return this.own.get(option) ?? this.#global.get(option)
+  }
+
+  /** The plugin, if it checks the passwords of this listener. With the name from the certificate, Mosquitto checks none. */
+  get goAuth(): GoAuth | undefined {
+    return this.#identity === undefined ? this.#plugin : undefined
   }
 
   get name(): string {
@@ -66,6 +74,7 @@ export class ConfListener {
     const isSecure = has('certfile') && has('keyfile')
     const tlsOption = ['certfile', 'keyfile', 'cafile', 'capath'].find(has)
     const twice = ['password_file', 'acl_file'].find((option) => this.own.get(option) && this.#global.get(option))
+    const besideGoAuth = this.#plugin && ['password_file', 'acl_file'].find(has)
     const checks: readonly (readonly [fails: unknown, option: string | undefined, why: string])[] = [
       [this.#protocol === 'http_api', 'protocol', 'godwit has its own admin API and dashboard'],
       [
@@ -79,6 +88,9 @@ export class ConfListener {
       [this.port !== 0 && this.hosts.length === 0, 'bind_interface', 'the interface has no matching address'],
       [this.isIpv6Only, has('socket_domain') ? 'socket_domain' : this.line?.option, alsoIpv4],
       [twice, twice, 'a listener can have only one such file, and there is one for all listeners'],
+      [this.own.goAuth && this.#global.goAuth, 'go_auth', 'a listener can use mosquitto-go-auth only once'],
+      [besideGoAuth, besideGoAuth, 'versions of Mosquitto differ in how they combine it with mosquitto-go-auth'],
+      [this.#identity && this.#plugin?.aclQuery, this.#identity, 'the ACL query would not apply to certificates'],
     ]
     const failed = checks.find(([fails]) => fails)
     return failed && [this.get(failed[1]!) ?? this.line!, failed[2]]
@@ -86,6 +98,7 @@ export class ConfListener {
 
   /** Its `auth` section, which is empty if there is no way to log in. */
   get auth(): object {
+    if (this.goAuth) return this.goAuth.auth
     const usesIdentity = this.#identity !== undefined
     // With the name from the certificate, Mosquitto checks no password.
     const password_file = usesIdentity ? undefined : this.get('password_file')?.file()
@@ -101,6 +114,7 @@ export class ConfListener {
       !this.allowsAnonymous &&
       this.#identity === undefined &&
       !this.get('password_file') &&
+      !this.goAuth &&
       !this.get('dynamic_security')
     )
   }
@@ -120,7 +134,7 @@ export class ConfListener {
       ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
       ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
       ...(this.get('allow_zero_length_clientid')?.flag() === false && { requireClientId: true }),
-      ...((this.get('acl_file') ?? this.get('dynamic_security')) && { acceptDeniedWills: true }),
+      ...((this.get('acl_file') ?? this.get('dynamic_security') ?? this.goAuth?.aclQuery) && { acceptDeniedWills: true }),
       ...(this.port === 0 && { socketMode: '770' }),
       retainAvailable: this.get('retain_available')?.flag(),
       maxQos: this.get('max_qos')?.number(),
@@ -128,6 +142,10 @@ export class ConfListener {
       ...(this.#protocol === 'websockets' && { origins: origins.length > 0 ? origins : ['*'] }),
       proxy: this.get('enable_proxy_protocol') && ['0.0.0.0/0', '::/0'],
     }
+  }
+
+  get #plugin(): GoAuth | undefined {
+    return this.own.goAuth ?? this.#global.goAuth
   }
 
   /** The option by which the certificate gives the user name. */

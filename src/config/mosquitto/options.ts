@@ -63,7 +63,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     [
       'plugin auth_plugin',
       'converted',
-      'auth.mosquitto for the plugins password_file and acl_file, formats for sparkplug_aware. dynamic_security needs an import. Any other, except persist_sqlite, leaves out its listeners',
+      'auth.mosquitto for the plugins password_file and acl_file, auth.sql for mosquitto-go-auth with PostgreSQL or MySQL, formats for sparkplug_aware. dynamic_security needs an import. Any other, except persist_sqlite, leaves out its listeners',
     ],
     ['auto_id_prefix', 'ignored', 'godwit assigns client ids in its own format'],
     ['psk_file', 'unsupported', 'there is no TLS-PSK'],

@@ -1,3 +1,4 @@
+import { GoAuth, isGoAuth, sqlPasswordFile } from './go-auth.ts'
 import type { ConfLine } from './lines.ts'
 import type { Section } from './sections.ts'
 
@@ -27,7 +28,11 @@ export class Plugins {
     return true
   }
 
-  /** @param awaitsImport the configuration is written to a file, into which Dynamic Security can be imported @throws ConfigError */
+  /**
+   * @param awaitsImport the configuration is written to a file, into which Dynamic Security can be imported, and which must not have
+   * the password of a database
+   * @throws ConfigError
+   */
   apply(global: Section, listeners: readonly Section[], awaitsImport: boolean): void {
     for (const plugin of this.#all) {
       const { line, options, uses } = plugin
@@ -38,6 +43,7 @@ export class Plugins {
         for (const used of [line, file, ...uses.map(([, use]) => use)]) used.mark('converted', `auth.mosquitto.${name}`)
         for (const [section] of uses) section.add(file, name)
       } else if (name === 'dynamic_security') this.#dynamicSecurity(plugin, global, listeners, awaitsImport)
+      else if (isGoAuth(line, options)) this.#goAuth(plugin, awaitsImport)
       else if (name === 'persist_sqlite') {
         line.mark('unsupported', 'godwit stores its data on disk, but does not import the SQLite file')
         global.add(line, name)
@@ -48,6 +54,20 @@ export class Plugins {
         line.mark('unsupported', 'godwit loads no plugins', true)
         for (const [section, use] of uses)
           section.restrict(use, 'godwit loads no plugins; use password_file and acl_file')
+      }
+    }
+  }
+
+  /** @throws ConfigError */
+  #goAuth({ line, options, uses }: Plugin, isWritten: boolean): void {
+    for (const used of [line, ...uses.map(([, use]) => use)]) used.mark('converted', 'auth.sql')
+    const goAuth = new GoAuth(line, options, isWritten ? sqlPasswordFile : undefined)
+    for (const [section, use] of uses) {
+      if (goAuth.obstacle) section.restrict(...goAuth.obstacle)
+      else if (section.goAuth) section.restrict(use, 'a listener can use mosquitto-go-auth only once')
+      else {
+        section.goAuth = goAuth
+        section.add(use, 'go_auth')
       }
     }
   }
@@ -64,7 +84,8 @@ export class Plugins {
     const users = new Set(uses.map(([section]) => section))
     const hasFiles = [global, ...listeners].some((section) => section.get('password_file') ?? section.get('acl_file'))
     const hasOthers = this.#all.some(
-      ({ line: other }) => other !== line && /dynamic_security|_file\./.test(other.value),
+      (other) =>
+        other.line !== line && (/dynamic_security|_file\./.test(other.line.value) || isGoAuth(other.line, other.options)),
     )
     const isAlone = !hasFiles && !hasOthers && (users.has(global) || listeners.every((section) => users.has(section)))
     if (awaitsImport && isAlone) {

@@ -1,4 +1,5 @@
 import { didYouMean } from '../suggest.ts'
+import type { GoAuth } from './go-auth.ts'
 import type { ConfLine } from './lines.ts'
 import { confOptions } from './options.ts'
 import { Plugins } from './plugins.ts'
@@ -18,6 +19,7 @@ const repeatable = /^(topic|log_dest|log_type|websockets_origin)$/
 export class Section {
   /** The first option without which godwit would allow more than Mosquitto. Its note says why. */
   restriction: ConfLine | undefined = undefined
+  goAuth: GoAuth | undefined = undefined
   readonly #lines = new Map<string, ConfLine[]>()
 
   get lines(): ConfLine[] {

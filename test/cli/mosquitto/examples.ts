@@ -151,7 +151,7 @@ export const examples: Readonly<Record<string, Example>> = {
       listener 1884
       protocol websockets`,
     access: 'refused',
-    says: [':4:1: auth_plugin:', 'use password_file and acl_file'],
+    says: [':5:1: auth_opt_backends:', 'use password_file and acl_file'],
   },
   'Home Assistant, with a bridge to a second house': {
     conf: `listener 1883

@@ -1,10 +1,11 @@
 import { accessSync, constants, existsSync, writeFileSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { dirname, join } from 'node:path'
 import { loadConfig, type Config } from '../../../config/config.ts'
 import { parseFile, type ProblemPlace } from '../../../config/file.ts'
 import { faultText, type ReadFile } from '../../../config/files.ts'
 import { filterWarnings } from '../../../config/filter-warnings.ts'
 import { Conversion, importedUsersFile } from '../../../config/mosquitto/conversion.ts'
+import { sqlPasswordFile } from '../../../config/mosquitto/go-auth.ts'
 import { type ConfLine, results } from '../../../config/mosquitto/lines.ts'
 import { outputWarnings } from '../../../config/outputs.ts'
 import type { Flags } from '../../../config/overrides.ts'
@@ -120,10 +121,16 @@ export interface ConvertFlags extends CommonFlags {
 
 /** `godwit config convert`. @throws ConfigError, CliError */
 export async function convert(file: string, { output, json }: ConvertFlags, io: Io): Promise<void> {
-  const { config, lines, leftOut, hints } = new Conversion(file, readWith(file, readTextFile, Exit.config), true)
+  const { config, lines, leftOut, hints, goAuth } = new Conversion(file, readWith(file, readTextFile, Exit.config), true)
   const warnings = [...leftOut, ...hints].map(problemText)
-  const problems = config === undefined ? [] : await problemsOf(config)
-  if (config !== undefined && output !== undefined) create(output, config)
+  const password = goAuth?.password
+  const problems = config === undefined ? [] : await problemsOf(config, password)
+  if (password && output === undefined)
+    warnings.push(
+      `the password of the database is not printed: write it to the file ${sqlPasswordFile} beside the configuration, with the mode 600, or use --output`,
+    )
+  else if (password && !existsSync(output!)) create(join(dirname(output!), sqlPasswordFile), `${password}\n`, true)
+  if (config !== undefined && output !== undefined) create(output, config, /^ +password: /m.test(config))
   if (json) printRecord(io, { config, warnings, lines: lines.map(recordOf), problems })
   else {
     report(lines, warnings, io)
@@ -152,10 +159,14 @@ function report(lines: readonly ConfLine[], warnings: readonly string[], io: Io)
 }
 
 /** What `config check` would find. */
-async function problemsOf(text: string): Promise<readonly Problem[]> {
+async function problemsOf(text: string, sqlPassword = ''): Promise<readonly Problem[]> {
   const config = 'output'
-  const readFile: ReadFile = (path, secret) =>
-    path === config ? text : path === importedUsersFile ? '' : readTextFile(path, secret)
+  const unwritten = new Map([
+    [config, text],
+    [importedUsersFile, ''],
+    [sqlPasswordFile, sqlPassword],
+  ])
+  const readFile: ReadFile = (path, secret) => unwritten.get(path) ?? readTextFile(path, secret)
   try {
     return (await checkNamedFiles(loadConfig({ flags: { config }, env: {}, readFile }))).problems
   } catch (error) {
@@ -164,9 +175,9 @@ async function problemsOf(text: string): Promise<readonly Problem[]> {
   }
 }
 
-function create(file: string, text: string): void {
+function create(file: string, text: string, isSecret: boolean): void {
   try {
-    writeFileSync(file, text, { flag: 'wx', ...(/^ +password: /m.test(text) && { mode: 0o600 }) })
+    writeFileSync(file, text, { flag: 'wx', ...(isSecret && { mode: 0o600 }) })
   } catch (error) {
     const why = (error as NodeJS.ErrnoException).code === 'EEXIST' ? 'it exists already' : faultText(error)
     throw new CliError(Exit.config, `cannot create ${file}: ${why}`)
