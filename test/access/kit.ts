@@ -25,7 +25,9 @@ export class CountingHasher implements PasswordHasher {
 function costOf(work: PasswordWork): string {
   const sizes = `password ${work.password.length} salt ${work.salt.length}`
   if (work.kind === 'argon2id') return `argon2id ${work.memoryKiB} ${work.passes} ${work.lanes} ${work.bytes} ${sizes}`
-  return work.kind === 'pbkdf2' ? `${work.digest} ${work.iterations} ${work.bytes} ${sizes}` : `sha512 ${sizes}`
+  if (work.kind === 'bcrypt') return `bcrypt ${work.cost} ${sizes}`
+  if (work.kind === 'sha512') return `sha512 ${sizes}`
+  return `${work.digest} ${work.iterations} ${work.bytes} ${sizes}${work.retry ? ' twice' : ''}`
 }
 
 export function checkOf(hasher: PasswordHasher, most?: number): PasswordCheck {

@@ -66,7 +66,7 @@ describe('refuses invalid hashes without showing them', () => {
     ['secret', 'not a password hash'],
     ['pbkdf2$secret$1$2', 'not a password hash'],
     ['$9$secret$1', 'an unsupported kind'],
-    ['$2b$12$secretsecretsecret', 'an unsupported kind'],
+    ['$2b$12$secretsecretsecret', 'not a bcrypt hash'],
     ['$argon2i$v=19$m=256,t=2,p=1$secret$secret', 'an unsupported kind'],
     [argon2id.replace('v=19', 'v=16'), 'not an argon2id'],
     [argon2id.replace('m=256', 'm=7'), 'out of range'],

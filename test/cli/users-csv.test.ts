@@ -69,7 +69,7 @@ describe('the rows of a CSV file', () => {
     ['name,password\na,planted ', 2, 'ends with a space'],
     ['name,password\na,b\nc,"planted\nd,e\n', 3, 'a quote is not closed'],
     ['name,password\na,"planted\nb,c"', 2, 'must be one line'],
-    ['name,password\na,$2b$10$planted', 2, 'unsupported kind'],
+    ['name,password\na,$2b$10$planted', 2, 'not a bcrypt hash'],
     ['name,password_hash\na,planted', 2, 'is no hash'],
     ['name,password,Salt\na,planted,x', 2, 'is no hash'],
     ['name,password\na,"planted" ', 2, 'a quote is not closed'],
