@@ -103,6 +103,7 @@ describe('the rows of a CSV file', () => {
     ['code', 'own', 'may hold secrets'],
     ['url', 'mqtt://a:planted@host', 'may hold secrets'],
     ['old', hash, 'may hold secrets'],
+    ['old', 'PBKDF2$sha256$901$planted$planted', 'may hold secrets'],
     ['x'.repeat(65), 'planted', 'more than 64 characters'],
     ['note', 'planted'.repeat(40), 'note is not imported, as it has more than 256 characters'],
     ['imei', '3.5E+14', 'a spreadsheet has rounded'],

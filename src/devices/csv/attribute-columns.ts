@@ -13,7 +13,7 @@ const otherSecretWords =
   /(keys?|psk|pin|puk|salt|hash|otp|jwt|sas|scram|schlussel|(^| )(auth|ki|opc|cle))\d*( |$)|private|(access|activation|claim|pairing|security|setup|zugangs|pin|puk|auth) ?code|connection ?string/
 /** A password hash, a private key, a JWT, a URL with a password, and a connection string with a key. */
 const secretValue =
-  /^\$\w[\w-]*\$.*\$|PRIVATE KEY-----|\beyJ[\w-]+\.[\w-]+\.|:\/\/[^/\s:]*:[^/\s]+@|(key|password|pwd|token|secret)=/i
+  /^(\$\w[\w-]*|PBKDF2)\$.*\$|PRIVATE KEY-----|\beyJ[\w-]+\.[\w-]+\.|:\/\/[^/\s:]*:[^/\s]+@|(key|password|pwd|token|secret)=/i
 
 /** `WiFi-Paßwort`, `apiKey` and `Contraseña` are `wi fi passwort`, `api key` and `contrasena`. */
 function wordsOf(heading: string): string {
