@@ -57,7 +57,7 @@ const groupPage = pageSchema(
 )
 export type GroupPage = z.input<typeof groupPage>
 
-const name = z.string().refine(isName, 'must have 1 to 256 characters, and no control characters')
+export const name = z.string().refine(isName, 'must have 1 to 256 characters, and no control characters')
 const names = z.array(z.string().min(1)).min(1, 'must name one, or be left out').optional()
 const yes = z.literal(true).optional()
 const clients = z.strictObject({ everybody: yes, anonymous: yes, users: names, groups: names, clientIds: names })
@@ -88,11 +88,11 @@ const newRule = z.strictObject({
   topics: z.array(parsedText('must be a topic filter', checkTopic)).min(1, 'must list a topic filter'),
 })
 
-const password = z
+export const password = z
   .string()
   .min(1, 'is empty')
   .refine((text) => Buffer.byteLength(text) <= 65_535, 'has more than 65535 bytes')
-const groups = z.array(name).max(1000)
+export const groups = z.array(name).max(1000)
 const userWithHashes = z.strictObject({
   password: z.string().optional().describe('A password hash.'),
   scram: z.string().optional().describe('A SCRAM verifier.'),
@@ -112,7 +112,7 @@ const entryChanges = z.strictObject({
 })
 export type EntryChanges = z.output<typeof entryChanges>
 
-const preview = z.object({
+export const preview = z.object({
   disconnected: int.describe('Connected clients that must log in again.'),
   clients: texts.describe('The client ids of some of them.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
@@ -122,7 +122,7 @@ const preview = z.object({
 /** What a change of users or rules would do to the clients of all nodes. */
 export type AccessPreview = z.output<typeof preview>
 
-const dryRun = z.boolean().default(false).describe('Change nothing, and answer with `preview`.')
+export const dryRun = z.boolean().default(false).describe('Change nothing, and answer with `preview`.')
 const changed = z.object({ changed: int.describe('Users and rules.'), preview: preview.optional() })
 const generated = z.string().optional().describe('A generated password. No later answer has it.')
 const change = { scope: 'admin', answer: changed } as const

@@ -48,6 +48,7 @@ export const paths = {
     apply: post('/v1/access/apply'),
     preview: post('/v1/access/preview'),
   },
+  userCsv: { read: post('/v1/users/csv/read'), import: post('/v1/users/csv/import') },
   bans: { list: get('/v1/bans'), add: post('/v1/bans'), delete: post('/v1/bans/delete'), loops: get('/v1/bans/loops') },
   cluster: {
     status: get('/v1/cluster'),

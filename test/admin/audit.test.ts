@@ -28,6 +28,12 @@ const changes: readonly Change[] = [
   ['POST /v1/users/update', { name: 'u', password: 'sesame' }, 'failed', { name: 'u', newPassword: true }],
   ['POST /v1/users/delete', { name: 'u' }, 'failed', { name: 'u' }],
   ['POST /v1/users/import', { lines: ['u:sesame'] }, 'failed', { lines: 1 }],
+  [
+    'POST /v1/users/csv/import',
+    { users: [{ line: 2, name: 'u', user: { password: 'sesame' } }] },
+    'failed',
+    { users: [{ name: 'u' }] },
+  ],
   ['POST /v1/users/export', {}, 'done', { cursor: '0' }],
   ['POST /v1/groups/update', { name: 'g', add: ['u'] }, 'failed', { name: 'g', add: ['u'] }],
   ['POST /v1/groups/delete', { name: 'g' }, 'failed', { name: 'g' }],
@@ -105,6 +111,7 @@ const others = [
   'POST /v1/session/show',
   'POST /v1/session/queue/show',
   'POST /v1/why/outputs',
+  'POST /v1/users/csv/read',
   'POST /v1/command-previews',
   'POST /v1/login',
 ]

@@ -34,7 +34,7 @@ test('add a device with a rule on one node, connect it to another, and remove bo
   expect(await lamp.subscribeAsync('lamps/lamp-7/set', { qos: 1 })).toMatchObject([{ qos: 1 }])
   await expect(lamp.subscribeAsync('lamps/#')).rejects.toThrow()
 
-  await press(users, 'Import')
+  await press(users, 'Import password_file')
   const buffer = Buffer.from(`\ufefffan-10:${hash}\r\nfan-2:${hash}\r\n`, 'utf16le')
   await dialog.getByLabel('File').setInputFiles({ name: 'passwd', mimeType: 'text/plain', buffer })
   await press(dialog, 'Import')

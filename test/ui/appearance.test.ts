@@ -10,9 +10,9 @@ import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
 
 useBrowser()
 
-test('the bundle has less than 90 kB gzipped without mqtt.js, and the licences of its libraries', () => {
+test('the bundle has less than 90 kB gzipped without the parts that are loaded on demand, and the licences of its libraries', () => {
   const folder = join(root, 'dist/dashboard')
-  const assets = readdirSync(join(folder, 'assets')).filter((name) => !name.startsWith('mqtt'))
+  const assets = readdirSync(join(folder, 'assets')).filter((name) => !/^(mqtt|csv-import)/.test(name))
   const sizes = ['../index.html', ...assets].map((name) => gzipSync(readFileSync(join(folder, 'assets', name))).length)
   expect(sizes.reduce((a, b) => a + b)).toBeLessThan(90_000)
   expect(readFileSync(join(folder, 'licenses.txt'), 'utf8')).toMatch(/## mqtt .*## preact .*## uplot /s)

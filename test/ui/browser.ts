@@ -13,6 +13,7 @@ const flags = [
   '--disable-background-networking',
   '--disable-component-update',
   '--disable-sync',
+  '--host-resolver-rules=MAP raspberrypi.local 127.0.0.1',
 ]
 /** Longer than the longest pause between two requests of a page. */
 const timeout = Number(process.env.UI_TIMEOUT_MS ?? 90_000)
@@ -54,9 +55,10 @@ export class Dashboard {
     readonly link: string,
   ) {}
 
-  /** Logs in with the link of `godwit dashboard`. */
-  static async open(data: string): Promise<Dashboard> {
-    const link = (await godwit(['dashboard', '--data', data]).ended()).out.trim()
+  /** Logs in with the link of `godwit dashboard`. @param host replaces that of the link */
+  static async open(data: string, host?: string): Promise<Dashboard> {
+    const printed = (await godwit(['dashboard', '--data', data]).ended()).out.trim()
+    const link = host === undefined ? printed : printed.replace(new URL(printed).hostname, host)
     const page = await browser.newPage({ viewport: wide, locale: 'en-US', ignoreHTTPSErrors: true })
     page.setDefaultTimeout(timeout)
     const errors: string[] = []

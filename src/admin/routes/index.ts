@@ -2,7 +2,7 @@ import { partitionContract } from '../../api/destinations.ts'
 import { messageContract } from '../../api/messages.ts'
 import { metricsContract, statsContract } from '../../api/stats.ts'
 import { subscriptionContract } from '../../api/subscriptions.ts'
-import type { Random } from '../../host.ts'
+import type { PasswordHasher, Random } from '../../host.ts'
 import type { ConfigurationControl } from '../configuration.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import type { LogLevels } from '../log-levels.ts'
@@ -39,6 +39,7 @@ import { workQueueRoutes } from './destinations.ts'
 import { storedOutputRoutes } from './stored-outputs.ts'
 import { streamRoutes } from './streams.ts'
 import { topicRoutes } from './topics.ts'
+import { userCsvRoutes } from './user-csv.ts'
 import { tenantStats } from '../../monitoring/tenant-stats.ts'
 
 /** The parts of a node that the admin API shows and changes. */
@@ -54,6 +55,7 @@ export interface AdminParts extends ScrapedNode {
   readonly busiest: BusiestSampler
   readonly waits: RequestWaits
   readonly random: Random
+  readonly hasher: PasswordHasher
   /** The name of this node. */
   readonly name: string
 }
@@ -102,6 +104,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
     ...topicRoutes(broker, new DestinationAdmin('stream', services, node.name)),
     ...accessRoutes(node.access, services, node.random),
+    ...userCsvRoutes(node, clock),
     ...historyRoutes(node.dashboard.history, clock, (source) => broker.destinations.partitions.addressesOf(source)),
     ...liveRoutes(node.dashboard),
     ...logInRoutes({ ...node.dashboard, clock, name: node.name, version }),

@@ -1,3 +1,4 @@
+import { csvRecord } from '../../api/csv-text.ts'
 import type { OutputStream } from './io.ts'
 import { escapeControlsInLines } from './terminal.ts'
 import { sum } from './text.ts'
@@ -54,16 +55,9 @@ export function table(given: readonly Cells[], format: TableFormat = {}): string
     .join('\n')
 }
 
-/** A record of RFC 4180. Text that a spreadsheet would run as a formula gets `'` in front. */
+/** `csvRecord` for a terminal. */
 export function csvLine(cells: readonly (string | number | boolean)[]): string {
-  const fields = cells.map((value) => {
-    const text = String(value).replace(/[^\r]+|\r(?!\n)/g, escapeControlsInLines)
-    const isFormula = /^(\s*[=+\-@＝＋－＠]|\t)/.test(text) && !/^-(\d+(\.\d+)?(e[+-]?\d+)?)?$/.test(text)
-    // Spreadsheets may also split at semicolons and tabs.
-    if (!isFormula && !/[",;\t\r\n]/.test(text)) return text
-    return `"${isFormula ? "'" : ''}${text.replaceAll('"', '""')}"`
-  })
-  return `${fields.join(',')}\r\n`
+  return csvRecord(cells.map((value) => String(value).replace(/[^\r]+|\r(?!\n)/g, escapeControlsInLines)))
 }
 
 interface TableColumn {

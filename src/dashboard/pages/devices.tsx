@@ -10,6 +10,7 @@ import { type Column, type Order, PagedTable } from '../components/table.tsx'
 import { time, visible, words } from '../format.ts'
 import { refresh } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
+import { ImportCsv } from './access/csv-button.tsx'
 
 const columns: Column<DeviceItem>[] = [
   { head: 'Device', cell: (row) => <a href={linkToDevice(row)}>{visible(row.id, 120)}</a>, sort: 'id' },
@@ -33,6 +34,7 @@ export function Devices({ query }: PageProps): VNode {
   const actions = (
     <>
       {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
+      <ImportCsv />
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
         whom={isFiltered ? `all devices with ${searchText(conditions)}` : 'all devices'}

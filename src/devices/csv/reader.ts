@@ -4,6 +4,7 @@ import type { LineError } from '../../access/login/mosquitto-passwords.ts'
 import { parseHash } from '../../access/login/password-hash.ts'
 import { isTenantName, tenantNameRule } from '../../message/tenant-name.ts'
 import { closest } from '../../platform/text/spelling.ts'
+import { finish, itemsPerStep, type Steps } from '../../util/steps.ts'
 import { attributeLimits } from '../states.ts'
 import { attributeName, whyIgnored } from './attribute-columns.ts'
 
@@ -90,6 +91,11 @@ export function hasCsvHeader(text: string): boolean {
 
 /** @param text with LF as the line end */
 export function parseCsvUsers(text: string): CsvUsers {
+  return finish(readCsvUsers(text))
+}
+
+/** `parseCsvUsers` for a broker, whose clients are served between the steps. */
+export function* readCsvUsers(text: string): Steps<CsvUsers> {
   const faults: LineError[] = []
   const warnings: LineError[] = []
   const header = headerOf(text)
@@ -102,12 +108,13 @@ export function parseCsvUsers(text: string): CsvUsers {
   // Who types a space after each comma does so in the header, too.
   const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
   const unread: LineError[] = []
-  const rows = rowsOf(text, header.delimiter, isPadded, unread)
+  const rows = yield* rowsOf(text, header.delimiter, isPadded, unread)
   faults.push(...unread.filter(({ line }) => line >= header.line))
   const hasHashes = header.cells.some(({ text }) => hashHeading.test(text))
   const users = new Map<string, UserRow>()
   for (const row of rows) {
     const { line, cells } = row
+    if (line % itemsPerStep === 0) yield
     if (line < header.line) warnings.push({ line, message: 'this line is before the header, and is ignored' })
     // Files that were joined have the header several times.
     if (line <= header.line || cells.every((cell, at) => headingOf(cell) === headingOf(header.cells[at]))) continue
@@ -120,13 +127,15 @@ export function parseCsvUsers(text: string): CsvUsers {
   }
   if (users.size + faults.length === 0) faults.push({ line: header.line, message: 'no user follows the header' })
   const found = [...users.values()]
-  const further = attributeColumns(header, columns, found, warnings)
+  const further = yield* attributeColumns(header, columns, found, warnings)
   warnings.push(...roundedNames(found))
+  const complete: CsvUser[] = []
+  for (const { cells, ...user } of found) {
+    const attributes = attributesOf({ line: user.line, cells }, header, further, warnings)
+    if (complete.push({ ...user, attributes }) % itemsPerStep === 0) yield
+  }
   return {
-    users: found.map(({ cells, ...user }) => ({
-      ...user,
-      attributes: attributesOf({ line: user.line, cells }, header, further, warnings),
-    })),
+    users: complete,
     attributes: [...further.keys()],
     faults: faults.sort((a, b) => a.line - b.line),
     warnings,
@@ -134,12 +143,12 @@ export function parseCsvUsers(text: string): CsvUsers {
 }
 
 /** The positions of the further columns that become attributes, by name. */
-function attributeColumns(
+function* attributeColumns(
   header: CsvHeader,
   columns: CsvColumns,
   rows: readonly UserRow[],
   warnings: LineError[],
-): Map<string, number> {
+): Steps<Map<string, number>> {
   const found = new Map<string, number>()
   const { line } = header
   for (const at of furtherPlaces(header, columns)) {
@@ -151,6 +160,7 @@ function attributeColumns(
     const why = whyIgnored({ heading, cells }, [...found.keys()])
     if (why === undefined) found.set(attributeName(heading), at)
     else warnings.push({ line, message: `the column "${heading}" is ignored, as ${why}` })
+    yield
   }
   return found
 }
@@ -190,18 +200,23 @@ function headerOf(text: string): CsvHeader | undefined {
   const named = separatorLine.exec(start)?.[1]
   const known = ({ cells }: CsvRow): number => cells.filter((cell) => knownHeadings.has(headingOf(cell))).length
   return (named === undefined ? delimiters : [named])
-    .flatMap((delimiter) => rowsOf(start, delimiter, false, []).map((row) => ({ ...row, delimiter })))
+    .flatMap((delimiter) => finish(rowsOf(start, delimiter, false, [])).map((row) => ({ ...row, delimiter })))
     .filter((row) => placesOf(row, nameHeadings.flat()).length > 0)
     .sort((a, b) => known(b) - known(a) || a.line - b.line)[0]
 }
 
 /** The rows that are not empty, up to the first error of syntax. Each ends with its last value. */
-function rowsOf(text: string, delimiter: string, trim: boolean, faults: LineError[]): CsvRow[] {
+function* rowsOf(text: string, delimiter: string, trim: boolean, faults: LineError[]): Steps<CsvRow[]> {
   const rows: CsvRow[] = []
   const content = text.replace(separatorLine, '').replace(markdownFences, '')
   const written = content.split('\n')
   let line = 1
-  const add = (record: unknown, { lines }: Pick<Info, 'lines'>): null => {
+  // The parser cannot pause, so each step gives it the rest of the file, and lets it stop after some rows.
+  let rest = Buffer.from(content)
+  let [linesBefore, parsedBytes] = [0, 0]
+  const add = (record: unknown, info: Pick<Info, 'lines' | 'bytes'>): null => {
+    const lines = linesBefore + info.lines
+    parsedBytes = info.bytes
     const cells = record as CsvCell[]
     const source = written.slice(line - 1, lines).join('\n')
     // `relax_quotes` is for quotes in a cell without them. It also accepts a cell that continues after its closing quote.
@@ -213,15 +228,22 @@ function rowsOf(text: string, delimiter: string, trim: boolean, faults: LineErro
     return null
   }
   try {
-    parse(content, {
-      delimiter,
-      trim,
-      record_delimiter: '\n',
-      relax_column_count: true,
-      relax_quotes: true,
-      cast: (text, { quoting }): CsvCell => ({ text, isQuoted: quoting }),
-      on_record: add,
-    })
+    while (rest.length > 0) {
+      linesBefore = line - 1
+      parsedBytes = rest.length
+      parse(rest, {
+        delimiter,
+        trim,
+        to: itemsPerStep,
+        record_delimiter: '\n',
+        relax_column_count: true,
+        relax_quotes: true,
+        cast: (text, { quoting }): CsvCell => ({ text, isQuoted: quoting }),
+        on_record: add,
+      })
+      rest = rest.subarray(parsedBytes)
+      yield
+    }
   } catch (error) {
     if (!(error instanceof CsvError)) throw error
     faults.push({ line, message: unclosedQuote })
@@ -301,7 +323,7 @@ function userOf(
   return { line, name, password, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
 }
 
-/** Without invisible characters around it, and without the apostrophe that `csvLine` puts before a formula. */
+/** Without invisible characters around it, and without the apostrophe that `csvRecord` puts before a formula. */
 function nameIn(cell: CsvCell | undefined): string | undefined {
   const text = (cell?.text ?? '').replace(/\u200b/g, '').trim()
   return withoutTextFormula(text).replace(/^'(?=[=+\-@＝＋－＠])/, '') || undefined

@@ -4,6 +4,7 @@ import { dirname } from 'node:path'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../../../access/login/password-hash.ts'
 import { makeVerifier } from '../../../access/login/scram.ts'
 import type { StoredUser } from '../../../access/stored-access.ts'
+import { passwordsCsv } from '../../../api/csv-text.ts'
 import { faultText } from '../../../config/files.ts'
 import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../../devices/csv/plan.ts'
 import { type CsvUser, parseCsvUsers } from '../../../devices/csv/reader.ts'
@@ -13,7 +14,6 @@ import { digests } from '../../../platform/passwords/digests.ts'
 import { blockingHasher, parallelHasher } from '../../../platform/passwords/password-work.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { Progress } from '../../support/progress.ts'
-import { csvLine } from '../../support/table.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
@@ -146,15 +146,10 @@ async function inParallel<Item, Result>(
   return results
 }
 
-/** The file can be imported itself. */
 function writePasswords(file: string, users: readonly PlannedUser[]): void {
-  const columns = (['tenant', 'groups'] as const).filter((column) => users.some(({ row }) => row[column]))
-  const rows = users.map(({ row, password }) => [row.name, password, ...columns.map((key) => String(row[key] ?? ''))])
-  const text = [['name', 'password', ...columns], ...rows].map(csvLine).join('')
-  // Excel needs the mark to read UTF-8. Many scripts do not expect it, so ASCII gets none.
-  const mark = Buffer.byteLength(text) > text.length ? '\ufeff' : ''
+  const text = passwordsCsv(users.map(({ row, password }) => ({ ...row, password })))
   try {
-    writeFileSync(file, mark + text, { flag: 'wx', mode: 0o600, flush: true })
+    writeFileSync(file, text, { flag: 'wx', mode: 0o600, flush: true })
     sync(dirname(file))
   } catch (error) {
     const { code, syscall } = error as NodeJS.ErrnoException

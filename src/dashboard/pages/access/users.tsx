@@ -10,6 +10,7 @@ import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { many, visible } from '../../format.ts'
 import { linkTo } from '../../router.ts'
+import { ImportCsv } from './csv-button.tsx'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
 type User = UserPage['items'][number]
@@ -42,6 +43,7 @@ export function Users({ name }: { name: string | undefined }): VNode {
   const [search, setSearch] = useState<Values>({ search: name })
   const actions = (
     <div class="buttons-of-entry">
+      <ImportCsv />
       <Import />
       <Action label="Add user" question="It can log in on all nodes at once." scope="admin" primary run={addUser}>
         <Field label="Name" name="name" required />
@@ -131,7 +133,8 @@ const bar = createRef<HTMLProgressElement>()
 function Import(): VNode {
   return (
     <Change
-      label="Import"
+      label="Import password_file"
+      submit="Import"
       question="Adds the users of a password_file of Mosquitto. All lines are checked first."
       send={importFile}
       done={({ changed }) => `Imported ${many(changed, 'user')}.`}

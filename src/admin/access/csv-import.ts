@@ -1,0 +1,113 @@
+import type { z } from 'zod'
+import { parseHash } from '../../access/login/password-hash.ts'
+import type { StoredUser } from '../../access/stored-access.ts'
+import { api, type ApiCall } from '../../api/index.ts'
+import type { CsvUserOutcome, LineProblem, userCsvContract } from '../../api/user-csv.ts'
+import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../devices/csv/plan.ts'
+import { BusyError, type PasswordHasher, type Random } from '../../host.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
+import type { AccessInUse } from '../routes/access.ts'
+
+//   rows ─▶ compared with the stored users ─▶ hashed ─▶ stored ─▶ attributes
+
+type ImportSpec = typeof userCsvContract.import
+type ImportBody = z.output<ImportSpec['body']>
+type ImportRow = ImportBody['users'][number]
+type ImportAnswer = z.input<ImportSpec['answer']>
+
+export interface CsvImportParts {
+  readonly access: () => AccessInUse
+  readonly hasher: PasswordHasher
+  readonly random: Random
+}
+
+interface RowChange extends PlannedUser {
+  readonly isGenerated: boolean
+}
+
+/**
+ * Imports a batch of rows. Passwords are hashed one after the other, so that log-ins get their turn in between.
+ * @throws AdminProblem
+ */
+export async function importCsvRows(parts: CsvImportParts, body: ImportBody, call: ApiCall): Promise<ImportAnswer> {
+  const { dryRun } = body
+  const { changes, faults } = await planned(parts, body).catch(whenBusy)
+  if (faults[0] && !dryRun) throw malformed(`line ${faults[0].line}: ${faults[0].message}`)
+  if (faults[0]) return { users: [], faults }
+  // Before anything is stored, because attributes can be refused too.
+  const attributes = body.users.flatMap(({ name, user }) => (user.attributes ? [{ name, values: user.attributes }] : []))
+  const { changedAttributes = [] } = await call(api.access.importUsers, { attributes, dryRun: true })
+
+  const users = []
+  for (const change of changes) {
+    const [name, user] = entryOf(change, await secretsOf(parts, change, dryRun).catch(whenBusy))
+    users.push({ name, user })
+  }
+  for (const { row, old } of changes)
+    if (JSON.stringify(old) !== JSON.stringify(parts.access().stored.users.get(row.name)))
+      throw new AdminProblem(409, 'not-possible', `the user ${JSON.stringify(row.name)} was changed meanwhile`)
+  const { preview } = users.length > 0 ? await call(api.access.apply, { users, dryRun }) : { preview: undefined }
+  if (!dryRun && attributes.length > 0) await call(api.access.importUsers, { attributes })
+
+  const others = changedAttributes.filter((name) => !changes.some(({ row }) => row.name === name))
+  const outcomes = [...changes.map(outcomeOf), ...others.map((name) => ({ name, change: 'attributes' as const }))]
+  return { users: outcomes, faults, ...(preview && { preview }) }
+}
+
+async function planned(parts: CsvImportParts, body: ImportBody): Promise<{ changes: RowChange[]; faults: LineProblem[] }> {
+  const { access, hasher, random } = parts
+  const { replace, generate } = body
+  const changes: RowChange[] = []
+  const faults: LineProblem[] = []
+  const names = new Set<string>()
+  for (const given of body.users) {
+    const { line, name, user } = given
+    if (names.has(name)) throw malformed(`users: ${JSON.stringify(name)} is given twice`)
+    names.add(name)
+    const { password, tenant, groups } = user
+    const row = { line, name, password, tenant, groups, attributes: new Map<string, string>() }
+    const old = access().stored.users.get(name)
+    const plan = await planUser(row, old, { hasher, random, regenerates: replace && generate })
+    const message = faultOf(access(), given, plan, body)
+    if (message !== undefined) faults.push({ line, message })
+    else if (isChange(plan)) changes.push({ ...plan, isGenerated: user.generated || password === undefined })
+  }
+  return { changes, faults }
+}
+
+function faultOf(access: AccessInUse, { name, user }: ImportRow, plan: PlannedUser, body: ImportBody): string | undefined {
+  if (access.users?.has(name) || access.mosquitto?.has(name)) return `"${name}" is in a file: change it there`
+  if (user.generated && !/^[0-9a-f]{32}$/.test(user.password ?? ''))
+    return `the password of "${name}" is marked as generated, but has another form`
+  if (user.password === undefined && !body.generate && !hasSecret(plan.old))
+    return `"${name}" has no password: add one, or choose to generate passwords`
+  if (!isChange(plan)) return undefined
+  if (plan.old && !body.replace)
+    return `"${name}" exists already with another password, tenant or groups: remove the row, or choose to replace existing users`
+  const fault = access.stored.userFault(...entryOf(plan, givenHash(plan) ?? placeholder))
+  return fault && `"${name}": ${fault}`
+}
+
+/** A dry run needs only some new hash, and real ones take time. */
+const placeholder: StoredUser = {
+  password: `$6$${Buffer.alloc(12).toString('base64')}$${Buffer.alloc(64).toString('base64')}`,
+}
+
+function givenHash({ password }: PlannedUser): StoredUser | undefined {
+  return typeof parseHash(password) === 'string' ? undefined : { password }
+}
+
+async function secretsOf({ access }: CsvImportParts, change: RowChange, dryRun: boolean): Promise<StoredUser> {
+  if (change.keepsPassword) return {}
+  return givenHash(change) ?? (dryRun ? placeholder : access().stored.secretsOf(change.password, change.isGenerated))
+}
+
+function outcomeOf({ row, old, password, keepsPassword }: RowChange): CsvUserOutcome {
+  const isNew = row.password === undefined && !keepsPassword
+  return { name: row.name, change: old ? 'changed' : 'new', ...(isNew && { password }) }
+}
+
+function whenBusy(error: unknown): never {
+  if (error instanceof BusyError) throw new AdminProblem(503, 'busy', 'too many passwords are being hashed: try again')
+  throw error
+}

@@ -1,0 +1,65 @@
+import { z } from 'zod'
+import { dryRun, groups, name, password, preview } from './access.ts'
+import { attributeValues } from './devices.ts'
+import { int } from './fields.ts'
+import { paths } from './paths.ts'
+import { contractOf } from './route.ts'
+
+const lineProblem = z.object({ line: int, message: z.string() })
+export type LineProblem = z.output<typeof lineProblem>
+
+const row = z.strictObject({
+  line: int.describe('Its number in the file, for error messages.'),
+  name,
+  user: z.strictObject({
+    password: password.optional().describe('As clients send it, or its hash.'),
+    generated: z.boolean().default(false).describe('`password` is from the answer to a dry run, and gets a fast hash.'),
+    tenant: name.optional(),
+    groups: groups.optional(),
+    attributes: attributeValues.optional(),
+  }),
+})
+export type CsvUserRow = z.input<typeof row>
+
+const outcome = z.object({
+  name: z.string(),
+  change: z.enum(['new', 'changed', 'attributes']).describe('`attributes`: the user itself stays as it is.'),
+  password: z.string().optional().describe('A generated password. No later answer has it.'),
+})
+export type CsvUserOutcome = z.output<typeof outcome>
+
+export const userCsvContract = contractOf(paths.userCsv, () => ({
+  read: {
+    scope: 'admin',
+    summary: 'Reads a CSV file of users as `godwit users import` does; nothing is stored',
+    onlyReads: true,
+    bodyBytes: 6 * 1024 * 1024,
+    body: z.strictObject({ content: z.base64().describe('The bytes of the file, with up to 50,000 lines.') }),
+    answer: z.object({
+      users: z.array(row).describe('Empty if the file has faults.'),
+      attributes: z.array(z.string()).describe('The names of the attributes that further columns give.'),
+      faults: z.array(lineProblem),
+      warnings: z.array(lineProblem),
+      guessedEncoding: z.boolean().describe('The file is not in UTF-8, and was read as Windows-1252.'),
+    }),
+  },
+  import: {
+    scope: 'admin',
+    summary: 'Stores up to 100 users of a CSV file, all or none, and then their attributes',
+    bodyBytes: 4 * 1024 * 1024,
+    body: z.strictObject({
+      users: z.array(row).max(100),
+      replace: z.boolean().default(false).describe('Change users who exist already.'),
+      generate: z
+        .boolean()
+        .default(false)
+        .describe('Generate the passwords of rows that have none; with `replace`, also for existing users.'),
+      dryRun,
+    }),
+    answer: z.object({
+      users: z.array(outcome).describe('Without those that are unchanged.'),
+      faults: z.array(lineProblem).describe('Only of a dry run; otherwise the first one is an error.'),
+      preview: preview.optional(),
+    }),
+  },
+}))

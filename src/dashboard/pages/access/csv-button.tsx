@@ -1,0 +1,24 @@
+import type { VNode } from 'preact'
+import { Action } from '../../components/action.tsx'
+import { Field } from '../../components/form.tsx'
+
+const load = () => import('./csv-import.tsx')
+
+export function ImportCsv(): VNode {
+  return (
+    <Action
+      label="Import CSV"
+      submit="Import"
+      question="Stores a user for each row. The first row names the columns: name, and optionally password, groups and tenant. Further columns become attributes."
+      scope="admin"
+      needsPreview
+      preview={async (values) => (await load()).preview(values)}
+      run={async (values) => (await load()).run(values)}
+    >
+      <Field label="File" name="file" type="file" required />
+      <Field label="Generate passwords for empty cells" name="generate" type="checkbox" />
+      <Field label="Replace existing users" name="replace" type="checkbox" />
+      <progress class="import-progress" aria-label="Progress" hidden />
+    </Action>
+  )
+}

@@ -1,0 +1,157 @@
+import type { VNode } from 'preact'
+import { previewLines, sumOfPreviews } from '../../../api/access-changes.ts'
+import type { AccessPreview } from '../../../api/access.ts'
+import { passwordsCsv } from '../../../api/csv-text.ts'
+import { api } from '../../../api/index.ts'
+import type { CsvUserOutcome, CsvUserRow, LineProblem } from '../../../api/user-csv.ts'
+import { call } from '../../api.ts'
+import type { Values } from '../../components/form.tsx'
+import { many, visible } from '../../format.ts'
+
+//   file ─▶ rows, read by the broker ─▶ dry run ─▶ preview ─▶ file of passwords ─▶ import of the changed rows
+
+const maxFileBytes = 4 * 1024 * 1024
+const batchRows = 100
+const maxListed = 10
+
+interface CheckedRow extends CsvUserRow {
+  readonly change: CsvUserOutcome['change']
+}
+
+/** The changed rows of the preview that is shown, with their generated passwords. */
+let previewed: { readonly rows: readonly CheckedRow[]; isSaved?: true } | undefined
+let previews = 0
+
+/** Checks all rows, and changes nothing. @throws Error with the lines that cannot be used */
+export async function preview({ file, replace, generate }: Values): Promise<VNode> {
+  const [turn, bar] = [++previews, progressBar()]
+  bar.closest('dialog')!.onclose = () => (previewed = undefined)
+  const read = await call(api.userCsv.read, { content: await base64Of(file as unknown as File) })
+  refuse(read.faults)
+  const options = { replace: replace !== undefined, generate: generate !== undefined, dryRun: true }
+  const rows: CheckedRow[] = []
+  const faults: LineProblem[] = []
+  let effects = sumOfPreviews([])
+  await inBatches(read.users, bar, async (users) => {
+    if (turn !== previews || !bar.isConnected) throw new Error('The preview was cancelled.')
+    const answer = await call(api.userCsv.import, { users, ...options })
+    faults.push(...answer.faults)
+    effects = sumOfPreviews([effects, answer.preview])
+    for (const outcome of answer.users) rows.push(checked(users.find(({ name }) => name === outcome.name)!, outcome))
+  })
+  refuse(faults)
+  if (turn === previews) previewed = { rows }
+  const generated = rows.filter(({ user }) => user.generated).length
+  const skipped = read.users.length - rows.length
+  const guessed = 'The file is not in UTF-8 and was read as Windows-1252; save it as UTF-8 if that is wrong.'
+  return (
+    <>
+      <Notices kind="warn" texts={[...(read.guessedEncoding ? [guessed] : []), ...linesText(read.warnings)]} />
+      <Notices kind="good" texts={changeTexts(rows, skipped, read.attributes)} />
+      {generated > 0 && <p class="notice good">The import saves {many(generated, 'generated password')} as a file.</p>}
+      <Notices kind={affectsClients(effects) ? 'warn' : 'good'} texts={previewLines(effects).map((line) => `${line}.`)} />
+    </>
+  )
+}
+
+/** Makes the changes of the preview. After a failure, another call continues with the same passwords. */
+export async function run({ replace }: Values): Promise<string | VNode> {
+  const plan = previewed!
+  const { rows } = plan
+  const passwords = rows.flatMap(({ name, user }) => (user.generated ? [{ ...user, name, password: user.password! }] : []))
+  const save = (): void => download('passwords.csv', passwordsCsv(passwords))
+  // First, so that no user is stored whose password nobody knows.
+  if (passwords.length > 0 && !plan.isSaved) save()
+  plan.isSaved = true
+  let done = 0
+  await inBatches(rows, progressBar(), async (batch) => {
+    const users = batch.map(({ line, name, user }) => ({ line, name, user }))
+    await call(api.userCsv.import, { users, replace: replace !== undefined })
+    done += users.length
+  }).catch(({ message }: Error) => {
+    const remedy = passwords.length > 0 ? ', or later import passwords.csv and then your file' : ''
+    throw new Error(`The import has stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`)
+  })
+  const text = `Imported ${many(rows.length, 'user')}.`
+  if (passwords.length === 0) return text
+  return (
+    <>
+      <p>{text} Check that your browser has saved passwords.csv: after you close this dialog, nobody can get the passwords again.</p>
+      <button type="button" onClick={save}>
+        Save passwords.csv again
+      </button>
+    </>
+  )
+}
+
+function checked(row: CsvUserRow, { change, password }: CsvUserOutcome): CheckedRow {
+  return { ...row, change, ...(password !== undefined && { user: { ...row.user, password, generated: true } }) }
+}
+
+function affectsClients({ disconnected, subscriptions, unreachable }: AccessPreview): boolean {
+  return disconnected + subscriptions > 0 || unreachable !== undefined
+}
+
+function changeTexts(rows: readonly CheckedRow[], skipped: number, attributes: readonly string[]): string[] {
+  const verbs = { new: 'Adds', changed: 'Changes', attributes: 'Changes only the attributes of' }
+  const changes = Object.entries(verbs).flatMap(([kind, verb]) => {
+    const names = rows.filter(({ change }) => change === kind).map(({ name }) => name)
+    const listed = names.slice(0, maxListed).join(', ') + (names.length > maxListed ? ' …' : '.')
+    return names.length === 0 ? [] : [`${verb} ${many(names.length, 'user')}: ${listed}`]
+  })
+  return [
+    ...changes,
+    ...(skipped > 0 ? [`Skips ${many(skipped, 'unchanged user')}.`] : []),
+    ...(attributes.length > 0 ? [`Attributes in the file: ${attributes.join(', ')}.`] : []),
+  ]
+}
+
+function Notices({ kind, texts }: { kind: 'good' | 'warn'; texts: readonly string[] }): VNode {
+  return (
+    <>
+      {texts.map((text) => (
+        <p class={`notice ${kind}`}>{visible(text)}</p>
+      ))}
+    </>
+  )
+}
+
+function linesText(problems: readonly LineProblem[]): string[] {
+  const texts = problems.slice(0, maxListed).map(({ line, message }) => `Line ${line}: ${message}.`)
+  return problems.length > maxListed ? [...texts, `And ${problems.length - maxListed} more.`] : texts
+}
+
+function refuse(faults: readonly LineProblem[]): void {
+  const lines = many(new Set(faults.map(({ line }) => line)).size, 'line')
+  if (faults.length > 0) throw new Error([`Nothing was imported, as ${lines} cannot be used.`, ...linesText(faults)].join(' '))
+}
+
+function progressBar(): HTMLProgressElement {
+  return document.querySelector<HTMLProgressElement>('dialog progress')!
+}
+
+async function inBatches<Row>(rows: readonly Row[], bar: HTMLProgressElement, send: (batch: Row[]) => Promise<void>) {
+  try {
+    for (let at = 0; at < rows.length; at += batchRows) {
+      Object.assign(bar, { value: at / rows.length, hidden: false })
+      await send(rows.slice(at, at + batchRows))
+    }
+  } finally {
+    bar.hidden = true
+  }
+}
+
+async function base64Of(file: File): Promise<string> {
+  if (file.size > maxFileBytes) throw new Error('The file has more than 4 MiB. Import it with godwit users import.')
+  const bytes = await file.arrayBuffer().catch(() => {
+    throw new Error('The file cannot be read. If you have changed it, choose it again.')
+  })
+  return btoa(Array.from(new Uint8Array(bytes), (byte) => String.fromCharCode(byte)).join(''))
+}
+
+function download(name: string, text: string): void {
+  const href = URL.createObjectURL(new Blob([text], { type: 'text/csv' }))
+  Object.assign(document.createElement('a'), { href, download: name }).click()
+  // A browser may read the content after the click has returned.
+  setTimeout(() => URL.revokeObjectURL(href), 60_000)
+}

@@ -1,0 +1,86 @@
+import { expect, test } from 'vitest'
+import { localCalls } from '../../src/admin/http/requests.ts'
+import { api } from '../../src/api/index.ts'
+import { parseCsvUsers } from '../../src/devices/csv/reader.ts'
+import { hash, storingBroker } from '../support/stored-access.ts'
+
+async function start() {
+  const broker = await storingBroker()
+  const call = localCalls(() => broker.node.api)
+  const read = (file: string | Buffer) => call(api.userCsv.read, { content: Buffer.from(file).toString('base64') })
+  const send = async (file: string, options: { replace?: boolean; generate?: boolean; dryRun?: boolean } = {}) =>
+    call(api.userCsv.import, { users: (await read(file)).users, ...options })
+  const names = async () => (await call(api.access.users, { stored: true })).items.map(({ name }) => name)
+  return { ...broker, call, read, send, names }
+}
+
+test('a dry run stores nothing, and its generated passwords can be imported', async () => {
+  const { call, send, names, connect } = await start()
+  const file = `name,password,site\nlamp,,north\npump,its own,\nfan,${hash},\n`
+  const { users } = await send(file, { generate: true, dryRun: true })
+  expect(users.map(({ change, password }) => [change, password?.length])).toEqual([
+    ['new', 32],
+    ['new', undefined],
+    ['new', undefined],
+  ])
+  expect(await names()).toEqual([])
+
+  const password = users[0]!.password!
+  await call(api.userCsv.import, { users: [{ line: 2, name: 'lamp', user: { password, generated: true } }] })
+  expect((await send(file)).users).toEqual([
+    { name: 'pump', change: 'new' },
+    { name: 'fan', change: 'new' },
+    { name: 'lamp', change: 'attributes' },
+  ])
+  expect((await send(file, { generate: true })).users).toEqual([])
+  await connect('lamp', password)
+  await connect('pump', 'its own')
+
+  const again = await send('name\nlamp\n', { replace: true, generate: true, dryRun: true })
+  expect(again).toMatchObject({ users: [{ change: 'changed' }], preview: { disconnected: 1, clients: ['lamp-1'] } })
+  await send('name,groups\nlamp,lamps\n', { replace: true })
+  expect((await call(api.access.users, { group: 'lamps' })).items).toMatchObject([{ name: 'lamp' }])
+  await connect('lamp', password)
+})
+
+test('rows that cannot be imported are named by their lines, and keep the others from being stored', async () => {
+  const { call, send, names } = await start()
+  await send(`name,password\nold,${hash}\n`)
+  const file = `name,password,groups\nnew,${hash},\nann,${hash},\nempty,,\nold,,lamps\n`
+  expect((await send(file, { dryRun: true })).faults.map(({ line, message }) => `${line} ${message}`)).toEqual([
+    expect.stringMatching(/^3 "ann" is in a file/),
+    expect.stringMatching(/^4 "empty" has no password/),
+    expect.stringMatching(/^5 "old" exists already/),
+  ])
+  await expect(send(file)).rejects.toThrow('line 3: ')
+  const weak = { line: 2, name: 'weak', user: { password: '1234', generated: true } }
+  await expect(call(api.userCsv.import, { users: [weak] })).rejects.toThrow('marked as generated')
+  await expect(call(api.userCsv.import, { users: [weak, weak] })).rejects.toThrow('given twice')
+  expect(await names()).toEqual(['old'])
+})
+
+test('a file is decoded as by the command, or refused with the remedy', async () => {
+  const { read } = await start()
+  const users = [{ line: 2, name: 'Küche', user: { password: 'x' } }]
+  const text = 'name\tpassword\r\nKüche\tx\r\n'
+  expect(await read(Buffer.from(`\ufeff${text}`, 'utf16le'))).toMatchObject({ users, guessedEncoding: false })
+  expect(await read(Buffer.from(text, 'latin1'))).toMatchObject({ users, guessedEncoding: true })
+  expect(await read('name\na\na\n')).toMatchObject({ users: [], faults: [{ line: 3 }] })
+  expect(await read('')).toMatchObject({ users: [], faults: [{ line: 1 }] })
+  for (const [file, remedy] of [
+    ['PK\x03\x04\0', 'save its sheet as CSV'],
+    [Buffer.from(text, 'utf16le'), 'save it as UTF-8'],
+    ['a\n'.repeat(50_001), 'use godwit users import'],
+    [`name\n${','.repeat(100_001)}`, 'line 2 has more than'],
+  ] as const)
+    await expect(read(file)).rejects.toThrow(remedy)
+})
+
+test.each([63, 64, 65, 200])('the lines of %i rows stay right between the steps of the reader', (count) => {
+  const rows = Array.from({ length: count }, (_, at) => `ü${at},"a\nb"\n${at % 5 === 0 ? '\n' : ''}`)
+  const text = `name,note\n${rows.join('')}`
+  const expected = text.split('\n').flatMap((line, at) => (line.startsWith('ü') ? [[at + 1, line.split(',')[0]]] : []))
+  for (const whole of [text, text.trimEnd()])
+    expect(parseCsvUsers(whole).users.map(({ line, name }) => [line, name])).toEqual(expected)
+  expect(parseCsvUsers(`${text}x,"open\n`).faults).toMatchObject([{ line: text.split('\n').length }])
+})

@@ -1,0 +1,40 @@
+// @run first
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { startGodwit, temporary } from '../support/program.ts'
+import { device } from './broker.ts'
+import { Dashboard, press, rows, shows, useBrowser } from './browser.ts'
+
+useBrowser()
+
+test('import a CSV file over plain HTTP in the local network, and connect with a generated password', async () => {
+  const folder = temporary()
+  const configuration = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\nadmin: { listen: 'lan:0' }\nauth: { users: users.yaml }`
+  writeFileSync(join(folder, 'godwit.yaml'), configuration)
+  writeFileSync(join(folder, 'users.yaml'), 'users: {}', { mode: 0o600 })
+  const { port } = await startGodwit(['--config', 'godwit.yaml', '--data', 'data'], { cwd: folder })
+  const ui = await Dashboard.open(join(folder, 'data'), 'raspberrypi.local')
+  ui.expectedErrors = /Cross-Origin-Opener-Policy header has been ignored/
+  expect(await ui.page.evaluate('isSecureContext')).toBe(false)
+  const dialog = ui.page.getByRole('dialog')
+
+  await ui.follow('Devices')
+  await press(ui.main, 'Import CSV')
+  const buffer = Buffer.from('Name;Password;Site\r\nlamp-1;;Köln\r\n=<b>pump;;north\r\n', 'latin1')
+  await dialog.getByLabel('File').setInputFiles({ name: 'devices.csv', mimeType: 'text/csv', buffer })
+  await press(dialog, 'Preview')
+  await shows(dialog, /2 lines cannot be used.*Line 2: "lamp-1" has no password/)
+  await dialog.getByLabel('Generate passwords').check()
+  await press(dialog, 'Preview')
+  await ui.inspect('csv-import', 'Import CSV')
+  await shows(dialog, /Windows-1252.*Adds 2 users: lamp-1, =<b>pump.*site.*2 generated passwords/)
+
+  const [saved] = await Promise.all([ui.page.waitForEvent('download'), press(dialog, 'Import')])
+  await shows(dialog, 'Imported 2 users.')
+  const passwords = readFileSync(await saved.path(), 'utf8')
+  expect(passwords).toMatch(/^name,password\r\nlamp-1,\w{32}\r\n"'=<b>pump",\w{32}\r\n$/)
+  await press(dialog, 'Close')
+  await shows(rows(ui.main, 'lamp-1'), /never seen.*Köln/i)
+  await device(`mqtt://127.0.0.1:${port}`, 'lamp-1', undefined, { username: 'lamp-1', password: /\w{32}/.exec(passwords)![0] })
+})
