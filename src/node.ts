@@ -230,6 +230,7 @@ export class RunningNode {
       certificates,
       kafka: broker.protocols.get('kafka')?.brokers,
       fileUsers: this.#fileUsers,
+      logIns: parts.access,
     })
     const others = cluster ? otherNodes(cluster, broker.parts) : noOtherNodes
     const { remoteKeys } = parts.access

@@ -101,6 +101,16 @@ groups:
             Messages that must be stored are refused, or kept on one disk only. Run godwit replica status for the last
             error of the database; the broker continues by itself when the database answers.
 
+      - alert: GodwitLogInDatabaseFailing
+        expr: godwit_alarms{kind="log-in-database"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The database of {{ $labels.instance }} cannot check log-ins'
+          description: >-
+            Only clients that have logged in within the last day can connect. godwit status shows the error of the
+            database; the broker continues by itself when the database answers.
+
       - alert: GodwitMemoryShort
         expr: godwit_alarms{kind="memory"} > 0
         for: 1m

@@ -6,6 +6,12 @@ import type { Rule } from './rules/rules.ts'
 /** Kinds of authenticators, as named in the configuration. */
 export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http', 'sql'] as const
 export type CredentialSource = (typeof sources)[number]
+
+/** Whether the groups and rules of such a user are known only from its log-in. */
+export function isExternalSource(source: CredentialSource | undefined): boolean {
+  return source === 'jwt' || source === 'http' || source === 'sql'
+}
+
 /** What can deny a log-in. */
 export type DenyingSource = CredentialSource | 'host-program'
 
@@ -43,7 +49,7 @@ export interface Identity extends UserTraits {
   readonly expiresAt?: number
   /** The key that has signed the client's token. */
   readonly signedWith?: JwtKey
-  /** Rules from a token or HTTP hook. The client then needs a rule that allows each action. */
+  /** Rules from a token, an HTTP hook or a database. The client then needs a rule that allows each action. */
   readonly permissions?: readonly Rule[]
 }
 
@@ -94,6 +100,8 @@ export interface Denial {
   readonly denied: string
   /** The credentials could not be checked, so the client may try again without delay. */
   readonly busy?: true
+  /** The database of the users does not answer, so the client is told that the server is unavailable. */
+  readonly unavailable?: true
 }
 
 /** `not-mine`: another authenticator must check these credentials. */

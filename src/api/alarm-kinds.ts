@@ -6,6 +6,7 @@ type Severity = 'warning' | 'critical'
 export const alarmKinds = {
   disk: { severity: 'critical', summary: 'the disk is full' },
   replica: { severity: 'critical', summary: 'the replica is not current' },
+  'log-in-database': { severity: 'critical', summary: 'the database of auth.sql cannot check log-ins' },
   memory: { severity: 'critical', summary: 'memory is short' },
   'node-down': { severity: 'critical', summary: 'a node is not reachable' },
   'node-open': { severity: 'critical', summary: 'a node allows what the log-ins or permissions of another one refuse' },

@@ -6,17 +6,20 @@ import { type JwtKey, jwtKey, parseJwks, secretKey } from '../access/login/jwt-k
 import { type LineError, readMosquittoPasswords } from '../access/login/mosquitto-passwords.ts'
 import type { PasswordUser } from '../access/login/passwords.ts'
 import type { JwksSource } from '../access/login/remote-keys.ts'
+import type { SqlSettings } from '../access/login/sql-database.ts'
 import type { Policy } from '../access/rules/rules.ts'
 import type { Steps } from '../util/steps.ts'
 import { type FileUser, readUsersFile } from '../access/login/users-file.ts'
 import { definedOnly } from '../util/defined-only.ts'
 import { publicJwk } from '../platform/identity/public-keys.ts'
 import { authOrder, type AuthStep, type FileAuth, jwksUrlFault, type SameClientId, urlFault } from './auth-schema.ts'
+import { sqlOf } from './auth-sql.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, guessedText, readFaultText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import { authNameOf, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
 import type { KeyPath } from './readings.ts'
+import { passwordIn } from './replica.ts'
 
 /** How clients log in. With it, anonymous clients are accepted only by listeners that allow them. */
 export interface AuthConfig {
@@ -37,6 +40,7 @@ export interface AuthConfig {
   readonly certificate: CertificateName | undefined
   /** SCRAM-SHA-256 is enabled for users with a verifier. */
   readonly scram: boolean
+  readonly sql?: SqlSettings | undefined
   readonly http: HttpAuth | undefined
   readonly sameClientId: SameClientId
   /** Problems in usable files. */
@@ -127,7 +131,7 @@ export function* listenerAuthOf(
 }
 
 function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretReader): Steps<AuthConfig> {
-  const { users, mosquitto, jwt, certificate, scram, http } = auth
+  const { users, mosquitto, jwt, certificate, scram, sql, http } = auth
   if (mosquitto && mosquitto.password_file === undefined && mosquitto.acl_file === undefined)
     reader.wrong(['mosquitto'], 'must name a password_file or an acl_file')
   if (certificate && !asksForCertificates)
@@ -145,6 +149,7 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     jwt: jwt && jwtOf(jwt, reader),
     certificate: certificate?.user,
     scram: scram ?? false,
+    sql: sql && sqlOf(sql, reader),
     http: http && httpOf(http, reader),
     sameClientId: auth.sameClientId,
     warnings: reader.warnings,
@@ -299,6 +304,11 @@ class SecretReader {
     if (pem !== undefined && !pem.includes('-----BEGIN CERTIFICATE-----'))
       this.wrong(path, `${besideFile(this.#file.source, name)} contains no "-----BEGIN CERTIFICATE-----"`)
     return pem
+  }
+
+  /** @throws with a message that names the file */
+  password(name: string): string {
+    return passwordIn(this.pathOf(name), this.#readFile)
   }
 
   pathOf(name: string): string {

@@ -90,7 +90,8 @@ export function replicaOf(requested: RequestedReplica, problems: Problem[]): Rep
   }
 }
 
-function passwordIn(path: string, readFile: ReadFile): string {
+/** @throws with a message that names the file */
+export function passwordIn(path: string, readFile: ReadFile): string {
   const text = tryRead(readFile, path, true, (message) => {
     throw new Error(message)
   })!

@@ -49,6 +49,7 @@ const toReload: LinksOf = (alarm, serving) => [reload(alarm, serving), node(alar
 const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   disk: toOwnNode,
   replica: toOwnNode,
+  'log-in-database': (alarm) => [setting('auth.sql'), node(alarm.node)],
   memory: (alarm) => [node(alarm.node), setting('memory.limitBytes')],
   'node-down': ({ names }, { dead }) => [node(names?.node, dead.includes(names?.node ?? '') ? 'Evict' : undefined)],
   'node-open': toReload,

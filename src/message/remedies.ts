@@ -19,6 +19,8 @@ export const remedies = {
   token: 'give the client a new token, or correct auth.jwt',
   certificate: 'give the client a new certificate, or correct auth.certificate',
   httpService: 'check the service in auth.http',
+  sqlUser: 'correct the password in the client, or the row of the user; godwit users check NAME tests that row',
+  sqlDatabase: 'the client can try again; godwit status shows an alarm if the database of auth.sql fails',
   userSettings: 'check the user with godwit users ls, and its tenant in the section tenants',
   logInAgain: 'the user or the log-in settings have changed; check them with godwit users ls',
   logInsWait: 'the client can try again; godwit events --type refused lists the clients whose log-ins fail',

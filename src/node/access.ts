@@ -1,6 +1,8 @@
 import { Audit } from '../access/audit.ts'
 import { PasswordCheck } from '../access/login/passwords.ts'
 import { RemoteKeys } from '../access/login/remote-keys.ts'
+import { SqlAuthenticator } from '../access/login/sql.ts'
+import { isSameSql, SqlDatabase, type SqlFault } from '../access/login/sql-database.ts'
 import type { Policy } from '../access/rules/rules.ts'
 import type { StoredAccess, StoredUser } from '../access/stored-access.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
@@ -18,6 +20,7 @@ import { AuditFile } from '../platform/files/audit-file.ts'
 import { openDecoyKey } from '../platform/passwords/decoy-key.ts'
 import { digests } from '../platform/passwords/digests.ts'
 import { timeText } from '../platform/host.ts'
+import { connectSql } from '../platform/sql/drivers.ts'
 import type { Collection } from '../collections/collections.ts'
 import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { reviewOf } from './review.ts'
@@ -51,6 +54,7 @@ export class NodeAccess {
   #auth: AuthConfig | undefined
   #listenerAuth: Config['listenerAuth']
   #logIns: LogIns | undefined
+  #sql: SqlAuthenticator | undefined
 
   /** @param data the data directory, for secrets that must survive a restart. @throws AuditError, ClusterIdentityError */
   constructor(
@@ -83,6 +87,11 @@ export class NodeAccess {
     this.#prepare(config)()
   }
 
+  /** Why the database of `auth.sql` cannot check log-ins; undefined: it can, or there is none. */
+  get sqlFault(): SqlFault | undefined {
+    return this.#sql?.database.fault
+  }
+
   /** Gives the identity that a connected client would have with another configuration, see `reviewOf`. */
   judge(next: Config, stored: UserLookup = this.#host.storedUsers!): IdentityReview {
     const { rehashed } = this.#host
@@ -113,6 +122,7 @@ export class NodeAccess {
 
   async close(): Promise<void> {
     this.#logIns?.close()
+    this.#sql?.database.close()
     this.remoteKeys.use(undefined)
     this.#stopFlushing()
     this.access.audit?.flush()
@@ -153,7 +163,8 @@ export class NodeAccess {
         { count: warnings.length, warnings: firstProblems(warnings) },
         'the files of users and rules can be used, but have mistakes',
       )
-    const logIns = auth && openLogIns(auth, this.#host)
+    const sql = this.#sqlOf(config)
+    const logIns = auth && openLogIns(auth, this.#host, sql)
     // They have no HTTP client, so there is nothing to close.
     const byListener =
       listenerAuth && new Map([...listenerAuth].map(([name, own]) => [name, openLogIns(own, this.#host)]))
@@ -164,8 +175,32 @@ export class NodeAccess {
       this.remoteKeys.use(auth?.jwt?.source)
       this.#logIns = this.access.logIns = logIns
       this.access.byListener = byListener
+      this.#useSql(sql, config)
     }
   }
+
+  /** The same database and queries keep their connections and their recent log-ins. */
+  #sqlOf(config: Config): SqlAuthenticator | undefined {
+    const { clock, check } = this.#host
+    const settings = config.auth?.sql
+    if (!settings) return undefined
+    if (isSameSql(this.#sql?.database.settings, settings)) return this.#sql
+    return new SqlAuthenticator(new SqlDatabase(settings, connectSql, clock), check, clock, recentBytesOf(config))
+  }
+
+  #useSql(sql: SqlAuthenticator | undefined, config: Config): void {
+    if (sql !== this.#sql) this.#sql?.database.close()
+    this.#sql = sql
+    if (!sql) return
+    sql.recent.maxBytes = recentBytesOf(config)
+    sql.database.settings = config.auth!.sql!
+    sql.database.watch()
+  }
+}
+
+/** The memory for the log-ins that are remembered for an outage of the database. */
+function recentBytesOf({ memory }: Config): number {
+  return (memory?.limitBytes ?? 2 ** 30) / 20
 }
 
 /** @param policies the compiled rules of the configuration */

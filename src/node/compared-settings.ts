@@ -121,6 +121,8 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
     ['auth.sameClientId', other, auths.some(({ sameClientId }) => sameClientId === 'separate')],
     ['auth.certificate', access, each(({ certificate }) => certificate)],
     ['auth.http', access, each(({ http }) => http?.url)],
+    // Each node may have a copy of the database at an address of its own.
+    ['auth.sql', accessIfBoth, setOf(auths.map(({ sql }) => sql && [sql.query, sql.rulesQuery, sql.goAuth]))],
     ['auth.jwt', access, each(({ jwt }) => jwt && { ...jwt, keys: setOf(jwt.keys), source: jwt.source?.url })],
     ['the users in files', access, setOf(users)],
     // Two hashes of the same password differ, too.

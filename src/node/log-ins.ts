@@ -45,8 +45,8 @@ export interface LogIns extends Pick<LogInSources, 'scram' | 'separate' | 'takes
   close(): void
 }
 
-/** Creates the log-in sources of a configuration. */
-export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
+/** Creates the log-in sources of a configuration. @param sql that of `auth.sql`, which can outlast a reload */
+export function openLogIns(auth: AuthConfig, host: LogInHost, sql?: Authenticator): LogIns {
   const { clock, random } = host
   const client = auth.http && new HttpClient({ ...auth.http, sockets: auth.http.concurrency })
   const factories: Record<AuthStep, () => Authenticator> = {
@@ -54,6 +54,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost): LogIns {
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
     jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys, host.log),
     certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
+    sql: () => sql!,
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }
   const nonce = (): string => Buffer.from(random.bytes(18)).toString('base64')

@@ -39,8 +39,8 @@ function setOf(config: Pick<Config, 'permissions' | 'auth'>, hooks: Hooks, store
       const known = userOf(user)
       if (known) return { user, ...(known.groups && { groups: known.groups }) }
       if (auth?.mosquitto?.has(user)) return { user }
-      // The permissions may come from a token or an HTTP answer, which are not stored. Without log-ins the name was not verified.
-      if (auth ? auth.jwt || auth.http : policies.length > 0 && !hooks.authenticate) return undefined
+      // The permissions may come from a token, an HTTP answer or a database, which are not stored. Without log-ins the name was not verified.
+      if (auth ? auth.jwt || auth.http || auth.sql : policies.length > 0 && !hooks.authenticate) return undefined
       return { user }
     },
   }

@@ -1,6 +1,7 @@
 import { type Identity, userIdentity, type UserTraits } from '../access/identity.ts'
 import type { PasswordUser } from '../access/login/passwords.ts'
 import { verifierText, type ScramVerifier } from '../access/login/scram.ts'
+import { isSameSql } from '../access/login/sql-database.ts'
 import type { AuthConfig } from '../config/auth.ts'
 
 /**
@@ -49,6 +50,7 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
       was?.audience === now?.audience &&
       JSON.stringify(was?.claims) === JSON.stringify(now?.claims),
     certificate: before?.certificate === after?.certificate,
+    sql: isSameSql(before?.sql, after?.sql),
     http: before?.http?.url === after?.http?.url,
   }
 }

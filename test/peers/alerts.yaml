@@ -44,6 +44,8 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="disk"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="replica"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="replica"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="log-in-database"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="log-in-database"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="memory"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="memory"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="node-down"}', values: '0x90' }
@@ -108,6 +110,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitLogInsFail"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDiskFull"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReplicaUnreachable"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitLogInDatabaseFailing"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitMemoryShort"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClusterLinkDown"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitQueueWithoutNode"}', value: 1 }

@@ -2,7 +2,7 @@ import { originalOf } from '../../message/dead-letter-topic.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Topic, TopicFilter } from '../../message/topic.ts'
 import { Decisions } from './decisions.ts'
-import type { Identity } from '../identity.ts'
+import { type Identity, isExternalSource } from '../identity.ts'
 import type { Pattern, Subject } from './placeholders.ts'
 import { RequestedTopic } from './rule-tree.ts'
 import {
@@ -83,7 +83,7 @@ export class Permissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
     const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
     if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
-    const hasExternalRules = identity?.source === 'jwt' || identity?.source === 'http'
+    const hasExternalRules = isExternalSource(identity?.source)
     return new ClientPermissions(
       this,
       subject,
@@ -130,7 +130,7 @@ export class ClientPermissions {
     subject: Subject,
     withoutId: Subject | undefined,
     own: readonly Policy[],
-    /** Its groups and rules come from a token or HTTP hook, not from a file. */
+    /** Its groups and rules come from a token, an HTTP hook or a database, not from a file. */
     readonly hasExternalRules: boolean,
   ) {
     this.#all = all

@@ -1,3 +1,4 @@
+import type { SqlFault } from '../../access/login/sql-database.ts'
 import { type AlarmKind, alarmKinds, kindNames } from '../../api/alarm-kinds.ts'
 import type { Alarm } from '../../api/status.ts'
 import type { Broker } from '../../broker/broker.ts'
@@ -17,6 +18,7 @@ import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { deviceAlarms } from './devices.ts'
 import { LimitAlarms } from './limits.ts'
+import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
 import { type MissingUsers, missingUsersAlarms } from './missing-users.ts'
 import { NodeAlarms } from './node.ts'
@@ -36,6 +38,7 @@ export interface WatchedNode {
   readonly certificates: () => NodeCertificates
   readonly settings?: ComparedNodes | undefined
   readonly fileUsers?: { readonly missing: MissingUsers | undefined }
+  readonly logIns?: { readonly sqlFault: SqlFault | undefined }
   readonly kafka?: KafkaNodes | undefined
   readonly cluster:
     | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
@@ -81,6 +84,7 @@ export class Alarms {
       new ClockAlarms(cluster.channel, clock),
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
+      { problems: () => logInDatabaseAlarms(node.logIns?.sqlFault) },
       { problems: () => settingsAlarms(node.settings) },
       { problems: () => kafkaAddressAlarms(node.kafka) },
       { problems: () => certificateAlarms(node.certificates(), clock.wall()) },

@@ -20,7 +20,7 @@ export function reviewContextOf(config: AccessConfig, stored: StoredEntries): Re
   const { auth, listenerAuth, listeners, permissions = [] } = config
   const auths = [...(auth ? [auth] : []), ...(listenerAuth?.values() ?? [])]
   const acls = auths.flatMap(({ acl }) => acl ?? [])
-  const hasService = auths.some(({ http }) => http)
+  const hasService = auths.some(({ http, sql }) => http ?? sql)
   const isTrusting = listeners.some(({ trustUserNames }) => trustUserNames) && !auths.every(checksPasswords)
   const known: Coverage = auth?.stored && !stored.isComplete ? 'some' : 'all'
   const ofFile = compileRules(permissions)
@@ -28,7 +28,7 @@ export function reviewContextOf(config: AccessConfig, stored: StoredEntries): Re
     policies: [ofFile, compileRules(stored.rules), ...acls],
     ofFile,
     ofListeners: listenerAuth ? acls : [],
-    hasOtherRules: hasService || auth?.jwt?.claims.permissions !== undefined,
+    hasOtherRules: auths.some(({ http, sql }) => http ?? sql?.rulesQuery ?? sql?.goAuth) || auth?.jwt?.claims.permissions !== undefined,
     users: usersOf(auths, auth?.stored ? stored.users : []),
     userCoverage: hasService || isTrusting || auths.some(({ jwt, certificate }) => jwt ?? certificate) ? 'open' : known,
     groupCoverage: hasService || auth?.jwt?.claims.groups !== undefined ? 'open' : known,
@@ -50,8 +50,8 @@ export function reviewRules(config: AccessConfig, stored: StoredEntries): Proble
   return context.policies.flatMap(problemsOf)
 }
 
-function checksPasswords({ users, mosquitto, stored }: AuthConfig): boolean {
-  return stored || (users ?? mosquitto) !== undefined
+function checksPasswords({ users, mosquitto, sql, stored }: AuthConfig): boolean {
+  return stored || (users ?? mosquitto ?? sql) !== undefined
 }
 
 function* usersOf(auths: readonly AuthConfig[], stored: NameSources['users']): NameSources['users'] {

@@ -1,3 +1,4 @@
+import { isExternalSource } from '../../access/identity.ts'
 import type { ClientInfo } from '../../access/hooks.ts'
 import { ClientPermissions, type Holder } from '../../access/rules/permissions.ts'
 import type { Topic } from '../../message/topic.ts'
@@ -89,7 +90,7 @@ export class Publishers {
     if (holder === undefined) return {}
     const { user, groups = [], source } = holder
     const own = rights instanceof ClientPermissions ? rights : undefined
-    const isExternal = source === 'jwt' || source === 'http' || own?.hasExternalRules === true
+    const isExternal = isExternalSource(source) || own?.hasExternalRules === true
     if (!isExternal && this.#parts.permissions.lists(user, tenant?.name, authName))
       return { username: user, verifiedBy: 'file' }
     return {

@@ -75,7 +75,7 @@ export async function warnOfStoredRule(rule: Rule, replaces: string | undefined,
   const lines = rules.filter(({ id, number }) => id === undefined && number === null)
   const acl = { ...compileRules(lines.map(ruleOf)), always: lines.length > 0 ? Act.subscribe | Act.shared : 0 }
   const isOpenBy = (...methods: string[]): boolean => methods.some((method) => users.methods.includes(method))
-  const hasClaims = isOpenBy('jwt', 'http')
+  const hasClaims = isOpenBy('jwt', 'http', 'sql')
   const known = users.isComplete ? 'all' : 'open'
   const context: ReviewContext = {
     policies: [compileRules([rule, ...stored.map(ruleOf)]), compileRules(inFile.map(ruleOf)), acl],

@@ -1,0 +1,187 @@
+import { BusyError, type Clock } from '../../host.ts'
+import {
+  ParameterError,
+  QueryError,
+  type SqlAccess,
+  type SqlConnect,
+  type SqlResult,
+  type SqlValue,
+} from '../../platform/sql/connection.ts'
+import { SqlPool } from '../../platform/sql/pool.ts'
+import type { Rule } from '../rules/rules.ts'
+import { goAuthRules, oneColumnFault } from './sql-go-auth.ts'
+import { ruleColumnsFault, rulesOf, userColumnsFault } from './sql-rows.ts'
+
+export interface SqlQuery {
+  readonly text: string
+  /** 1 or 2. */
+  readonly parameters: number
+}
+
+export interface SqlSettings extends SqlAccess {
+  readonly query: SqlQuery
+  readonly rulesQuery: SqlQuery | undefined
+  readonly goAuth: { readonly aclQuery: SqlQuery | undefined; readonly superuserQuery: SqlQuery | undefined } | undefined
+}
+
+/** Whether both give the same users and rules. The password of the database may differ. */
+export function isSameSql(a: SqlSettings | undefined, b: SqlSettings | undefined): boolean {
+  return JSON.stringify(a) === JSON.stringify(b)
+}
+
+/** Why log-ins cannot be checked. */
+export interface SqlFault {
+  /** The key of the query that fails; undefined: the database is not reachable. */
+  readonly key: string | undefined
+  readonly message: string
+}
+
+export function sqlFaultText({ key, message }: SqlFault): string {
+  return key === undefined ? `the database of auth.sql cannot be used: ${message}` : `${key} fails: ${message}`
+}
+
+/** The database has not answered a query. */
+export class UnavailableError extends Error {
+  override readonly name = 'UnavailableError'
+
+  constructor(fault: SqlFault) {
+    super(sqlFaultText(fault))
+  }
+}
+
+interface Statement extends SqlQuery {
+  readonly key: string
+  readonly columnsFault: (columns: readonly string[]) => string | undefined
+  /** Parameter 2 of a probe. */
+  readonly neutral: SqlValue
+}
+
+export const probeMs = 2000
+const maxMessageChars = 500
+
+/**
+ * Runs the queries of `auth.sql`, and knows whether they work.
+ *
+ *   works ── no connection, or no answer in time ──▶ down: queries fail at once
+ *     ▲                                                │
+ *     └───────── a probe every 2 s is answered ────────┘
+ *
+ * A query that the database refuses is a fault too, but the next log-in tries it again.
+ */
+export class SqlDatabase {
+  /** May be replaced by settings with another password. */
+  settings: SqlSettings
+  readonly #clock: Pick<Clock, 'every'>
+  readonly #pool: SqlPool
+  readonly #statements: Readonly<Record<'user' | 'rules' | 'acl' | 'superuser', Statement | undefined>>
+  /** Queries in progress, so that equal log-ins share one. */
+  readonly #running = new Map<string, Promise<SqlResult>>()
+  readonly #refusals = new Map<Statement, SqlFault>()
+  #outage: SqlFault | undefined
+  #isProbing = false
+  #isClosed = false
+  #stopTimer: (() => void) | undefined
+
+  constructor(settings: SqlSettings, connect: SqlConnect, clock: Pick<Clock, 'every'>) {
+    this.settings = settings
+    this.#clock = clock
+    this.#pool = new SqlPool((signal, ended) => connect(this.settings, signal, ended), clock)
+    const { query, rulesQuery, goAuth } = settings
+    const statement = (key: string, of: SqlQuery | undefined, columnsFault = oneColumnFault, neutral: SqlValue = '') =>
+      of && { ...of, key: `auth.sql.${key}`, columnsFault, neutral }
+    this.#statements = {
+      user: statement('query', query, userColumnsFault),
+      rules: statement('rulesQuery', rulesQuery, ruleColumnsFault),
+      acl: statement('goAuth.aclQuery', goAuth?.aclQuery, oneColumnFault, 1),
+      superuser: statement('goAuth.superuserQuery', goAuth?.superuserQuery),
+    }
+  }
+
+  get fault(): SqlFault | undefined {
+    return this.#outage ?? this.#refusals.values().next().value
+  }
+
+  /** Tries all queries now, so that a fault is known before the first log-in, and again while one lasts. */
+  watch(): void {
+    this.#stopTimer ??= this.#clock.every(probeMs, () => void (this.fault && this.#probe()))
+    void this.#probe()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#stopTimer?.()
+    this.#pool.close()
+  }
+
+  /** The result of `query`. Rejects with UnavailableError or BusyError. */
+  async userRows(user: string, clientId: string): Promise<SqlResult> {
+    try {
+      return await this.#ask(this.#statements.user!, user, clientId)
+    } catch (error) {
+      if (error instanceof ParameterError) return { columns: [], rows: [] }
+      throw error
+    }
+  }
+
+  /** Rejects as `userRows`. @returns undefined if the database has no rules, and a text if its rows cannot be used */
+  async rules(user: string, clientId: string): Promise<readonly Rule[] | string | undefined> {
+    const { rules, acl, superuser } = this.#statements
+    try {
+      if (rules) return rulesOf(await this.#ask(rules, user, clientId))
+      if (!this.settings.goAuth) return undefined
+      return await goAuthRules({
+        superuser: superuser && (() => this.#ask(superuser, user, clientId)),
+        acl: acl && ((access) => this.#ask(acl, user, access)),
+      })
+    } catch (error) {
+      if (error instanceof ParameterError) return error.message
+      throw error
+    }
+  }
+
+  #ask(statement: Statement, user: string, second: SqlValue): Promise<SqlResult> {
+    if (this.#outage) return Promise.reject(new UnavailableError(this.#outage))
+    const values = [user, second].slice(0, statement.parameters)
+    // Names do not contain NUL.
+    const key = [statement.key, ...values].join('\0')
+    let result = this.#running.get(key)
+    if (result === undefined) {
+      result = this.#run(statement, values).finally(() => this.#running.delete(key))
+      this.#running.set(key, result)
+    }
+    return result
+  }
+
+  async #run(statement: Statement, values: readonly SqlValue[]): Promise<SqlResult> {
+    if (this.#isClosed) throw new BusyError('the settings of the database have changed')
+    try {
+      // A log-in that needs its rules has waited once already.
+      const result = await this.#pool.query(statement.text, values, statement !== this.#statements.user)
+      const fault = statement.columnsFault(result.columns)
+      if (fault !== undefined) throw new QueryError(fault)
+      this.#outage = undefined
+      this.#refusals.delete(statement)
+      return result
+    } catch (error) {
+      if (error instanceof QueryError) this.#outage = undefined
+      if (error instanceof ParameterError) this.#refusals.delete(statement)
+      if (error instanceof BusyError || error instanceof ParameterError) throw error
+      const message = (error as Error).message.slice(0, maxMessageChars)
+      const fault = { key: error instanceof QueryError ? statement.key : undefined, message }
+      if (error instanceof QueryError) this.#refusals.set(statement, fault)
+      else this.#outage = fault
+      throw new UnavailableError(fault)
+    }
+  }
+
+  /** No user has the empty name. */
+  async #probe(): Promise<void> {
+    if (this.#isProbing) return
+    this.#isProbing = true
+    for (const statement of Object.values(this.#statements)) {
+      if (statement) await this.#run(statement, ['', statement.neutral].slice(0, statement.parameters)).catch(() => {})
+      if (this.#outage) break
+    }
+    this.#isProbing = false
+  }
+}

@@ -1,0 +1,180 @@
+// Users and rules from the results of queries. Any invalid value refuses the log-in: ignoring it could ignore a restriction.
+// No message quotes a value, because the columns may be mixed up with that of the hash.
+
+import { parseFilter } from '../../message/topic.ts'
+import type { SqlResult } from '../../platform/sql/connection.ts'
+import { attempt } from '../../util/attempt.ts'
+import { definedOnly } from '../../util/defined-only.ts'
+import type { Affiliation } from '../identity.ts'
+import { Act, actions, actionsOf, everyAction, type Rule } from '../rules/rules.ts'
+import { identityOf } from './claims.ts'
+import { parseHash, type PasswordHash } from './password-hash.ts'
+
+export interface SqlUser extends Affiliation {
+  readonly password: PasswordHash
+}
+
+export const userColumns = ['hash', 'user', 'groups', 'tenant']
+const ruleColumns = ['topic', 'actions', 'rw', 'effect']
+/** The rules are compiled at each log-in. */
+export const maxRuleRows = 10_000
+
+/** What is wrong with the columns of `query`; undefined: nothing. */
+export function userColumnsFault(columns: readonly string[]): string | undefined {
+  const names = namesOf(columns, 'hash')
+  if (!names.includes('hash')) return `it returns no column hash, but ${listText(columns)}: write "… as hash"`
+  // Other columns are ignored, unless they seem to be meant as a restriction.
+  for (const meant of ['groups', 'tenant']) {
+    const similar = names.find((name) => name.startsWith(meant.replace(/s$/, '')))
+    if (similar !== undefined && !names.includes(meant)) return `it returns the column ${similar}: name it ${meant}`
+  }
+  return repeatedFault(names, userColumns)
+}
+
+/** As `userColumnsFault`, for `rulesQuery`. An unknown column could be meant to limit a rule. */
+export function ruleColumnsFault(columns: readonly string[]): string | undefined {
+  const names = namesOf(columns, 'topic')
+  if (!names.includes('topic')) return `it returns no column topic, but ${listText(columns)}: write "… as topic"`
+  const unknown = names.find((name) => !ruleColumns.includes(name))
+  if (unknown !== undefined) return `it returns the column ${unknown}, which is none of ${ruleColumns.join(', ')}`
+  if (names.includes('actions') && names.includes('rw')) return 'it returns both actions and rw: leave one out'
+  return repeatedFault(names, ruleColumns)
+}
+
+/** @returns undefined if there is no such user, and a text if the row cannot be used */
+export function userOf({ columns, rows }: SqlResult, name: string): SqlUser | string | undefined {
+  const names = namesOf(columns, 'hash')
+  // The database may have compared the name without case or accents, and rules and sessions belong to the exact name.
+  const own = names.includes('user') ? rows.filter((row) => textOf(row[names.indexOf('user')]) === name) : rows
+  if (own.length !== 1) return own.length === 0 ? undefined : `the query returns ${own.length} rows instead of one`
+  const [hash, groups, tenant] = ['hash', 'groups', 'tenant'].map((column) => own[0]![names.indexOf(column)])
+  const text = textOf(hash)?.trim()
+  if (!text) return 'the column hash is NULL, empty or no text'
+  const password = parseHash(text)
+  if (typeof password === 'string') return `the column hash ${password}`
+  const claimed = { user: name, groups: listOf(groups), tenant: isEmpty(tenant) ? undefined : (textOf(tenant) ?? tenant) }
+  const identity = identityOf(claimed, 'sql', 'auth.sql.query')
+  if (typeof identity === 'string') return identity
+  return { password, ...definedOnly({ groups: identity.groups, tenant: identity.tenant }) }
+}
+
+/** @returns a text if a row cannot be used */
+export function rulesOf({ columns, rows }: SqlResult): readonly Rule[] | string {
+  if (rows.length > maxRuleRows) return `rulesQuery returns more than ${maxRuleRows} rows`
+  const names = namesOf(columns, 'topic')
+  const rules = new RuleList('auth.sql.rulesQuery')
+  for (const [at, row] of rows.entries()) {
+    const fault = addRule(rules, (column) => row[names.indexOf(column)])
+    if (fault !== undefined) return `row ${at + 1} of rulesQuery: ${fault}`
+  }
+  return rules.all()
+}
+
+/** @param valueOf gives undefined for a column that the query lacks @returns the fault */
+function addRule(rules: RuleList, valueOf: (column: string) => unknown): string | undefined {
+  // An outer join gives a row without a topic to a user without rules.
+  if (isEmpty(valueOf('topic'))) return undefined
+  const topic = textOf(valueOf('topic'))
+  if (topic === undefined || !isRuleTopic(topic)) return 'topic must be a topic filter without $share/'
+  const effect = isEmpty(valueOf('effect')) ? 'allow' : textOf(valueOf('effect'))?.toLowerCase()
+  if (effect !== 'allow' && effect !== 'deny') return 'effect must be allow or deny'
+  const bits = valueOf('rw') === undefined ? bitsOfActions(valueOf('actions')) : bitsOfRw(valueOf('rw'))
+  if (typeof bits === 'string') return bits
+  rules.add(effect, bits, topic)
+  return undefined
+}
+
+function bitsOfActions(value: unknown): number | string {
+  if (value === undefined) return everyAction
+  const list = listOf(value)
+  const given: unknown[] = Array.isArray(list) ? list : []
+  const known = given.flatMap((one) => actions.find((action) => action === textOf(one)?.toLowerCase()) ?? [])
+  if (known.length === 0 || known.length < given.length) return `actions must list some of ${actions.join(', ')}`
+  return known.reduce((bits, action) => bits | Act[action], 0)
+}
+
+export const writeActions = Act.publish | Act.retain | Act.will
+
+/** The access numbers of Mosquitto: 1 read, 2 write, 4 subscribe. Reading is of no use without subscribing. */
+function bitsOfRw(value: unknown): number | string {
+  const text = textOf(value) ?? ''
+  if (!/^[0-7]$/.test(text)) return 'rw must be a number from 0 to 7'
+  const rw = Number(text)
+  return (rw & 1 ? Act.receive : 0) | (rw & 2 ? writeActions : 0) | (rw & 5 ? Act.subscribe | Act.shared : 0)
+}
+
+/** As in an `acl_file`, %u and %c may be a part of a level. */
+export function isRuleTopic(text: string): boolean {
+  return !text.startsWith('$share/') && attempt(() => parseFilter(text)) !== undefined
+}
+
+/** Joins the rows with the same effect and actions into one rule. */
+export class RuleList {
+  readonly #source: string
+  readonly #rules = new Map<string, Rule & { readonly topics: string[] }>()
+
+  /** @param source names the query in explanations */
+  constructor(source: string) {
+    this.#source = source
+  }
+
+  add(effect: Rule['effect'], bits: number, topic: string): void {
+    if (bits === 0) return
+    const key = `${effect} ${bits}`
+    const place = { source: this.#source }
+    const rule = this.#rules.get(key) ?? { effect, who: { everybody: true }, actions: actionsOf(bits), topics: [], place }
+    rule.topics.push(topic)
+    this.#rules.set(key, rule)
+  }
+
+  all(): readonly Rule[] {
+    return [...this.#rules.values()]
+  }
+}
+
+/** A text, binary string or number as text, without the padding of `char(n)` and `binary(n)`. */
+export function textOf(value: unknown): string | undefined {
+  if (typeof value === 'number') return String(value)
+  const text = value instanceof Uint8Array ? attempt(() => utf8.decode(value)) : value
+  if (typeof text !== 'string') return undefined
+  let end = text.length
+  while (text[end - 1] === ' ' || text[end - 1] === '\0') end--
+  return text.slice(0, end)
+}
+
+const utf8 = new TextDecoder('utf-8', { fatal: true })
+
+function isEmpty(value: unknown): boolean {
+  return value === undefined || value === null || textOf(value) === ''
+}
+
+/** An array, a JSON array or a text with commas as an array. Other values stay as they are, for the caller to refuse. */
+function listOf(value: unknown): unknown {
+  if (isEmpty(value)) return undefined
+  const text = textOf(value)?.trim()
+  const list = text === undefined ? value : splitList(text)
+  if (!Array.isArray(list)) return list
+  return list.filter((item) => !isEmpty(item)).map((item: unknown) => textOf(item)?.trim() ?? item)
+}
+
+function splitList(text: string): unknown {
+  if (text.startsWith('[') || text === 'null') return attempt((): unknown => JSON.parse(text) ?? []) ?? text
+  if (!text.startsWith('{')) return text.split(',')
+  // The driver of PostgreSQL leaves an array of an enum as text.
+  const items = /^\{([^"{}]*)\}$/.exec(text)?.[1]?.split(',')
+  return items?.filter((item) => item !== 'NULL') ?? text
+}
+
+/** @param only the meaning of a single column, whatever its name */
+function namesOf(columns: readonly string[], only: string): readonly string[] {
+  return columns.length === 1 ? [only] : columns.map((name) => name.toLowerCase())
+}
+
+function repeatedFault(names: readonly string[], known: readonly string[]): string | undefined {
+  const repeated = known.find((name) => names.indexOf(name) !== names.lastIndexOf(name))
+  return repeated && `it returns the column ${repeated} twice`
+}
+
+function listText(columns: readonly string[]): string {
+  return columns.join(', ') || 'none at all'
+}

@@ -1,0 +1,78 @@
+import { SqlDatabase, UnavailableError } from '../../../access/login/sql-database.ts'
+import { userColumns, userOf } from '../../../access/login/sql-rows.ts'
+import { isSqlName } from '../../../access/login/sql.ts'
+import { silentLog } from '../../../api/log-level.ts'
+import { type Config, loadConfig } from '../../../config/config.ts'
+import { tenantFault } from '../../../limits/tenants.ts'
+import { nodeHost } from '../../../platform/host.ts'
+import { connectSql } from '../../../platform/sql/drivers.ts'
+import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
+import { readTextFile } from '../../support/read-file.ts'
+import { escapeControls } from '../../support/terminal.ts'
+
+export interface CheckFlags {
+  readonly config?: string
+  readonly clientId?: string
+}
+
+/** `godwit users check`: what the database of `auth.sql` answers for one user. @throws ConfigError, CliError */
+export async function check(name: string, flags: CheckFlags, io: Io): Promise<void> {
+  if (!isSqlName(name))
+    throw usageError('a user name has 1 to 256 characters, without control characters or a space at its end')
+  const { config: file, clientId = name } = flags
+  const config = loadConfig({ flags: file === undefined ? {} : { config: file }, env: io.env, readFile: readTextFile })
+  const settings = config.auth?.sql
+  if (!settings)
+    throw new CliError(Exit.config, file ? `${file} has no auth.sql` : 'name a configuration with auth.sql: --config')
+  const database = new SqlDatabase(settings, connectSql, nodeHost(silentLog).clock)
+  try {
+    await show(name, clientId, database, config, io)
+  } catch (error) {
+    throw error instanceof UnavailableError ? failure(error.message) : error
+  } finally {
+    database.close()
+  }
+}
+
+async function show(name: string, clientId: string, database: SqlDatabase, config: Config, io: Io): Promise<void> {
+  const print = (label: string, text: string): void => void io.stdout.write(`${label.padEnd(8)}${escapeControls(text)}\n`)
+  const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
+  const result = await database.userRows(name, clientId)
+  const user = userOf(result, name)
+  if (user === undefined) {
+    const why = result.rows.length > 0 ? ': the column user of its result has another spelling' : ''
+    throw new CliError(Exit.notFound, escapeControls(`auth.sql.query finds no user ${JSON.stringify(name)}${why}`))
+  }
+  if (typeof user === 'string') throw failure(user)
+  print('user', name)
+  print('hash', 'valid')
+  print('groups', user.groups?.join(', ') || '(none)')
+  print('tenant', user.tenant ?? '(none)')
+  const rules = await database.rules(name, clientId)
+  if (typeof rules === 'string') throw failure(rules)
+  for (const { effect, actions, topics } of rules ?? [])
+    print('rule', `${effect} ${actions.join(', ')} on ${topics.join(', ')}`)
+  if (rules?.length === 0) print('rules', '(none)')
+
+  const ignored = result.columns.filter((column) => !userColumns.includes(column.toLowerCase()))
+  if (result.columns.length > 1 && ignored.length > 0) warn(`these columns are ignored: ${ignored.join(', ')}`)
+  const other = otherSpelling(name)
+  if (userOf(await database.userRows(other, clientId), other) !== undefined)
+    warn(
+      `the query also finds ${JSON.stringify(other)}, which has other rules and sessions; return the stored name as the column user, so that only it can log in`,
+    )
+  const { auth, tenants } = config
+  if (auth?.users?.users.has(name) || auth?.mosquitto?.has(name))
+    warn('a file has a user of this name too, and the first method in auth.order decides')
+  const refusal = user.tenant === undefined ? undefined : tenantFault(tenants, user.tenant)
+  if (refusal !== undefined) throw failure(refusal)
+}
+
+/** A name that some comparisons take for the same: one in another case, or the same number. */
+function otherSpelling(name: string): string {
+  return [name.toUpperCase(), name.toLowerCase()].find((other) => other !== name) ?? `0${name}`
+}
+
+function failure(message: string): CliError {
+  return new CliError(Exit.failure, escapeControls(message))
+}

@@ -1,0 +1,91 @@
+// A connection for queries that only read, so a standby will do. Its statements have no names, so a pooler in transaction mode can
+// be in between.
+
+import pg from 'pg'
+import {
+  ParameterError,
+  QueryError,
+  serverTimeoutMs,
+  type SqlConnect,
+  type SqlResult,
+  sqlTimeoutMs,
+  type SqlValue,
+} from '../sql/connection.ts'
+import { throwWithConnectGrant } from './grants.ts'
+import { logIn } from './login.ts'
+import { parsePostgresUrl } from './url.ts'
+
+/** Tries the hosts of the URL in their order. */
+export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) => {
+  const { servers, parameters } = parsePostgresUrl(url, process.env)
+  const password = readPassword()
+  let current: pg.Client | undefined
+  const close = (): void => {
+    void current?.end().catch(() => {})
+    current?.connection.stream.destroy()
+  }
+  signal.addEventListener('abort', close)
+  const reasons: string[] = []
+  for (const [at, server] of servers.entries()) {
+    signal.throwIfAborted()
+    // A silent host must leave time for the next ones.
+    const limitMs = at + 1 < servers.length ? sqlTimeoutMs / servers.length : undefined
+    const watch = (client: pg.Client, connected: Promise<unknown>): Promise<unknown> => {
+      current = client
+      return settled(connected, signal, limitMs)
+    }
+    try {
+      const client = await logIn({ server, parameters, password, watch, isWanted: () => !signal.aborted }).catch(
+        (error: unknown) => throwWithConnectGrant(error, parameters.user, parameters.dbname),
+      )
+      await watch(client, prepare(client, (parameters.target_session_attrs ?? 'any') !== 'any'))
+      client.on('error', ended).on('end', ended)
+      return { query: (text, values) => query(client, text, values) }
+    } catch (error) {
+      current?.connection.stream.destroy()
+      const { message, code } = error as NodeJS.ErrnoException
+      reasons.push(`${servers.length > 1 ? `${server.host}:${server.port}: ` : ''}${message || code}`)
+    }
+  }
+  throw new Error(reasons.join('; '))
+}
+
+/** The driver leaves its promise open if the client is ended while it connects. */
+function settled(work: Promise<unknown>, signal: AbortSignal, limitMs: number | undefined): Promise<unknown> {
+  let timer: NodeJS.Timeout | undefined
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => reject(new Error('no answer in time'))
+    if (limitMs !== undefined) timer = setTimeout(giveUp, limitMs)
+    signal.addEventListener('abort', giveUp)
+    work.finally(() => signal.removeEventListener('abort', giveUp)).then(resolve, reject)
+  }).finally(() => clearTimeout(timer))
+}
+
+async function prepare(client: pg.Client, needsPrimary: boolean): Promise<void> {
+  const { rows } = await client.query<{ pid: number; standby: boolean }>(
+    'select pg_backend_pid() as pid, pg_is_in_recovery() as standby',
+  )
+  if (needsPrimary && rows[0]!.standby) throw new Error('it is a standby')
+  // A pooler announces a process id of its own, and would pass the setting on to its other clients.
+  if (rows[0]!.pid === (client as { processID?: number }).processID)
+    await client.query(`set statement_timeout = ${serverTimeoutMs}`)
+}
+
+async function query(client: pg.Client, text: string, values: readonly SqlValue[]): Promise<SqlResult> {
+  try {
+    const { fields, rows } = await client.query<unknown[]>({ text, values: [...values], rowMode: 'array' })
+    return { columns: fields.map(({ name }) => name), rows }
+  } catch (error) {
+    throw error instanceof pg.DatabaseError ? classified(error) : error
+  }
+}
+
+/** By the class of the SQLSTATE (PostgreSQL manual, "Error Codes"). */
+function classified(error: pg.DatabaseError): Error {
+  const { code = '', where = '', message } = error
+  // Connection exception, insufficient resources, operator intervention, system error.
+  if (/^(08|53|57|58)/.test(code)) return error
+  if (!code.startsWith('22')) return new QueryError(message)
+  // The context names a parameter that cannot be converted. Other data exceptions quote a value, which may be a hash.
+  return /^[^\n"]*\$\d/.test(where) ? new ParameterError() : new QueryError(message.replace(/["«»].*/s, '(a value)'))
+}
