@@ -9,6 +9,7 @@ import {
   type Denial,
   type Identity,
   type IdentityReview,
+  isExternalSource,
   type LogInLimits,
   logInRefusal,
   type PasswordTurn,
@@ -223,10 +224,10 @@ export class ClientAuthentication {
     return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
   }
 
-  /** A token, a certificate or the HTTP service gives the rules and sessions of a name, so the limits of that name apply too. */
+  /** A token, a certificate, a database or the HTTP service gives the rules and sessions of a name, so the limits of that name apply too. */
   #limitsOf(identity: Identity): LogInLimits {
     const { source, user, tenant } = identity
-    if (source !== 'jwt' && source !== 'certificate' && source !== 'http') return identity
+    if (source !== 'certificate' && !isExternalSource(source)) return identity
     // Listeners with log-ins of their own have no users file, but the same sessions.
     const entry = this.#parts.access.logIns?.fileUsers?.get(user)
     // Another tenant may have a user with the same name.
@@ -382,7 +383,9 @@ export class ClientAuthentication {
   }
 
   /** Undefined: the name is not known to be a user's, and may be a mistyped password. */
-  #knownUser(client: Peer, username: string | undefined, { verifiedUser }: LogInDenial): string | undefined {
+  #knownUser(client: Peer, username: string | undefined, { verifiedUser, by, busy }: LogInDenial): string | undefined {
+    // The database has a row for this name.
+    if (by === 'sql' && !busy) return username
     const isListed = username !== undefined && this.#parts.permissions.hasUser(client, username)
     return verifiedUser ?? (isListed ? username : undefined)
   }

@@ -7,6 +7,8 @@ export interface LogInDenial {
   readonly denied: string
   /** The credentials could not be checked, so the client may try again without delay. */
   readonly busy?: boolean | undefined
+  /** The database of the users does not answer. */
+  readonly unavailable?: boolean | undefined
   /** Undefined: no source knew the credentials. */
   readonly by: DenyingSource | undefined
   /** The credentials of this user were right, but the user may not log in. */
@@ -23,12 +25,12 @@ export function logInError(
   claimedUser: string | undefined,
   knownUser: string | undefined,
 ): MqttError {
-  const { denied, busy, by } = denial
+  const { denied, busy, unavailable, by } = denial
   const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
   const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
   // The client gets the same text in all cases, so that it cannot learn which part was wrong.
-  const error = busy
-    ? new MqttError(Reason.serverBusy, 'MQTT-3.1.4-2', why, 'try again later')
+  const error = busy || unavailable
+    ? new MqttError(unavailable ? Reason.serverUnavailable : Reason.serverBusy, 'MQTT-3.1.4-2', why, 'try again later')
     : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
   return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser) })
 }
@@ -39,12 +41,14 @@ export function isCheckedElsewhere({ by }: LogInDenial): boolean {
 }
 
 function remedyOf(
-  { busy, by, verifiedUser }: LogInDenial,
+  { busy, unavailable, by, verifiedUser }: LogInDenial,
   claimedUser: string | undefined,
   knownUser: string | undefined,
 ): string {
   if (verifiedUser !== undefined) return remedies.userSettings
   if (by === 'http') return remedies.httpService
+  if (unavailable) return remedies.sqlDatabase
+  if (by === 'sql' && !busy) return remedies.sqlUser
   if (by === 'jwt') return remedies.token
   if (by === 'certificate') return remedies.certificate
   if (busy) return remedies.logInsWait

@@ -18,6 +18,7 @@ export function usersCommand(io: Io): Command {
     .addCommand(listCommand(io))
     .addCommand(importCommand(io))
     .addCommand(groupsCommand(io))
+    .addCommand(checkCommand(io))
 }
 
 /** Flags that select the users file or the store. */
@@ -140,6 +141,20 @@ function editCommand(io: Io): Command {
     .option('--tenant <name>', 'its new tenant')
     .option('--no-tenant', 'remove it from its tenant')
     .action(async (name: string, flags: EditUserFlags) => (await stored()).edit(name, { ...flags, stored: true }, io))
+}
+
+const checkHelp = `
+Connects to the database itself, so the broker need not run. The hash is not printed. The exit code is 0 only if the
+user could log in with the right password.`
+
+function checkCommand(io: Io): Command {
+  return new Command('check')
+    .description('run the queries of auth.sql for one user, and show their result')
+    .argument('<name>', 'user name')
+    .option('--client-id <id>', 'for queries that take the client id (default: the user name)')
+    .addOption(new ConfigOption('configuration file with auth.sql'))
+    .addHelpText('after', checkHelp)
+    .action(async (name: string, flags: object) => (await import('./users/check.ts')).check(name, flags, io))
 }
 
 function groupsCommand(io: Io): Command {
