@@ -1,6 +1,7 @@
 import type { PeerCertificate } from '../host.ts'
 import { attempt } from '../util/attempt.ts'
 import type { JwtKey } from './login/jwt-keys.ts'
+import type { Rotation } from './login/old-password.ts'
 import type { Rule } from './rules/rules.ts'
 
 /** Kinds of authenticators, as named in the configuration. */
@@ -51,6 +52,10 @@ export interface Identity extends UserTraits {
   readonly signedWith?: JwtKey
   /** Rules from a token, an HTTP hook or a database. The client then needs a rule that allows each action. */
   readonly permissions?: readonly Rule[]
+  /** The client has the old password of this rotation, and is disconnected when that ends. */
+  readonly oldPasswordOf?: Rotation
+  /** The client has logged in with the new password of the rotation with this id. */
+  readonly newPasswordOf?: string
 }
 
 /**

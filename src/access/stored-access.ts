@@ -1,5 +1,6 @@
 import { digests } from '../platform/passwords/digests.ts'
 import type { Affiliation } from './identity.ts'
+import type { OldPasswords } from './login/old-passwords.ts'
 import type { Rule } from './rules/rules.ts'
 
 // Users and rules that are in the store instead of a file, and can be changed while the broker runs.
@@ -9,6 +10,9 @@ export interface StoredUser extends Affiliation {
   readonly password?: string
   /** A verifier, see `parseVerifier`. */
   readonly scram?: string
+  /** The hash that `password` has replaced, and when it ends. See old-password.ts. */
+  readonly oldPassword?: string
+  readonly oldPasswordUntil?: string
 }
 
 export type StoredRule = Omit<Rule, 'place'>
@@ -45,6 +49,8 @@ export interface AccessEffects {
 export interface StoredAccess {
   readonly users: Entries<StoredUser>
   readonly rules: Entries<StoredRule>
+  /** Also for the users of files. */
+  readonly oldPasswords: Pick<OldPasswords, 'validRotation'>
   /** Why such entries have no effect with this configuration, and the key to set. Undefined: they have. */
   unused(kind: 'users' | 'rules'): string | undefined
   /** Why a user cannot be stored, or deleted. The text begins with the name of the field. */

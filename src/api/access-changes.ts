@@ -40,6 +40,8 @@ export function previewLines(preview: AccessPreview): string[] {
 export interface UserImportOptions {
   /** Replace the passwords of users who exist already. */
   readonly replace?: boolean | undefined
+  /** Keep the replaced passwords valid for a time such as `7d`, or `until-used`. */
+  readonly keepOld?: string | undefined
   /** Only check the file. */
   readonly dryRun?: boolean | undefined
   /** Called after each request, with a number from 0 to 1. */
@@ -57,10 +59,11 @@ export interface UserImport {
 /** Stores the users of a password_file of Mosquitto. All lines are checked first. An interrupted import can be repeated. */
 export async function importPasswordFile(call: ApiCall, text: string, options: UserImportOptions): Promise<UserImport> {
   const lines = withoutRepeatedUsers(text.replace(/^\ufeff/, '').split('\n'))
+  const { replace, keepOld } = options
   const send = async (dryRun: boolean): Promise<UserImport> => {
     let result = { changed: 0, preview: sumOfPreviews([]) }
     for (let at = 0; at < lines.length; at += batchLength) {
-      const batch = { lines: lines.slice(at, at + batchLength), firstLine: at + 1, replace: options.replace, dryRun }
+      const batch = { lines: lines.slice(at, at + batchLength), firstLine: at + 1, replace, keepOld, dryRun }
       const { changed, preview } = await call(api.access.importUsers, batch).catch((error: Error) => {
         if (!dryRun && at > 0) error.message += `; the first ${at} lines are imported`
         throw error

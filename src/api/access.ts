@@ -3,6 +3,7 @@ import { isName } from '../access/identity.ts'
 import { actions, checkTopic } from '../access/rules/rules.ts'
 import { attributeValues } from './devices.ts'
 import { int, pageLimit, parsedText } from './fields.ts'
+import { keepOldRule, keepOldSeconds } from './keep-old.ts'
 import { pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -14,6 +15,7 @@ const effect = z.enum(['allow', 'deny'])
 const place = { source: z.string().optional(), line: int.optional(), column: int.optional() }
 const readOnly = z.boolean().describe('It is in a file, so the API cannot change it.')
 const unused = z.string().optional().describe('Why the configuration of this node allows no stored entries.')
+const until = z.string().describe('A time, or `used`: until the new password is first used.')
 
 const page = z.object({
   limit: pageLimit.describe('Most items in the answer.'),
@@ -42,6 +44,10 @@ const userPage = pageSchema(
     groups: texts,
     clientId: z.string().optional().describe('The only client id that a user of the users file may use.'),
     disabled: z.boolean().optional(),
+    oldPassword: z
+      .object({ until, valid: z.boolean() })
+      .optional()
+      .describe('The last change of the password has kept the old one.'),
     source: z.enum([...userSources, 'stored']),
     readOnly,
   }),
@@ -92,10 +98,19 @@ export const password = z
   .string()
   .min(1, 'is empty')
   .refine((text) => Buffer.byteLength(text) <= 65_535, 'has more than 65535 bytes')
+export const keepOld = z
+  .string()
+  .refine((text) => keepOldSeconds(text) > 0, `must be ${keepOldRule}`)
+  .optional()
+  .describe(
+    'Keeps a replaced password valid for a time such as `7d`, or `until-used`: until the new one is first used.',
+  )
 export const groups = z.array(name).max(1000)
 const userWithHashes = z.strictObject({
   password: z.string().optional().describe('A password hash.'),
   scram: z.string().optional().describe('A SCRAM verifier.'),
+  oldPassword: z.string().optional().describe('The hash of a replaced password that is still valid.'),
+  oldPasswordUntil: until.optional(),
   tenant: z.string().optional(),
   groups: groups.optional(),
 })
@@ -169,6 +184,8 @@ export const accessContract = contractOf(paths.access, () => ({
       name,
       password: password.optional(),
       generatePassword: z.boolean().default(false),
+      keepOld,
+      endOld: z.boolean().optional().describe('Ends the old password that an earlier change has kept.'),
       tenant: name.nullable().optional().describe('Null: none.'),
       groups: groups.optional(),
       dryRun,
@@ -189,6 +206,7 @@ export const accessContract = contractOf(paths.access, () => ({
       lines: texts.max(1000).default([]),
       firstLine: int.min(1).default(1).describe('Its number in the file, for error messages.'),
       replace: z.boolean().default(false).describe('Replace the passwords of users who exist already.'),
+      keepOld,
       attributes: z
         .array(z.strictObject({ name, values: attributeValues }))
         .max(1000)

@@ -21,6 +21,7 @@ const filterFields = {
   tenant: z.string().optional().describe('The exact name. Empty: the devices without a tenant.'),
   silentSeconds: seconds.describe('No message for at least this time, which begins at the first connect.'),
   reportedSeconds: seconds.describe('A message within this time.'),
+  oldPassword: z.stringbool().optional().describe('Whether the device has `oldPasswordUntil`.'),
   where: z
     .string()
     .optional()
@@ -34,6 +35,7 @@ const filterFields = {
 export const deviceSearch = {
   ...filterFields,
   connected: z.boolean().optional(),
+  oldPassword: z.boolean().optional().describe(filterFields.oldPassword.description!),
   silentSeconds: counted.optional().describe(filterFields.silentSeconds.description!),
   reportedSeconds: counted.optional().describe(filterFields.reportedSeconds.description!),
 }
@@ -55,6 +57,10 @@ const device = z.object({
   lastMessage: time.describe('Can be up to a minute behind while the device is connected.'),
   lastDisconnect: z.object(ending).nullable(),
   lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
+  oldPasswordUntil: z
+    .string()
+    .optional()
+    .describe('Only if its user has a valid old password, and the device has not switched to the new one: a time, or `used`.'),
   attributes: z.record(z.string(), z.string()),
 })
 

@@ -39,13 +39,18 @@ import { HybridClock } from './hybrid-clock.ts'
 type CollectionName = (typeof collectionTables)[number]
 
 const mergeRules: Record<CollectionName, MergeRules> = {
-  'stored-users': { fields: [['password', 'scram'], ['tenant'], ['groups']], list: 'groups', namesPredecessor: true },
+  'stored-users': {
+    fields: [['password', 'scram', 'oldPassword', 'oldPasswordUntil'], ['tenant'], ['groups']],
+    list: 'groups',
+    namesPredecessor: true,
+  },
   'stored-rules': { fields: [['effect', 'who', 'actions', 'topics']] },
   bans: { rank: (ban) => (ban as Ban).expiresMs ?? Infinity },
   'removed-users': {},
   'past-bans': { rank: (ban) => (ban as Ban).createdMs },
   'stored-outputs': { fields: [['definition', 'kind', 'buffer']] },
   'known-devices': {},
+  'used-passwords': { fields: [['ids']] },
 }
 
 /** Objects by key that every node has completely and may change: users, rules, bans, outputs and known devices. */
@@ -138,12 +143,12 @@ export class Collection<T extends object> {
     for (const [key, row] of this.rows) if (hasValue(row)) yield [key, this.#valueOf(row)!]
   }
 
-  /** Some value, always the same for a number. Undefined: none was found quickly. */
-  sample(number: number): T | undefined {
+  /** Some key, always the same for a number. Undefined: none was found quickly. */
+  sample(number: number): string | undefined {
     let tries = 1024
     for (let ahead = 0; ahead < bucketCount && tries > 0; ahead++)
-      for (const [, row] of this.rows.bucket((number * 2531 + ahead) % bucketCount))
-        if (hasValue(row)) return this.#valueOf(row)
+      for (const [key, row] of this.rows.bucket((number * 2531 + ahead) % bucketCount))
+        if (hasValue(row)) return key
         else tries--
     return undefined
   }

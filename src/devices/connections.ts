@@ -203,6 +203,7 @@ export class DeviceConnections {
       client: watched.isNamedByUser && clientId !== username ? boundedName(clientId) : '',
       remote: rowText(remote),
       groups: watched.identity?.groups?.slice(0, maxGroups).map(boundedName) ?? [],
+      newPasswordOf: watched.identity?.newPasswordOf,
     }
   }
 

@@ -1,13 +1,21 @@
 import type { Affiliation } from '../access/identity.ts'
+import type { Rotation } from '../access/login/old-password.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { Runs } from './runs.ts'
 import type { DeviceSettings } from './settings.ts'
 import type { DeviceTable } from './table.ts'
 
+export interface DirectoryUser extends Affiliation {
+  /** Its old password was valid when the user was read. */
+  readonly rotation?: Rotation
+}
+
 /** The users of the files and of the store. */
 export interface UserDirectory {
   readonly size: number
-  get(user: string): Affiliation | undefined
+  get(user: string): DirectoryUser | undefined
+  /** Whether the old password of a user is still valid. Only needed if users have a `rotation`. */
+  isValid?(user: string, rotation: Rotation): boolean
   /** Each name once. */
   names(): Iterable<string>
   /** Only if the store has the other users. A reload then changes only these, and the stored ones need not be parsed again. */

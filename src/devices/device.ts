@@ -41,6 +41,8 @@ export interface Device extends DeviceName {
   readonly isEstablished: boolean
   readonly lastDisconnect: DeviceDisconnect | undefined
   readonly lastRefusal: DeviceRefusal | undefined
+  /** When the old password of its user ends. Undefined: none is valid, or the last log-in of the device has used the new one. */
+  readonly oldPasswordUntil: string | undefined
   /** The attributes of the device, and those of its user for which the device has no value. */
   readonly attributes: ReadonlyMap<string, string>
   /** One of `attributes`, which is faster to read. */

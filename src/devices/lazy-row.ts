@@ -133,6 +133,13 @@ class LazyConnection implements RowConnection {
     return this.#part(8).rest((reader) => reader.text())
   }
 
+  get newPasswordOf(): string | undefined {
+    const reader = this.#part(0)
+    // The connection, the disconnects, the refusal and the attributes.
+    for (let left = 4; left > 0; left--) reader.skipField()
+    return reader.text() || undefined
+  }
+
   #part(skipped: number): RowReader {
     return partAt(this.#text, this.#start, skipped)
   }

@@ -1,4 +1,6 @@
+import type { Rotation } from '../access/login/old-password.ts'
 import { valuesOf } from './attributes.ts'
+import type { DirectoryUser } from './context.ts'
 import type { Device, DeviceDisconnect, DeviceName, DeviceRefusal } from './device.ts'
 import type { LazyRow } from './lazy-row.ts'
 import { lastContactMs } from './row.ts'
@@ -7,6 +9,7 @@ import type { DeviceState } from './states.ts'
 
 interface DeviceFacts {
   readonly runs: Runs
+  isValid(user: string, rotation: Rotation): boolean
   attributesOfUser(name: DeviceName): Map<string, string> | undefined
 }
 
@@ -22,24 +25,26 @@ export class ListedDevice implements Device {
   readonly isEstablished: boolean
   readonly #facts: DeviceFacts
   readonly #row: LazyRow
+  readonly #rotation: Rotation | undefined
 
-  /** @param hasUser a file or the store has its user */
+  /** @param listed its user, if a file or the store has that */
   constructor(
     facts: DeviceFacts,
     { id, user, tenant }: DeviceName,
     row: LazyRow,
     groups: readonly string[],
-    hasUser: boolean,
+    listed: DirectoryUser | undefined,
     silentAfterMs: number,
     nowMs: number,
   ) {
     this.#facts = facts
     this.#row = row
+    this.#rotation = listed?.rotation
     this.id = id
     this.user = user
     this.tenant = tenant
     this.groups = groups
-    this.isEstablished = row.isEstablished || (hasUser && id === user)
+    this.isEstablished = row.isEstablished || (listed !== undefined && id === user)
     this.isConnected = row.connection !== undefined && facts.runs.isLive(row.connection)
     this.silentSinceMs = this.#findSilence(silentAfterMs, nowMs)
     this.state = this.#findState()
@@ -85,6 +90,12 @@ export class ListedDevice implements Device {
   get lastRefusal(): DeviceRefusal | undefined {
     const { refusal } = this.#row
     return refusal && { atMs: refusal.atMs, remote: refusal.remote, reason: refusal.reason, remedy: refusal.remedy }
+  }
+
+  get oldPasswordUntil(): string | undefined {
+    const rotation = this.#rotation
+    if (rotation === undefined || this.#row.connection?.newPasswordOf === rotation.id) return undefined
+    return this.#facts.isValid(this.user!, rotation) ? rotation.until : undefined
   }
 
   get attributes(): ReadonlyMap<string, string> {

@@ -1,5 +1,5 @@
 import type { DeviceDisconnect } from './device.ts'
-import { attributeText, connectionText, type DeviceRow, disconnectText, refusalText, type RowAttribute } from './row.ts'
+import { attributeText, connectionText, type DeviceRow, disconnectText, refusalText, type RowAttribute, type RowConnection } from './row.ts'
 
 const keptDisconnects = 3
 
@@ -15,7 +15,7 @@ export function mergeRows(one: DeviceRow, other: DeviceRow): DeviceRow {
     firstDeniedMs: earlier(one.firstDeniedMs, other.firstDeniedMs),
     silentEventMs: Math.max(one.silentEventMs, other.silentEventMs),
     activeEventMs: Math.max(one.activeEventMs, other.activeEventMs),
-    connection: later(one.connection, other.connection, ({ stampMs }) => stampMs, connectionText),
+    connection: later(one.connection, other.connection, ({ stampMs }) => stampMs, wholeConnectionText),
     disconnects: mergeDisconnects(one.disconnects, other.disconnects),
     refusal: later(one.refusal, other.refusal, timeOf, refusalText),
     attributes: mergeAttributes(one.attributes, other.attributes),
@@ -25,6 +25,10 @@ export function mergeRows(one: DeviceRow, other: DeviceRow): DeviceRow {
 /** Of two times, of which 0 means never. */
 export function earlier(oneMs: number, otherMs: number): number {
   return Math.min(oneMs || otherMs, otherMs || oneMs)
+}
+
+function wholeConnectionText(connection: RowConnection): string {
+  return `${connectionText(connection)}\0${connection.newPasswordOf ?? ''}`
 }
 
 function timeOf({ atMs }: { readonly atMs: number }): number {

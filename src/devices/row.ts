@@ -19,6 +19,8 @@ export interface RowConnection {
   readonly remote: string
   /** Those of the log-in. */
   readonly groups: readonly string[]
+  /** `Identity.newPasswordOf`. Few connections have one, so it is the last field of the row, and left out with its separator. */
+  readonly newPasswordOf?: string | undefined
 }
 
 export interface RowRefusal extends DeviceRefusal {
@@ -81,7 +83,7 @@ export function rowText(text: string): string {
 
 /** All texts must have passed `rowText`. */
 export function encodeRow(row: DeviceRow): string {
-  return [
+  const fields = [
     timeText(row.removedMs),
     row.account,
     flagText(row.isEstablished),
@@ -94,7 +96,9 @@ export function encodeRow(row: DeviceRow): string {
     row.disconnects.map(disconnectText).join(betweenParts),
     row.refusal ? refusalText(row.refusal) : '',
     row.attributes.map(attributeText).join(betweenParts),
-  ].join(betweenFields)
+  ]
+  if (row.connection?.newPasswordOf) fields.push(row.connection.newPasswordOf)
+  return fields.join(betweenFields)
 }
 
 export function connectionText(connection: RowConnection): string {
@@ -131,7 +135,7 @@ function flagText(flag: boolean): string {
 /** Accepts any text. See `isValidRow`. */
 export function decodeRow(text: string): DeviceRow {
   const reader = new RowReader(text, 0)
-  return {
+  const row = {
     removedMs: reader.time(),
     account: reader.text(),
     isEstablished: reader.flag(),
@@ -145,6 +149,8 @@ export function decodeRow(text: string): DeviceRow {
     refusal: reader.skipEmptyField() ? undefined : readRefusal(reader),
     attributes: reader.list(readAttribute),
   }
+  const newPasswordOf = reader.text()
+  return row.connection && newPasswordOf !== '' ? { ...row, connection: { ...row.connection, newPasswordOf } } : row
 }
 
 function readConnection(reader: RowReader): RowConnection {

@@ -1,7 +1,7 @@
 import type { Affiliation } from '../access/identity.ts'
 import { BucketMap } from '../util/bucket-map.ts'
 import type { Steps } from '../util/steps.ts'
-import type { UserDirectory } from './context.ts'
+import type { DirectoryUser, UserDirectory } from './context.ts'
 
 /** Further combinations of tenant and groups are not shared between their users. */
 const maxShared = 1000
@@ -13,7 +13,7 @@ const maxShared = 1000
 export class UserIndex {
   /** By number. A deleted user keeps its number, and has no affiliation. */
   readonly names: string[] = []
-  readonly affiliations: (Affiliation | undefined)[] = []
+  readonly affiliations: (DirectoryUser | undefined)[] = []
   readonly #numbers = new BucketMap<number>()
   /** This map has the same buckets as the table, so a walk finds its entries in the cache of the CPU. */
   readonly #numbersByRow = new BucketMap<number>()
@@ -77,7 +77,8 @@ export class UserIndex {
     let number = this.#numbers.get(user)
     if (number === undefined) this.#numbers.set(user, (number = this.names.push(user) - 1))
     const found = this.#directory.get(user)
-    this.affiliations[number] = found && this.#share(found)
+    const shared = found && this.#share(found)
+    this.affiliations[number] = found?.rotation ? { ...shared, rotation: found.rotation } : shared
   }
 
   /** The result also lacks the secrets of the user. */

@@ -1,7 +1,7 @@
-import type { Affiliation } from '../access/identity.ts'
+import type { Rotation } from '../access/login/old-password.ts'
 import type { Steps } from '../util/steps.ts'
 import { valuesOf } from './attributes.ts'
-import { type DeviceContext, hasEnded } from './context.ts'
+import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
 import type { Device, DeviceName } from './device.ts'
 import { settingsFor } from './groups.ts'
 import { kindOf, nameOf, userKey } from './keys.ts'
@@ -89,23 +89,19 @@ export class DeviceView {
   }
 
   /** Undefined: the settings leave the device out of the list. */
-  #deviceOf(name: DeviceName, row: LazyRow, listed: Affiliation | undefined, nowMs: number): Device | undefined {
+  #deviceOf(name: DeviceName, row: LazyRow, listed: DirectoryUser | undefined, nowMs: number): Device | undefined {
     const groups = (listed ?? row.connection)?.groups ?? []
     const { isListed, identifyBy, silentAfterMs } = settingsFor(this.#context.settings, groups)
     if (!isListed || (identifyBy === 'user' && name.user !== undefined && name.id !== name.user)) return undefined
-    return new ListedDevice(
-      this,
-      name,
-      row,
-      groups,
-      listed !== undefined,
-      silentAfterMs,
-      Math.min(nowMs, this.frozenMs),
-    )
+    return new ListedDevice(this, name, row, groups, listed, silentAfterMs, Math.min(nowMs, this.frozenMs))
   }
 
   get runs(): Runs {
     return this.#context.runs
+  }
+
+  isValid(user: string, rotation: Rotation): boolean {
+    return this.#context.users.isValid?.(user, rotation) === true
   }
 
   attributesOfUser({ user, tenant }: DeviceName): Map<string, string> | undefined {

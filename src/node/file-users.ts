@@ -236,8 +236,11 @@ export class FileUsers {
     if (!this.#known.has(user)) return
     const { account, secrets } = this.#rowOf(user)
     const current = secretsOf(this.#files, user)
-    if (overlap(secrets, current)) this.#missing.delete(user)
-    else if (current.length > 0 && this.#wasMissing(user)) this.#end(user)
+    if (overlap(secrets, current)) {
+      this.#missing.delete(user)
+      // The old password of a rotation is known, but the user must also be recognised when only the new one is left.
+      if (!secrets.includes(current[0]!)) this.#known.set(user, [account, ...current].join(' '))
+    } else if (current.length > 0 && this.#wasMissing(user)) this.#end(user)
     else if (current.length > 0) this.#known.set(user, [account, ...current].join(' '))
     else if (this.#files.length > 0 || this.#missing.has(user)) this.#miss(user)
     else this.#known.delete(user)
@@ -256,8 +259,9 @@ export class FileUsers {
   #compareWithStored(user: string): void {
     if (!this.#known.has(user) || has(this.#files, user)) return
     if (this.#files.length === 0 && !this.#missing.has(user)) return
-    const password = this.#stored.get(user)?.password
-    if (password === undefined || !this.#rowOf(user).secrets.includes(fingerprint(password))) this.#end(user)
+    const { password, oldPassword } = this.#stored.get(user) ?? {}
+    const hashes = [password, oldPassword].filter((hash) => hash !== undefined)
+    if (!overlap(this.#rowOf(user).secrets, hashes.map(fingerprint))) this.#end(user)
   }
 
   *#endAll(users: Iterable<string>): Steps<void> {

@@ -1,5 +1,7 @@
 import { maxBannedName } from '../access/bans/bans.ts'
 import { type Identity, isName, maxNameChars } from '../access/identity.ts'
+import { oldPasswordFault } from '../access/login/old-password.ts'
+import type { OldPasswords } from '../access/login/old-passwords.ts'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../access/login/password-hash.ts'
 import { makeVerifier, parseVerifier } from '../access/login/scram.ts'
 import { Slices } from '../util/steps.ts'
@@ -37,10 +39,17 @@ interface AccessNode {
   effectsOf(config: Config, stored: StoredView): Promise<AccessEffects>
 }
 
+interface AccessParts {
+  readonly collections: Collections
+  readonly hasher: PasswordHasher
+  readonly oldPasswords: OldPasswords
+}
+
 /** Checks and writes changes, and applies those of all nodes to the clients of this one. */
 export class NodeStoredAccess implements StoredAccess {
   readonly users: Collection<StoredUser>
   readonly rules: Collection<StoredRule>
+  readonly oldPasswords: OldPasswords
   /** Always shows the current entries. */
   readonly view: StoredView
   readonly #collections: Collections
@@ -51,7 +60,8 @@ export class NodeStoredAccess implements StoredAccess {
   /** Users that were replaced or deleted in this turn. Undefined: no client is affected by a change. */
   #changed: Set<string> | undefined = undefined
 
-  constructor(node: AccessNode, collections: Collections, config: Config, host: Host, hasher: PasswordHasher) {
+  constructor(node: AccessNode, { collections, hasher, oldPasswords }: AccessParts, config: Config, host: Host) {
+    this.oldPasswords = oldPasswords
     this.#node = node
     this.#collections = collections
     this.#config = config
@@ -103,14 +113,12 @@ export class NodeStoredAccess implements StoredAccess {
     if (!user) return undefined
     const { password, scram, tenant, groups } = user
     if (password === undefined && scram === undefined) return 'password: is missing'
-    const tooLong = lengthFault('password', password, maxSecretChars) ?? lengthFault('scram', scram, maxSecretChars)
-    if (tooLong !== undefined) return tooLong
-    const [hash, verifier] = [
-      password === undefined || parseHash(password),
-      scram === undefined || parseVerifier(scram),
-    ]
-    if (typeof hash === 'string') return `password: ${hash}`
-    if (typeof verifier === 'string') return `scram: ${verifier}`
+    const fault =
+      secretFault('password', password, parseHash) ??
+      secretFault('scram', scram, parseVerifier) ??
+      secretFault('oldPassword', user.oldPassword, parseHash) ??
+      oldPasswordFault(user)
+    if (fault !== undefined) return fault
     if (groups && !groups.every(isName)) return `groups: each must be ${nameRule}`
     if (groups && JSON.stringify(groups).length > maxListChars) return listTooLong('groups')
     if (tenant === undefined) return undefined
@@ -191,7 +199,7 @@ export class NodeStoredAccess implements StoredAccess {
     const { auth } = this.#config
     const judge = (identity: Identity): Identity | undefined =>
       auth && identity.storedSecret !== undefined && changed.has(identity.user)
-        ? reviewStored(auth, this.users, identity)
+        ? this.oldPasswords.watch(reviewStored(auth, this.users, identity))
         : identity
     const disconnect = changed.size > 0 ? broker.reviewLogIns(judge) : undefined
     broker.renewPermissions()
@@ -239,6 +247,12 @@ function ruleFault(rule: StoredRule): string | undefined {
     if (JSON.stringify(texts).length > maxListChars) return listTooLong(field)
   }
   return undefined
+}
+
+function secretFault(field: string, text: string | undefined, parse: (text: string) => object | string): string | undefined {
+  if (text === undefined || text.length > maxSecretChars) return lengthFault(field, text, maxSecretChars)
+  const parsed = parse(text)
+  return typeof parsed === 'string' ? `${field}: ${parsed}` : undefined
 }
 
 function lengthFault(field: string, text: string | undefined, most: number): string | undefined {

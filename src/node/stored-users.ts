@@ -1,4 +1,6 @@
 import type { Authenticator, Identity } from '../access/identity.ts'
+import { rotationOf } from '../access/login/old-password.ts'
+import type { OldPasswords } from '../access/login/old-passwords.ts'
 import { checkedHash } from '../access/login/password-hash.ts'
 import { PasswordAuthenticator, type PasswordCheck, type PasswordUser } from '../access/login/passwords.ts'
 import { parseVerifier, type ScramUser } from '../access/login/scram.ts'
@@ -26,24 +28,30 @@ export function reviewStored(auth: AuthConfig, users: UserLookup, identity: Iden
   const user = storedUserOf(auth, users, identity.user)
   const isScram = identity.source === 'scram'
   if (!user || user.tenant !== identity.tenant || (isScram && !auth.scram)) return undefined
-  return (isScram ? user.scram : user.password) === identity.storedSecret
-    ? { ...identity, groups: user.groups ?? [] }
-    : undefined
+  const { oldPasswordOf: _, ...kept } = identity
+  const renewed = { ...kept, groups: user.groups ?? [] }
+  if ((isScram ? user.scram : user.password) === identity.storedSecret) return renewed
+  const rotation = user.oldPassword === identity.storedSecret ? rotationOf(user) : undefined
+  return rotation && { ...renewed, oldPasswordOf: rotation }
 }
 
 export function storedAuthenticator(
   auth: AuthConfig,
   users: Collection<StoredUser>,
   check: PasswordCheck,
+  oldPasswords?: OldPasswords,
 ): Authenticator {
   const table = {
     get size() {
       return users.size
     },
     get: (name: string) => passwordUserOf(storedUserOf(auth, users, name)),
-    at: (index: number) => passwordUserOf(users.sample(index)),
+    at(index: number) {
+      const name = users.sample(index)
+      return name === undefined ? undefined : ([name, passwordUserOf(users.get(name))] as const)
+    },
   }
-  const passwords = new PasswordAuthenticator('users', table, check)
+  const passwords = new PasswordAuthenticator('users', table, check, undefined, oldPasswords)
   return {
     source: 'users',
     decoys: passwords,
@@ -52,7 +60,8 @@ export function storedAuthenticator(
       const { version } = users
       const result = await passwords.authenticate(credentials)
       if (result === 'not-mine' || 'denied' in result || version === users.version) return result
-      const identity = reviewStored(auth, users, result.identity)
+      const reviewed = reviewStored(auth, users, result.identity)
+      const identity = oldPasswords ? oldPasswords.watch(reviewed) : reviewed
       return identity ? { identity } : { denied: 'the user was changed during the log-in', busy: true }
     },
   }
@@ -61,8 +70,10 @@ export function storedAuthenticator(
 function passwordUserOf(user: StoredUser | undefined): PasswordUser | undefined {
   if (user?.password === undefined) return undefined
   const password = checkedHash(user.password)
-  const { tenant, groups } = user
-  return password && ({ tenant, groups, password, storedSecret: user.password } as PasswordUser)
+  const { tenant, groups, oldPasswordUntil } = user
+  const oldPassword = user.oldPassword === undefined ? undefined : checkedHash(user.oldPassword)
+  const storedSecret = user.password
+  return password && ({ tenant, groups, password, oldPassword, oldPasswordUntil, storedSecret } as PasswordUser)
 }
 
 export function scramUserOf(user: StoredUser | undefined): ScramUser | undefined {

@@ -1,16 +1,24 @@
+import type { Affiliation } from '../access/identity.ts'
+import type { UserHashes } from '../access/login/old-password.ts'
+import type { OldPasswords } from '../access/login/old-passwords.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { Config } from '../config/config.ts'
-import type { UserDirectory } from '../devices/context.ts'
+import type { DirectoryUser, UserDirectory } from '../devices/context.ts'
 import { filesOf, has, sectionsOf } from './user-files.ts'
 
 /** The users that can log in with a configuration, for the list of devices. A user of a file hides a stored one with its name. */
 export function userDirectoryOf(
   config: Config,
   { collections, accounts }: Pick<BrokerServices, 'collections' | 'accounts'>,
+  oldPasswords: OldPasswords,
 ): UserDirectory {
   const files = filesOf(config)
   const stored = sectionsOf(config).some((auth) => auth.stored) ? collections.of<StoredUser>('stored-users') : undefined
+  const withRotation = (name: string, user: (Affiliation & UserHashes) | undefined): DirectoryUser | undefined => {
+    const rotation = user && oldPasswords.validRotation(name, user)
+    return rotation ? { ...user, rotation } : user
+  }
   return {
     get size() {
       return files.reduce((sum, file) => sum + file.size, stored?.size ?? 0)
@@ -18,9 +26,9 @@ export function userDirectoryOf(
     get(user) {
       for (const file of files) {
         const entry = file.get(user)
-        if (entry) return entry
+        if (entry) return withRotation(user, entry)
       }
-      return stored?.get(user)
+      return withRotation(user, stored?.get(user))
     },
     *names() {
       for (const [at, users] of [...files, ...(stored ? [stored] : [])].entries()) {
@@ -33,6 +41,7 @@ export function userDirectoryOf(
       function* () {
         for (const file of files) yield* file.keys()
       },
+    isValid: (user, rotation) => oldPasswords.isValid(user, rotation),
     accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : stored?.has(user) ? accounts.ofStored(user) : ''),
   }
 }

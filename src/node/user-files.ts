@@ -24,11 +24,13 @@ export function has(files: readonly UserFile[], user: string): boolean {
   return files.some((file) => file.has(user))
 }
 
-/** The fingerprints of the password hashes that the files have for a user. */
+/** The fingerprints of the password hashes that the files have for a user, including those of old passwords. */
 export function secretsOf(files: readonly UserFile[], user: string): string[] {
   return files.flatMap((file) => {
     const entry = file.get(user)
-    return entry ? fingerprint(entry.password?.text ?? JSON.stringify(entry.scram)) : []
+    if (!entry) return []
+    const own = fingerprint(entry.password?.text ?? JSON.stringify(entry.scram))
+    return entry.oldPassword ? [own, fingerprint(entry.oldPassword.text)] : own
   })
 }
 

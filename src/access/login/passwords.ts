@@ -11,6 +11,8 @@ import {
   type UserTraits,
 } from '../identity.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
+import { type Rotation, withoutOldPassword } from './old-password.ts'
+import type { OldPasswords } from './old-passwords.ts'
 import { newDecoy, type PasswordHash } from './password-hash.ts'
 
 /**
@@ -44,6 +46,26 @@ export class PasswordCheck {
     const key = this.#keyOf(hash, password)
     if (turn === undefined || (turn.mayUseCache() && this.#cache.has(key))) return this.#check(key, hash, password)
     return turn.take(() => this.#check(key, hash, password))
+  }
+
+  /**
+   * As `matches`, for a user with two passwords. Both hashes are computed at the same time and in one turn, so that a wrong password
+   * takes about as long as for other users. A password in the cache needs neither.
+   * @returns the first hash that matches
+   */
+  async matchOf(hashes: readonly PasswordHash[], password: Bytes, turn?: PasswordTurn): Promise<PasswordHash | undefined> {
+    const all = hashes.map((hash) => ({ hash, key: this.#keyOf(hash, password) }))
+    const cached = () => all.find(({ key }) => this.#cache.has(key))
+    let match: PasswordHash | undefined
+    const check = async (): Promise<boolean> => {
+      const known = cached()
+      const tried = known ? [known] : all
+      const results = await Promise.all(tried.map(({ key, hash }) => this.#check(key, hash, password)))
+      match = tried[results.indexOf(true)]?.hash
+      return match !== undefined
+    }
+    await (turn === undefined || (turn.mayUseCache() && cached()) ? check() : turn.take(check))
+    return match
   }
 
   #check(key: string, hash: PasswordHash, password: Bytes): Promise<boolean> {
@@ -81,6 +103,8 @@ export class PasswordCheck {
 /** A user of a password file. */
 export interface PasswordUser extends UserTraits {
   readonly password: PasswordHash
+  readonly oldPassword?: PasswordHash
+  readonly oldPasswordUntil?: string
 }
 
 /**
@@ -104,14 +128,14 @@ export class PasswordTable {
     return this.#changed.get(name) ?? withPassword(this.#users.get(name))
   }
 
-  at(number: number): PasswordUser | undefined {
+  at(number: number): readonly [name: string, user: PasswordUser | undefined] | undefined {
     const name = this.#users.nameAt(number)
-    return name === undefined ? undefined : this.get(name)
+    return name === undefined ? undefined : [name, this.get(name)]
   }
 
-  /** Changes an existing user. */
+  /** Gives an existing user another hash. Its old password has ended by then, and would return with a new `Rotation.id`. */
   set(name: string, user: PasswordUser): void {
-    this.#changed.set(name, user)
+    this.#changed.set(name, withoutOldPassword(user))
   }
 }
 
@@ -122,6 +146,8 @@ function withPassword(user: TableUser | undefined): PasswordUser | undefined {
   return user?.password && (user as PasswordUser)
 }
 
+const wrongPassword = { denied: 'wrong password' } as const
+
 type PasswordSource = Pick<PasswordTable, 'size' | 'get' | 'at'>
 
 /** Authenticates clients by user name and password. */
@@ -131,21 +157,25 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
   readonly #table: PasswordSource
   readonly #passwords: PasswordCheck
   readonly #onVerified: (username: string, hash: PasswordHash, password: Bytes) => void
+  readonly #oldPasswords: OldPasswords | undefined
 
   /**
    * @param table only read here; the owner of the file may change it
    * @param onVerified called with each correct password, so that its hash can be replaced by a better one
+   * @param oldPasswords without it, no old password is accepted
    */
   constructor(
     source: CredentialSource,
     table: PasswordSource,
     passwords: PasswordCheck,
     onVerified: (username: string, hash: PasswordHash, password: Bytes) => void = () => {},
+    oldPasswords?: OldPasswords,
   ) {
     this.source = source
     this.#table = table
     this.#passwords = passwords
     this.#onVerified = onVerified
+    this.#oldPasswords = oldPasswords
   }
 
   get count(): number {
@@ -159,8 +189,12 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
   async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
     const salt = this.#passwords.derive('salt', username)
     const expected = this.#passwords.derive('hash', username)
-    const decoy = this.#table.at(index)?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
-    await this.#passwords.matches(decoy, password, turn)
+    const [name, like] = this.#table.at(index) ?? []
+    const decoy = like?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
+    const old = like && this.#oldPasswords?.validRotation(name!, like) && like.oldPassword
+    // With an equal text, the two decoys would share one computation.
+    const second = old?.decoy(expected, salt)
+    await (second ? this.#passwords.matchOf([decoy, second], password, turn) : this.#passwords.matches(decoy, password, turn))
   }
 
   authenticate({
@@ -182,8 +216,29 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
     password: Bytes,
     turn?: PasswordTurn,
   ): Promise<AuthenticationResult> {
-    if (!(await this.#passwords.matches(user.password, password, turn))) return { denied: 'wrong password' }
+    const rotation = this.#oldPasswords?.validRotation(username, user)
+    if (rotation) return this.#compareBoth(username, user, rotation, password, turn)
+    if (!(await this.#passwords.matches(user.password, password, turn))) return wrongPassword
     this.#onVerified(username, user.password, password)
     return { identity: userIdentity(username, user, this.source) }
+  }
+
+  /** A weak hash is not replaced during a rotation, because the id of that depends on it. */
+  async #compareBoth(
+    username: string,
+    user: PasswordUser,
+    rotation: Rotation,
+    password: Bytes,
+    turn?: PasswordTurn,
+  ): Promise<AuthenticationResult> {
+    const match = await this.#passwords.matchOf([user.password, user.oldPassword!], password, turn)
+    if (!match) return wrongPassword
+    const traits = user.storedSecret === undefined ? user : { ...user, storedSecret: match.text }
+    const proven = userIdentity(username, traits, this.source)
+    const identity =
+      match === user.password
+        ? this.#oldPasswords!.loggedInWithNew(proven, rotation)
+        : this.#oldPasswords!.watch({ ...proven, oldPasswordOf: rotation })
+    return identity ? { identity } : wrongPassword
   }
 }

@@ -1,6 +1,8 @@
 import type { Bytes, DigestFunctions, PasswordHasher, Random } from '../../host.ts'
 import { attempt } from '../../util/attempt.ts'
 import { isName, userIdentity, type Denial, type Identity, type UserTraits } from '../identity.ts'
+import type { UserHashes } from './old-password.ts'
+import type { OldPasswords } from './old-passwords.ts'
 
 // The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677). The server never receives the password, and a stolen
 // verifier cannot be used to log in.
@@ -29,7 +31,7 @@ export interface ScramVerifier extends ScramKeys {
   readonly unprepared?: ScramKeys | undefined
 }
 
-export interface ScramUser extends UserTraits {
+export interface ScramUser extends UserTraits, UserHashes {
   readonly scram: ScramVerifier
 }
 
@@ -104,6 +106,7 @@ export class ScramUsers {
   readonly #decoyKey: Bytes
   readonly #decoyIterations: number
   readonly #stored: ((name: string) => ScramUser | undefined) | undefined
+  readonly #oldPasswords: OldPasswords | undefined
 
   /**
    * @param decoyKey a secret that is equal on all nodes and after restarts, or the salts of unknown users would change
@@ -114,7 +117,9 @@ export class ScramUsers {
     digests: DigestFunctions,
     decoyKey: Bytes,
     stored?: (name: string) => ScramUser | undefined,
+    oldPasswords?: OldPasswords,
   ) {
+    this.#oldPasswords = oldPasswords
     this.#stored = stored
     this.#users = users
     this.#digests = digests
@@ -124,6 +129,13 @@ export class ScramUsers {
 
   get(name: string): ScramUser | undefined {
     return this.#users.get(name) ?? this.#stored?.(name)
+  }
+
+  /** The server names one salt before the client proves its password, so the verifier is always that of the new password. */
+  loggedIn(name: string, user: ScramUser): Identity {
+    const identity = userIdentity(name, user, 'scram')
+    const rotation = this.#oldPasswords?.validRotation(name, user)
+    return rotation ? this.#oldPasswords!.loggedInWithNew(identity, rotation) : identity
   }
 
   decoy(name: string): ScramVerifier {
@@ -193,7 +205,7 @@ export class ScramExchange {
     const known = this.#users.get(user)
     if (!known) return { denied: 'unknown user' }
     if (!proven || verifierText(known.scram) !== verifierText(verifier)) return { denied: 'wrong password' }
-    return { identity: userIdentity(user, known, 'scram'), data: Buffer.from(`v=${base64(signature)}`) }
+    return { identity: this.#users.loggedIn(user, known), data: Buffer.from(`v=${base64(signature)}`) }
   }
 }
 

@@ -12,11 +12,14 @@ export interface UserSummary {
   readonly groups: string[]
   readonly clientId?: string | undefined
   readonly disabled?: boolean | undefined
+  readonly oldPassword?: { readonly until: string; readonly valid: boolean } | undefined
 }
 
-export function userSummary([name, user]: readonly [string, ListedUser]): UserSummary {
-  const { password, scram, tenant = null, groups = [], clientId, disabled } = user
+/** @param isOldValid the old password of the user has not ended */
+export function userSummary([name, user]: readonly [string, ListedUser], isOldValid: boolean): UserSummary {
+  const { password, scram, tenant = null, groups = [], clientId, disabled, oldPasswordUntil: until } = user
   const limits = { ...(clientId !== undefined && { clientId }), ...(disabled && { disabled }) }
+  const old = until !== undefined && { oldPassword: { until, valid: isOldValid } }
   const algorithm = password?.algorithm ?? null
-  return { name, password: algorithm, scram: scram !== undefined, tenant, groups: [...groups], ...limits }
+  return { name, password: algorithm, scram: scram !== undefined, tenant, groups: [...groups], ...limits, ...old }
 }

@@ -54,7 +54,7 @@ export function* layoutOf(text: string): Steps<Layout | undefined> {
 }
 
 const nameLine = /^ +(?:([\w][\w.@/+-]*)|"([^"\\]+)"): *$/
-const fieldLine = /^( +)(password|scram|tenant|groups|clientId): +(.*?) *$/
+const fieldLine = /^( +)(password|oldPassword|oldPasswordUntil|scram|tenant|groups|clientId): +(.*?) *$/
 const quoted = /^"([^"\\]*)"$/
 const plain = /^[$A-Za-z](?:[\w$=+/.@-]|,(?=\S)|:(?=\S))*$/
 const notText = /^(?:true|false|null)$/i

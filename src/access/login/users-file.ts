@@ -5,6 +5,7 @@ import { isName, type Affiliation, type LogInLimits } from '../identity.ts'
 import type { NewHash } from './rehashing.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
 import type { LineError } from './mosquitto-passwords.ts'
+import { isUntil, oldPasswordFault, untilRule } from './old-password.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
 import { parseVerifier, type ScramVerifier } from './scram.ts'
 import { finish, itemsPerStep, type Steps } from '../../util/steps.ts'
@@ -17,6 +18,8 @@ import { numberText, typingFaults, yamlText } from '../../platform/text/typed-ya
 //     anna:
 //       password: "$argon2id$v=19$m=19456,t=2,p=1$…"
 //       scram: "SCRAM-SHA-256$4096:…"         for v5 clients that do not send their password
+//       oldPassword: "$argon2id$…"            see old-password.ts
+//       oldPasswordUntil: "2030-01-31T12:00:00Z"
 //       tenant: north
 //       groups: [operators]
 //       clientId: panel-1                     the only one that she may use
@@ -26,6 +29,8 @@ export interface FileUser extends Affiliation, LogInLimits {
   /** Undefined: the user can only log in with SCRAM. */
   readonly password: PasswordHash | undefined
   readonly scram: ScramVerifier | undefined
+  readonly oldPassword?: PasswordHash
+  readonly oldPasswordUntil?: string
 }
 
 type ParsedUserFields = { -readonly [Key in keyof FileUser]?: FileUser[Key] }
@@ -35,6 +40,9 @@ export interface UserFields extends Affiliation, LogInLimits {
   readonly password?: string
   /** Null removes it, as it belongs to the old password. */
   readonly scram?: string | null
+  /** Null removes them. */
+  readonly oldPassword?: string | null
+  readonly oldPasswordUntil?: string | null
 }
 
 /** Parses a users file. The messages in `faults` do not contain values of the file. */
@@ -104,6 +112,7 @@ function* readEntries(text: string, layout: Layout, faults: LineError[]): Steps<
 function userOf(fields: EntryFields): FileUser | undefined {
   const found: ParsedUserFields = {}
   for (const [key, value] of Object.entries(fields)) if (addField(found, key, value) !== undefined) return undefined
+  if (oldPasswordFault(found) !== undefined) return undefined
   return found.password || found.scram ? { ...found, password: found.password, scram: found.scram } : undefined
 }
 
@@ -201,13 +210,16 @@ class UsersDocument implements UsersText {
   }
 }
 
-/** Replaces password hashes that are still in the file. @returns undefined when nothing was changed */
+/**
+ * Replaces password hashes that are still in the file. The old passwords of these users have ended, and are removed.
+ * @returns undefined when nothing was changed
+ */
 export function* withHashes(text: string, hashes: ReadonlyMap<string, NewHash>): Steps<string | undefined> {
   const faults: LineError[] = []
   const file = yield* openUsers(text, faults)
   if (faults.length > 0) return undefined
   const due = [...hashes].filter(([name, { old }]) => file.users.get(name)?.password?.text === old)
-  for (const [name, hash] of due) file.set(name, { password: hash.new })
+  for (const [name, hash] of due) file.set(name, { password: hash.new, oldPassword: null, oldPasswordUntil: null })
   return due.length > 0 ? file.toString() : undefined
 }
 
@@ -272,21 +284,26 @@ function readUser(document: Document, map: YAMLMap, error: ReportError): FileUse
     const message = addField(found, name, jsOf(node, document))
     if (message !== undefined) wrong(known.has(name) ? (node ?? key) : key, message)
   }
+  const fault = isValid ? oldPasswordFault(found) : undefined
+  if (fault !== undefined) wrong(map, `.${fault}`)
   if (!isValid) return undefined
   if (found.password || found.scram) return { ...found, password: found.password, scram: found.scram }
   wrong(map, ': has neither password nor scram')
   return undefined
 }
 
-const known = new Set<unknown>(['password', 'scram', 'tenant', 'groups', 'clientId', 'disabled'])
+const known = new Set<unknown>(['password', 'oldPassword', 'oldPasswordUntil', 'scram', 'tenant', 'groups', 'clientId', 'disabled'])
 
 /** Checks a field of a user and adds it to `found`. @returns an error text */
 function addField(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
-  if (name === 'password' || name === 'scram') {
+  if (name === 'password' || name === 'oldPassword' || name === 'scram') {
     const read =
-      typeof value !== 'string' ? 'must be text' : name === 'password' ? parseHash(value) : parseVerifier(value)
+      typeof value !== 'string' ? 'must be text' : name === 'scram' ? parseVerifier(value) : parseHash(value)
     if (typeof read === 'string') return `.${name}: ${read}`
     Object.assign(found, { [name]: read })
+  } else if (name === 'oldPasswordUntil') {
+    if (!isUntil(value)) return `.oldPasswordUntil: ${untilRule}`
+    found.oldPasswordUntil = value
   } else if (name === 'tenant') {
     if (!isTenantName(value)) return `.tenant: must be ${tenantNameRule}`
     found.tenant = value
@@ -299,7 +316,7 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
   } else if (name === 'disabled') {
     if (typeof value !== 'boolean') return '.disabled: must be true or false'
     found.disabled = value
-  } else return ': unknown key: password, scram, tenant, groups, clientId and disabled are known'
+  } else return ': unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known'
   return undefined
 }
 

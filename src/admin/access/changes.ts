@@ -1,5 +1,6 @@
 import { generatePassword } from '../../access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../access/login/mosquitto-passwords.ts'
+import { keepOldFault, keptPassword, untilAfter, withoutOldPassword } from '../../access/login/old-password.ts'
 import { type SliceClock, Slices, serial } from '../../util/steps.ts'
 import {
   AccessChangeError,
@@ -12,7 +13,8 @@ import {
 import { batchLength, sumOfPreviews } from '../../api/access-changes.ts'
 import { type accessContract, type AccessPreview, type EntryChanges, userSources } from '../../api/access.ts'
 import { api, type ApiCall } from '../../api/index.ts'
-import type { Random } from '../../host.ts'
+import { keepOldSeconds } from '../../api/keep-old.ts'
+import type { Clock, Random } from '../../host.ts'
 import { definedOnly } from '../../util/defined-only.ts'
 import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import type { RouteHandling } from '../http/route.ts'
@@ -38,11 +40,11 @@ interface Changed {
  */
 export class AccessAdmin {
   readonly #access: () => AccessInUse
-  readonly #clock: SliceClock
+  readonly #clock: SliceClock & Pick<Clock, 'wall'>
   readonly #random: Random
   readonly #inTurn = serial()
 
-  constructor(access: () => AccessInUse, clock: SliceClock, random: Random) {
+  constructor(access: () => AccessInUse, clock: SliceClock & Pick<Clock, 'wall'>, random: Random) {
     this.#access = access
     this.#clock = clock
     this.#random = random
@@ -60,14 +62,16 @@ export class AccessAdmin {
   }
 
   async updateUser(request: Request<'updateUser'>): Promise<Changed & { password?: string }> {
-    const { name, generatePassword: generates, dryRun, ...given } = request.body
+    const { name, generatePassword: generates, keepOld, endOld, dryRun, ...given } = request.body
     if (generates && given.password !== undefined) throw malformed('password: leave it out with generatePassword')
     const password = generates ? generatePassword(this.#random) : given.password
+    if (keepOld !== undefined && password === undefined) throw malformed('keepOld: needs password or generatePassword')
     const secrets = password === undefined ? undefined : await this.#secretsOf(password, generates === true)
     const result = await this.#run(request, () => {
-      const { tenant, groups, ...oldSecrets } = this.#user(name)
+      const user: StoredUser = endOld ? withoutOldPassword(this.#user(name)) : this.#user(name)
+      const { tenant, groups, ...oldSecrets } = user
       const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
-      return { users: [[name, { ...(secrets ?? oldSecrets), ...next }]] }
+      return { users: [[name, { ...(secrets ?? oldSecrets), ...this.#kept(name, user, keepOld), ...next }]] }
     })
     return { ...result, ...(generates && !dryRun && { password: password! }) }
   }
@@ -82,7 +86,7 @@ export class AccessAdmin {
   async importUsers(request: Request<'importUsers'>): Promise<Changed> {
     // The checks of a host program wait for no I/O, so clients would not be served between them.
     await new Slices(this.#clock).next()
-    const { lines, firstLine, replace } = request.body
+    const { lines, firstLine, replace, keepOld } = request.body
     const faults: LineError[] = []
     const broken = lines.findIndex((line) => line.includes('\n'))
     if (broken >= 0) throw malformed(`lines.${broken}: must be one line`)
@@ -94,7 +98,8 @@ export class AccessAdmin {
         const old = this.#stored.users.get(name)
         if (old?.password === password.text) return []
         if (old && !replace) throw exists(name, ' with another password; the option replace changes it')
-        return [[name, { password: password.text, ...affiliation(old?.tenant, old?.groups) }]]
+        const kept = old && this.#kept(name, old, keepOld)
+        return [[name, { password: password.text, ...kept, ...affiliation(old?.tenant, old?.groups) }]]
       })
     return this.#run(request, () => ({ users: users() }))
   }
@@ -194,6 +199,15 @@ export class AccessAdmin {
 
   #change(changes: AccessChanges): Promise<void> {
     return this.#stored.change(changes).catch(refusal)
+  }
+
+  /** The fields that keep the present password of a user after a change. */
+  #kept(name: string, user: StoredUser, keepOld: string | undefined): StoredUser {
+    if (keepOld === undefined) return {}
+    const isRotating = this.#stored.oldPasswords.validRotation(name, user) !== undefined
+    const fault = keepOldFault(name, isRotating ? user : withoutOldPassword(user))
+    if (fault !== undefined) throw new AdminProblem(409, isRotating ? 'has-old-password' : 'not-possible', fault)
+    return keptPassword(user, untilAfter(keepOldSeconds(keepOld), this.#clock.wall()))
   }
 
   #secretsOf(password: string, isGenerated: boolean): ReturnType<StoredAccess['secretsOf']> {

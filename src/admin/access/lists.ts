@@ -1,3 +1,4 @@
+import { type UserHashes, withoutOldPassword } from '../../access/login/old-password.ts'
 import { parseHash } from '../../access/login/password-hash.ts'
 import { ruleText, type Statement, whoText, statementFields } from '../../access/rules/rules.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
@@ -78,21 +79,31 @@ export class AccessLists {
     const files = (query.stored ? [] : userSources).flatMap((source) => {
       const users = access[source]
       if (!users) return []
-      const item = (name: string): UserItem => ({ ...userSummary([name, users.get(name)!]), source, readOnly: true })
+      const item = (name: string): UserItem => {
+        const user = users.get(name)!
+        return { ...userSummary([name, user], this.#hasOldPassword(name, user)), source, readOnly: true }
+      }
       return { size: users.size, keys: users.keys(), where: whereIn(users), item }
     })
     const { users } = access.stored
     const page = await this.#page(query, files, {
       id: JSON.stringify(['users', search, group]),
       names: () => selected(users.keys(), whereIn(users)),
-      item: (name) => storedUserItem(name, users.get(name)),
+      item: (name) => {
+        const user = users.get(name)
+        return user && storedUserItem(name, user, this.#hasOldPassword(name, user))
+      },
     })
     return { ...page, methods: access.methods, scram: access.scram, unused: access.stored.unused('users') }
   }
 
   usersWithHashes(range: AccessRange): Promise<ListPage<{ name: string; user: StoredUser }>> {
     const { users } = this.#access().stored
-    const item = (name: string) => (users.has(name) ? { name, user: users.get(name)! } : undefined)
+    const item = (name: string) => {
+      const user = users.get(name)
+      // Another broker would not know that the old password has ended.
+      return user && { name, user: this.#hasOldPassword(name, user) ? user : withoutOldPassword(user) }
+    }
     return this.#page(range, [], { id: 'export', names: () => users.keys(), item })
   }
 
@@ -139,6 +150,10 @@ export class AccessLists {
       },
     })
     return { ...page, unused: stored.unused('rules') }
+  }
+
+  #hasOldPassword(name: string, user: UserHashes): boolean {
+    return this.#access().stored.oldPasswords.validRotation(name, user) !== undefined
   }
 
   async #page<Key, Item>(
@@ -238,11 +253,10 @@ function sortText({ who }: StoredRule): string {
   return [...whoText(who).slice(0, 200)].slice(0, 100).join('')
 }
 
-function storedUserItem(name: string, user: StoredUser | undefined): UserItem | undefined {
-  if (!user) return undefined
-  const { password = '', scram, ...affiliation } = user
+function storedUserItem(name: string, user: StoredUser, isOldValid: boolean): UserItem {
+  const { password = '', scram, oldPassword: _, ...rest } = user
   const hash = parseHash(password)
-  const summary = userSummary([name, { ...affiliation, password: typeof hash === 'string' ? undefined : hash }])
+  const summary = userSummary([name, { ...rest, password: typeof hash === 'string' ? undefined : hash }], isOldValid)
   return { ...summary, scram: scram !== undefined, source: 'stored', readOnly: false }
 }
 

@@ -127,7 +127,7 @@ function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
 }
 
 function itemOf(device: Device): DeviceItem {
-  const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal } = device
+  const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal, oldPasswordUntil } = device
   const remedy = lastRefusal?.remedy
   return {
     id,
@@ -144,6 +144,7 @@ function itemOf(device: Device): DeviceItem {
     lastMessage: timeOf(device.lastMessageMs),
     lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
     lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
+    ...(oldPasswordUntil !== undefined && { oldPasswordUntil }),
     attributes: Object.fromEntries(device.attributes),
   }
 }

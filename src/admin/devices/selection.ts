@@ -11,7 +11,7 @@ export type DeviceTest = (device: Device) => boolean
  * @throws AdminProblem when `where` is invalid
  */
 export function deviceTest(filter: DeviceFilter, wallMs: number): DeviceTest {
-  const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, where = '' } = filter
+  const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, oldPassword, where = '' } = filter
   const tests: DeviceTest[] = []
   if (state !== undefined) tests.push((device) => device.state === state)
   if (connected !== undefined) tests.push((device) => device.isConnected === connected)
@@ -25,6 +25,7 @@ export function deviceTest(filter: DeviceFilter, wallMs: number): DeviceTest {
     )
   if (reportedSeconds !== undefined)
     tests.push((device) => (device.lastMessageMs ?? -Infinity) > wallMs - reportedSeconds * 1000)
+  if (oldPassword !== undefined) tests.push((device) => (device.oldPasswordUntil !== undefined) === oldPassword)
   tests.push(...conditionsIn(where).map(attributeTest))
   return (device) => {
     for (const test of tests) if (!test(device)) return false

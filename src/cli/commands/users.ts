@@ -1,4 +1,5 @@
-import { Command, Option } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { keepOldRule, keepOldSeconds } from '../../api/keep-old.ts'
 import { namesStore, otherBroker, storeDataHelp, type StoreFlags, storeFlags } from '../support/access/flags.ts'
 import { adminCommand } from '../support/admin/client.ts'
 import type { ListFlags } from '../support/admin/list.ts'
@@ -46,11 +47,19 @@ export interface AddUserFlags extends FileFlags, PasswordFlags {
   readonly generate?: true
 }
 
+export interface KeepOldFlags {
+  /** See `keepOldSeconds`. */
+  readonly keepOld?: string
+  readonly endOld?: true
+}
+
+export type PasswdFlags = AddUserFlags & KeepOldFlags
+
 interface RemoveUserFlags extends FileFlags {
   readonly missing?: true
 }
 
-export interface ImportUsersFlags extends FileFlags {
+export interface ImportUsersFlags extends FileFlags, KeepOldFlags {
   readonly replace?: true
   readonly scram?: true
   /** The new file for generated passwords. */
@@ -88,6 +97,14 @@ const stored = () => import('./users/stored.ts')
 
 const generateOption = (): Option =>
   new Option('--generate', 'generate the password, and print it once').conflicts('passwordFile')
+const keepOldOption = (): Option =>
+  new Option(
+    '--keep-old <time>',
+    'keep the replaced password valid for a time such as 7d, or until-used: until the new one is first used',
+  ).argParser((text) => {
+    if (keepOldSeconds(text) > 0) return text
+    throw new InvalidArgumentError(`It is ${keepOldRule}.`)
+  })
 const scramHelp = 'also let the user log in by SCRAM-SHA-256; stored users always can if auth.scram is set'
 const previewHelp = 'change nothing; for stored users, show which clients would be affected'
 
@@ -122,8 +139,17 @@ function passwdCommand(io: Io): Command {
     .option('--password-file <file>', 'file that contains the password in one line')
     .addOption(generateOption())
     .option('--scram', scramHelp)
+    .addOption(keepOldOption())
+    .addOption(
+      new Option('--end-old', 'set no new password, but end the old one that --keep-old has kept').conflicts([
+        'keepOld',
+        'generate',
+        'passwordFile',
+        'scram',
+      ]),
+    )
     .addHelpText('after', passwordHelp)
-    .action((name: string, flags: AddUserFlags) => changeUser('passwd', name, flags, io))
+    .action((name: string, flags: PasswdFlags) => changeUser(flags.endOld ? 'endOld' : 'passwd', name, flags, io))
 }
 
 function confirmed(command: Command): Command {
@@ -211,11 +237,11 @@ function listCommand(io: Io): Command {
 async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
   const { list, storedNames } = await stored()
   if (await isStored(flags, io)) return list(flags, io)
-  ;(await import('./users/actions.ts')).list(flags, io)
+  await (await import('./users/actions.ts')).list(flags, io)
   if ((await storedNames(flags, io)).length > 0) note(io, 'the broker also has stored users: --stored lists them too')
 }
 
-async function changeUser(action: 'passwd' | 'remove', name: string, flags: FileFlags, io: Io): Promise<void> {
+async function changeUser(action: 'passwd' | 'endOld' | 'remove', name: string, flags: FileFlags, io: Io): Promise<void> {
   const store = await stored()
   if (await isStored(flags, io)) return store[action](name, flags, io)
   try {
@@ -240,6 +266,8 @@ function importCommand(io: Io): Command {
     .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
     .option('--scram', `CSV: ${scramHelp}`)
     .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
+    .addOption(keepOldOption())
+    .option('--end-old', 'CSV: end the old passwords that an earlier --keep-old has kept for these users')
     .option('--dry-run', 'show what would be imported, and change nothing')
     .option('--yes', 'do not ask before existing users are changed')
     .addHelpText('after', importHelp)
@@ -247,6 +275,8 @@ function importCommand(io: Io): Command {
 }
 
 async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promise<void> {
+  if ((flags.keepOld ?? flags.endOld) !== undefined && !flags.replace)
+    throw usageError('--keep-old and --end-old change existing users, so they need --replace')
   const file = (await import('./users/import.ts')).readImport(path, io)
   if (file.format === 'csv') {
     const { fileTarget, storeTarget } = await import('./users/import-targets.ts')
@@ -255,6 +285,7 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
   }
   if (flags.generate !== undefined || flags.scram)
     throw usageError(`--generate and --scram need a CSV file with a header such as name,password; ${path} has none`)
+  if (flags.endOld) throw usageError(`--end-old needs a CSV file with the column name; ${path} has none`)
   if (file.format === 'json')
     throw new CliError(
       Exit.config,

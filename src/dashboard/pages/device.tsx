@@ -14,7 +14,7 @@ import { useAnswer, usePolling } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { BanNotice } from './bans.tsx'
 import { ClientEvents, Session } from './client.tsx'
-import { linkToDevice, timeOf, whyOf } from './devices.tsx'
+import { linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
 
 interface OfDevice {
   readonly device: DeviceItem
@@ -91,6 +91,7 @@ function State({ device }: OfDevice): VNode {
     'First connect': timeOf(device.firstConnect),
     Address: device.address ?? undefined,
     ...(device.node !== undefined && { Node: device.node }),
+    ...(device.oldPasswordUntil !== undefined && { Password: `The old one, valid ${untilText(device.oldPasswordUntil)}` }),
   }
   const endings = [
     ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),

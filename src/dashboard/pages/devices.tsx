@@ -14,7 +14,14 @@ import { ImportCsv } from './access/csv-button.tsx'
 
 const columns: Column<DeviceItem>[] = [
   { head: 'Device', cell: (row) => <a href={linkToDevice(row)}>{visible(row.id, 120)}</a>, sort: 'id' },
-  { head: 'State', cell: (row) => <Badge state={row.state} /> },
+  {
+    head: 'State',
+    cell: (row) => (
+      <>
+        <Badge state={row.state} /> {row.oldPasswordUntil && <span class="badge">old password</span>}
+      </>
+    ),
+  },
   { head: 'Why', cell: whyOf },
   { head: 'Connected', cell: (row) => row.connected },
   { head: 'Last message', cell: (row) => timeOf(row.lastMessage), sort: 'lastMessage' },
@@ -25,19 +32,19 @@ const columns: Column<DeviceItem>[] = [
 
 /** The search is in the address, so that alarms can link to it, and the way back from a device keeps it. */
 export function Devices({ query }: PageProps): VNode {
-  const { id, user, group, where, tenant } = query
-  const filter = { id, user, group, where, tenant }
+  const { id, user, group, where, tenant, oldPassword } = query
+  const filter = { id, user, group, where, tenant, oldPassword }
   const state = deviceStates.find((name) => name === query.state)
   const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
   const isFiltered = [state, ...Object.values(filter)].some(Boolean)
-  const conditions = { ...filter, id: patternOf(id), state }
+  const conditions = { ...filter, id: patternOf(id), state, oldPassword: oldPassword === undefined ? undefined : true }
   const actions = (
     <>
       {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
       <ImportCsv />
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
-        whom={isFiltered ? `all devices with ${searchText(conditions)}` : 'all devices'}
+        whom={isFiltered ? `all devices with ${searchText({ ...conditions, oldPassword })}` : 'all devices'}
       />
     </>
   )
@@ -55,6 +62,7 @@ export function Devices({ query }: PageProps): VNode {
           <Field label="Group" name="group" defaultValue={group ?? ''} />
           <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware=1.2,site!=north" />
           {tenant !== undefined && <Field label="Tenant" name="tenant" defaultValue={tenant} />}
+          <Field label="Old password" name="oldPassword" type="checkbox" value="true" defaultChecked={oldPassword !== undefined} />
         </Form>
         <PagedTable
           route={api.devices.list}
@@ -85,6 +93,11 @@ export function linkToDevice({ id, user, tenant }: DeviceItem): string {
 
 export function timeOf(at: string | null): string | undefined {
   return at === null ? undefined : time(at)
+}
+
+/** How long an old password is valid. */
+export function untilText(until: string): string {
+  return until === 'used' ? 'until the new one is used' : `until ${time(until)}`
 }
 
 /** Why a device does not report. Undefined: it does. */

@@ -1,4 +1,5 @@
 import { generatePassword } from '../../access/login/generated-password.ts'
+import { keptPassword } from '../../access/login/old-password.ts'
 import { parseHash } from '../../access/login/password-hash.ts'
 import type { StoredUser } from '../../access/stored-access.ts'
 import type { PasswordHasher, Random } from '../../host.ts'
@@ -55,9 +56,12 @@ export function isChange({ row: { tenant, groups }, old, keepsPassword }: Planne
   )
 }
 
-/** An empty cell leaves the tenant or the groups of an existing user as they are. */
-export function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser): [string, StoredUser] {
-  const { password, scram } = keepsPassword ? old! : secrets
+/**
+ * An empty cell leaves the tenant or the groups of an existing user as they are.
+ * @param until keeps a replaced password, as `oldPasswordUntil`
+ */
+export function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser, until?: string): [string, StoredUser] {
+  const { password, scram, oldPassword, oldPasswordUntil } = keepsPassword ? old! : { ...secrets, ...keptPassword(old, until) }
   const [tenant, groups] = [row.tenant ?? old?.tenant, row.groups ?? old?.groups]
-  return [row.name, definedOnly({ password, scram, tenant, groups })]
+  return [row.name, definedOnly({ password, scram, oldPassword, oldPasswordUntil, tenant, groups })]
 }

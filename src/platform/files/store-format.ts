@@ -12,6 +12,6 @@
  *   8   partitions, and the records, producers and commits of Kafka clients; the tables from 130 on
  *   9   known devices; the tables from 150 on
  *   10  the origin of a message has tagged fields, also in the segments of streams and in dead letters; the tables from 160 on
- *   11  sessions record since when they are offline; the tables of devices and commands
+ *   11  sessions record since when they are offline; the tables of devices, commands and used passwords
  */
 export const format = 11

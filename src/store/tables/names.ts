@@ -97,6 +97,8 @@ export const tableNumbers = {
   devices: 151,
   /** Commands for devices, with their recipients, outcomes and answers. */
   commands: 152,
+  /** The changes of passwords whose new password has been used, which has ended the old one. */
+  'used-passwords': 154,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
@@ -121,6 +123,7 @@ export const collectionTables = [
   'past-bans',
   'stored-outputs',
   'known-devices',
+  'used-passwords',
 ] as const
 
 /** Each is a `LargeTable`. */

@@ -1,6 +1,7 @@
 import { type Document, isMap, parseDocument, visit, YAMLMap } from 'yaml'
 import { z } from 'zod'
 import { isName } from '../../../access/identity.ts'
+import { oldPasswordFault } from '../../../access/login/old-password.ts'
 import { parseHash } from '../../../access/login/password-hash.ts'
 import { parseVerifier, verifierText } from '../../../access/login/scram.ts'
 import type { FileUser, UserFields, UsersText } from '../../../access/login/users-file.ts'
@@ -133,12 +134,18 @@ const userSchema = z
   .strictObject({
     password: secret(parseHash),
     scram: secret(parseVerifier),
+    oldPassword: secret(parseHash),
+    oldPasswordUntil: z.string('must be text').optional(),
     tenant: z.custom(isTenantName, `must be ${tenantNameRule}`).optional(),
     groups: z.array(z.custom(isName, 'must be a name'), 'must be a list of names').optional(),
     clientId: z.custom(isName, 'must be a text of 1 to 256 characters').optional(),
     disabled: z.boolean('must be true or false').optional(),
   })
   .refine(({ password, scram }) => password ?? scram, 'has neither password nor scram')
+  .superRefine((user, context) => {
+    const fault = oldPasswordFault(user)
+    if (fault !== undefined) context.addIssue(fault)
+  })
 
 function userProblems(source: string, section: string, users: unknown): Problem[] {
   if (!isRecord(users)) return [{ source, key: section, message: 'must be a map of users' }]
@@ -150,8 +157,9 @@ function userProblems(source: string, section: string, users: unknown): Problem[
   })
 }
 
-function fieldsOf({ password, scram, ...rest }: FileUser): UserFields {
-  return { ...(password && { password: password.text }), ...(scram && { scram: verifierText(scram) }), ...rest }
+function fieldsOf({ password, scram, oldPassword, ...rest }: FileUser): UserFields {
+  const secrets = { ...(password && { password: password.text }), ...(scram && { scram: verifierText(scram) }) }
+  return { ...secrets, ...(oldPassword && { oldPassword: oldPassword.text }), ...rest }
 }
 
 /** Checks that the changes can be made. @returns a function that makes them. @throws CliError, ConfigError */

@@ -14,6 +14,7 @@ export interface FilterFlags extends AdminFlags {
   readonly disconnected?: true
   readonly silentFor?: number
   readonly reportedWithin?: number
+  readonly oldPassword?: true
   readonly where?: readonly string[]
 }
 
@@ -28,6 +29,7 @@ export function filterFlags(command: Command): Command {
     .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
     .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
     .option('--reported-within <time>', 'with a message within this time', duration())
+    .option('--old-password', 'only devices that still use an old password of their user')
     .option(
       '--where <name=value>',
       'attribute that must match, or with != must not; * stands for any characters; can be repeated',
@@ -44,7 +46,8 @@ function condition(text: string): string {
 export function filterOf(flags: FilterFlags): DeviceFilter {
   const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
   const connected = flags.disconnected ? false : flags.connected
-  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, where: flags.where?.join(',') }
+  const [oldPassword, where] = [flags.oldPassword, flags.where?.join(',')]
+  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, oldPassword, where }
 }
 
 /** The message of a refusal. For an id that several devices have, it names the flags that choose one. */

@@ -1,3 +1,4 @@
+import { untilText } from '../../../access/login/old-password.ts'
 import type { DeviceItem, DeviceSummary } from '../../../api/devices.ts'
 import { type DeviceState, deviceStates } from '../../../devices/states.ts'
 import { type Column, numbers, shortened } from '../../support/output.ts'
@@ -63,6 +64,9 @@ export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[]
     'lastConnect',
     column('LAST DISCONNECT', ({ lastDisconnect }) => lastDisconnect?.at),
     column('LAST REFUSAL', ({ lastRefusal }) => lastRefusal?.at),
+    ...(devices.some(({ oldPasswordUntil }) => oldPasswordUntil !== undefined)
+      ? [column('OLD PASSWORD UNTIL', ({ oldPasswordUntil }) => oldPasswordUntil)]
+      : []),
     ...[...names]
       .sort()
       .map((name) =>
@@ -74,7 +78,7 @@ export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[]
 type FieldRow = readonly [field: string, value: string]
 
 export function detailRows(device: DeviceItem): readonly FieldRow[] {
-  const { lastDisconnect, lastRefusal } = device
+  const { lastDisconnect, lastRefusal, oldPasswordUntil } = device
   const timeText = (time: string | null): string => (time === null ? 'never' : `${time} (${agoText(time)})`)
   const endingText = (ending: DeviceItem['lastDisconnect']): string | undefined =>
     ending ? `${timeText(ending.at)} ${ending.address}: ${ending.reason}` : undefined
@@ -85,6 +89,7 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
     ['user', device.user],
     ['tenant', device.tenant],
     ['groups', device.groups.join(', ') || undefined],
+    ['password', oldPasswordUntil && `the old one, valid until ${untilText(oldPasswordUntil)}`],
     ['client', device.client === device.id ? undefined : device.client],
     ['node', device.node],
     ['address', device.address ?? undefined],

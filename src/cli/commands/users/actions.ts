@@ -1,5 +1,6 @@
 import { generatePassword } from '../../../access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../../access/login/mosquitto-passwords.ts'
+import { keptPassword, untilText } from '../../../access/login/old-password.ts'
 import { hashGeneratedPassword, hashPassword } from '../../../access/login/password-hash.ts'
 import { makeVerifier } from '../../../access/login/scram.ts'
 import { userSummary, type UserSummary } from '../../../access/login/user-summary.ts'
@@ -14,17 +15,18 @@ import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { type Column, printRecord, rowsText } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
-import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
+import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved } from './missing.ts'
+import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
 import { newPassword, showGenerated } from './password.ts'
 
 /** `godwit users ls`. */
-export function list(flags: ListUsersFlags, io: Io): void {
+export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
   const { search = '', group, limit } = flags
-  const users = [...readUsers(fileOf(flags, io))]
-    .map(userSummary)
+  const users = [...(await withValidOldPasswords(readUsers(fileOf(flags, io)), flags, io))]
+    .map((entry) => userSummary(entry, true))
     .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
     .filter(({ groups }) => group === undefined || groups.includes(group))
     .slice(0, limit)
@@ -34,11 +36,20 @@ export function list(flags: ListUsersFlags, io: Io): void {
 
 export const columns: readonly Column<UserSummary>[] = [
   { head: 'USER', plain: ({ name }) => name },
-  { head: 'PASSWORD', plain: ({ password, disabled }) => (disabled ? 'disabled' : (password ?? '-')) },
+  {
+    head: 'PASSWORD',
+    plain: passwordText,
+    shown: (user) =>
+      passwordText(user) + (user.oldPassword?.valid ? `, old one until ${untilText(user.oldPassword.until)}` : ''),
+  },
   { head: 'SCRAM', plain: ({ scram }) => scram, shown: ({ scram }) => (scram ? 'yes' : 'no') },
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
   { head: 'GROUPS', plain: ({ groups }) => groups.join(' ') || '-' },
 ]
+
+function passwordText({ password, disabled }: UserSummary): string {
+  return disabled ? 'disabled' : (password ?? '-')
+}
 
 /** `godwit users add NAME`. */
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
@@ -62,20 +73,44 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
 }
 
 /** `godwit users passwd NAME`. */
-export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   const user = readUsers(file).get(name)
   if (!user) throw userMissing(name, file)
+  if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(new Map([[name, user]]), flags, io))
   // An existing SCRAM verifier belongs to the old password, so it is replaced, too.
   const scram = flags.scram ?? user.scram !== undefined
   const generated = flags.generate && generatePassword(random)
   const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), scram, flags.generate)
+  const until = untilOf(flags)
   await changeUsers(file, (users) => {
-    if (!users.users.has(name)) throw userMissing(name, file)
-    users.set(name, { scram: null, ...secrets })
+    const current = users.users.get(name)
+    if (!current) throw userMissing(name, file)
+    if (until !== undefined) checkSameRotation(name, user, current)
+    users.set(name, { scram: null, ...secrets, ...noOldPassword, ...keptPassword(current, until) })
   })
   note(io, `the password of ${escapeControls(name)} was changed`)
+  noteKept('the', until, user.scram !== undefined, io)
   showGenerated(generated, io)
+  await applyChanges([usersChange(file, [name])], flags, io)
+}
+
+/** Somebody else may have begun a rotation while the command waited for an answer. @throws CliError */
+function checkSameRotation(name: string, before: FileUser | undefined, now: FileUser | undefined): void {
+  if (now?.oldPassword && now.oldPassword.text !== before?.oldPassword?.text) checkKeepOld([[name, now]])
+}
+
+/** `godwit users passwd NAME --end-old`. */
+export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  const user = readUsers(file).get(name)
+  if (!user) throw userMissing(name, file)
+  if (!user.oldPassword) return note(io, `${escapeControls(name)} has no old password`)
+  await changeUsers(file, (users) => {
+    if (!users.users.has(name)) throw userMissing(name, file)
+    users.set(name, noOldPassword)
+  })
+  note(io, `the old password of ${escapeControls(name)} has ended`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 
@@ -130,17 +165,26 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   }
   const before = readUsers(file, true)
   let changed = changedIn(before)
+  const replacedUsers = new Map(changed.flatMap((name) => (before.has(name) ? [[name, before.get(name)!]] : [])))
+  if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(replacedUsers, flags, io))
+  const until = untilOf(flags)
   const isUnchanged = changed.length === 0 && before.size > 0
   if (!flags.dryRun && !isUnchanged) {
-    const replaced = changed.filter((name) => before.has(name)).length
+    const replaced = replacedUsers.size
     if (replaced > 0) await confirmOnTerminal(io, importQuestion(changed.length, replaced), flags.yes)
     await changeUsers(file, (users) => {
       changed = changedIn(users.users)
-      for (const name of changed) users.set(name, { password: found.get(name)!.password.text, scram: null })
+      for (const name of changed) {
+        const current = users.users.get(name)
+        if (until !== undefined) checkSameRotation(name, before.get(name), current)
+        const kept = { ...noOldPassword, ...keptPassword(current, until) }
+        users.set(name, { password: found.get(name)!.password.text, scram: null, ...kept })
+      }
     })
   }
   const count = plural(changed.length, 'user')
   note(io, flags.dryRun ? `would import ${count} into ${file}` : `${count} imported into ${file}`)
+  if (replacedUsers.size > 0) noteKept('each', until, [...replacedUsers.values()].some(({ scram }) => scram), io)
   if (changed.length < found.size)
     note(io, `${plural(found.size - changed.length, 'user')} already in ${file} with the same password`)
   if (!flags.dryRun && !isUnchanged) await applyChanges([usersChange(file, changed)], flags, io)

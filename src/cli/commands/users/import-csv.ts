@@ -1,6 +1,7 @@
 import { lstatSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { dirname } from 'node:path'
+import { withoutOldPassword } from '../../../access/login/old-password.ts'
 import { hashGeneratedPassword, hashPassword, parseHash } from '../../../access/login/password-hash.ts'
 import { makeVerifier } from '../../../access/login/scram.ts'
 import type { StoredUser } from '../../../access/stored-access.ts'
@@ -19,6 +20,7 @@ import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
 import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
+import { checkKeepOld, noteKept, untilOf } from './old-passwords.ts'
 
 //   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
 
@@ -30,7 +32,7 @@ export interface UsersTarget {
   readonly name: string
   /** All new passwords get a SCRAM verifier. */
   readonly hasScram: boolean
-  /** Those that have a name of the import. */
+  /** Those that have a name of the import, without old passwords that have ended. */
   readonly users: UsersByName
   readonly attributes: AttributeTarget
   /** Tries the change, and asks if it affects clients or existing users. @throws CliError */
@@ -44,7 +46,7 @@ export interface UsersTarget {
 /** `godwit users import` for a CSV file. Nothing is changed unless all rows can be imported. */
 export async function importCsv(
   { path, text }: ImportedFile,
-  open: (names: ReadonlySet<string>) => UsersTarget | Promise<UsersTarget>,
+  open: (names: ReadonlySet<string>) => Promise<UsersTarget>,
   flags: ImportUsersFlags,
   io: Io,
 ): Promise<void> {
@@ -58,18 +60,25 @@ export async function importCsv(
   reportLines(path, withoutPassword, warnings, io)
 
   const regenerates = flags.replace === true && generate !== undefined
-  const plan = (row: CsvUser) => planUser(row, target.users.get(row.name), { hasher: parallelHasher, random, regenerates })
-  const planned = (await inParallel(rows, 'compare', io, plan)).filter(isChange)
+  const endsOld = ({ name }: CsvUser) => flags.endOld === true && target.users.get(name)?.oldPassword !== undefined
+  const plan = (row: CsvUser) => {
+    const old = target.users.get(row.name)
+    return planUser(row, endsOld(row) ? withoutOldPassword(old!) : old, { hasher: parallelHasher, random, regenerates })
+  }
+  const planned = (await inParallel(rows, 'compare', io, plan)).filter((user) => isChange(user) || endsOld(user.row))
   if (!flags.replace) refuseExisting(planned, path, target)
+  const replaced = planned.filter(({ old, keepsPassword }) => old && !keepsPassword)
+  const until = untilOf(flags)
+  if (until !== undefined) checkKeepOld(replaced.map(({ row, old }) => [row.name, old]))
   const generated = planned.filter(({ row, keepsPassword }) => row.password === undefined && !keepsPassword)
   if (generated.length > 0 && lstatSync(generate!, { throwIfNoEntry: false })) throw fileExists(generate!)
   // The check needs only some new hash, and real ones can take minutes.
   const placeholder = { password: await hashGeneratedPassword(blockingHasher, random, random.bytes(16)) }
-  await target.check(new Map(planned.map((user) => entryOf(user, placeholder))))
+  await target.check(new Map(planned.map((user) => entryOf(user, placeholder, until))))
   const compared = await importAttributes(rows, target.attributes, true)
 
   if (!dryRun && planned.length > 0) {
-    const hashed = async (user: PlannedUser) => entryOf(user, await secretsOf(user, target))
+    const hashed = async (user: PlannedUser) => entryOf(user, await secretsOf(user, target), until)
     const users = new Map(await inParallel(planned, 'hash', io, hashed))
     // First, so that no user is stored whose password nobody knows.
     if (generated.length > 0) writePasswords(generate!, generated)
@@ -80,6 +89,8 @@ export async function importCsv(
   }
   const count = plural(planned.length, 'user')
   note(io, dryRun ? `would import ${count} into ${target.name}` : `${count} imported into ${target.name}`)
+  if (replaced.length > 0) noteKept('each', until, replaced.some(({ old }) => old!.scram !== undefined), io)
+  if (flags.endOld) note(io, `${plural(rows.filter(endsOld).length, 'old password')} ${dryRun ? 'would end' : 'ended'}`)
   const changed = new Set([...planned.map(({ row }) => row.name), ...compared.changed])
   if (changed.size < rows.length)
     note(io, `${plural(rows.length - changed.size, 'user')} already in ${target.name} with the same password`)

@@ -18,8 +18,9 @@ import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
 import { importQuestion } from './import.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
+import { noOldPassword, withValidOldPasswords } from './old-passwords.ts'
 
-export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): UsersTarget {
+export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
   const file = fileOf(flags, io)
   if (flags.generate !== undefined && resolve(flags.generate) === resolve(file))
     throw usageError('--generate names the users file: name a new file for the passwords')
@@ -29,7 +30,7 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
   return {
     name: file,
     hasScram: flags.scram === true,
-    users: before,
+    users: await withValidOldPasswords(before, flags, io),
     attributes: { connect: () => brokerOfFile(flags, io), isOptional: true },
     async check(users) {
       const problems = tenantProblems(users, flags, io)
@@ -39,7 +40,7 @@ export function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, 
     store: (users) =>
       changeUsers(file, (text) => {
         checkUnchanged(users, before, named(text.users))
-        for (const [name, user] of users) text.set(name, { ...user, scram: user.scram ?? null })
+        for (const [name, user] of users) text.set(name, { ...noOldPassword, ...user, scram: user.scram ?? null })
       }),
     apply: async (changed) => void (await applyChanges([usersChange(file, changed)], flags, io)),
   }
@@ -62,8 +63,9 @@ async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
   }
 }
 
-function withTexts({ password, scram, tenant, groups }: FileUser): StoredUser {
-  return definedOnly({ password: password?.text, scram: scram && verifierText(scram), tenant, groups })
+function withTexts({ password, scram, oldPassword, oldPasswordUntil, tenant, groups }: FileUser): StoredUser {
+  const secrets = { password: password?.text, scram: scram && verifierText(scram), oldPassword: oldPassword?.text }
+  return definedOnly({ ...secrets, oldPasswordUntil, tenant, groups })
 }
 
 export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {

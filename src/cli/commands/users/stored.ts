@@ -1,7 +1,7 @@
 import { importPasswordFile } from '../../../api/access-changes.ts'
 import { api, type InputOf } from '../../../api/index.ts'
 import { affectsClients, located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
-import { AdminClient } from '../../support/admin/client.ts'
+import { AdminClient, AdminRefusal } from '../../support/admin/client.ts'
 import { type ListFlags, showList } from '../../support/admin/list.ts'
 import { defaultsFrom } from '../config/location.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
@@ -10,10 +10,12 @@ import { numbers } from '../../support/output.ts'
 import { Progress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
-import type { AddUserFlags, EditUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags } from '../users.ts'
+import type { AddUserFlags, EditUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
+import { allOf } from '../defs/stored.ts'
 import { columns, passwordFileUsers } from './actions.ts'
 import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
+import { noteKept, untilOf } from './old-passwords.ts'
 import { newPassword, showGenerated } from './password.ts'
 
 // The commands of `godwit users` for the store of a running broker.
@@ -54,9 +56,33 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   showGenerated(added.password, io)
 }
 
-export async function passwd(name: string, flags: AddUserFlags, io: Io): Promise<void> {
+export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<void> {
   const secret = flags.generate ? { generatePassword: true } : { password: await newPassword(flags, io) }
-  await update({ name, ...secret }, `the password of ${name}`, flags, io)
+  const { keepOld } = flags
+  const hasScram = keepOld !== undefined && (await listed(name, flags, io))?.scram === true
+  await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
+  noteKept('the', untilOf(flags), hasScram, io)
+}
+
+export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const user = await listed(name, flags, io)
+  if (user && !user.oldPassword) return note(io, `${escapeControls(name)} has no old password`)
+  const call = await storeCalls(flags, io)
+  const change = (dryRun: boolean) => call(api.access.updateUser, { name, endOld: true, dryRun })
+  if (await previewed(change, { question: `End the old password of ${name}?`, asks: 'if-affected' }, flags, io))
+    note(io, `the old password of ${escapeControls(name)} has ended`)
+}
+
+async function listed(name: string, flags: FileFlags, io: Io) {
+  const call = await storeCalls(flags, io)
+  const users = await allOf((page) => call(api.access.users, { ...page, search: name, stored: true }))
+  return users.find((user) => user.name === name)
+}
+
+function withEndOldHint(error: unknown): never {
+  if (error instanceof AdminRefusal && error.error === 'has-old-password')
+    error.message += ' with godwit users passwd --end-old'
+  throw error
 }
 
 export async function edit(name: string, flags: EditUserFlags, io: Io): Promise<void> {
@@ -83,11 +109,12 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
 
 export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
-  const { replace, dryRun } = flags
+  const { replace, keepOld, dryRun } = flags
   const progress = new Progress(io)
   const { size } = passwordFileUsers(from, io)
   const { changed, preview } = await importPasswordFile(call, from.text, {
     replace,
+    keepOld,
     dryRun,
     progress: (share, step) => progress.show(() => `${step}: ${Math.floor(share * 100)} %`),
     async confirm({ changed, preview }) {
@@ -98,10 +125,14 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
         await confirm(io, question, flags.yes)
       } else if (replace) await confirmOnTerminal(io, question, flags.yes)
     },
-  }).finally(() => progress.end())
+  })
+    .catch(withEndOldHint)
+    .finally(() => progress.end())
   if (dryRun) showPreview(preview, io)
   const users = plural(changed, 'user')
   note(io, dryRun ? `would import ${users} into the store` : `${users} imported into the store`)
+  if (keepOld !== undefined && changed > 0)
+    noteKept('each', untilOf(flags), (await call(api.access.users, { limit: 1 })).scram === true, io)
   const existing = size - changed
   if (existing > 0) note(io, `${plural(existing, 'user')} already in the store with the same password`)
 }

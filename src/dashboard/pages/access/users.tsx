@@ -10,6 +10,7 @@ import { Field, Form, type Values } from '../../components/form.tsx'
 import { type Column, PagedTable } from '../../components/table.tsx'
 import { many, visible } from '../../format.ts'
 import { linkTo } from '../../router.ts'
+import { untilText } from '../devices.tsx'
 import { ImportCsv } from './csv-button.tsx'
 import { Change, namesOf, ReadOnly } from './shared.tsx'
 
@@ -29,7 +30,13 @@ const columns: Column<User>[] = [
   {
     head: 'Log-in',
     cell: (row) =>
-      [row.disabled && 'disabled', row.password, row.scram && 'SCRAM', row.clientId && `only as ${row.clientId}`]
+      [
+        row.disabled && 'disabled',
+        row.password,
+        row.oldPassword?.valid && `old password ${untilText(row.oldPassword.until)}`,
+        row.scram && 'SCRAM',
+        row.clientId && `only as ${row.clientId}`,
+      ]
         .filter(Boolean)
         .join(', '),
     wide: true,
@@ -72,12 +79,14 @@ async function addUser({ name = '', password, tenant, groups }: Values): Promise
 
 function UserActions({ user }: { user: User }): VNode {
   const { name } = user
-  const update = ({ password, generate, tenant, groups }: Values, dryRun: boolean) =>
+  const update = ({ password, generate, keepOld, endOld, tenant, groups }: Values, dryRun: boolean) =>
     call(api.access.updateUser, {
       name,
       password,
       dryRun,
       generatePassword: generate !== undefined,
+      keepOld,
+      endOld: endOld === undefined ? undefined : true,
       tenant: tenant ?? null,
       groups: namesOf(groups, user.groups),
     })
@@ -86,13 +95,26 @@ function UserActions({ user }: { user: User }): VNode {
       <Change
         label="Edit"
         submit="Save"
-        question={`A new password or tenant disconnects the clients of ${name}.`}
+        question={`A new tenant disconnects the clients of ${name}. So does a new password, unless you keep the old one.`}
         send={update}
         done={({ password }) => withPassword(`Changed the user ${name}.`, password)}
       >
         <Affiliation user={user} />
         <Password hint="Empty: it stays the same." />
         <Field label="Generate a new password" name="generate" type="checkbox" />
+        <Field
+          label="Keep the old one for"
+          name="keepOld"
+          placeholder="7d, or until-used"
+          hint={`until-used: until the new one is first used.${user.scram ? ' SCRAM accepts only the new one.' : ''}`}
+        />
+        {user.oldPassword?.valid && (
+          <Field
+            label={`End the one that is kept ${untilText(user.oldPassword.until)}`}
+            name="endOld"
+            type="checkbox"
+          />
+        )}
       </Change>
       <Change
         label="Remove"
