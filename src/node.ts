@@ -176,7 +176,7 @@ export class RunningNode {
     }))
     const telemetry = parts.tracing?.tracing
     const { collections } = parts
-    const stored = (this.stored = new NodeStoredAccess(this, collections, config, hostOf('access'), parts.hasher))
+    const stored = (this.stored = new NodeStoredAccess(this, parts, config, hostOf('access')))
     const policySet = policySetOf(config, hooks, stored.view)
     this.#accessInUse = accessInUse(config, policySet.policies, stored)
     const broker = (this.broker = new Broker({
@@ -211,7 +211,8 @@ export class RunningNode {
     if (parts.role === 'stand-in') broker.devices.disable()
     else if (cluster) broker.devices.share()
     if (cluster) broker.commands.share()
-    broker.devices.useUsers(userDirectoryOf(config, broker.parts))
+    broker.devices.useUsers(userDirectoryOf(config, broker.parts, parts.oldPasswords))
+    parts.oldPasswords.onReview = (judge) => broker.reviewLogIns(judge)()
     collections.isCurrent = this.#sync === undefined
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
     broker.parts.accounts.node = cluster?.node ?? ''
@@ -364,6 +365,7 @@ export class RunningNode {
   /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
   redefine(next: Config, afterSettings?: () => void): void {
     const { broker } = this
+    const { oldPasswords } = this.#parts
     const changeLogIns = this.#parts.access.prepareReload(next)
     const policySet = policySetOf(next, this.#hooks, this.stored.view)
     try {
@@ -373,10 +375,11 @@ export class RunningNode {
       this.#comparison?.use({ ...next, listeners: this.#clientListeners.inUse })
     } finally {
       // A failure of another setting must not leave a revoked client connected.
-      const disconnect = broker.reviewLogIns(changeLogIns())
+      const judge = changeLogIns()
+      const disconnect = broker.reviewLogIns((one, authName) => oldPasswords.watch(judge(one, authName)))
       this.stored.configure(next)
       this.#fileUsers.configure(next)
-      broker.devices.useUsers(userDirectoryOf(next, broker.parts))
+      broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))
       broker.replacePermissions(policySet)
       this.#accessInUse = accessInUse(next, policySet.policies, this.stored)
       disconnect()
@@ -444,6 +447,7 @@ export class RunningNode {
     this.broker.devices.stop()
     this.broker.commands.stop()
     this.#fileUsers.stop()
+    this.#parts.oldPasswords.stop()
     this.broker.revocation.stop()
     await cluster?.close()
     this.broker.stop()

@@ -1,4 +1,5 @@
 import { Audit } from '../access/audit.ts'
+import type { OldPasswords } from '../access/login/old-passwords.ts'
 import { PasswordCheck } from '../access/login/passwords.ts'
 import { RemoteKeys } from '../access/login/remote-keys.ts'
 import { SqlAuthenticator } from '../access/login/sql.ts'
@@ -63,6 +64,7 @@ export class NodeAccess {
     hasher: OpenHasher,
     data: string | undefined,
     storedUsers: Collection<StoredUser>,
+    oldPasswords?: OldPasswords,
   ) {
     this.#hasher = hasher
     this.remoteKeys = new RemoteKeys(host.clock, host.log, getJwks)
@@ -71,6 +73,7 @@ export class NodeAccess {
       ...host,
       hasher,
       storedUsers,
+      oldPasswords,
       rehashed: new Map(),
       onRehash: (user, hash) => this.onRehash(user, hash),
       hashWrites: this.#hashWrites,

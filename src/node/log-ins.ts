@@ -3,6 +3,7 @@ import { Chain } from '../access/login/chain.ts'
 import { HttpHook } from '../access/login/http-hook.ts'
 import type { Authenticator, CredentialSource, UserTraits } from '../access/identity.ts'
 import { JwtAuthenticator } from '../access/login/jwt.ts'
+import type { OldPasswords } from '../access/login/old-passwords.ts'
 import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../access/login/passwords.ts'
 import { Rehashing } from '../access/login/rehashing.ts'
 import type { JwksSource, RemoteKeys } from '../access/login/remote-keys.ts'
@@ -33,6 +34,7 @@ export interface LogInHost extends Host {
   /** Has each write of new hashes to the users file while it runs. */
   readonly hashWrites?: Set<Promise<void>>
   readonly storedUsers?: Collection<StoredUser>
+  readonly oldPasswords?: OldPasswords | undefined
   /** The keys of a JWKS URL. */
   readonly remoteKeys?: RemoteKeys
 }
@@ -62,7 +64,7 @@ export function openLogIns(auth: AuthConfig, host: LogInHost, sql?: Authenticato
   const authenticators = auth.order.map((step) => factories[step]())
   if (auth.stored && host.storedUsers) {
     const afterFiles = Math.max(auth.order.indexOf('users'), auth.order.indexOf('mosquitto')) + 1
-    authenticators.splice(afterFiles, 0, storedAuthenticator(auth, host.storedUsers, host.check))
+    authenticators.splice(afterFiles, 0, storedAuthenticator(auth, host.storedUsers, host.check, host.oldPasswords))
   }
   return {
     chain: new Chain(authenticators, host.check),
@@ -99,12 +101,12 @@ function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInH
     host.hashWrites?.add(write)
     return write.finally(() => host.hashWrites?.delete(write))
   })
-  return new PasswordAuthenticator('users', table, host.check, (...logIn) => void rehashing.verified(...logIn))
+  return new PasswordAuthenticator('users', table, host.check, (...logIn) => void rehashing.verified(...logIn), host.oldPasswords)
 }
 
-function scramOf(auth: AuthConfig, { decoyKey, storedUsers }: LogInHost): ScramUsers {
+function scramOf(auth: AuthConfig, { decoyKey, storedUsers, oldPasswords }: LogInHost): ScramUsers {
   const known = [...(auth.users?.users ?? [])].flatMap(([name, { scram, ...rest }]) =>
     scram ? [[name, { ...rest, scram }] as const] : [],
   )
-  return new ScramUsers(new Map(known), digests, decoyKey, (name) => scramUserOf(storedUserOf(auth, storedUsers, name)))
+  return new ScramUsers(new Map(known), digests, decoyKey, (name) => scramUserOf(storedUserOf(auth, storedUsers, name)), oldPasswords)
 }

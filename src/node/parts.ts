@@ -1,3 +1,4 @@
+import { OldPasswords } from '../access/login/old-passwords.ts'
 import type { LogComponent } from '../api/log-level.ts'
 import { Collections } from '../collections/collections.ts'
 import { storedPeers } from '../cluster/tables.ts'
@@ -32,6 +33,7 @@ export interface NodeParts extends OpenStore {
   readonly access: NodeAccess
   readonly hasher: OpenHasher
   readonly collections: Collections
+  readonly oldPasswords: OldPasswords
   readonly tracing: OpenTracing | undefined
   readonly storedOutputs: NodeStoredOutputs
   /** The protocols besides MQTT that have a listener, by name. */
@@ -73,7 +75,8 @@ export async function openParts(
       const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
       cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
     }
-    const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'))
+    const oldPasswords = new OldPasswords(collections, store, hostOf('access').clock)
+    const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'), oldPasswords)
     const role = standIn ? 'stand-in' : 'node'
     const parts: NodeParts = {
       ...opened,
@@ -85,6 +88,7 @@ export async function openParts(
       access,
       hasher,
       collections,
+      oldPasswords,
       tracing,
       storedOutputs,
       protocols,

@@ -1,4 +1,5 @@
 import { type Identity, userIdentity, type UserTraits } from '../access/identity.ts'
+import { type Rotation, rotationOf } from '../access/login/old-password.ts'
 import type { PasswordUser } from '../access/login/passwords.ts'
 import { verifierText, type ScramVerifier } from '../access/login/scram.ts'
 import { isSameSql } from '../access/login/sql-database.ts'
@@ -24,8 +25,11 @@ export function reviewOf(
     const { user, source } = identity
     const [was, now] = [before.users?.users.get(user), after.users?.users.get(user)]
     switch (source) {
-      case 'users':
-        return now && isSame(was?.password, now.password) ? renewed(identity, now) : undefined
+      case 'users': {
+        const own = identity.oldPasswordOf ? was?.oldPassword : was?.password
+        if (now && isSame(own, now.password)) return renewed(identity, now)
+        return now && isSame(own, now.oldPassword) ? renewed(identity, now, rotationOf(now)) : undefined
+      }
       case 'scram':
         return now && after.scram && isSameVerifier(was?.scram, now.scram) ? renewed(identity, now) : undefined
       case 'mosquitto': {
@@ -56,8 +60,10 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
 }
 
 /** A connected client cannot change its tenant. */
-function renewed({ user, source, tenant }: Identity, now: UserTraits): Identity | undefined {
-  return tenant === now.tenant ? { groups: [], ...userIdentity(user, now, source) } : undefined
+function renewed(identity: Identity, now: UserTraits, oldPasswordOf?: Rotation): Identity | undefined {
+  const { user, source, tenant, newPasswordOf } = identity
+  const rotation = { ...(oldPasswordOf && { oldPasswordOf }), ...(newPasswordOf !== undefined && { newPasswordOf }) }
+  return tenant === now.tenant ? { groups: [], ...userIdentity(user, now, source), ...rotation } : undefined
 }
 
 function isSameVerifier(was: ScramVerifier | undefined, now: ScramVerifier | undefined): boolean {
