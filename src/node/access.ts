@@ -90,6 +90,16 @@ export class NodeAccess {
     this.#prepare(config)()
   }
 
+  /** Undefined: clients need not log in. */
+  get logIns(): LogIns | undefined {
+    return this.#logIns
+  }
+
+  /** The weak hash of the same password that a hash has replaced. */
+  replacedBy(hash: string): string | undefined {
+    return this.#host.rehashed.get(hash)
+  }
+
   /** Why the database of `auth.sql` cannot check log-ins; undefined: it can, or there is none. */
   get sqlFault(): SqlFault | undefined {
     return this.#sql?.database.fault
