@@ -217,7 +217,10 @@ export class RunningNode {
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
     broker.parts.accounts.node = cluster?.node ?? ''
     this.#fileUsers = new FileUsers(broker.parts, clock, hooks, role)
-    parts.access.onRehash = (user, hash) => this.#fileUsers.rehashed(user, hash)
+    parts.access.onRehash = (user, hash) => {
+      this.#fileUsers.rehashed(user, hash)
+      this.#admin.callers.rehashed(hash)
+    }
     this.#fileUsers.configure(config)
     for (const [name, createServer] of parts.protocols) broker.protocols.set(name, createServer(broker))
     this.#alarms = new Alarms({
@@ -350,7 +353,9 @@ export class RunningNode {
     this.#fileUsers.check(next)
     const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
+    const changeCallers = this.#admin.callers.prepareReload(next)
     this.redefine(next, () => {
+      changeCallers()
       changeListeners()
       this.#connectionRates.relimit(next.connectionRates, this.#host.clock.now())
       this.#pending.limits = next.limits
@@ -383,6 +388,7 @@ export class RunningNode {
       broker.replacePermissions(policySet)
       this.#accessInUse = accessInUse(next, policySet.policies, this.stored)
       disconnect()
+      this.#admin.callers.review()
     }
   }
 

@@ -8,4 +8,6 @@ auth:
 # Docker cannot publish a port that listens on the loopback address of the container.
 admin:
   listen: 0.0.0.0:18083
+  # Users of these groups can log in to the dashboard with their passwords.
+  groups: { first-user: admin }
 allowPublic: true

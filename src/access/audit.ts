@@ -20,8 +20,10 @@ export type AuditOutcome = 'done' | 'partial' | 'failed' | 'dry-run' | 'unknown'
 
 interface AdminRequest {
   readonly party: Party
-  /** The scope of the token or cookie. */
+  /** The scope of the token or person. */
   readonly scope?: string | undefined
+  /** The name of the token's file. */
+  readonly token?: string | undefined
   readonly action: string
   /** The parameters of the request, without the content of messages. */
   readonly target: object
@@ -127,7 +129,8 @@ export class Audit {
   administered(event: AdminEvent): void {
     if (event.event !== 'refused' && event.event !== 'log-in-denied') return this.write(event)
     const address = event.party.remote?.replace(/:\d+$/, '')
-    this.refused(`admin\0${address}\0${event.scope}\0${event.error}\0${cut(event.action)}`, () => event)
+    const sender = `${address}\0${event.party.user}\0${event.token}\0${event.scope}`
+    this.refused(`admin\0${sender}\0${event.error}\0${cut(event.action)}`, () => event)
   }
 
   /** Call it every few seconds. */

@@ -7,14 +7,19 @@ import { nodeOverview } from './status.ts'
 
 export const logIn = z.object({
   scope: z.enum(tokenScopes),
-  expiresAt: z.iso.datetime().optional().describe('Absent for a request with a token.'),
+  user: z.string().optional().describe('Absent for a token.'),
+  expiresAt: z.iso.datetime().optional().describe('Only for a cookie.'),
   node: z.string(),
   version: z.string(),
   webSockets: z.array(z.string()).describe('URLs of the WebSocket listeners.'),
 })
 export const credentials = z.union(
-  [z.strictObject({ code: z.string() }), z.strictObject({ token: z.string() })],
-  'the body must have either code or token',
+  [
+    z.strictObject({ code: z.string() }),
+    z.strictObject({ token: z.string() }),
+    z.strictObject({ user: z.string(), password: z.string() }),
+  ],
+  'the body must have either code or token, or user and password',
 )
 
 const own = { scope: 'read', direct: true } as const
@@ -22,14 +27,20 @@ const own = { scope: 'read', direct: true } as const
 export const logInContract = contractOf(paths.logIn, () => ({
   create: {
     ...own,
-    summary: 'Logs a browser in with a code or a token, and sets a cookie with the same scope',
+    summary: 'Logs a browser in with a code, a token or a password, and sets a cookie with the same scope',
     scope: 'public',
     body: credentials,
     answer: logIn,
   },
+  methods: {
+    ...own,
+    summary: 'Whether people can log in with a password',
+    scope: 'public',
+    answer: z.object({ password: z.boolean() }),
+  },
   show: {
     ...own,
-    summary: 'The scope of the cookie or token, and the WebSocket listeners',
+    summary: 'The scope and the user of the caller, and the WebSocket listeners',
     answer: logIn,
   },
   delete: {

@@ -96,6 +96,7 @@ export const paths = {
   live: { feed: get('/v1/live'), sample: get('/v1/live/sample') },
   logIn: {
     create: post('/v1/login'),
+    methods: get('/v1/login/methods'),
     show: get('/v1/login'),
     delete: remove('/v1/login'),
     code: post('/v1/login/codes'),

@@ -28,6 +28,7 @@ import type { OutputDefinition } from '../outputs/definition.ts'
 import { outputsOf } from './outputs.ts'
 import { givenConnectors, givenDevices, withGivenOutputs } from './outputs/given.ts'
 import type { OutputSections } from './outputs/sections.ts'
+import { type PeopleConfig, peopleOf } from './people.ts'
 import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
@@ -76,6 +77,8 @@ export interface Config {
   readonly replica?: ReplicaConfig | undefined
   /** Undefined: no admin listener. */
   readonly admin: AdminConfig | undefined
+  /** Undefined: only tokens give access to the admin listener. */
+  readonly people?: PeopleConfig | undefined
   /** How clients log in; undefined: no log-in needed. */
   readonly auth: AuthConfig | undefined
   /** Only at a start. */
@@ -233,6 +236,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     cluster,
     replica: running ? running.config.replica : replica,
     admin,
+    people: peopleOf(file),
     auth,
     firstUser,
     listenerAuth,

@@ -16,6 +16,9 @@ export const firstUserVariables = {
   passwordFile: 'GODWIT_FIRST_PASSWORD_FILE',
 } as const
 
+/** The group of a first user. While the variables name one that is in it, the group has the scope admin. */
+export const firstUserGroup = 'first-user'
+
 /** Longest password in CONNECT. */
 const maxPasswordBytes = 65_535
 

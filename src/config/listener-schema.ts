@@ -94,6 +94,7 @@ const tls = object(
 
 const peers = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
 const peer = z.string(peers).refine((text) => isNetwork(text), peers)
+export const proxyAddresses = z.array(peer, 'must be a list').min(1, 'must list a peer, or be left out')
 const origin = z.string(originShape).refine((text) => isOrigin(text), originShape)
 
 const advertised = parsedText('must be an address like broker.example.com:9092', (text) => {
@@ -158,9 +159,7 @@ export const listenerSchema = object(
     durability: durability
       .optional()
       .describe('Durability of what clients publish here. Default: the general `durability`.'),
-    proxy: z
-      .array(peer, 'must be a list')
-      .min(1, 'must list a peer, or be left out')
+    proxy: proxyAddresses
       .optional()
       .describe(
         'Addresses and networks of proxies. They must send the address of each client in a PROXY header or `X-Forwarded-For`.',

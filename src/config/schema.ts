@@ -1,7 +1,6 @@
 import { z } from 'zod'
 import { duration, nodeName, parsedText, plainFilter, size, wholeNumber } from '../api/fields.ts'
 import { logLevels } from '../api/log-level.ts'
-import { tokenScopes } from '../api/scopes.ts'
 import type { Limits } from '../limits/limits.ts'
 import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
@@ -12,6 +11,7 @@ import { parseHostPort } from '../util/host-port.ts'
 import { address, durability, listenerSchema, maxConnections } from './listener-schema.ts'
 import { logToSchema } from './log.ts'
 import { fileName, flag, object } from './schema-parts.ts'
+import { peopleKeys, scopeSchema } from './people.ts'
 import { permissionsSchema } from './permissions.ts'
 import { memorySchema } from './memory.ts'
 import { bridgesSchema } from './bridges.ts'
@@ -296,13 +296,11 @@ const audit = object(
 const adminToken = object(
   {
     file: fileName.describe('File with the token; it is created if it does not exist.'),
-    scope: z
-      .enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
-      .describe(
-        '`metrics`: only `/metrics`. `read`: also lists and figures, without payloads. `command`: also sends and ' +
-          'cancels commands for devices, and sees their payloads and answers. `operate`: also all other payloads, and ' +
-          'changes to sessions, queues and retained messages. `admin`: everything.',
-      ),
+    scope: scopeSchema.describe(
+      '`metrics`: only `/metrics`. `read`: also lists and figures, without payloads. `inspect`: also payloads. ' +
+        '`command`: also sends and cancels commands for devices. `operate`: also changes to sessions, queues and ' +
+        'retained messages. `admin`: everything.',
+    ),
   },
   'a map with a file and a scope',
 )
@@ -312,8 +310,9 @@ const admin = object(
     tokens: z
       .array(adminToken, 'must be a list')
       .describe('Further tokens, which allow less than the one in `tokenFile`.'),
+    ...peopleKeys,
   },
-  'a map with listen, publicUrl, tokenFile or tokens',
+  'a map with listen, publicUrl, tokenFile, tokens, groups or proxy',
 ).partial()
 
 /** Schema of the file. Unknown keys are refused, so that misspelt ones are not ignored. */
@@ -359,7 +358,9 @@ export const fileSchema = object(
       description: 'Keeps a copy of the store in PostgreSQL: its URL, or a map. Changes need a restart.',
     }),
     cluster: cluster.optional().describe('Any of these keys makes the node part of a cluster. Changes need a restart.'),
-    admin: admin.optional().describe('The HTTP API for administration. Changes need a restart.'),
+    admin: admin
+      .optional()
+      .describe('The HTTP API for administration. A reload applies `tokens`, `groups` and `proxy`; the others need a restart.'),
     auth: authSchema.optional().describe('How clients log in. Without this section no client needs to.'),
     audit: audit.optional().describe('Record of log-ins, refusals and administrative changes.'),
     permissions: permissionsSchema

@@ -80,6 +80,14 @@ export interface Peer {
   destroy(): void
 }
 
+/** Who waits for the check of a password: a peer, or an HTTP request. */
+export interface Applicant extends Pick<
+  Peer,
+  'state' | 'ended' | 'endedWhileHeld' | 'unreadBytes' | 'hold' | 'release' | 'fail'
+> {
+  readonly transport: Pick<ByteStream, 'protocol'>
+}
+
 /** The permissions, shares and counters of a peer. It is the `publisher` of its messages. */
 export interface PeerSession extends Pick<Session, OfEveryProtocol>, Partial<Pick<Session, OnlyOfMqtt>> {
   readonly connection: Peer | undefined
@@ -130,7 +138,7 @@ export function needsLogIn(
 }
 
 /** Runs a step for one client. An error closes that client, and does not stop the steps for others. */
-export function checkClient(client: Peer, check: () => void): void {
+export function checkClient(client: Pick<Peer, 'fail'>, check: () => void): void {
   try {
     check()
   } catch (error) {
@@ -148,7 +156,7 @@ export function addressOf({ remote }: Peer): string {
  * handled in order. An answer that comes before `ask` returns is handled before this returns.
  */
 export function holdUntilAnswered<T>(
-  client: Peer,
+  client: Pick<Peer, 'hold' | 'release' | 'fail'>,
   ask: (answer: (value: T) => void) => void,
   then: (value: T) => void,
 ): void {

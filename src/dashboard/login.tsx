@@ -39,18 +39,47 @@ export function LoggedIn({ children }: Parent): VNode | null {
       <h1 class="brand">godwit</h1>
       <Card title="Log in">
         <Problem text={state.error} />
-        <p class="hint">
-          Run <code>godwit dashboard</code> and open the link that it prints. Or enter a token, such as the one in the
-          file <code>admin-token</code> of the data directory.
-        </p>
-        <Form
-          submit="Log in"
-          run={async ({ token = '' }) => setState({ login: await call(api.logIn.create, { token: token.trim() }) })}
-        >
-          <Field label="Token" name="token" type="password" required />
-        </Form>
+        <LogInForms done={(login) => setState({ login })} />
       </Card>
     </main>
+  )
+}
+
+function LogInForms({ done }: { done: (login: Login) => void }): VNode | null {
+  const [hasPasswords, setHasPasswords] = useState<boolean>()
+  useEffect(() => {
+    call(api.logIn.methods, {}).then(
+      ({ password }) => setHasPasswords(password),
+      () => setHasPasswords(false),
+    )
+  }, [])
+  if (hasPasswords === undefined) return null
+  const withToken = (
+    <>
+      <p class="hint">
+        Run <code>godwit dashboard</code> and open the link that it prints. Or enter a token, such as the one in the
+        file <code>admin-token</code> of the data directory.
+      </p>
+      <Form submit="Log in" run={async ({ token = '' }) => done(await call(api.logIn.create, { token: token.trim() }))}>
+        <Field label="Token" name="token" type="password" required />
+      </Form>
+    </>
+  )
+  if (!hasPasswords) return withToken
+  return (
+    <>
+      <Form
+        submit="Log in"
+        run={async ({ user = '', password = '' }) => done(await call(api.logIn.create, { user, password }))}
+      >
+        <Field label="Name" name="user" autocomplete="username" required />
+        <Field label="Password" name="password" type="password" autocomplete="current-password" required />
+      </Form>
+      <details>
+        <summary>Use a link or a token</summary>
+        {withToken}
+      </details>
+    </>
   )
 }
 
@@ -60,7 +89,12 @@ function codeInAddress(): string | undefined {
 
 async function logIn(): Promise<Login | undefined> {
   const code = codeInAddress()
-  const existing = (): Promise<Login | undefined> => call(api.logIn.show, {}).catch(() => undefined)
+  const existing = (): Promise<Login | undefined> =>
+    call(api.logIn.show, {}).catch((error: Error) => {
+      // Other errors say why a person whom a proxy has logged in gets no access.
+      if (error.cause !== 401 && code === undefined) throw error
+      return undefined
+    })
   if (code === undefined) return existing()
   location.replace('#/')
   try {

@@ -112,7 +112,7 @@ export function Shell(): VNode {
           {isAllowed ? (
             <View key={hash} query={query} />
           ) : (
-            <Empty>This page needs a token with the scope {scope}.</Empty>
+            <Empty>This page needs a log-in with the scope {scope}.</Empty>
           )}
         </Actions>
       </main>
@@ -123,6 +123,7 @@ export function Shell(): VNode {
 function Sidebar({ current }: { current: string }): VNode {
   const [error, setError] = useState<string>()
   const [isOpen, setOpen] = useState(false)
+  const { user, scope, expiresAt } = useLogin()
   const toggle = useRef<HTMLButtonElement>(null)
   // In a narrow window, the focused entry disappears with the menu. In a wide one, the button is hidden.
   const close = (): void => {
@@ -152,8 +153,12 @@ function Sidebar({ current }: { current: string }): VNode {
       </nav>
       <Problem text={error} />
       <div class="account">
+        <p class="hint">
+          {user === undefined ? 'Token' : visible(user, 60)} · {scope}
+        </p>
         <ThemeButton />
-        <button onClick={logOut}>Log out</button>
+        {/* Only the proxy can end a log-in without a cookie. */}
+        {expiresAt && <button onClick={logOut}>Log out</button>}
       </div>
     </div>
   )

@@ -28,6 +28,7 @@ import type { PendingConnections } from '../platform/net/pending-connections.ts'
 import { lazyModule } from '../platform/process/descriptors.ts'
 import { processUsage } from '../platform/process/process-stats.ts'
 import { version } from '../version.ts'
+import { NodeCallers } from './callers.ts'
 import type { NodeParts } from './parts.ts'
 
 /** The routes and their schemas take about 5 MB, which a broker does not need until it is administered. */
@@ -56,6 +57,7 @@ interface AdministeredNode {
 
 /** The admin API of a node, with its listener and its dashboard. */
 export class NodeAdmin {
+  readonly callers: NodeCallers
   readonly #node: AdministeredNode
   readonly #delays: LoopDelays
   /** Its first sample covers the time since the start, so it is not created with the routes. */
@@ -67,6 +69,7 @@ export class NodeAdmin {
 
   constructor(node: AdministeredNode) {
     this.#node = node
+    this.callers = new NodeCallers(node.config, node.broker, node.parts, node.otherNodes.self)
     this.#delays = new LoopDelays(node.host.clock)
     this.#busiest = new BusiestSampler(node.broker)
     this.#waits = new RequestWaits(node.host.clock)
@@ -86,13 +89,14 @@ export class NodeAdmin {
   dashboardLink(): string | undefined {
     if (this.#listener === undefined || this.#dashboard === undefined) return undefined
     const url = this.#node.config.admin?.publicUrl ?? this.#listener.url
-    return logInLink(url, this.#dashboard.logIns.codes.create('admin').secret)
+    return logInLink(url, this.#dashboard.logIns.createCode(this.#listener.api.callers.owner).secret)
   }
 
   /** Opens the listener, if one is configured. @throws ListenError, AdminTokenError */
   async open(): Promise<void> {
     const { config, parts } = this.#node
     if (config.admin) this.#listener = await openAdminListener(config.admin, this.#options())
+    if (this.#listener) this.callers.start(this.#listener.api.callers)
     // The other nodes of a cluster also ask nodes that have no admin listener.
     this.#api = this.#listener?.api ?? (parts.cluster && this.#createApi())
   }
@@ -161,17 +165,21 @@ export class NodeAdmin {
       replica: parts.replication,
     }
     const publicUrl = config.admin?.publicUrl
+    const { ways } = this.callers
     const dashboard = (this.#dashboard ??= createDashboard({
       ...shared,
       nodes,
       listeners: () => listeners.urls,
       publicUrl,
       delays: this.#delays,
+      logIns: ways.logIns,
+      people: ways.people,
       api: () => this.api,
     }))
     return {
       data,
       dashboard,
+      ways: { ...ways, publicUrl: dashboard.publicUrl },
       waits: this.#waits,
       // Health checks come regularly, so they must not load the other routes.
       routes: healthRoutes(control),

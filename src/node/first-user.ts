@@ -1,7 +1,7 @@
 import type { StoredAccess, StoredUser } from '../access/stored-access.ts'
 import type { Collections } from '../collections/collections.ts'
 import type { Config } from '../config/config.ts'
-import { firstUserVariables } from '../config/first-user.ts'
+import { firstUserGroup, firstUserVariables } from '../config/first-user.ts'
 import { ConfigError } from '../config/problem.ts'
 import type { Log } from '../host.ts'
 import { isInFile } from './stored-users.ts'
@@ -27,6 +27,6 @@ export async function addFirstUser(
   if (unused !== undefined) throw refusal(unused)
   if (password === undefined)
     throw refusal(`a new user needs ${firstUserVariables.passwordFile} or ${firstUserVariables.password}`)
-  users.setInitial(name, await stored.secretsOf(password))
+  users.setInitial(name, { ...(await stored.secretsOf(password)), groups: [firstUserGroup] })
   collections.whenConfirmed(() => log.info({ user: name }, 'the first user was added'))
 }

@@ -86,7 +86,7 @@ function threeNodes(
   const ask = async (method: string, target: string): Promise<Record<string, unknown>> => {
     const headers: Record<string, string> = { host: 'localhost', authorization: `Bearer ${token}` }
     const head = { method, target, header: (name: string) => headers[name], remote: 'operator' }
-    const { status, body } = await apis[0]!.open(head).answer(new Uint8Array())
+    const { status, body } = await (await apis[0]!.open(head)).answer(new Uint8Array())
     return { ...(JSON.parse(body) as object), status }
   }
   return { ask, audited }

@@ -41,7 +41,7 @@ function apiOf(control: ClusterControl = new FakeControl(), routes = controlled(
     const headers = { host: given.host, authorization: given.authorization, 'content-type': given.type }
     const body = typeof given.body === 'string' ? Buffer.from(given.body) : (given.body ?? new Uint8Array())
     const header = (name: string) => headers[name as keyof typeof headers]
-    return api.open({ method, target, header, remote: '192.0.2.7:4711' }).answer(body)
+    return (await api.open({ method, target, header, remote: '192.0.2.7:4711' })).answer(body)
   }
   return { ask, lines, changes }
 }

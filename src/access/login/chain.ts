@@ -21,11 +21,14 @@ export type LogIn = { readonly identity: Identity } | (Denial & { readonly by: C
  *     └ identity or denial: the result
  */
 export class Chain {
+  /** The authenticators that have `lookUp`, in their order. */
+  readonly directories: readonly Authenticator[]
   readonly #authenticators: readonly Authenticator[]
   readonly #check: PasswordCheck
 
   constructor(authenticators: readonly Authenticator[], check: PasswordCheck) {
     this.#authenticators = authenticators
+    this.directories = authenticators.filter((one) => one.lookUp !== undefined)
     this.#check = check
   }
 
@@ -39,10 +42,13 @@ export class Chain {
     const { username, password, turn } = credentials
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
     if (password === undefined) return { denied: 'no password', by: undefined }
+    return { ...(await this.deny(username, password, turn, 'unknown user')), by: undefined }
+  }
+
+  /** Denies a log-in after the work of a password check. Never rejects. */
+  async deny(username: string, password: Uint8Array, turn: PasswordTurn | undefined, why: string): Promise<Denial> {
     const busy = await answerOf(() => this.#decoy(username, password, turn))
-    return typeof busy === 'object' && 'denied' in busy
-      ? { ...busy, by: undefined }
-      : { denied: 'unknown user', by: undefined }
+    return typeof busy === 'object' && 'denied' in busy ? busy : { denied: why }
   }
 
   // Takes as long as checking the password of a known user, so that the time does not reveal which users exist. The

@@ -24,7 +24,18 @@ export const noOtherNodes: OtherNodes = {
 }
 
 /** A request as one node sends it to another. */
-export type ForwardedRequest = Omit<HttpRequest, 'header'>
+export interface ForwardedRequest extends Omit<HttpRequest, 'header'> {
+  /** Absent in the requests of the host program, and of nodes of 0.5.0. */
+  readonly sender?: RequestSender | undefined
+}
+
+/** What the audit log says about the caller. */
+export interface RequestSender {
+  readonly scope?: string | undefined
+  readonly user?: string | undefined
+  /** The name of the token's file. */
+  readonly token?: string | undefined
+}
 
 export type PeerRequest = ForwardedRequest & { readonly body: string }
 

@@ -2,10 +2,11 @@ import { ChannelKind } from '../../cluster-port/channel.ts'
 import { NodeCalls, type NodeCallsContext, servingJson } from '../../cluster-port/node-calls.ts'
 import { anything, number, object, optional, string } from '../../cluster-port/wire/shapes.ts'
 import type { ClusterNode } from '../../cluster/cluster.ts'
-import type { OtherNodes, PeerAnswer, PeerRequest } from './across-nodes.ts'
+import type { OtherNodes, PeerAnswer, PeerRequest, RequestSender } from './across-nodes.ts'
 
+const sender = object<RequestSender>({ scope: optional(string), user: optional(string), token: optional(string) })
 const adminCall = {
-  request: object<PeerRequest>({ method: string, target: string, remote: string, body: string }),
+  request: object<PeerRequest>({ method: string, target: string, remote: string, sender: optional(sender), body: string }),
   response: object<PeerAnswer>({
     value: anything,
     problem: optional(object<NonNullable<PeerAnswer['problem']>>({ status: number, code: string, detail: string })),

@@ -1,5 +1,6 @@
 import { api } from '../../api/index.ts'
 import { readPageFiles } from '../../platform/http/page-files.ts'
+import type { People } from '../callers/people.ts'
 import type { OtherNodes } from '../cluster/across-nodes.ts'
 import { createHistory } from '../history/history.ts'
 import type { HistoryRecorder } from '../history/recorder.ts'
@@ -10,12 +11,14 @@ import { DashboardFiles } from './files.ts'
 import { withProxied } from './public-url.ts'
 import { LiveFeed } from './live-feed.ts'
 import { LiveSampler } from './live-sample.ts'
-import { DashboardLogIns } from './log-ins.ts'
+import type { DashboardLogIns } from './log-ins.ts'
 
 interface DashboardNode extends ScrapedNode {
   readonly nodes: OtherNodes
   readonly api: Api
   readonly delays: LoopDelays
+  readonly logIns: DashboardLogIns
+  readonly people: People
   /** URLs of the listeners for MQTT clients. */
   readonly listeners: () => readonly string[]
   /** The address of the dashboard behind a proxy. */
@@ -23,10 +26,9 @@ interface DashboardNode extends ScrapedNode {
 }
 
 /** What a node keeps for its dashboard. */
-export interface Dashboard extends Pick<DashboardNode, 'listeners'> {
+export interface Dashboard extends Pick<DashboardNode, 'listeners' | 'logIns' | 'people'> {
   readonly publicUrl?: URL | undefined
   readonly files: DashboardFiles
-  readonly logIns: DashboardLogIns
   readonly sampler: LiveSampler
   readonly feed: LiveFeed
   readonly history: HistoryRecorder
@@ -52,7 +54,8 @@ export function createDashboard(node: DashboardNode): Dashboard {
     feed,
     history: createHistory(node, node.delays),
     files: new DashboardFiles(readPageFiles, listeners),
-    logIns: new DashboardLogIns(host),
+    logIns: node.logIns,
+    people: node.people,
     close() {
       feed.close()
       sampler.stop()

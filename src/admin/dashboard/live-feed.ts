@@ -20,7 +20,7 @@ export const maxViewers = 16
 /** Sends the samples of all nodes to all viewers once per second. Without viewers it does nothing. */
 export class LiveFeed {
   readonly #parts: FeedParts
-  readonly #viewers = new Map<EventStream, () => boolean>()
+  readonly #viewers = new Map<EventStream, () => Promise<boolean>>()
   /** Nodes with an open request. They get no other one, and later events do not wait for them. */
   readonly #asked = new Set<string>()
   #round: Round | undefined
@@ -35,7 +35,8 @@ export class LiveFeed {
     return this.#viewers.size >= maxViewers
   }
 
-  add(viewer: EventStream, isLoggedIn: () => boolean): void {
+  /** @param isLoggedIn asked each second, and never rejects */
+  add(viewer: EventStream, isLoggedIn: () => Promise<boolean>): void {
     if (this.isFull) return viewer.end()
     this.#viewers.set(viewer, isLoggedIn)
     viewer.onClose(() => this.#remove(viewer))
@@ -46,7 +47,10 @@ export class LiveFeed {
   }
 
   endLoggedOut(): void {
-    for (const [viewer, isLoggedIn] of this.#viewers) if (!isLoggedIn()) this.#end(viewer)
+    for (const [viewer, isLoggedIn] of this.#viewers)
+      void isLoggedIn().then((stays) => {
+        if (!stays && this.#viewers.has(viewer)) this.#end(viewer)
+      })
   }
 
   close(): void {

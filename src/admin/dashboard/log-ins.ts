@@ -1,110 +1,153 @@
 import type { Scope } from '../../api/scopes.ts'
+import { json } from '../../cluster-port/wire/fields.ts'
+import { array, boolean, number, object, optional, type Shape, string } from '../../cluster-port/wire/shapes.ts'
 import type { Clock, Random } from '../../host.ts'
-import { sameSecret, type HttpRequest } from '../../platform/http/server.ts'
-import { AdminProblem } from '../http/problem.ts'
-import { isPublicHost } from './public-url.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { ReplicatedTable } from '../../replicated-tables/table.ts'
+import type { ReplicatedTables } from '../../replicated-tables/tables.ts'
+import type { Grant, Person, TokenMark } from '../callers/caller.ts'
+
+/** A row of the table, under the fingerprint of its cookie. Times are Unix times, so that the sleep of a computer counts. */
+export interface StoredLogIn extends Grant {
+  /** The node that has checked the token or password. */
+  readonly node: string
+  readonly createdMs: number
+  readonly expiresMs: number
+  /** The row stays, so that a node that has missed the end cannot bring the log-in back. */
+  readonly isEnded: boolean
+}
 
 /** A log-in code, or the value of a cookie. */
-export interface Credential {
+interface Credential {
   readonly secret: string
-  readonly scope: Scope
-  /** Unix time, so that the time in which a computer sleeps counts. */
   readonly expiresMs: number
 }
 
-interface CredentialHost {
+interface LogInHost {
   readonly clock: Pick<Clock, 'wall'>
   readonly random: Pick<Random, 'bytes'>
 }
 
-/** For each scope, so that a token with few rights cannot log out administrators. */
-const maxCredentials = 64
+const logInShape = object<StoredLogIn>({
+  // A scope of a later release includes nothing here.
+  scope: string as Shape<Scope>,
+  token: optional(object<TokenMark>({ name: optional(string), fingerprint: string })),
+  person: optional(
+    object<Person>({
+      user: string,
+      source: string,
+      groups: array(string),
+      hashes: array(string),
+      untilMs: optional(number),
+    }),
+  ),
+  node: string,
+  createdMs: number,
+  expiresMs: number,
+  isEnded: boolean,
+})
 
-/** Secrets that expire. When there are too many, the oldest one is revoked. */
-class CredentialSet {
-  readonly #all = new Set<Credential>()
-  readonly #host: CredentialHost
-  readonly #lifetimeMs: number
+const codeMs = 10 * 60_000
+const cookieMs = 12 * 3_600_000
+/** `ofOne` applies to each person and token, so that nobody can log the others out. */
+export const maxLogIns = { ofOne: 64, total: 4096 }
 
-  constructor(host: CredentialHost, lifetimeMs: number) {
-    this.#host = host
-    this.#lifetimeMs = lifetimeMs
-  }
-
-  create(scope: Scope): Credential {
-    const { clock, random } = this.#host
-    const others = [...this.#all].filter((other) => other.scope === scope)
-    if (others.length >= maxCredentials) this.revoke(others[0]!)
-    const secret = Buffer.from(random.bytes(24)).toString('base64url')
-    const credential = { secret, scope, expiresMs: clock.wall() + this.#lifetimeMs }
-    this.#all.add(credential)
-    return credential
-  }
-
-  find(secret: string): Credential | undefined {
-    return [...this.#all].find((one) => this.isValid(one) && sameSecret(secret, one.secret))
-  }
-
-  isValid(credential: Credential): boolean {
-    return this.#all.has(credential) && this.#host.clock.wall() < credential.expiresMs
-  }
-
-  revoke(credential: Credential): void {
-    this.#all.delete(credential)
-  }
-}
-
-/** Who is logged in to the dashboard. A restart logs everybody out. */
+/** Who is logged in to the dashboard. All nodes store the log-ins. A code for a link exists only in the memory of its node. */
 export class DashboardLogIns {
-  readonly codes: CredentialSet
-  readonly cookies: CredentialSet
+  readonly #host: LogInHost
+  readonly #node: string
+  readonly #rows: ReplicatedTable<StoredLogIn>
+  /** By fingerprint, the oldest first. */
+  readonly #codes = new Map<string, { readonly grant: Grant; readonly expiresMs: number }>()
 
-  constructor(host: CredentialHost) {
-    this.codes = new CredentialSet(host, 10 * 60_000)
-    this.cookies = new CredentialSet(host, 12 * 3_600_000)
+  /** Call it before the cluster starts. */
+  constructor(host: LogInHost, tables: Pick<ReplicatedTables, 'open'>, node: string) {
+    this.#host = host
+    this.#node = node
+    this.#rows = tables.open({ name: 'dashboard-log-ins', isStored: true, codec: json(logInShape), merge: joined })
+    this.#rows.onChange(({ row, before }) => {
+      if (row && !before) this.#trim(holderOf(row))
+    })
   }
 
-  /** The scope of a valid code, which cannot be used again. */
-  redeem(code: string): Scope | undefined {
-    const found = this.codes.find(code)
-    if (found) this.codes.revoke(found)
-    return found?.scope
+  createCode(grant: Grant): Credential {
+    const others = [...this.#codes].filter(([, code]) => holderOf(code.grant) === holderOf(grant))
+    if (others.length >= maxLogIns.ofOne) this.#codes.delete(others[0]![0])
+    const [secret, expiresMs] = [this.#newSecret(), this.#host.clock.wall() + codeMs]
+    this.#codes.set(fingerprint(secret), { grant, expiresMs })
+    return { secret, expiresMs }
+  }
+
+  /** The grant of a valid code, which cannot be used again. */
+  redeem(secret: string): Grant | undefined {
+    const code = this.#codes.get(fingerprint(secret))
+    this.#codes.delete(fingerprint(secret))
+    return code && this.#host.clock.wall() < code.expiresMs ? code.grant : undefined
+  }
+
+  create({ scope, token, person }: Grant): Credential {
+    const [secret, createdMs] = [this.#newSecret(), this.#host.clock.wall()]
+    const expiresMs = Math.min(createdMs + cookieMs, person?.untilMs ?? Infinity)
+    const row = { scope, token, person, node: this.#node, createdMs, expiresMs, isEnded: false }
+    this.#rows.merge(fingerprint(secret), row)
+    return { secret, expiresMs }
+  }
+
+  /** The log-in of a cookie, unless it has ended or expired. */
+  find(secret: string): readonly [key: string, logIn: StoredLogIn] | undefined {
+    const key = fingerprint(secret)
+    const row = this.#rows.get(key)
+    return row && this.#isOpen(row) ? [key, row] : undefined
+  }
+
+  all(): readonly (readonly [key: string, logIn: StoredLogIn])[] {
+    return [...this.#rows].filter(([, row]) => this.#isOpen(row))
+  }
+
+  end(key: string): void {
+    const row = this.#rows.get(key)
+    if (row) this.#rows.merge(key, { ...row, isEnded: true })
+  }
+
+  /** @param hashes fingerprints of hashes of one password. A log-in that has one of them gets the others too */
+  rehashed(hashes: readonly string[]): void {
+    for (const [key, { person, ...row }] of this.all())
+      if (person?.hashes.some((one) => hashes.includes(one)))
+        this.#rows.merge(key, { ...row, person: { ...person, hashes } })
+  }
+
+  #isOpen({ isEnded, expiresMs }: StoredLogIn): boolean {
+    return !isEnded && this.#host.clock.wall() < expiresMs
+  }
+
+  #newSecret(): string {
+    return Buffer.from(this.#host.random.bytes(24)).toString('base64url')
+  }
+
+  /** All nodes forget the oldest rows, so a row that returns from another node is forgotten again. */
+  #trim(holder: string): void {
+    const oldestMs = this.#host.clock.wall() - cookieMs
+    for (const [key, { createdMs }] of [...this.#rows]) if (createdMs <= oldestMs) this.#rows.forget(key)
+    const ofHolder = [...this.#rows].filter(([, row]) => holderOf(row) === holder)
+    this.#keepNewest(ofHolder, maxLogIns.ofOne)
+    this.#keepNewest([...this.#rows], maxLogIns.total)
+  }
+
+  #keepNewest(rows: [key: string, row: StoredLogIn][], count: number): void {
+    if (rows.length <= count) return
+    rows.sort(([key, row], [otherKey, other]) => other.createdMs - row.createdMs || (key < otherKey ? -1 : 1))
+    for (const [key] of rows.slice(count)) this.#rows.forget(key)
   }
 }
 
-/** Browsers share cookies between the ports of a host, where each node needs its own. */
-function cookieName({ header }: HttpRequest): string {
-  return `godwit-${/:([0-9]+)$/.exec(header('host') ?? '')?.[1] ?? 'default'}`
+function holderOf({ person, token }: Grant): string {
+  return person ? `person ${person.user}` : `token ${token?.fingerprint}`
 }
 
-export function cookieOf(request: HttpRequest): string | undefined {
-  const start = `${cookieName(request)}=`
-  const cookies = request.header('cookie')?.split(/; */)
-  return cookies?.find((cookie) => cookie.startsWith(start))?.slice(start.length)
-}
-
-/** A value for `Set-Cookie`. With 0 seconds it deletes the cookie. */
-export function cookieText(request: HttpRequest, value: string, seconds: number, publicUrl: URL | undefined): string {
-  const origin = request.header('origin')
-  const secure = origin?.startsWith('https:') ? '; Secure' : ''
-  const path = publicUrl && origin === publicUrl.origin ? publicUrl.pathname : '/'
-  return `${cookieName(request)}=${value}; Max-Age=${seconds}; Path=${path}v1; HttpOnly; SameSite=Strict${secure}`
-}
-
-/**
- * Refuses requests of other web pages. SameSite is not enough: all ports of a host are the same site.
- * @param isRequired browsers send an Origin with all methods but GET
- * @throws AdminProblem
- */
-export function checkOrigin({ header }: HttpRequest, isRequired: boolean, publicUrl: URL | undefined): void {
-  const origin = header('origin')
-  const host = header('host')?.toLowerCase() ?? ''
-  const direct = isPublicHost(host, publicUrl) ? [] : [`http://${host}`, `https://${host}`]
-  const isOwn = origin === undefined ? !isRequired : origin === publicUrl?.origin || direct.includes(origin)
-  if (isOwn && ['same-origin', 'none'].includes(header('sec-fetch-site') ?? 'none')) return
-  throw new AdminProblem(
-    403,
-    'origin',
-    'the request must come from the dashboard: its Origin must match its Host, or admin.publicUrl behind a proxy',
-  )
+function joined(known: StoredLogIn, other: StoredLogIn): StoredLogIn {
+  const { person } = known
+  const added = other.person?.hashes.filter((one) => !person?.hashes.includes(one)) ?? []
+  if (added.length === 0 && (known.isEnded || !other.isEnded)) return known
+  const hashes = [...(person?.hashes ?? []), ...added].sort()
+  return { ...known, isEnded: known.isEnded || other.isEnded, person: person && { ...person, hashes } }
 }

@@ -8,31 +8,25 @@ import type { HttpAnswer, HttpRequest, OpenHttpRequest } from '../../platform/ht
 import { AcrossNodes, type ForwardedRequest, type OtherNodes } from '../cluster/across-nodes.ts'
 import { RequestAudit } from './audit.ts'
 import { parseBody } from './body.ts'
-import { checkOrigin, cookieOf } from '../dashboard/log-ins.ts'
+import { type Caller, RefusedCaller } from '../callers/caller.ts'
+import { type CallerOptions, Callers } from '../callers/callers.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { foreignHost, isAllowedHost, type ListenerNames } from './hosts.ts'
 import { AdminProblem, checkedBy, knownProblem, malformed } from './problem.ts'
 import { type AdminResponse, errorAnswer, routeAnswer } from './responses.ts'
-import type { Caller, Exchange, Route } from './route.ts'
+import type { Exchange, Route } from './route.ts'
 
 export const defaultBodyBytes = 65_536
 
-export interface AdminToken {
-  readonly secret: string
-  readonly scope: Scope
-}
-
-export interface ApiOptions extends ListenerNames {
+export interface ApiOptions extends ListenerNames, CallerOptions {
   readonly routes: readonly Route[]
   /** Gives all routes, in place of `routes`. It is called when a request needs one that `routes` lacks. */
   readonly loadRoutes?: (() => Promise<readonly Route[]>) | undefined
-  readonly tokens: readonly AdminToken[]
-  readonly sameSecret: (a: string, b: string) => boolean
   readonly log: Log
-  /** Called for each change, and for each request that is refused for its token or origin. */
+  /** Called for each change, and for each request that is refused for its credentials or origin. */
   readonly audited: (event: AdminEvent) => void
   readonly nodes: OtherNodes
-  readonly dashboard?: Pick<Dashboard, 'files' | 'logIns' | 'publicUrl'> | undefined
+  readonly dashboard?: Pick<Dashboard, 'files' | 'publicUrl'> | undefined
 }
 
 interface FoundRoute {
@@ -42,11 +36,12 @@ interface FoundRoute {
 }
 
 /**
- * The admin API: JSON over HTTP, authenticated by tokens or cookies. `routes/` declares its paths.
+ * The admin API: JSON over HTTP, for the tokens and people that `Callers` finds. `routes/` declares its paths.
  *
- *   request ─▶ Host allowed? ─▶ route ─▶ token has its scope? ─▶ schemas ─▶ this node, or others (`across-nodes.ts`)
+ *   request ─▶ Host allowed? ─▶ route ─▶ caller has its scope? ─▶ schemas ─▶ this node, or others (`across-nodes.ts`)
  */
 export class AdminApi {
+  readonly callers: Callers
   readonly #options: ApiOptions
   readonly #across: AcrossNodes
   #router: Router
@@ -57,6 +52,7 @@ export class AdminApi {
 
   constructor(options: ApiOptions) {
     this.#options = options
+    this.callers = new Callers(options)
     this.#router = routerOf(options.routes)
     this.#isComplete = options.loadRoutes === undefined
     this.#across = new AcrossNodes(options.nodes, (head, body) => this.#answerPeer(head, body))
@@ -105,13 +101,13 @@ export class AdminApi {
     }
   }
 
-  /** Checks the head of a request, so that only permitted clients can send a large body. */
-  open(head: HttpRequest): OpenHttpRequest<AdminResponse> {
-    const audit = new RequestAudit(this.#options.audited, head)
+  /** Checks the head of a request, so that only permitted clients can send a large body. Never rejects. */
+  async open(head: HttpRequest): Promise<OpenHttpRequest<AdminResponse>> {
+    const audit = new RequestAudit(this.#options.audited, { ...head, remote: this.callers.remoteOf(head) })
     try {
       this.#checkHost(head)
-      const found = this.#findFor(head, audit)
-      const caller = this.#authorize(head, scopeOf(found), audit)
+      const found = await this.#findFor(head, audit)
+      const caller = await this.#authorize(head, scopeOf(found), audit)
       const { bodyBytes = defaultBodyBytes } = found.route
       const failed = (error: unknown): AdminResponse => this.#failure(head, error)
       return { bodyBytes, answer: (body) => this.#handle(head, found, body, caller, audit).catch(failed) }
@@ -124,6 +120,7 @@ export class AdminApi {
   }
 
   #failure({ method, target }: HttpRequest, error: unknown): AdminResponse {
+    if (error instanceof RefusedCaller && error.status === 401) this.#countUnauthorized(error)
     if (error instanceof AdminProblem)
       return errorAnswer(error.status, error.code, error.message, error.headers, error.fields)
     this.#options.log.error({ err: error, method, target }, 'an admin request failed')
@@ -141,51 +138,35 @@ export class AdminApi {
     return isAllowedHost(header, this.#options, this.#options.dashboard?.publicUrl)
   }
 
-  #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Caller {
+  async #authorize(head: HttpRequest, needed: Scope, audit: RequestAudit): Promise<Caller> {
     if (needed === 'public') return { scope: needed }
-    const authorization = head.header('authorization')
-    const caller = authorization === undefined ? this.#byCookie(head) : this.#byToken(authorization)
-    if (caller === undefined) throw this.#unauthorized()
-    audit.scope = caller.scope
+    const caller = await this.#identify(head)
+    audit.sentBy(caller)
     if (includes(caller.scope, needed)) return caller
-    throw new AdminProblem(403, 'scope', `this token has the scope ${caller.scope}, and this request needs ${needed}`)
+    const holder = caller.person ? 'user' : 'token'
+    const detail = `this ${holder} has the scope ${caller.scope}, and this request needs ${needed}`
+    throw new AdminProblem(403, 'scope', detail)
   }
 
-  #byToken(authorization: string): Caller | undefined {
-    const [scheme, given = ''] = authorization.split(' ')
-    const scope = this.#scopeOfToken(given)
-    return scheme?.toLowerCase() === 'bearer' && scope !== undefined ? { scope } : undefined
+  #identify(head: HttpRequest): Promise<Caller> {
+    return this.callers.identify(head, !this.#isAllowedHost(head.header('host')))
   }
 
-  #scopeOfToken(given: string): Scope | undefined {
-    const { tokens, sameSecret } = this.#options
-    // Compares with every token, so that the time does not tell which one is similar.
-    return tokens.filter(({ secret }) => sameSecret(given, secret)).at(0)?.scope
-  }
-
-  #byCookie(head: HttpRequest): Caller | undefined {
-    const given = cookieOf(head)
-    const cookie = given === undefined ? undefined : this.#options.dashboard?.logIns.cookies.find(given)
-    if (cookie === undefined) return undefined
-    checkOrigin(head, head.method !== 'GET', this.#options.dashboard?.publicUrl)
-    return { scope: cookie.scope, cookie }
-  }
-
-  #unauthorized(detail = 'the token is missing or wrong; it is in admin-token in the data directory'): AdminProblem {
-    const { log } = this.#options
-    this.#unauthorizedRequests++
+  #countUnauthorized({ why, user }: RefusedCaller): void {
+    const times = ++this.#unauthorizedRequests
     // Logs the 1st, 2nd, 4th, 8th … request, so that clients cannot fill the log.
-    if ((this.#unauthorizedRequests & (this.#unauthorizedRequests - 1)) === 0)
-      log.warn({ times: this.#unauthorizedRequests }, 'an admin request without a valid token was refused')
-    return new AdminProblem(401, 'unauthorized', detail, { 'www-authenticate': 'Bearer' })
+    if ((times & (times - 1)) !== 0) return
+    const { log } = this.#options
+    if (user === undefined) log.warn({ times }, 'an admin request without a valid token was refused')
+    else log.warn({ times, user, why }, 'the log-in of a user to the admin API was refused')
   }
 
-  /** Reports an unknown path or method only to callers with a token. */
-  #findFor(head: HttpRequest, audit: RequestAudit): FoundRoute {
+  /** Reports an unknown path or method only to callers with a scope. */
+  async #findFor(head: HttpRequest, audit: RequestAudit): Promise<FoundRoute> {
     try {
       return this.#find(head, audit)
     } catch (error) {
-      this.#authorize(head, 'metrics', audit)
+      await this.#authorize(head, 'metrics', audit)
       throw error
     }
   }
@@ -220,16 +201,21 @@ export class AdminApi {
       head,
       caller,
       headers: {},
-      scopeOfToken: (token) => this.#scopeOfToken(token),
-      unauthorized: (detail) => this.#unauthorized(detail),
-      audited: (change) => audit.describe(change),
+      callers: this.callers,
+      audit,
+      isStillAllowed: () =>
+        this.#identify(head).then(
+          ({ scope }) => scope === caller.scope,
+          () => false,
+        ),
     }
+    const request = audit.forwarded
     const value = await audit.run(async () => {
       // Prevents requests by forms of web pages, which cannot send JSON.
       if (body.length > 0 && head.header('content-type')?.split(';')[0]?.trim().toLowerCase() !== 'application/json')
         throw new AdminProblem(415, 'content-type', 'the body must be application/json')
-      if (!route.direct) return this.#answer(head, found, body, audit)
-      return route.handle({ ...inputOf(found, body), call: this.#callsFor(head), exchange })
+      if (!route.direct) return this.#answer(request, found, body, audit)
+      return route.handle({ ...inputOf(found, body), call: this.#callsFor(request), exchange })
     })
     const hides = !includes(caller.scope, route.seesPayloads ?? 'inspect') && route.withoutPayloads
     const answer = routeAnswer(route, hides ? hides(value as never) : value)
@@ -250,10 +236,10 @@ export class AdminApi {
   }
 
   /** The requests of a handler. Its own request is in the audit log, and it may make thousands, so they are left out. */
-  #callsFor({ remote }: ForwardedRequest): ApiCall {
+  #callsFor({ remote, sender }: ForwardedRequest): ApiCall {
     return (route, input) => {
       const { target, body } = httpRequestOf(route, input)
-      const head = { method: route.method, target, remote }
+      const head = { method: route.method, target, remote, sender }
       const audit = new RequestAudit(() => {}, head)
       return this.#run(head, this.#find(head, audit), bytesOf(body), audit) as never
     }
@@ -266,13 +252,13 @@ export class AdminApi {
   }
 
   async #run(head: ForwardedRequest, found: FoundRoute, body: Bytes, audit: RequestAudit): Promise<unknown> {
-    const { method, target, remote } = head
+    const { method, target, remote, sender } = head
     const { route, query } = found
     if (route.direct) throw noSuchPath
     const node = query.get('node') ?? undefined
     query.delete('node')
     const request = { ...inputOf(found, body, audit), call: this.#callsFor(head) }
-    return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote }, body)
+    return this.#across.run(route, request, node, { method, target: pathOf(target, query), remote, sender }, body)
   }
 
   /** Answers a request that another node has checked. */

@@ -1,6 +1,6 @@
 import type { AdminEvent, AuditOutcome } from '../../access/audit.ts'
-import type { Scope } from '../../api/scopes.ts'
-import type { ForwardedRequest } from '../cluster/across-nodes.ts'
+import { type Grant, RefusedCaller } from '../callers/caller.ts'
+import type { ForwardedRequest, RequestSender } from '../cluster/across-nodes.ts'
 import { knownProblem } from './problem.ts'
 import type { Route } from './route.ts'
 
@@ -12,18 +12,28 @@ const maxListed = 100
 /** Collects what is known about one request, and writes its lines to the audit log. */
 export class RequestAudit {
   readonly #write: (event: AdminEvent) => void
-  readonly #remote: string
+  readonly #request: ForwardedRequest
   #action: string
   #route: Route | undefined
   #target: Fields = {}
-  /** The scope of the token or cookie. */
-  scope: Scope | undefined
+  #sender: RequestSender | undefined
 
   /** @param request its query is left out: a parameter that the route does not have may be a token */
   constructor(write: (event: AdminEvent) => void, request: ForwardedRequest) {
     this.#write = write
-    this.#remote = request.remote
+    this.#request = request
+    this.#sender = request.sender
     this.#action = `${request.method === 'POST' ? '' : `${request.method} `}${request.target.split('?', 1)[0]!}`
+  }
+
+  /** The request for other nodes, whose audit logs name the same sender. */
+  get forwarded(): ForwardedRequest {
+    const { method, target, remote } = this.#request
+    return { method, target, remote, sender: this.#sender }
+  }
+
+  sentBy({ scope, person, token }: Grant): void {
+    this.#sender = { scope, user: person?.user, token: token?.name }
   }
 
   /** The route is known. */
@@ -62,7 +72,10 @@ export class RequestAudit {
   }
 
   failed(error: unknown): void {
-    const { status = 500, code = 'failed', message: why = 'see the log' } = knownProblem(error) ?? {}
+    const { status = 500, code = 'failed', message = 'see the log' } = knownProblem(error) ?? {}
+    const refusal = error instanceof RefusedCaller ? error : undefined
+    if (refusal?.user !== undefined) this.#sender = { user: refusal.user }
+    const why = refusal?.why ?? message
     const line = { ...this.#common(), status, error: code, why }
     if (status === 401) this.#write({ event: 'log-in-denied', ...line })
     // Anybody can send requests to a public route, so they are combined like other refusals.
@@ -86,7 +99,8 @@ export class RequestAudit {
   }
 
   #common() {
-    return { party: { remote: this.#remote }, action: this.#action, target: this.#target, scope: this.scope }
+    const { scope, user, token } = this.#sender ?? {}
+    return { party: { user, remote: this.#request.remote }, action: this.#action, target: this.#target, scope, token }
   }
 }
 

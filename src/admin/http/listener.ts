@@ -1,25 +1,20 @@
-import type { Scope } from '../../api/scopes.ts'
 import type { Log } from '../../host.ts'
-import { openToken, removeAdminUrl, tokenFileOf, writeAdminUrl } from '../../platform/files/admin-files.ts'
+import { removeAdminUrl, writeAdminUrl } from '../../platform/files/admin-files.ts'
 import { type OpenHttp, openHttp, sameSecret } from '../../platform/http/server.ts'
 import { AdminApi, type ApiOptions } from './api.ts'
+import { openTokens, type TokenFiles } from '../callers/tokens.ts'
 import { localTarget } from '../dashboard/public-url.ts'
 import { gated } from './gate.ts'
 import { listenerNames } from './hosts.ts'
 import { errorAnswer } from './responses.ts'
 import type { RequestWaits } from './waits.ts'
 
-export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'> {
+export interface AdminOptions extends Omit<ApiOptions, 'tokens' | 'sameSecret'>, TokenFiles {
   readonly port: number
   /** Only clients of the local network are served. */
   readonly lan?: boolean
   /** The port is configured. Otherwise a free one is used when it is taken. */
   readonly chosen: boolean
-  /** Undefined: `admin-token` in the data directory. */
-  readonly tokenFile: string | undefined
-  readonly tokens?: readonly { readonly file: string; readonly scope: Scope }[]
-  /** Undefined without a data directory; then `tokenFile` is required. */
-  readonly data: string | undefined
   readonly waits?: RequestWaits
 }
 
@@ -35,14 +30,11 @@ export interface OpenAdmin {
  * @throws AdminTokenError, or the system's error, with `code`, when it cannot listen
  */
 export async function openAdmin(options: AdminOptions): Promise<OpenAdmin> {
-  const { host, data, routes, loadRoutes, nodes, audited, dashboard, log } = options
-  const tokens = [
-    { secret: openToken(options.tokenFile ?? tokenFileOf(data!)), scope: 'admin' as const },
-    ...(options.tokens ?? []).map(({ file, scope }) => ({ secret: openToken(file), scope })),
-  ]
+  const { host, data, routes, loadRoutes, nodes, audited, dashboard, ways, log } = options
+  const tokens = openTokens(options)
   const names = listenerNames(host)
   const publicUrl = dashboard?.publicUrl
-  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, sameSecret, ...names, audited, dashboard, log })
+  const api = new AdminApi({ routes, loadRoutes, nodes, tokens, sameSecret, ...names, audited, dashboard, ways, log })
   const listen = (port: number): Promise<OpenHttp> =>
     openHttp({
       host,

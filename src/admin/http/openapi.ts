@@ -36,7 +36,9 @@ export function openApi(routes: readonly Route[], version: string) {
   return {
     openapi: '3.1.0',
     info: { title: 'godwit admin API', version, license: { name: 'MIT', identifier: 'MIT' } },
-    components: { securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
+    components: {
+      securitySchemes: { token: { type: 'http', scheme: 'bearer' }, password: { type: 'http', scheme: 'basic' } },
+    },
     paths,
   }
 }
@@ -49,7 +51,7 @@ function operation(route: Route) {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,
     summary,
     description: `Scope: ${scope}${withPayload}. ${nodesTexts[nodes]}`,
-    ...(scope === 'public' ? {} : { security: [{ token: [scope] }] }),
+    ...(scope === 'public' ? {} : { security: [{ token: [scope] }, { password: [scope] }] }),
     parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), ...(route.direct ? [] : [node])],
     ...(body && {
       requestBody: {

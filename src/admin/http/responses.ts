@@ -47,6 +47,7 @@ const titles: Readonly<Record<number, string>> = {
   409: 'Not possible in this state',
   413: 'Request too large',
   415: 'Wrong content type',
+  429: 'Too many attempts',
   431: 'Header too large',
   500: 'Internal error',
   503: 'Not available',

@@ -5,14 +5,9 @@ import type { RouteAddress } from '../../api/paths.ts'
 import type { DeepReadonly, RouteSpec } from '../../api/route.ts'
 import type { Scope } from '../../api/scopes.ts'
 import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
-import type { Credential } from '../dashboard/log-ins.ts'
-
-/** Who has sent a request. */
-export interface Caller {
-  readonly scope: Scope
-  /** Absent for a request with a token. */
-  readonly cookie?: Credential
-}
+import type { Caller } from '../callers/caller.ts'
+import type { Callers } from '../callers/callers.ts'
+import type { RequestAudit } from './audit.ts'
 
 /** The HTTP side of a request. */
 export interface Exchange {
@@ -21,11 +16,10 @@ export interface Exchange {
   /** The route may add headers to the answer, and continue it with events. */
   readonly headers: Record<string, string>
   events?: HttpAnswer['events']
-  scopeOfToken(token: string): Scope | undefined
-  /** Counts a refusal, and returns its error. */
-  unauthorized(detail?: string): Error
-  /** Names the change in the audit log, in place of method and path. */
-  audited(change: string): void
+  readonly callers: Pick<Callers, 'ofToken' | 'ofCode' | 'remoteOf'>
+  readonly audit: Pick<RequestAudit, 'describe' | 'sentBy'>
+  /** Whether the same request would still have the scope of `caller`. Never rejects. */
+  isStillAllowed(): Promise<boolean>
 }
 
 type Checked<Spec, Part extends string> = Spec extends Record<Part, infer Schema> ? z.output<Schema> : unknown

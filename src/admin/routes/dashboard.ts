@@ -3,14 +3,17 @@ import { liveContract, logInContract, type credentials, type logIn } from '../..
 import { includes, type Scope } from '../../api/scopes.ts'
 import type { Clock } from '../../host.ts'
 import { timeText } from '../../platform/host.ts'
-import { checkOrigin, cookieText } from '../dashboard/log-ins.ts'
+import { type Grant, unauthorized } from '../callers/caller.ts'
+import { checkOrigin, cookieText } from '../dashboard/cookies.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { webSocketUrls } from '../dashboard/files.ts'
 import { maxViewers } from '../dashboard/live-feed.ts'
 import { AdminProblem } from '../http/problem.ts'
-import { bind, type Caller, type Exchange, type Route } from '../http/route.ts'
+import { bind, type Exchange, type Route } from '../http/route.ts'
 
-interface LogInParts extends Pick<Dashboard, 'logIns' | 'feed' | 'listeners' | 'publicUrl'> {
+type Credentials = z.output<typeof credentials>
+
+interface LogInParts extends Pick<Dashboard, 'logIns' | 'people' | 'feed' | 'listeners' | 'publicUrl'> {
   readonly clock: Clock
   readonly name: string
   readonly version: string
@@ -19,14 +22,16 @@ interface LogInParts extends Pick<Dashboard, 'logIns' | 'feed' | 'listeners' | '
 /** Log-in to the dashboard. */
 export function logInRoutes(parts: LogInParts): readonly Route[] {
   return bind(logInContract, {
-    create: ({ body, exchange }) => shown(parts, exchange!, begin(parts, exchange!, body)),
-    show: ({ exchange }) => shown(parts, exchange!, exchange!.caller),
+    create: ({ body, exchange }) => begin(parts, exchange!, body),
+    methods: () => ({ password: parts.people.acceptsPasswords }),
+    show: ({ exchange }) => shown(parts, exchange!, exchange!.caller, exchange!.caller.cookie?.expiresMs),
     delete: ({ exchange }) => end(parts, exchange!),
     code: ({ exchange }) => {
-      const { scope, cookie } = exchange!.caller
+      const { caller } = exchange!
       // Otherwise a log-in could be renewed for ever.
-      if (cookie) throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie')
-      const { secret, expiresMs } = parts.logIns.codes.create(scope)
+      if (caller.cookie || caller.person)
+        throw new AdminProblem(403, 'scope', 'this request needs a token, not a cookie or a user')
+      const { secret, expiresMs } = parts.logIns.createCode(caller)
       return {
         code: secret,
         expiresAt: timeText(expiresMs),
@@ -36,37 +41,47 @@ export function logInRoutes(parts: LogInParts): readonly Route[] {
   })
 }
 
-function begin(
-  { logIns, clock, publicUrl }: LogInParts,
-  exchange: Exchange,
-  body: z.output<typeof credentials>,
-): Caller {
+async function begin(parts: LogInParts, exchange: Exchange, body: Credentials): Promise<z.input<typeof logIn>> {
+  const { logIns, clock, publicUrl } = parts
   checkOrigin(exchange.head, false, publicUrl)
-  const scope = 'code' in body ? logIns.redeem(body.code) : exchange.scopeOfToken(body.token.trim())
-  if (scope === undefined) throw exchange.unauthorized('code' in body ? invalidCode : undefined)
-  if (!includes(scope, 'read'))
-    throw new AdminProblem(403, 'scope', `this token has the scope ${scope}, and the dashboard needs read`)
-  const cookie = logIns.cookies.create(scope)
-  const seconds = Math.round((cookie.expiresMs - clock.wall()) / 1000)
-  exchange.headers['set-cookie'] = cookieText(exchange.head, cookie.secret, seconds, publicUrl)
-  exchange.audited(`dashboard log-in with the scope ${scope}`)
-  return { scope, cookie }
+  const grant = await grantOf(parts, exchange, body)
+  const { scope, person } = grant
+  exchange.audit.sentBy(grant)
+  if (!includes(scope, 'read')) {
+    const detail = `this ${person ? 'user' : 'token'} has the scope ${scope}, and the dashboard needs read`
+    throw new AdminProblem(403, 'scope', detail)
+  }
+  const { secret, expiresMs } = logIns.create(grant)
+  const seconds = Math.round((expiresMs - clock.wall()) / 1000)
+  exchange.headers['set-cookie'] = cookieText(exchange.head, secret, seconds, publicUrl)
+  exchange.audit.describe(`dashboard log-in with the scope ${scope}`)
+  return shown(parts, exchange, grant, expiresMs)
+}
+
+/** @throws AdminProblem */
+async function grantOf({ people }: LogInParts, { callers, head }: Exchange, body: Credentials): Promise<Grant> {
+  if ('user' in body)
+    return people.logIn({ user: body.user, password: Buffer.from(body.password), remote: callers.remoteOf(head) })
+  const grant = 'code' in body ? callers.ofCode(body.code) : callers.ofToken(body.token.trim())
+  if (grant === undefined) throw unauthorized('code' in body ? invalidCode : undefined)
+  return grant
 }
 
 const invalidCode = 'this link was already used or has expired; godwit dashboard prints a new one'
 
 function end({ logIns, feed, publicUrl }: LogInParts, { caller, head, headers }: Exchange): Record<string, never> {
-  if (caller.cookie) logIns.cookies.revoke(caller.cookie)
+  if (caller.cookie) logIns.end(caller.cookie.key)
   feed.endLoggedOut()
   headers['set-cookie'] = cookieText(head, '', 0, publicUrl)
   return {}
 }
 
-function shown(parts: LogInParts, { head }: Exchange, { scope, cookie }: Caller): z.input<typeof logIn> {
+function shown(parts: LogInParts, { head }: Exchange, grant: Grant, expiresMs?: number): z.input<typeof logIn> {
   return {
-    // No token or cookie has the scope `public`.
-    scope: scope as Exclude<Scope, 'public'>,
-    ...(cookie && { expiresAt: timeText(cookie.expiresMs) }),
+    // No token or person has the scope `public`.
+    scope: grant.scope as Exclude<Scope, 'public'>,
+    ...(grant.person && { user: grant.person.user }),
+    ...(expiresMs !== undefined && { expiresAt: timeText(expiresMs) }),
     node: parts.name,
     version: parts.version,
     webSockets: webSocketUrls(parts.listeners(), head.header('host')),
@@ -74,12 +89,11 @@ function shown(parts: LogInParts, { head }: Exchange, { scope, cookie }: Caller)
 }
 
 /** Figures of each second. */
-export function liveRoutes({ feed, sampler, logIns }: Dashboard): readonly Route[] {
+export function liveRoutes({ feed, sampler }: Dashboard): readonly Route[] {
   return bind(liveContract, {
     feed: ({ exchange }) => {
       if (feed.isFull) throw new AdminProblem(503, 'too-many-viewers', `a node serves up to ${maxViewers} viewers`)
-      const { cookie } = exchange!.caller
-      exchange!.events = (stream) => feed.add(stream, () => !cookie || logIns.cookies.isValid(cookie))
+      exchange!.events = (stream) => feed.add(stream, () => exchange!.isStillAllowed())
       return 'retry: 2000\n\n'
     },
     sample: () => sampler.read(),

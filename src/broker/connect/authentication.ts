@@ -30,6 +30,7 @@ import {
 import type { ClientBans } from '../../access/bans/client-bans.ts'
 import { type DelayCounts, LogInDelays, type LogInDelaysParts } from './log-in-delays.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
+import { RequestLogIns } from './request-log-ins.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { isCheckedElsewhere, type LogInDenial, logInError } from './log-in-denial.ts'
 
@@ -106,6 +107,7 @@ interface ScramLogIn {
  *   AUTH after CONNACK: the same exchange once more, for the same user; then the permissions are renewed
  */
 export class ClientAuthentication {
+  readonly requests: RequestLogIns
   readonly #parts: AuthenticationParts
   readonly #exchanges = new Map<Peer, AuthExchange>()
   /** Clients that wait for the answer of the log-in chain. */
@@ -120,6 +122,7 @@ export class ClientAuthentication {
     this.#parts = parts
     this.#passwords = new PasswordQueue(parts)
     this.#delays = new LogInDelays(parts)
+    this.requests = new RequestLogIns(parts, this.#delays, this.#passwords)
   }
 
   /** Without log-ins, the hook `exchange` gets every method. */

@@ -2,11 +2,15 @@ import { type Attempt, Attempts, type Claim } from '../../access/login/attempt.t
 import { Backoff } from '../../access/login/backoff.ts'
 import { EarlyChecks } from '../../access/login/early-checks.ts'
 import type { BrokerServices } from '../../broker-services.ts'
-import { addressOf, holdUntilAnswered, type Peer } from '../../connections/peer.ts'
+import { addressOf, type Applicant, holdUntilAnswered, type Peer } from '../../connections/peer.ts'
+import type { Bytes } from '../../host.ts'
+import type { Watchdog } from '../../limits/watchdog.ts'
 import { Timer } from '../../sessions/wheel.ts'
 import { KnownDevices, type KnownDevicesParts } from './known-devices.ts'
 
-export type LogInDelaysParts = KnownDevicesParts & Pick<BrokerServices, 'host' | 'watchdogs'>
+export interface LogInDelaysParts extends KnownDevicesParts, Pick<BrokerServices, 'host'> {
+  readonly watchdogs: ReadonlyMap<Applicant, Watchdog>
+}
 
 export interface DelayCounts {
   /** Attempts that had to wait since the start because of earlier failures, and those that wait now. */
@@ -22,7 +26,7 @@ type WaitEnd = 'turn' | 'due' | 'left'
 
 /** An attempt from its arrival to its answer. */
 interface Pending {
-  readonly client: Peer
+  readonly client: Applicant
   readonly attempt: Attempt
   /** Refuses the client because it cannot wait. */
   readonly refuseAsBusy: (why: string) => void
@@ -63,7 +67,7 @@ export class LogInDelays {
   readonly #known: KnownDevices
   readonly #backoff = new Backoff()
   readonly #early = new EarlyChecks()
-  readonly #pending = new Map<Peer, Pending>()
+  readonly #pending = new Map<Applicant, Pending>()
   readonly #lines = new Map<string, WaitingLine>()
   #waited = 0
   #waiting = 0
@@ -89,13 +93,18 @@ export class LogInDelays {
     })
   }
 
+  /** An HTTP request shares neither its line nor its device with a client, so its failures hold no client. */
+  attemptOfRequest(address: string, user: string, password: Bytes): Attempt {
+    return this.#attempts.of({ address: `http ${address}`, authName: '\0', user, clientId: '', password })
+  }
+
   /** Equal for attempts that may delay each other. */
   groupOf({ pair, device }: Attempt): string {
     return this.#known.has(device) ? `${pair}\0${device}` : pair
   }
 
   /** Calls `check` when the attempt may be checked. */
-  begin(client: Peer, attempt: Attempt, check: () => void, refuseAsBusy: (why: string) => void): void {
+  begin(client: Applicant, attempt: Attempt, check: () => void, refuseAsBusy: (why: string) => void): void {
     const nowMs = this.#parts.clock.now()
     const pending: Pending = {
       client,
@@ -119,7 +128,7 @@ export class LogInDelays {
   }
 
   /** Passes on the result of a check that continues when the client disconnects, so that a wrong guess is counted. */
-  whenChecked<T>(client: Peer, check: Promise<T>, answer: (result: T) => void): void {
+  whenChecked<T>(client: Applicant, check: Promise<T>, answer: (result: T) => void): void {
     const pending = this.#pending.get(client)
     if (pending) pending.outlivesClient = true
     void check.then((result) => {
@@ -129,18 +138,19 @@ export class LogInDelays {
     })
   }
 
-  succeeded(client: Peer): void {
+  /** @param isDevice later attempts with its user and client id may be checked early */
+  succeeded(client: Applicant, isDevice = true): void {
     const pending = this.#pending.get(client)
     if (!pending) return
     const { attempt } = pending
     this.#backoff.succeeded(attempt)
     this.#early.succeeded(attempt)
-    if (attempt.kind !== 'unguessable') this.#known.loggedIn(attempt.device)
+    if (isDevice && attempt.kind !== 'unguessable') this.#known.loggedIn(attempt.device)
     this.#end(pending)
   }
 
   /** Calls `refuse` when the client may learn that it is denied. */
-  failed(client: Peer, refuse: () => void): void {
+  failed(client: Applicant, refuse: () => void): void {
     const pending = this.#pending.get(client)
     if (!pending) return refuse()
     const nowMs = this.#parts.clock.now()
@@ -164,13 +174,13 @@ export class LogInDelays {
   }
 
   /** The check has ended, and says nothing about the password. */
-  abandoned(client: Peer): void {
+  abandoned(client: Applicant): void {
     const pending = this.#pending.get(client)
     if (pending) this.#end(pending)
   }
 
   /** The connection is closed. */
-  forget(client: Peer): void {
+  forget(client: Applicant): void {
     const pending = this.#pending.get(client)
     if (pending?.endWait) pending.endWait('left')
     else if (pending && !pending.outlivesClient) this.#end(pending)

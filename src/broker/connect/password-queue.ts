@@ -1,15 +1,18 @@
 import type { PasswordTurn } from '../../access/identity.ts'
 import { BusyError } from '../../host.ts'
+import type { Watchdog } from '../../limits/watchdog.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { Timer } from '../../sessions/wheel.ts'
-import type { Peer } from '../../connections/peer.ts'
+import type { Applicant } from '../../connections/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 
-export type PasswordQueueParts = Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'watchdogs' | 'wheel'>
+export interface PasswordQueueParts extends Pick<BrokerServices, 'host' | 'clock' | 'limits' | 'wheel'> {
+  readonly watchdogs: ReadonlyMap<Applicant, Watchdog>
+}
 
 /** A log-in with a password. */
 export interface PasswordAttempt {
-  readonly client: Peer
+  readonly client: Applicant
   readonly address: string
   /** See `LogInDelays.groupOf` and `Attempt.secret`. */
   readonly group: string
@@ -48,7 +51,7 @@ export class PasswordQueue {
   readonly #parts: PasswordQueueParts
   readonly #throttle: LogThrottle
   readonly #timer = new Timer((nowMs) => this.#review(nowMs))
-  readonly #waiters = new Map<Peer, Waiter>()
+  readonly #waiters = new Map<Applicant, Waiter>()
   /** By address, in the order of their next turn. */
   readonly #lines = new Map<string, Set<Waiter>>()
   #longest = new Set<Waiter>()
@@ -77,7 +80,7 @@ export class PasswordQueue {
   }
 
   /** The connection is closed. */
-  forget(client: Peer): void {
+  forget(client: Applicant): void {
     const waiter = this.#waiters.get(client)
     if (waiter) this.#refuse(waiter, clientLeft)
   }
@@ -182,7 +185,7 @@ export class PasswordQueue {
 }
 
 /** Nothing depends on its log-in any more. Packets that it has sent after CONNECT would still be handled. */
-function hasLeft(client: Peer): boolean {
+function hasLeft(client: Applicant): boolean {
   return client.state === 'closed' || (client.ended && client.unreadBytes === 0)
 }
 

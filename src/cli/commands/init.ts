@@ -34,6 +34,10 @@ data: godwit-data
 auth:
   users: users.yaml
 
+# Users of these groups can log in to the dashboard with their passwords.
+admin:
+  groups: { admins: admin }
+
 # Keeps the QoS 1 and 2 messages that could not be delivered: "godwit dlq ls".
 deadLetters: {}
 
@@ -57,7 +61,7 @@ permissions:
 
 const help = `
 With this configuration only this machine can connect, and every client must log in. Users of the group admins may
-use all topics, queues, streams and dead letters; others may use the topics below devices/NAME.
+use the dashboard and all topics, queues, streams and dead letters; others may use the topics below devices/NAME.
 Existing files are never overwritten.`
 
 /** `godwit init`: a starting configuration. */

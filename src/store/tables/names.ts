@@ -97,6 +97,8 @@ export const tableNumbers = {
   devices: 151,
   /** Commands for devices, with their recipients, outcomes and answers. */
   commands: 152,
+  /** Who is logged in to the dashboard. */
+  'dashboard-log-ins': 153,
   /** The changes of passwords whose new password has been used, which has ended the old one. */
   'used-passwords': 154,
   /** When each target was last banned. */

@@ -2,9 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { DashboardFiles } from '../../../src/admin/dashboard/files.ts'
-import { DashboardLogIns } from '../../../src/admin/dashboard/log-ins.ts'
 import { openAdmin } from '../../../src/admin/http/listener.ts'
-import { nodeHost } from '../../../src/platform/host.ts'
 import { readPageFiles } from '../../../src/platform/http/page-files.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 import { FakeControl } from '../fake-control.ts'
@@ -27,7 +25,7 @@ test('serves only the listed files without a token, with a strict policy', async
     log,
     audited() {},
     ...controlled(new FakeControl()),
-    dashboard: { files, logIns: new DashboardLogIns(nodeHost(log)) },
+    dashboard: { files },
   })
   onTestFinished(() => admin.close())
   const get = (path: string, host = 'localhost') =>

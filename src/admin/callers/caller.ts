@@ -1,0 +1,54 @@
+import type { Scope } from '../../api/scopes.ts'
+import { AdminProblem } from '../http/problem.ts'
+
+/** What is kept of a token in place of its secret. */
+export interface TokenMark {
+  readonly name?: string | undefined
+  readonly fingerprint: string
+}
+
+/** A user at the time of its log-in. */
+export interface Person {
+  readonly user: string
+  /** The authenticator that has accepted the password, or `proxy`. */
+  readonly source: string
+  /** Sorted. */
+  readonly groups: readonly string[]
+  /** Fingerprints of the hashes that its password has had. Empty: the source cannot look a user up. */
+  readonly hashes: readonly string[]
+  /** The Unix time at which the source ends the log-in. */
+  readonly untilMs?: number | undefined
+}
+
+/** A scope, and the token or person that it was given to. */
+export interface Grant {
+  readonly scope: Scope
+  readonly token?: TokenMark | undefined
+  readonly person?: Person | undefined
+}
+
+/** Who has sent a request. */
+export interface Caller extends Grant {
+  /** Only for a request with the cookie of the dashboard. */
+  readonly cookie?: { readonly key: string; readonly expiresMs: number }
+}
+
+/** Credentials that give no access. Only the logs get `why` and `user`, because they would help a stranger. */
+export class RefusedCaller extends AdminProblem {
+  readonly why: string
+  /** Undefined: the name is not known to be a user's, and may be a mistyped password. */
+  readonly user: string | undefined
+
+  constructor(status: 401 | 403, code: string, detail: string, why = detail, user?: string) {
+    // The challenge `Basic` would make browsers show their own dialog over the dashboard.
+    super(status, code, detail, status === 401 ? { 'www-authenticate': 'Bearer' } : {})
+    this.why = why
+    this.user = user
+  }
+}
+
+export function unauthorized(
+  detail = 'the token is missing or wrong; it is in admin-token in the data directory',
+): RefusedCaller {
+  return new RefusedCaller(401, 'unauthorized', detail)
+}

@@ -1,0 +1,132 @@
+import type { AdminProxy } from '../../config/people.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import type { HttpRequest } from '../../platform/http/server.ts'
+import { checkOrigin, cookieOf } from '../dashboard/cookies.ts'
+import type { DashboardLogIns, StoredLogIn } from '../dashboard/log-ins.ts'
+import type { BasicLogIns } from './basic.ts'
+import { type Caller, type Grant, unauthorized } from './caller.ts'
+import type { People } from './people.ts'
+import { ProxyHeaders } from './proxy.ts'
+import type { AdminToken } from './tokens.ts'
+
+/** The ways to log in besides a token in the request. */
+export interface LogInWays {
+  readonly people: People
+  readonly basic: BasicLogIns
+  readonly logIns: DashboardLogIns
+  readonly publicUrl?: URL | undefined
+}
+
+export interface CallerOptions {
+  readonly tokens: readonly AdminToken[]
+  readonly sameSecret: (a: string, b: string) => boolean
+  readonly nodes: { readonly self: string; names(): readonly string[] }
+  readonly ways?: LogInWays | undefined
+}
+
+/**
+ * Finds out who has sent a request. The first of these decides:
+ *
+ *   a valid token ─▶ a valid cookie ─▶ the person that a trusted proxy names ─▶ HTTP Basic
+ *
+ * A proxy can send an Authorization header of its own. In other requests, a header with wrong credentials hides the cookie.
+ */
+export class Callers {
+  readonly #options: CallerOptions
+  #tokens: readonly AdminToken[]
+  #proxy: ProxyHeaders | undefined
+
+  constructor(options: CallerOptions) {
+    this.#options = options
+    this.#tokens = options.tokens
+  }
+
+  /** What the token of `admin.tokenFile` grants. */
+  get owner(): Grant {
+    return grantOf(this.#tokens[0]!)
+  }
+
+  /** A log-in ends with its token, whichever node has checked that. */
+  configure(proxy: AdminProxy | undefined, tokens = this.#tokens): void {
+    const logIns = this.#options.ways?.logIns
+    const withToken = logIns?.all().filter(([, logIn]) => this.#hasToken(logIn)) ?? []
+    this.#tokens = tokens
+    this.#proxy = proxy && new ProxyHeaders(proxy)
+    for (const [key, logIn] of withToken) if (!this.#hasToken(logIn)) logIns!.end(key)
+  }
+
+  /**
+   * Ends the invalid log-ins without waiting for their next request, so that they do not return with a restored file.
+   * The other nodes may have newer files, so each node reviews only its own.
+   */
+  reviewLogIns(): void {
+    const { ways, nodes } = this.#options
+    for (const [key, logIn] of ways?.logIns.all() ?? [])
+      if (logIn.node === nodes.self) this.#review(key, logIn).catch(() => {})
+  }
+
+  /** The address and port of the client, also behind a trusted proxy. */
+  remoteOf(head: HttpRequest): string {
+    return this.#proxy?.remoteOf(head) ?? head.remote
+  }
+
+  /** @param onlyTokens for a request that a web page may have sent under its own host name. @throws AdminProblem */
+  async identify(head: HttpRequest, onlyTokens = false): Promise<Caller> {
+    const { ways } = this.#options
+    const [scheme, given = ''] = head.header('authorization')?.split(/ +/) ?? []
+    const byToken = scheme?.toLowerCase() === 'bearer' ? this.ofToken(given) : undefined
+    if (byToken) return byToken
+    if (!ways || onlyTokens) throw unauthorized()
+    const named = this.#proxy?.personOf(head)
+    const byCookie = scheme === undefined || named ? await this.#byCookie(head, ways) : undefined
+    const isBasic = scheme?.toLowerCase() === 'basic'
+    if (!byCookie && !named && !isBasic) throw unauthorized()
+    // Browsers add all of these to the requests of other pages too. Only scripts with a password send no Origin.
+    checkOrigin(head, head.method !== 'GET' && (byCookie ?? named) !== undefined, ways.publicUrl)
+    const remote = this.remoteOf(head)
+    const caller =
+      byCookie ?? (named ? ways.people.vouchedFor(named.user, named.groups) : await ways.basic.logIn(given, remote))
+    if (caller.person) ways.people.checkBans(caller.person.user, remote)
+    return caller
+  }
+
+  ofToken(given: string): Grant | undefined {
+    // Compares with every token, so that the time does not tell which one is similar.
+    const [token] = this.#tokens.filter(({ secret }) => this.#options.sameSecret(given, secret))
+    return token && grantOf(token)
+  }
+
+  /** The grant of a code, which cannot be used again. Undefined: the code or its token is no longer valid. */
+  ofCode(code: string): Grant | undefined {
+    const grant = this.#options.ways?.logIns.redeem(code)
+    return grant && this.#hasToken(grant) ? grant : undefined
+  }
+
+  async #byCookie(head: HttpRequest, { logIns }: LogInWays): Promise<Caller | undefined> {
+    const secret = cookieOf(head)
+    const found = secret === undefined ? undefined : logIns.find(secret)
+    if (!found || !(await this.#review(...found))) return undefined
+    const [key, { scope, token, person, expiresMs }] = found
+    return { scope, token, person, cookie: { key, expiresMs } }
+  }
+
+  /** Ends a log-in that is no longer valid. @throws AdminProblem if that is not known */
+  async #review(key: string, logIn: StoredLogIn): Promise<boolean> {
+    const { ways, nodes } = this.#options
+    const { person, scope, node } = logIn
+    // Each node has tokens of its own, which work for the whole cluster. That node ends the log-in when it loses the token.
+    const isValid = person
+      ? await ways!.people.isCurrent(person, scope)
+      : this.#hasToken(logIn) || nodes.names().includes(node)
+    if (!isValid) ways!.logIns.end(key)
+    return isValid
+  }
+
+  #hasToken({ token, scope }: Grant): boolean {
+    return this.#tokens.some((one) => one.scope === scope && fingerprint(one.secret) === token?.fingerprint)
+  }
+}
+
+function grantOf({ secret, scope, name }: AdminToken): Grant {
+  return { scope, token: { name, fingerprint: fingerprint(secret) } }
+}

@@ -1,0 +1,177 @@
+import { hostOf } from '../../access/address.ts'
+import type { BanIndex } from '../../access/bans/bans.ts'
+import type { Denial, Identity, PasswordTurn, UserRecord, UserTraits } from '../../access/identity.ts'
+import type { Chain } from '../../access/login/chain.ts'
+import { includes, type Scope } from '../../api/scopes.ts'
+import type { RequestClaim, RequestLogIns } from '../../broker/connect/request-log-ins.ts'
+import type { Clock } from '../../host.ts'
+import { fingerprint } from '../../platform/fingerprint.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { type Grant, type Person, RefusedCaller } from './caller.ts'
+import { type FoundUser, UserRecords } from './user-records.ts'
+
+/** The log-in methods of the clients. */
+export interface UserSources {
+  readonly chain: Chain
+  readonly methods: readonly string[]
+  readonly fileUsers: ReadonlyMap<string, UserTraits> | undefined
+}
+
+export interface PeopleParts {
+  readonly clock: Pick<Clock, 'now' | 'wall'>
+  readonly requests: RequestLogIns
+  readonly bans: Pick<BanIndex, 'find'>
+  /** A reload replaces them. Undefined: clients need not log in, so no name is verified. */
+  readonly sources: () => UserSources | undefined
+  /** The weak hash of the same password that a hash has replaced. */
+  readonly replacedBy: (hash: string) => string | undefined
+}
+
+const wrongPassword = 'the name or the password is wrong, or the user is in no group of admin.groups'
+const noGroup = 'the user is in no group of admin.groups'
+const delayed = new AdminProblem(
+  429,
+  'delayed',
+  'earlier attempts to log in delay this one; check the password, and try again in 30 seconds',
+  { 'retry-after': '30' },
+)
+const unavailable = new AdminProblem(
+  503,
+  'unavailable',
+  'users cannot be checked at the moment; try again later, or use a token',
+)
+
+/** Gives users the scope of their groups, and tells whether they still have it. */
+export class People {
+  /** A reload replaces them. */
+  groups: ReadonlyMap<string, Scope> = new Map()
+  readonly #parts: PeopleParts
+  readonly #records: UserRecords
+
+  constructor(parts: PeopleParts) {
+    this.#parts = parts
+    this.#records = new UserRecords(parts.clock)
+  }
+
+  get acceptsPasswords(): boolean {
+    return this.groups.size > 0 && this.#parts.sources() !== undefined
+  }
+
+  /** @throws AdminProblem, which is the same for a wrong password and for a user without a scope */
+  async logIn(claim: RequestClaim): Promise<Grant> {
+    if (!this.acceptsPasswords)
+      throw new RefusedCaller(401, 'unauthorized', 'a log-in with a password needs auth and admin.groups; use a token')
+    this.checkBans(claim.user, claim.remote)
+    let found: FoundUser | undefined
+    const result = await this.#parts.requests.check<Grant>(claim, async (turn) => {
+      const sources = this.#parts.sources()
+      try {
+        // Read before the check, so that a password that changes meanwhile ends the log-in.
+        found = sources && (await this.#records.find(sources.chain, claim.user, 'fresh'))
+      } catch {
+        return { denied: 'the user cannot be looked up', busy: true }
+      }
+      return sources ? this.#verify(sources.chain, claim, found, turn) : { denied: 'auth was removed' }
+    })
+    if (!('denied' in result)) return result
+    if (result.busy) throw result.isDelayed ? delayed : unavailable
+    throw new RefusedCaller(401, 'unauthorized', wrongPassword, result.denied, found && claim.user)
+  }
+
+  /** For a person whom a trusted proxy has logged in. @throws RefusedCaller */
+  vouchedFor(user: string, groups: readonly string[]): Grant {
+    const refusal = this.#refusalOf({ groups }) ?? this.#refusalInFile(user)
+    if (refusal === undefined)
+      return { scope: this.#scopeOf(groups)!, person: { user, source: 'proxy', groups, hashes: [] } }
+    const detail = `the proxy has logged in ${JSON.stringify(user)} with the groups ${JSON.stringify(groups)}, but ${refusal}`
+    throw new RefusedCaller(403, 'scope', detail, refusal, user)
+  }
+
+  /** Whether the user still has the password, the groups and the scope of its log-in. @throws AdminProblem if that is not known */
+  async isCurrent(person: Person, scope: Scope): Promise<boolean> {
+    const { user, source, groups, hashes, untilMs = Infinity } = person
+    const sources = this.#parts.sources()
+    if (!sources || this.#scopeOf(groups) !== scope || this.#parts.clock.wall() >= untilMs) return false
+    if (hashes.length === 0) return sources.methods.includes(source) && this.#refusalInFile(user) === undefined
+    try {
+      // A recent answer can be older than a log-in on another node.
+      for (const age of ['recent', 'fresh'] as const)
+        if (this.#isUnchanged(person, await this.#records.find(sources.chain, user, age))) return true
+      return false
+    } catch {
+      throw unavailable
+    }
+  }
+
+  /** @throws RefusedCaller */
+  checkBans(user: string, remote: string): void {
+    const { bans, clock } = this.#parts
+    if (bans.find({ user, address: hostOf(remote), tenant: '' }, clock.wall()))
+      throw new RefusedCaller(403, 'banned', 'this user or address is banned; a token still works')
+  }
+
+  /** The fingerprints of a hash, and of the weak one that it has replaced. */
+  fingerprintsOf(hash: string): readonly string[] {
+    return [hash, this.#parts.replacedBy(hash) ?? []].flat().map((text) => fingerprint(text))
+  }
+
+  async #verify(
+    chain: Chain,
+    { user, password, remote }: RequestClaim,
+    found: FoundUser | undefined,
+    turn: PasswordTurn,
+  ): Promise<Grant | Denial> {
+    const credentials = { clientId: '', username: user, password, remote, protocol: 'admin', turn }
+    // The password of a device is not compared: the cache of right passwords would reveal it by a fast answer.
+    const refusal = found && this.#refusalOf(found.record)
+    if (refusal !== undefined) return chain.deny(user, password, turn, refusal)
+    const logIn = await chain.authenticate(credentials)
+    if ('denied' in logIn) return logIn
+    const { identity } = logIn
+    if (!chain.directories.some(({ source }) => source === identity.source)) return this.#grantOf(identity, undefined)
+    if (found?.source === identity.source) return this.#grantOf(identity, found.record)
+    return { denied: 'the user was changed during the log-in', busy: true }
+  }
+
+  #grantOf(identity: Identity, record: UserRecord | undefined): Grant | Denial {
+    const { user, source, expiresAt } = identity
+    const denied = this.#refusalOf(identity) ?? (record ? undefined : this.#refusalInFile(user))
+    if (denied !== undefined) return { denied }
+    const groups = sorted(identity.groups)
+    const hashes = record ? this.fingerprintsOf(record.password.text) : []
+    const person = { user, source, groups, hashes, ...(expiresAt !== undefined && { untilMs: expiresAt * 1000 }) }
+    return { scope: this.#scopeOf(groups)!, person }
+  }
+
+  #isUnchanged({ source, groups, hashes }: Person, found: FoundUser | undefined): boolean {
+    if (found?.source !== source || this.#refusalOf(found.record) !== undefined) return false
+    const hasPassword = this.fingerprintsOf(found.record.password.text).some((one) => hashes.includes(one))
+    return hasPassword && JSON.stringify(sorted(found.record.groups)) === JSON.stringify(groups)
+  }
+
+  /** A scope covers all tenants, and the groups of a tenant are not the operator's. */
+  #refusalOf({ tenant, groups = [], ...limits }: UserTraits): string | undefined {
+    if (tenant !== undefined) return 'the user belongs to a tenant'
+    return limitOf(limits) ?? (this.#scopeOf(groups) === undefined ? noGroup : undefined)
+  }
+
+  /** The limits of a name in the users file also apply when another source vouches for it, as they do for clients. */
+  #refusalInFile(user: string): string | undefined {
+    const entry = this.#parts.sources()?.fileUsers?.get(user)
+    return entry && entry.tenant === undefined ? limitOf(entry) : undefined
+  }
+
+  #scopeOf(groups: readonly string[]): Scope | undefined {
+    const scopes = groups.flatMap((group) => this.groups.get(group) ?? [])
+    return scopes.find((scope) => scopes.every((other) => includes(scope, other)))
+  }
+}
+
+function limitOf({ disabled, clientId }: UserTraits): string | undefined {
+  if (disabled) return 'the user is disabled'
+  return clientId === undefined ? undefined : 'the user is bound to a client id'
+}
+
+function sorted(groups: readonly string[] = []): readonly string[] {
+  return [...new Set(groups)].sort()
+}

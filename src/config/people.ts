@@ -1,0 +1,64 @@
+import { z } from 'zod'
+import { isName, maxNameChars } from '../access/identity.ts'
+import { type Scope, tokenScopes } from '../api/scopes.ts'
+import type { ParsedFile } from './file.ts'
+import { isHeader } from './http-headers.ts'
+import { proxyAddresses } from './listener-schema.ts'
+import { object } from './schema-parts.ts'
+
+/** Who may use the admin API and the dashboard without a token. */
+export interface PeopleConfig {
+  readonly groups: ReadonlyMap<string, Scope>
+  readonly proxy?: AdminProxy | undefined
+}
+
+export interface AdminProxy {
+  readonly addresses: readonly string[]
+  /** In lower case. */
+  readonly userHeader: string
+  readonly groupsHeader: string
+}
+
+export const scopeSchema = z.enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
+
+const headerShape = 'must be the name of an HTTP header'
+const header = z.string(headerShape).refine((name) => isHeader(name, ''), headerShape)
+
+export const peopleKeys = {
+  groups: z
+    .record(z.string().refine(isName), scopeSchema.describe('The scope of the users in this group.'), {
+      error: ({ code }) =>
+        code === 'invalid_key'
+          ? `must be a name of 1 to ${maxNameChars} characters without control characters`
+          : 'must be a map from groups to scopes, such as { admins: admin }',
+    })
+    .describe(
+      'Groups whose users may log in to the dashboard and the admin API, each with its scope. The highest scope of a user counts. Default: none.',
+    ),
+  proxy: object(
+    {
+      addresses: proxyAddresses.describe(
+        'Addresses and networks of the proxies. Whoever connects from them can act as any person, so a proxy must set or remove both headers in each request.',
+      ),
+      userHeader: header.default('X-Forwarded-User').describe('The header with the name of the person.'),
+      groupsHeader: header
+        .default('X-Forwarded-Groups')
+        .describe('The header with the groups of the person, separated by commas or vertical bars.'),
+    },
+    'a map with addresses',
+  ).describe('A reverse proxy that logs people in, and gives their addresses in `X-Forwarded-For`.'),
+}
+
+/** Undefined: the file has neither key. */
+export function peopleOf(file: ParsedFile | undefined): PeopleConfig | undefined {
+  const { groups, proxy } = file?.values.admin ?? {}
+  if (!groups && !proxy) return undefined
+  return {
+    groups: new Map(Object.entries(groups ?? {})),
+    proxy: proxy && {
+      addresses: proxy.addresses,
+      userHeader: proxy.userHeader.toLowerCase(),
+      groupsHeader: proxy.groupsHeader.toLowerCase(),
+    },
+  }
+}

@@ -1,0 +1,74 @@
+import type { StoredUser } from '../access/stored-access.ts'
+import { BasicLogIns } from '../admin/callers/basic.ts'
+import type { Callers, LogInWays } from '../admin/callers/callers.ts'
+import { People } from '../admin/callers/people.ts'
+import { openTokens } from '../admin/callers/tokens.ts'
+import { DashboardLogIns } from '../admin/dashboard/log-ins.ts'
+import type { Scope } from '../api/scopes.ts'
+import type { Broker } from '../broker/broker.ts'
+import type { Config } from '../config/config.ts'
+import { firstUserGroup } from '../config/first-user.ts'
+import type { NodeParts } from './parts.ts'
+
+/** Applies the tokens, groups and proxy of the configuration to the admin listener. */
+export class NodeCallers {
+  readonly ways: LogInWays
+  /** The configuration of the start. */
+  readonly #config: Config
+  readonly #parts: NodeParts
+  /** Undefined: the node has no admin listener. It still stores the log-ins of the other nodes. */
+  #callers: Callers | undefined
+
+  constructor(config: Config, broker: Broker, parts: NodeParts, node: string) {
+    const { host, replicatedTables } = broker.parts
+    const people = new People({
+      clock: host.clock,
+      requests: broker.peers.authentication.requests,
+      bans: broker.bans.index,
+      sources: () => parts.access.logIns,
+      replacedBy: (hash) => parts.access.replacedBy(hash),
+    })
+    const logIns = new DashboardLogIns(host, replicatedTables, node)
+    this.ways = { people, basic: new BasicLogIns(people, host), logIns }
+    this.#config = config
+    this.#parts = parts
+  }
+
+  start(callers: Callers): void {
+    this.#callers = callers
+    this.ways.people.groups = this.#groupsOf(this.#config)
+    callers.configure(this.#config.people?.proxy)
+    this.review()
+  }
+
+  /** Reads the files of the tokens. @returns applies the new settings @throws AdminTokenError */
+  prepareReload(next: Config): () => void {
+    const callers = this.#callers
+    if (!callers) return () => {}
+    const { tokenFile } = this.#config.admin!
+    const tokens = openTokens({ tokenFile, tokens: next.admin?.tokens, data: this.#parts.data })
+    return () => {
+      this.ways.people.groups = this.#groupsOf(next)
+      callers.configure(next.people?.proxy, tokens)
+    }
+  }
+
+  /** Call it when the users may have changed. */
+  review(): void {
+    this.#callers?.reviewLogIns()
+  }
+
+  /** A weak hash is about to be replaced with this one, which is no change of the password. */
+  rehashed(hash: string): void {
+    this.ways.logIns.rehashed(this.ways.people.fingerprintsOf(hash))
+  }
+
+  /** Earlier releases have created their first user without the group, so an upgrade gives it no access. */
+  #groupsOf({ people }: Config): ReadonlyMap<string, Scope> {
+    const { firstUser } = this.#config
+    const stored = firstUser && this.#parts.collections.of<StoredUser>('stored-users').get(firstUser.name)
+    const groups = new Map(people?.groups)
+    if (stored?.groups?.includes(firstUserGroup) && !groups.has(firstUserGroup)) groups.set(firstUserGroup, 'admin')
+    return groups
+  }
+}
