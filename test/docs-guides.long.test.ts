@@ -15,6 +15,7 @@ for (const [page, tags] of [
   ['docs/guides/bridges.md', ['full']],
   ['docs/guides/dashboard.md', ['full']],
   ['docs/guides/device-import.md', ['full']],
+  ['docs/guides/password-change.md', ['full']],
   ['docs/guides/bans.md', []],
   ['docs/guides/tenants.md', []],
 ] as const)

@@ -14,7 +14,7 @@ function randomRow(random: SeededRandom): DeviceRow {
   const flag = (): boolean => random.once(2)
   const some = <T>(make: () => T): T[] => Array.from({ length: random.below(4) }, make)
   const ending = () => ({ atMs: time() + 1, remote: text(), reason: text() })
-  const process = { node: text(), run: time(), isOpen: flag(), isTool: flag() }
+  const process = { node: text(), run: time(), isOpen: flag(), isTool: flag(), newPasswordOf: text() || undefined }
   return {
     removedMs: random.once(4) ? time() : 0,
     account: text(),

@@ -42,6 +42,16 @@ test('add a device with a rule on one node, connect it to another, and remove bo
   await ui.inspect('access-stored', 'fan-2')
   expect(await ui.page.content()).not.toContain(password)
 
+  await press(rows(users, name), 'Edit')
+  await submit(dialog, 'Save', { Password: 'another', 'Keep the old one for': '7d' })
+  await shows(rows(users, name), 'old password until')
+  await ui.follow('Devices')
+  await ui.page.getByLabel('Old password').check()
+  await press(ui.card('List'), 'Search')
+  await shows(ui.card('States'), '1 device, 1 connected')
+  await shows(rows(ui.card('List'), 'lamp-7'), 'old password')
+  await ui.follow('Users and permissions')
+
   await press(rows(rules, 'stored'), 'Remove')
   await shows(dialog, /1 subscription would be no longer allowed.*lamp-7/)
   await press(dialog, 'Remove')
