@@ -48,8 +48,9 @@ export function storedAuthenticator(
     get: (name: string) => passwordUserOf(storedUserOf(auth, users, name)),
     at(index: number) {
       const name = users.sample(index)
-      return name === undefined ? undefined : ([name, passwordUserOf(users.get(name))] as const)
+      return name === undefined ? undefined : passwordUserOf(users.get(name))
     },
+    nameAt: (index: number) => users.sample(index),
   }
   const passwords = new PasswordAuthenticator('users', table, check, undefined, oldPasswords)
   return {

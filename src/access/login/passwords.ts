@@ -128,9 +128,13 @@ export class PasswordTable {
     return this.#changed.get(name) ?? withPassword(this.#users.get(name))
   }
 
-  at(number: number): readonly [name: string, user: PasswordUser | undefined] | undefined {
-    const name = this.#users.nameAt(number)
-    return name === undefined ? undefined : [name, this.get(name)]
+  at(number: number): PasswordUser | undefined {
+    const name = this.nameAt(number)
+    return name === undefined ? undefined : this.get(name)
+  }
+
+  nameAt(number: number): string | undefined {
+    return this.#users.nameAt(number)
   }
 
   /** Gives an existing user another hash. Its old password has ended by then, and would return with a new `Rotation.id`. */
@@ -148,7 +152,8 @@ function withPassword(user: TableUser | undefined): PasswordUser | undefined {
 
 const wrongPassword = { denied: 'wrong password' } as const
 
-type PasswordSource = Pick<PasswordTable, 'size' | 'get' | 'at'>
+/** Only a source with old passwords needs `nameAt`. */
+type PasswordSource = Pick<PasswordTable, 'size' | 'get' | 'at'> & Partial<Pick<PasswordTable, 'nameAt'>>
 
 /** Authenticates clients by user name and password. */
 export class PasswordAuthenticator implements Authenticator, Decoys {
@@ -189,12 +194,13 @@ export class PasswordAuthenticator implements Authenticator, Decoys {
   async check(username: string, password: Bytes, index: number, turn?: PasswordTurn): Promise<void> {
     const salt = this.#passwords.derive('salt', username)
     const expected = this.#passwords.derive('hash', username)
-    const [name, like] = this.#table.at(index) ?? []
+    const like = this.#table.at(index)
     const decoy = like?.password.decoy(salt, expected) ?? newDecoy(salt, expected)
-    const old = like && this.#oldPasswords?.validRotation(name!, like) && like.oldPassword
-    // With an equal text, the two decoys would share one computation.
-    const second = old?.decoy(expected, salt)
-    await (second ? this.#passwords.matchOf([decoy, second], password, turn) : this.#passwords.matches(decoy, password, turn))
+    const name = like?.oldPassword && this.#table.nameAt?.(index)
+    if (name !== undefined && this.#oldPasswords?.validRotation(name, like!))
+      // The arguments are swapped, because two equal decoys would share one computation.
+      await this.#passwords.matchOf([decoy, like!.oldPassword!.decoy(expected, salt)], password, turn)
+    else await this.#passwords.matches(decoy, password, turn)
   }
 
   authenticate({
