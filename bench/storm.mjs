@@ -1,10 +1,12 @@
 // A fleet of persistent clients that reconnects at once, with passwords.
 //
-//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|generated|pbkdf2] [--seconds N] [--presence] [--main FILE]
+//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|generated|pbkdf2|bcrypt] [--sql] [--seconds N]
+//                        [--presence] [--main FILE]
 //
 // The fleet connects three times: to a new broker, while its old connections are open, and after a restart of the broker. Like
 // MQTT.js, a client waits 30 s for CONNACK and tries again after 1 s. One more client measures the time to its PINGRESP, on a thread
 // of its own. A storm is ended after --seconds. The exit code is 1 when a client has not got in. Needs Linux, for the addresses.
+// With --sql, the users and one rule for each are in tables of Debian's PostgreSQL on this machine.
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -14,18 +16,22 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
+import bcrypt from '@node-rs/bcrypt'
 import mqttPacket from 'mqtt-packet'
+import pg from 'pg'
 import { hashGeneratedPassword, hashPassword } from '../dist/access/login/password-hash.js'
 import { blockingHasher, hashNow } from '../dist/platform/passwords/password-work.js'
 import { godwit } from './contenders.mjs'
+import { startPostgres } from './postgres.mjs'
 import { freePorts, memoryOf, startServer, temporaryFolder } from './processes.mjs'
 
 const [connackMs, retryMs] = [30_000, 1000]
 const password = Buffer.from('secret')
-/** With the default costs of `godwit users add`, of its option --generate, and of mosquitto_passwd 2.0. */
+/** With the default costs of `godwit users add`, of its option --generate, of mosquitto_passwd 2.0, and of mosquitto-go-auth. */
 const hashes = {
   argon2id: () => hashPassword(blockingHasher, { bytes: randomBytes }, password),
   generated: () => hashGeneratedPassword(blockingHasher, { bytes: randomBytes }, password),
+  bcrypt: () => bcrypt.hash(password, 10),
   pbkdf2() {
     const salt = randomBytes(12)
     const hash = hashNow({ kind: 'pbkdf2', digest: 'sha512', password, salt, iterations: 101, bytes: 64 })
@@ -44,6 +50,7 @@ async function main() {
       users: text('fleet'),
       hash: text('argon2id'),
       seconds: text('900'),
+      sql: { type: 'boolean', default: false },
       presence: { type: 'boolean', default: false },
       main: text(own),
     },
@@ -52,20 +59,18 @@ async function main() {
   if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number, 1 or more')
   if (!(seconds > 0)) throw new Error('--seconds must be more than 0')
   if (!['fleet', 'each'].includes(values.users)) throw new Error('--users must be fleet or each')
-  if (!Object.hasOwn(hashes, values.hash)) throw new Error('--hash must be argon2id, generated or pbkdf2')
+  if (!Object.hasOwn(hashes, values.hash)) throw new Error('--hash must be argon2id, generated, pbkdf2 or bcrypt')
 
   const userOf = (at) => (values.users === 'each' ? `device-${at}` : 'fleet')
   const packets = Array.from({ length: clients }, (_, at) => connectPacket(`device-${at}`, userOf(at)))
-  let lines = ''
+  const users = new Map()
   for (const user of new Set(['probe', ...packets.map((_, at) => userOf(at))]))
-    lines += `${user}:${await hashes[values.hash]()}\n`
+    users.set(user, await hashes[values.hash]())
   const folder = temporaryFolder()
-  writeFileSync(path.join(folder, 'passwd'), lines, { mode: 0o600 })
-  writeFileSync(
-    path.join(folder, 'auth.yaml'),
-    `auth: { mosquitto: { password_file: passwd } }\n${values.presence ? 'presence: true\n' : ''}`,
-  )
-  const [port] = await freePorts(1)
+  const [port, databasePort] = await freePorts(2)
+  const database = values.sql ? await startPostgres(temporaryFolder(), databasePort) : undefined
+  const auth = database ? await inDatabase(users, databasePort) : inFile(users, folder)
+  writeFileSync(path.join(folder, 'auth.yaml'), JSON.stringify({ auth, ...(values.presence && { presence: true }) }))
   const command = [...godwit(path.resolve(values.main)).command({ port, folder }), '--config', 'auth.yaml']
 
   printRow('storm', ['got in', 'resumed', 'seconds', 'refused', 'timed out', 'ping p99 ms', 'ping max ms', 'peak MB'])
@@ -84,6 +89,31 @@ async function main() {
     }
     await broker.stop()
   }
+  await database?.stop('SIGINT')
+}
+
+/** @returns the section `auth` */
+function inFile(users, folder) {
+  const lines = Array.from(users, ([user, hash]) => `${user}:${hash}\n`)
+  writeFileSync(path.join(folder, 'passwd'), lines.join(''), { mode: 0o600 })
+  return { mosquitto: { password_file: 'passwd' } }
+}
+
+/** @returns the section `auth` */
+async function inDatabase(users, port) {
+  const url = `postgres://godwit@127.0.0.1:${port}/postgres`
+  const client = new pg.Client(url)
+  await client.connect()
+  await client.query('create table devices (name text primary key, hash text)')
+  await client.query('insert into devices select * from unnest($1::text[], $2::text[])', [
+    [...users.keys()],
+    [...users.values()],
+  ])
+  await client.query(`create table rules as select name, 'devices/%u/#' as topic from devices;
+    create index on rules (name); analyze`)
+  await client.end()
+  const query = 'select hash from devices where name = $1'
+  return { sql: { url, query, rulesQuery: 'select topic from rules where name = $1' } }
 }
 
 function connectPacket(clientId, username) {

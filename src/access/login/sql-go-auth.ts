@@ -18,8 +18,11 @@ const accesses = [
   [4, Act.subscribe],
 ] as const
 
+/** The rights that `godwit init` gives to admins. */
 const everything = new RuleList('auth.sql.goAuth')
-for (const topic of ['#', '$SYS/#']) everything.add('allow', everyAction, topic)
+for (const topic of ['#', '$queue/#', '$stream/#']) everything.add('allow', everyAction, topic)
+for (const topic of ['$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#'])
+  everything.add('allow', Act.subscribe | Act.receive | Act.shared, topic)
 
 export function oneColumnFault(columns: readonly string[]): string | undefined {
   return columns.length === 1 ? undefined : `it returns ${columns.length} columns instead of one`

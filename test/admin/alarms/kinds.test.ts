@@ -19,7 +19,7 @@ import { passwordLine } from '../../node/kit.ts'
 import { AuthFiles } from '../../support/auth.ts'
 import { datedCertificate, listenerTls } from '../../support/certificates.ts'
 import { samplesOf, scrape } from '../../support/metrics.ts'
-import { root } from '../../support/program.ts'
+import { freePort, root } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
 import { liveEvents, openLink } from '../dashboard/kit.ts'
 import { type AdminNode, adminNode } from '../node.ts'
@@ -114,6 +114,12 @@ const causes: Record<AlarmKind, Cause> = {
       await client.disconnect()
     }
     return { node, names: { group: 'meters' }, end: () => pass(7200) }
+  },
+  async 'log-in-database'() {
+    const files = new AuthFiles()
+    const url = `postgres://mqtt@127.0.0.1:${await freePort()}/plant`
+    const node = await adminNode({ config: { auth: files.auth(`auth: { sql: { url: '${url}', query: select $1 } }`) } })
+    return { node, end: () => node.broker.reload(undefined, { auth: files.auth('auth: { stored: true }') }) }
   },
   async 'users-missing'() {
     const files = new AuthFiles()

@@ -1,0 +1,146 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { alarmsAt, persistent } from '../admin/alarms/kit.ts'
+import { godwit } from '../cli/godwit.ts'
+import { AuthFiles, quickHash } from '../support/auth.ts'
+import { startBroker, type TestBroker } from '../support/broker.ts'
+import { makeCertificates } from '../support/certificates.ts'
+import { freePort, root } from '../support/program.ts'
+import { connectPacket, RawClient } from '../support/raw.ts'
+import { startMariadb } from './mariadb.ts'
+import { startPooler, startPostgres } from './server.ts'
+
+const slow = { timeout: 120_000 }
+const patient = { timeout: 30_000, interval: 100 }
+const guide = readFileSync(join(root, 'docs/guides/database-log-in.md'), 'utf8')
+const blocksOf = (language: string): string[] =>
+  [...guide.matchAll(new RegExp(`\`\`\`${language}\n([^\`]*)`, 'g'))].map(([, block]) => block!)
+
+/** The reason code of CONNACK. */
+async function logIn(broker: TestBroker, username: string, password = 's3cret'): Promise<unknown> {
+  const client = await RawClient.open(broker)
+  client.send(connectPacket(5, { clientId: '', username, password: Buffer.from(password) }))
+  return (await client.expect('connack')).reasonCode
+}
+
+const alarmTexts = async (broker: TestBroker): Promise<string[]> =>
+  (await alarmsAt(broker)).filter(({ alarm }) => alarm === 'log-in-database').map(({ text }) => text)
+
+/** The exit code and the output of `godwit users check`. */
+async function check(name: string, config: string | object, files = new AuthFiles()): Promise<string> {
+  const text = typeof config === 'string' ? config : JSON.stringify({ auth: { sql: config } })
+  const { code, out, err } = await godwit(['users', 'check', name, '-c', files.write('godwit.yaml', text)])
+  expect(out + err).not.toMatch(/\$2a\$10|argon2id\$v|change-me/)
+  return `${code} ${out}${err}`
+}
+
+test('the guide works with PostgreSQL, also through an outage and a reload', slow, async () => {
+  const postgres = await startPostgres()
+  await postgres.query(`${blocksOf('sql')[0]!}
+    insert into devices select name, crypt('s3cret', gen_salt('bf', 4)) from unnest(array['m2', 'o''brien']) name;
+    insert into device_rules values ('o''brien', 'commands/+', 'publish')`)
+  const files = new AuthFiles()
+  files.write('db.password', 'change-me\n')
+  const yaml = blocksOf('yaml')[0]!.replace('db.example.com/plant', `127.0.0.1:${postgres.port}/postgres`)
+  expect(await check('m1', yaml, files)).toBe(`0 ${blocksOf('text')[0]!}`)
+
+  const broker = await startBroker({ config: { auth: files.auth(yaml) } })
+  const connect = (username: string): Promise<RawClient> =>
+    RawClient.connect(broker, 5, { clientId: username, username, password: Buffer.from('s3cret'), ...persistent })
+  const meter = await connect('m1')
+  expect([await meter.subscribe('commands/m1', 1), await meter.subscribe('commands/m2', 1)]).toEqual([1, 0x87])
+  await meter.disconnect()
+  await (await connect("o'brien")).publish('commands/m1', 'on', { qos: 1, messageId: 1 }).expect('puback')
+  expect([await logIn(broker, "o'brien", 'no'), await logIn(broker, "x' or '1'='1")]).toEqual([0x86, 0x86])
+
+  await postgres.stop()
+  expect(await logIn(broker, 'm2')).toBe(0x88)
+  expect(await alarmTexts(broker)).toEqual([expect.stringContaining('ECONNREFUSED')])
+  await broker.reload(undefined, { auth: files.auth(yaml) })
+  const returned = await connect('m1')
+  expect((await returned.expect('publish')).topic).toBe('commands/m1')
+  expect(await returned.subscribe('commands/m2', 1)).toBe(0x87)
+
+  await postgres.start()
+  await expect.poll(() => alarmTexts(broker), patient).toEqual([])
+  expect(await logIn(broker, 'm2')).toBe(0)
+  await postgres.query('revoke select on device_rules from mqtt; delete from devices where kind is not null')
+  expect([await logIn(broker, 'm1'), await logIn(broker, 'm2')]).toEqual([0x86, 0])
+  expect(await alarmTexts(broker)).toEqual([expect.stringContaining('rulesQuery fails: permission denied')])
+  expect(JSON.stringify([broker.log, broker.alarmLog])).not.toMatch(/\$2a\$|s3cret|change-me/)
+})
+
+test('users check with the types of PostgreSQL, a pooler, several hosts and mistakes', slow, async () => {
+  const postgres = await startPostgres()
+  await postgres.query(`create type kind as enum ('a', 'b');
+    create table t (id int, name char(8), secret char(200), kinds kind[]);
+    insert into t values (7, 'm1', '${await quickHash('pw')}', '{a,b}')`)
+  const { url, port } = postgres
+  const where = 'from t where name = $1'
+  const rows: [name: string, query: string, output: RegExp, url?: string][] = [
+    ['m1', `select name as user, secret as "HASH", kinds as groups ${where}`, /^0 .*groups {2}a, b\ntenant.*\n$/s],
+    ['m1', `select secret::text::bytea as hash, to_jsonb(kinds) as groups, id ${where}`, /^0 .*a, b.*ignored: id/s],
+    ['m1', `select secret ${where} and $2 = $1`, /^0 /, url.replace(`${port}`, `${await startPooler(postgres)}`)],
+    ['m1', `select secret ${where}`, /^0 /, url.replace('@', `@127.0.0.1:${await freePort()},`)],
+    ['7', 'select secret from t where id = $1', /^0 .*also finds "07"/s],
+    ['m1', 'select secret from t where id = $1', /^4 .*finds no user "m1"/],
+    ['m1', `select secret::int ${where}`, /^1 .*query fails: invalid input syntax/],
+    ['m1', `select nothing ${where}`, /^1 .*column "nothing" does not exist/],
+    ['m1', `select secret, id ${where}`, /^1 .*no column hash/],
+    ['m1', `select name ${where}`, /^1 .*the column hash is not/],
+    ['m1', `select secret as hash, id as tenant ${where}`, /^1 .*tenant "7" is not in the configuration/s],
+  ]
+  for (const [name, query, output, other = url] of rows) expect(await check(name, { url: other, query })).toMatch(output)
+})
+
+test('the guide works with MariaDB, also with TLS and through an outage', slow, async () => {
+  const mariadb = await startMariadb()
+  mariadb.query(`create database plant character set latin1; use plant;
+    create table devices (serial char(8) primary key, secret blob, kinds json, rw tinyint);
+    insert into devices values ('m1', '${await quickHash('s3cret')}', '["a"]', 3);
+    insert into devices select "o'b\\\\", secret, null, 1 from devices;
+    create procedure find(name text) select secret from devices where serial = name;
+    create user mqtt identified by 'change-me'; grant select, execute on plant.* to mqtt`)
+  const files = new AuthFiles()
+  files.write('db.password', 'change-me\n')
+  const yaml = blocksOf('yaml')[1]!.replace('db.example.com', `127.0.0.1:${mariadb.port}`)
+  const broker = await startBroker({ config: { auth: files.auth(yaml) } })
+  const names = ['m1', 'M1', "x' or '1'='1", '🐦']
+  expect(await Promise.all(names.map((name) => logIn(broker, name)))).toEqual([0, 0x86, 0x86, 0x86])
+  expect(await alarmTexts(broker)).toEqual([])
+
+  const url = `mariadb://mqtt:change-me@127.0.0.1:${mariadb.port}/plant`
+  const query = 'select secret as hash, kinds as `groups` from devices where serial = ?'
+  const goAuth = {
+    superuserQuery: 'select count(*) from devices where serial = ? and rw > 3',
+    aclQuery: "select 'a/%u' from devices where serial = ? and rw >= ?",
+  }
+  expect(await check('m1', { url, query, goAuth })).toMatch(/^0 .*groups {2}a\n.*receive on a.*will on a\/%u\n[^\n]*finds "M1"/s)
+  expect(await check('m1', { url: `${url}?socket=${mariadb.socket}`, query: 'call find(?)' })).toMatch(/^0 /)
+  expect(await check('m1', { url, query: 'select * from mysql.user where user = ?' })).toMatch(/^1 .*query fails: .*denied/)
+  expect(await check('m1', { url: url.replace('change-me', 'wrong'), query })).toMatch(/^1 .*Access denied/)
+  expect(await check('m1', { url: `${url}?sslmode=require`, query })).toMatch(/^1 .*secure connection/)
+
+  await mariadb.kill()
+  expect([await logIn(broker, 'm1'), await logIn(broker, "o'b\\")]).toEqual([0, 0x88])
+  expect(await alarmTexts(broker)).toHaveLength(1)
+  const [own, other] = await Promise.all([makeCertificates(), makeCertificates()])
+  await mariadb.start(own)
+  await expect.poll(() => alarmTexts(broker), patient).toEqual([])
+  expect(await logIn(broker, "o'b\\")).toBe(0)
+
+  mariadb.query('alter user mqtt require ssl')
+  const [trusted, foreign] = [files.write('own.pem', own.cert), files.write('other.pem', other.cert)]
+  const byName = url.replace('127.0.0.1', 'localhost')
+  for (const [address, output] of [
+    [url, /^0 /],
+    [`${url}?sslmode=disable`, /^1 .*Access denied/],
+    [`${url}?sslmode=verify-full&sslrootcert=${trusted}`, /^0 /],
+    [`${url}?sslmode=verify-full&sslrootcert=${foreign}`, /^1 .*certificate/],
+    [`${url}?sslmode=verify-full`, /^1 .*certificate/],
+    [`${byName}?sslmode=verify-ca&sslrootcert=${trusted}`, /^0 /],
+    [`${byName}?sslmode=verify-full&sslrootcert=${trusted}`, /^1 .*does not match/],
+  ] as const)
+    expect(await check('m1', { url: address, query }), address).toMatch(output)
+})
