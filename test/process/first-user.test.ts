@@ -1,4 +1,5 @@
 // @run slow
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
@@ -32,16 +33,26 @@ test('a start adds the first user once, and undoes neither a new password nor it
     shown += out + err
   }
 
+  const adminStatus = async (password: string): Promise<number> => {
+    const url = readFileSync(join(env.GODWIT_DATA, 'admin'), 'utf8').trim()
+    return (await fetch(`${url}/v1/users`, { headers: { authorization: `Basic ${btoa(`ann:${password}`)}` } })).status
+  }
+
   const refused = await godwit(['start', ...addresses], { env: withoutPassword }).ended()
   expect(refused.err).toContain('GODWIT_FIRST_USER: a new user needs GODWIT_FIRST_PASSWORD_FILE')
   await whileRunning(async (port) => {
     await command(['config', 'reload'])
     expect([await logsIn(port, first), await logsIn(port)]).toEqual([true, false])
+    expect(await adminStatus(first)).toBe(200)
     await command(['config', 'show'])
     await command(['users', 'passwd', 'ann', '--yes'], second)
   })
   await whileRunning(async (port) => {
     expect([await logsIn(port, second), await logsIn(port, first)]).toEqual([true, false])
+    expect(await adminStatus(second)).toBe(200)
+    // The first user of an earlier release is not in this group.
+    await command(['groups', 'rm', 'first-user', '--yes'])
+    expect(await adminStatus(second)).toBe(401)
     await command(['users', 'rm', 'ann', '--yes'])
   })
   await whileRunning(async (port) => expect(await logsIn(port, first)).toBe(false))

@@ -2,6 +2,8 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
+import { DashboardLogIns } from '../../src/admin/dashboard/log-ins.ts'
+import type { Broker } from '../../src/broker/broker.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { format } from '../../src/platform/files/store-format.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
@@ -13,6 +15,7 @@ import { send, shown, sleeping } from '../commands/stored/kit.ts'
 import { listOf } from '../devices/kit.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { temporaryFolder } from '../support/broker.ts'
+import { SeededRandom } from '../support/random.ts'
 import { saveFolder } from './golden/folders.ts'
 import { persistent, sizes } from './golden/make-state.ts'
 import { machinesOf, nodeFolders, received, startAll } from './golden/whole-state.ts'
@@ -30,6 +33,7 @@ const stored = {
   buffer: bufferDefinition('stored', { filters: ['x'] }),
 }
 const device = { id: 'sensor', user: 'ann', tenant: undefined }
+const person = { user: 'ann', source: 'users', groups: ['admins'], hashes: ['fingerprint'] }
 const shelves = ['a', 'b', 'c', 'd']
 
 goldenPart('state', (to) => makePartition(join(to, 'partition')))
@@ -75,6 +79,7 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.parts.collections.of('used-passwords').set('ann', { ids: ['rotation'] })
   cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
   const { broker } = cluster.machine('a')
+  logInsOf(broker).create({ scope: 'admin', person })
   const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
   broker.commands.answered({ command, index: 0 }, Buffer.from('done'))
   const ended = cluster.client('c', 'ended', ann)
@@ -122,6 +127,9 @@ function expectPartition(golden: string): void {
     /state-(7|8|9|10)\b/.test(golden) ? [] : [{ ...listed, attributes: new Map([['site', 'north']]) }],
   )
   const { broker } = cluster.machine('a')
+  expect(logInsOf(broker).all()).toMatchObject(
+    /state-(7|8|9|10)\b/.test(golden) ? [] : [[expect.any(String), { scope: 'admin', node: 'a', person }]],
+  )
   const commands = Array.from(broker.commands.all(), (command) => [
     command.topic,
     command.payload,
@@ -144,6 +152,10 @@ function expectPartition(golden: string): void {
   unfinished.publish('in/a', 'not released', 2, { dup: true })
   cluster.run(200)
   expect(received(cluster, 'a', 'inbox', ann)).toEqual(['not released'])
+}
+
+function logInsOf({ parts }: Broker): DashboardLogIns {
+  return new DashboardLogIns({ clock: parts.clock, random: new SeededRandom(1) }, parts.replicatedTables, 'a')
 }
 
 function storedOutputs(cluster: TestCluster) {

@@ -281,7 +281,7 @@ test(
     await shows(ui.card('In-flight and queued messages'), 'doors/north – 1')
     expect(await page.getByRole('button', { name: 'Disconnect', exact: true }).isDisabled()).toBe(true)
     await ui.follow('Configuration')
-    await shows(ui.main, 'needs a token with the scope admin')
+    await shows(ui.main, 'needs a log-in with the scope admin')
     await ui.follow('Topics')
     await shows(ui.main, 'plant')
     await program.kill()

@@ -21,7 +21,7 @@ function feedOf(nodes: readonly string[]) {
   const feed = new LiveFeed({ clock: { every, wall: () => 0 }, nodes: () => nodes, sampleOf })
   const view = (isLoggedIn = () => true) => {
     const viewer = { send: vi.fn<(data: string) => void>(), end: vi.fn(), onClose: vi.fn<(run: () => void) => void>() }
-    feed.add(viewer, isLoggedIn)
+    feed.add(viewer, () => Promise.resolve(isLoggedIn()))
     return viewer
   }
   const tick = async () => {

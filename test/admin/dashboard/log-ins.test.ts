@@ -2,6 +2,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { DashboardLogIns } from '../../../src/admin/dashboard/log-ins.ts'
+import { ReplicatedTable, type TableDeclaration } from '../../../src/replicated-tables/table.ts'
+import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { startAdministered } from '../../cli/administered.ts'
 import { startBroker, temporaryFolder } from '../../support/broker.ts'
 import { SeededRandom } from '../../support/random.ts'
@@ -61,17 +63,52 @@ test('other pages cannot use the cookie', async () => {
   }
 })
 
+const grantOf = (fingerprint: string) => ({ scope: 'read', token: { fingerprint } }) as const
+
+function logInsAt(wall: () => number) {
+  let rows: ReplicatedTable<unknown> | undefined
+  const open = <T>(declaration: TableDeclaration<T>): ReplicatedTable<T> => {
+    const table = new ReplicatedTable(new MemoryStore(), declaration)
+    rows = table as ReplicatedTable<unknown>
+    return table
+  }
+  const logIns = new DashboardLogIns({ clock: { wall }, random: new SeededRandom(1) }, { open }, 'a')
+  return { logIns, rows: rows! }
+}
+
 test.each([
-  ['codes', 10],
-  ['cookies', 720],
-] as const)('%s expire after %i minutes, and each scope has up to 64', (kind, minutes) => {
+  ['createCode', 'redeem', 10],
+  ['create', 'find', 720],
+] as const)('%s gives each token up to 64 secrets, which %s accepts for %i minutes', (create, find, minutes) => {
   let nowMs = 0
-  const all = new DashboardLogIns({ clock: { wall: () => nowMs }, random: new SeededRandom(1) })[kind]
-  const admin = all.create('admin')
-  const readers = Array.from({ length: 70 }, () => all.create('read'))
-  expect(readers.filter((one) => all.isValid(one))).toEqual(readers.slice(-64))
+  const { logIns } = logInsAt(() => nowMs)
+  const isValid = ({ secret }: { secret: string }): boolean => logIns[find](secret) !== undefined
+  const [first, second] = [logIns[create](grantOf('ann')), logIns[create](grantOf('ann'))]
+  const many = Array.from({ length: 70 }, () => {
+    nowMs++
+    return logIns[create](grantOf('bob'))
+  })
+  expect(many.filter(isValid)).toEqual(many.slice(-64))
   nowMs = minutes * 60_000 - 1
-  expect(all.find(admin.secret)).toBe(admin)
+  expect(isValid(first)).toBe(true)
   nowMs++
-  expect(all.find(admin.secret)).toBeUndefined()
+  expect(isValid(second)).toBe(false)
+})
+
+test('a node that has missed a log-out does not bring the log-in back, and old rows are forgotten', () => {
+  let nowMs = 0
+  const { logIns, rows } = logInsAt(() => nowMs)
+  const { secret } = logIns.create(grantOf('ann'))
+  const [key, row] = logIns.find(secret)!
+  expect(JSON.stringify([...rows])).not.toContain(secret)
+  logIns.end(key)
+  for (let later = 0; later < 70; later++) {
+    rows.receive(key, row)
+    expect(logIns.find(secret)).toBeUndefined()
+    nowMs++
+    logIns.create(grantOf('ann'))
+  }
+  nowMs += 720 * 60_000
+  logIns.create(grantOf('bob'))
+  expect(rows.size).toBe(1)
 })
