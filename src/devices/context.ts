@@ -16,6 +16,8 @@ export interface UserDirectory {
   get(user: string): DirectoryUser | undefined
   /** Whether the old password of a user is still valid. Only needed if users have a `rotation`. */
   isValid?(user: string, rotation: Rotation): boolean
+  /** Whether a user is a person who logs in to the dashboard, and so need not ever connect. */
+  isPerson?(user: Affiliation): boolean
   /** Each name once. */
   names(): Iterable<string>
   /** Only if the store has the other users. A reload then changes only these, and the stored ones need not be parsed again. */

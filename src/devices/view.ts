@@ -82,6 +82,7 @@ export class DeviceView {
       if (++items % itemsPerStep === 0) yield
       const user = users.names[number]!
       const listed = onlyId === undefined || onlyId === user ? users.affiliations[number] : undefined
+      if (listed && !refused.has(user) && context.users.isPerson?.(listed)) continue
       const row = listed && (refused.get(user) ?? emptyRow)
       const device = row && this.#deviceOf({ id: user, user, tenant: listed.tenant }, row, listed, nowMs)
       if (device) visitor.device(device, undefined, row)

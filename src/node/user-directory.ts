@@ -4,6 +4,7 @@ import type { OldPasswords } from '../access/login/old-passwords.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import type { BrokerServices } from '../broker-services.ts'
 import type { Config } from '../config/config.ts'
+import { firstUserGroup } from '../config/first-user.ts'
 import type { DirectoryUser, UserDirectory } from '../devices/context.ts'
 import { filesOf, has, sectionsOf } from './user-files.ts'
 
@@ -41,6 +42,8 @@ export function userDirectoryOf(
       function* () {
         for (const file of files) yield* file.keys()
       },
+    isPerson: ({ tenant, groups = [] }) =>
+      tenant === undefined && groups.some((group) => group === firstUserGroup || config.people?.groups.has(group)),
     isValid: (user, rotation) => oldPasswords.isValid(user, rotation),
     accountOf: (user) => (has(files, user) ? accounts.ofFile(user) : stored?.has(user) ? accounts.ofStored(user) : ''),
   }
