@@ -1,4 +1,4 @@
-import { appendFileSync, readFileSync } from 'node:fs'
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { receiver } from './support/http-outputs.ts'
@@ -65,7 +65,10 @@ test('the guide to commands works as printed, and its webhook gets the outcomes'
   const init = /^godwit init .*\n/m.exec(text)![0]
   await guide.type(init.trim())
   const settings = [...text.matchAll(/```yaml\n([^`]*)```/g)].map(([, block]) => block!).join('')
-  appendFileSync(join(guide.folder, 'godwit.yaml'), settings.replace(/https:\/\/example[^']*/, url))
+  const file = join(guide.folder, 'godwit.yaml')
+  // The guide shows the whole section `admin`, which `init` has written too.
+  const initial = readFileSync(file, 'utf8').replace(/^admin:\n.*\n/m, '')
+  writeFileSync(file, initial + settings.replace(/https:\/\/example[^']*/, url))
   await guide.follow(page, () => text.replace(init, ''))
   const events = () => requests.map(({ body }) => JSON.parse(String(body)) as { state: string })
   await expect

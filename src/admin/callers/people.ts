@@ -74,7 +74,7 @@ export class People {
       return sources ? this.#verify(sources.chain, claim, found, turn) : { denied: 'auth was removed' }
     })
     if (!('denied' in result)) return result
-    if (result.busy) throw result.isDelayed ? delayed : unavailable
+    if (result.busy ?? result.unavailable) throw result.isDelayed ? delayed : unavailable
     throw new RefusedCaller(401, 'unauthorized', wrongPassword, result.denied, found && claim.user)
   }
 
@@ -92,7 +92,8 @@ export class People {
     const { user, source, groups, hashes, untilMs = Infinity } = person
     const sources = this.#parts.sources()
     if (!sources || this.#scopeOf(groups) !== scope || this.#parts.clock.wall() >= untilMs) return false
-    if (hashes.length === 0) return sources.methods.includes(source) && this.#refusalInFile(user) === undefined
+    if (this.#refusalInFile(user) !== undefined) return false
+    if (hashes.length === 0) return sources.methods.includes(source)
     try {
       // A recent answer can be older than a log-in on another node.
       for (const age of ['recent', 'fresh'] as const)
@@ -135,7 +136,9 @@ export class People {
 
   #grantOf(identity: Identity, record: UserRecord | undefined): Grant | Denial {
     const { user, source, expiresAt } = identity
-    const denied = this.#refusalOf(identity) ?? (record ? undefined : this.#refusalInFile(user))
+    // The log-in would outlast the old password, because only the new one is compared later.
+    if (identity.oldPasswordOf) return { denied: 'an old password is valid only for clients' }
+    const denied = this.#refusalOf(identity) ?? this.#refusalInFile(user)
     if (denied !== undefined) return { denied }
     const groups = sorted(identity.groups)
     const hashes = record ? this.fingerprintsOf(record.password.text) : []

@@ -4,7 +4,7 @@ import * as contracts from '../../../src/api/contracts.ts'
 import type { RouteAddress } from '../../../src/api/paths.ts'
 import type { RouteSpec } from '../../../src/api/route.ts'
 import { includes, tokenScopes } from '../../../src/api/scopes.ts'
-import { AuthFiles, token, tokenKey } from '../../support/auth.ts'
+import { AuthFiles, quickHash, token, tokenKey } from '../../support/auth.ts'
 import { logIn } from '../dashboard/kit.ts'
 import { basic, groups, type Headers, peopleNode, writeUsers } from './kit.ts'
 
@@ -18,11 +18,13 @@ function staff(more: Record<string, object> = {}): AuthFiles {
 }
 
 test('only the right password of a person gives a scope, and all other answers are the same', async () => {
+  const newPassword = { password: await quickHash('new') }
   const others = {
     pump: { groups: ['pumps'] },
     north: { groups: ['admins'], tenant: 'north' },
     gone: { groups: ['admins'], disabled: true },
     bound: { groups: ['admins'], clientId: 'bound' },
+    changed: { groups: ['admins'], ...newPassword, oldPassword: await quickHash('pw'), oldPasswordUntil: 'used' },
   }
   const { url, ask, auditLines } = await peopleNode(staff(others), { groups }, { tenants: { north: {} } })
   expect(await (await ask(basic('ann'))).json()).toMatchObject({ user: 'ann', scope: 'admin' })
@@ -137,7 +139,7 @@ test('a ban applies to each request of a person', async () => {
 test('a log-in with a signed token ends when that expires, or when the users file disables its name', async () => {
   const files = staff()
   files.write('key.pem', tokenKey)
-  const jwt = { issuer: 'i', audience: 'a', keys: ['key.pem'], claims: { groups: 'groups' } }
+  const jwt = { issuer: 'i', audience: 'a', key: 'key.pem', claims: { groups: 'groups' } }
   const { ask, status, cookie, reload } = await peopleNode(files, { groups }, { auth: { users: 'users.yaml', jwt } })
   const exp = Math.floor(Date.now() / 1000) + 600
   const zoe = await cookie({ user: 'any', password: await token({ sub: 'zoe', groups: ['support'], exp }) })
@@ -146,6 +148,16 @@ test('a log-in with a signed token ends when that expires, or when the users fil
   writeUsers(files, { zoe: { disabled: true } })
   await reload()
   expect(await status(zoe())).toBe(401)
+})
+
+test('people are not listed as devices that have never connected', async () => {
+  const files = staff({ pump: { groups: ['pumps'] }, north: { groups: ['admins'], tenant: 'north' } })
+  const { node, reload } = await peopleNode(files, { groups }, { tenants: { north: {} } })
+  const listed = async (): Promise<string[]> =>
+    ((await node.api.call('GET', '/v1/devices')) as { items: { id: string }[] }).items.map(({ id }) => id).sort()
+  expect(await listed()).toEqual(['north', 'pump'])
+  await reload({ groups: { admins: 'admin' } })
+  await expect.poll(listed).toEqual(['bea', 'north', 'pump'])
 })
 
 test.each([
