@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services.
-# Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose and librdkafka. Does nothing when all of them are installed.
+# Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy and librdkafka. Does nothing when all of them are installed.
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui; with `platforms`: those of test/platforms.
 set -euo pipefail
 
@@ -36,14 +36,14 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/node-red-$node_red" ]; then
   touch "$peers/node-red-$node_red"
 fi
 
-# Debian 12 has no Helm, and only an old Docker Compose.
-if [ "${1:-peers}" = peers ] && ! (PATH=$peers/tools/bin:$PATH && hash helm docker-compose 2>/dev/null); then
+# Debian 12 has neither Helm nor oauth2-proxy, and only an old Docker Compose.
+if [ "${1:-peers}" = peers ] && ! (PATH=$peers/tools/bin:$PATH && hash helm docker-compose oauth2-proxy 2>/dev/null); then
   if command -v micromamba >/dev/null; then
-    echo 'peers: installing helm and docker-compose'
+    echo 'peers: installing helm, docker-compose and oauth2-proxy'
     rm -rf "$peers/tools"
-    micromamba create -y -p "$peers/tools" -c conda-forge --override-channels --quiet kubernetes-helm docker-compose
+    micromamba create -y -p "$peers/tools" -c conda-forge --override-channels --quiet kubernetes-helm docker-compose oauth2-proxy
   else
-    echo 'peers: without micromamba, helm and docker-compose are not installed, and their tests are skipped'
+    echo 'peers: without micromamba, helm, docker-compose and oauth2-proxy are not installed, and their tests are skipped'
   fi
 fi
 
