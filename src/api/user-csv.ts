@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { dryRun, groups, name, password, preview } from './access.ts'
+import { dryRun, groups, keepOld, name, password, preview } from './access.ts'
 import { attributeValues } from './devices.ts'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
@@ -54,6 +54,7 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
         .boolean()
         .default(false)
         .describe('Generate the passwords of rows that have none; with `replace`, also for existing users.'),
+      keepOld,
       dryRun,
     }),
     answer: z.object({

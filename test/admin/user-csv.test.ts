@@ -8,7 +8,7 @@ async function start() {
   const broker = await storingBroker()
   const call = localCalls(() => broker.node.api)
   const read = (file: string | Buffer) => call(api.userCsv.read, { content: Buffer.from(file).toString('base64') })
-  const send = async (file: string, options: { replace?: boolean; generate?: boolean; dryRun?: boolean } = {}) =>
+  const send = async (file: string, options: { replace?: boolean; generate?: boolean; keepOld?: string; dryRun?: boolean } = {}) =>
     call(api.userCsv.import, { users: (await read(file)).users, ...options })
   const names = async () => (await call(api.access.users, { stored: true })).items.map(({ name }) => name)
   return { ...broker, call, read, send, names }
@@ -83,4 +83,14 @@ test.each([63, 64, 65, 200])('the lines of %i rows stay right between the steps 
   for (const whole of [text, text.trimEnd()])
     expect(parseCsvUsers(whole).users.map(({ line, name }) => [line, name])).toEqual(expected)
   expect(parseCsvUsers(`${text}x,"open\n`).faults).toMatchObject([{ line: text.split('\n').length }])
+})
+
+test('replaced passwords can be kept, unless an earlier one is still valid', async () => {
+  const { send, connect } = await start()
+  const { users } = await send('name\nlamp\n', { generate: true })
+  const options = { replace: true, generate: true, keepOld: '7d' }
+  await send('name\nlamp\n', options)
+  await connect('lamp', users[0]!.password!)
+  const { faults } = await send('name\nlamp\n', { ...options, dryRun: true })
+  expect(faults).toEqual([{ line: 2, message: expect.stringContaining('already has an old password') as unknown }])
 })

@@ -1,7 +1,9 @@
 import type { z } from 'zod'
+import { keepOldFault, untilAfter, withoutOldPassword } from '../../access/login/old-password.ts'
 import { parseHash } from '../../access/login/password-hash.ts'
 import type { StoredUser } from '../../access/stored-access.ts'
 import { api, type ApiCall } from '../../api/index.ts'
+import { keepOldSeconds } from '../../api/keep-old.ts'
 import type { CsvUserOutcome, LineProblem, userCsvContract } from '../../api/user-csv.ts'
 import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../devices/csv/plan.ts'
 import { BusyError, type PasswordHasher, type Random } from '../../host.ts'
@@ -27,10 +29,12 @@ interface RowChange extends PlannedUser {
 
 /**
  * Imports a batch of rows. Passwords are hashed one after the other, so that log-ins get their turn in between.
+ * @param wallMs the present Unix time
  * @throws AdminProblem
  */
-export async function importCsvRows(parts: CsvImportParts, body: ImportBody, call: ApiCall): Promise<ImportAnswer> {
-  const { dryRun } = body
+export async function importCsvRows(parts: CsvImportParts, body: ImportBody, call: ApiCall, wallMs: number): Promise<ImportAnswer> {
+  const { dryRun, keepOld } = body
+  const until = keepOld === undefined ? undefined : untilAfter(keepOldSeconds(keepOld), wallMs)
   const { changes, faults } = await planned(parts, body).catch(whenBusy)
   if (faults[0] && !dryRun) throw malformed(`line ${faults[0].line}: ${faults[0].message}`)
   if (faults[0]) return { users: [], faults }
@@ -40,7 +44,7 @@ export async function importCsvRows(parts: CsvImportParts, body: ImportBody, cal
 
   const users = []
   for (const change of changes) {
-    const [name, user] = entryOf(change, await secretsOf(parts, change, dryRun).catch(whenBusy))
+    const [name, user] = entryOf(change, await secretsOf(parts, change, dryRun).catch(whenBusy), until)
     users.push({ name, user })
   }
   for (const { row, old } of changes)
@@ -84,6 +88,11 @@ function faultOf(access: AccessInUse, { name, user }: ImportRow, plan: PlannedUs
   if (!isChange(plan)) return undefined
   if (plan.old && !body.replace)
     return `"${name}" exists already with another password, tenant or groups: remove the row, or choose to replace existing users`
+  if (plan.old && !plan.keepsPassword && body.keepOld !== undefined) {
+    const isRotating = access.stored.oldPasswords.validRotation(name, plan.old) !== undefined
+    const refusal = keepOldFault(name, isRotating ? plan.old : withoutOldPassword(plan.old))
+    if (refusal !== undefined) return refusal
+  }
   const fault = access.stored.userFault(...entryOf(plan, givenHash(plan) ?? placeholder))
   return fault && `"${name}": ${fault}`
 }

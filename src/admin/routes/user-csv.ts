@@ -1,5 +1,6 @@
 import type { z } from 'zod'
 import { userCsvContract } from '../../api/user-csv.ts'
+import type { Clock } from '../../host.ts'
 import { EncodingError, textPieces } from '../../platform/files/read-file.ts'
 import { lazyModule } from '../../platform/process/descriptors.ts'
 import { definedOnly } from '../../util/defined-only.ts'
@@ -15,10 +16,10 @@ const maxLines = 50_000
 const maxLineChars = 100_000
 
 /** The import of a CSV file of users. */
-export function userCsvRoutes(parts: CsvImportParts, clock: SliceClock): readonly Route[] {
+export function userCsvRoutes(parts: CsvImportParts, clock: SliceClock & Pick<Clock, 'wall'>): readonly Route[] {
   return bind(userCsvContract, {
     read: ({ body }) => read(Buffer.from(body.content, 'base64'), clock),
-    import: ({ body, call }) => importCsvRows(parts, body, call),
+    import: ({ body, call }) => importCsvRows(parts, body, call, clock.wall()),
   })
 }
 

@@ -18,6 +18,7 @@ export function ImportCsv(): VNode {
       <Field label="File" name="file" type="file" required />
       <Field label="Generate passwords for empty cells" name="generate" type="checkbox" />
       <Field label="Replace existing users" name="replace" type="checkbox" />
+      <Field label="Keep replaced passwords for" name="keepOld" placeholder="7d, or until-used" />
       <progress class="import-progress" aria-label="Progress" hidden />
     </Action>
   )

@@ -23,12 +23,12 @@ let previewed: { readonly rows: readonly CheckedRow[]; isSaved?: true } | undefi
 let previews = 0
 
 /** Checks all rows, and changes nothing. @throws Error with the lines that cannot be used */
-export async function preview({ file, replace, generate }: Values): Promise<VNode> {
+export async function preview({ file, replace, generate, keepOld }: Values): Promise<VNode> {
   const [turn, bar] = [++previews, progressBar()]
   bar.closest('dialog')!.onclose = () => (previewed = undefined)
   const read = await call(api.userCsv.read, { content: await base64Of(file as unknown as File) })
   refuse(read.faults)
-  const options = { replace: replace !== undefined, generate: generate !== undefined, dryRun: true }
+  const options = { replace: replace !== undefined, generate: generate !== undefined, keepOld, dryRun: true }
   const rows: CheckedRow[] = []
   const faults: LineProblem[] = []
   let effects = sumOfPreviews([])
@@ -55,7 +55,7 @@ export async function preview({ file, replace, generate }: Values): Promise<VNod
 }
 
 /** Makes the changes of the preview. After a failure, another call continues with the same passwords. */
-export async function run({ replace }: Values): Promise<string | VNode> {
+export async function run({ replace, keepOld }: Values): Promise<string | VNode> {
   const plan = previewed!
   const { rows } = plan
   const passwords = rows.flatMap(({ name, user }) => (user.generated ? [{ ...user, name, password: user.password! }] : []))
@@ -66,7 +66,7 @@ export async function run({ replace }: Values): Promise<string | VNode> {
   let done = 0
   await inBatches(rows, progressBar(), async (batch) => {
     const users = batch.map(({ line, name, user }) => ({ line, name, user }))
-    await call(api.userCsv.import, { users, replace: replace !== undefined })
+    await call(api.userCsv.import, { users, replace: replace !== undefined, keepOld })
     done += users.length
   }).catch(({ message }: Error) => {
     const remedy = passwords.length > 0 ? ', or later import passwords.csv and then your file' : ''
