@@ -55,6 +55,10 @@ export const logInContract = contractOf(paths.logIn, () => ({
       code: z.string(),
       expiresAt: z.iso.datetime(),
       publicUrl: z.string().optional().describe('The setting `admin.publicUrl`.'),
+      lanAddress: z
+        .string()
+        .optional()
+        .describe('With `admin.listen: lan`, an address of this machine in that network.'),
     }),
   },
 }))

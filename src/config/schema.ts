@@ -4,6 +4,7 @@ import { logLevels } from '../api/log-level.ts'
 import type { Limits } from '../limits/limits.ts'
 import type { ClusterSettings } from '../cluster/cluster.ts'
 import type { Overflow } from '../sessions/outbox-context.ts'
+import { adminListen } from './admin-listen.ts'
 import { authSchema } from './auth-schema.ts'
 import { deadLettersSchema } from './dead-letters.ts'
 import { devicesSchema } from './devices.ts'
@@ -266,11 +267,7 @@ export const fields = {
     ...clusterFields,
   },
   admin: {
-    listen: z
-      .union([z.literal('off'), hostPort(0)], 'must be an address like 127.0.0.1:18083, or off')
-      .describe(
-        'Address of the admin listener, or `off`. If the default port is taken, the broker takes a free one; if a configured port is taken, it does not start.',
-      ),
+    listen: adminListen,
     tokenFile: fileName.describe(
       'File with the token that requests need; it is created if it does not exist. Default: `admin-token` in the data directory. Without a data directory there is an admin listener only if this file is set.',
     ),
@@ -360,7 +357,9 @@ export const fileSchema = object(
     cluster: cluster.optional().describe('Any of these keys makes the node part of a cluster. Changes need a restart.'),
     admin: admin
       .optional()
-      .describe('The HTTP API for administration. A reload applies `tokens`, `groups` and `proxy`; the others need a restart.'),
+      .describe(
+        'The HTTP API for administration. A reload applies `tokens`, `groups` and `proxy`; the others need a restart.',
+      ),
     auth: authSchema.optional().describe('How clients log in. Without this section no client needs to.'),
     audit: audit.optional().describe('Record of log-ins, refusals and administrative changes.'),
     permissions: permissionsSchema

@@ -6,7 +6,7 @@ import type { OtherNodes } from '../admin/cluster/across-nodes.ts'
 import { clusterControl } from '../admin/cluster/cluster-control.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { createDashboard, type Dashboard } from '../admin/dashboard/dashboard.ts'
-import { logInLink } from '../admin/dashboard/link.ts'
+import { browserUrl, logInLink } from '../admin/dashboard/link.ts'
 import { type AdminOptions, type OpenAdmin, openAdmin } from '../admin/http/listener.ts'
 import { RequestWaits } from '../admin/http/waits.ts'
 import { LoopDelays } from '../admin/metrics/loop-delays.ts'
@@ -88,7 +88,7 @@ export class NodeAdmin {
   /** See `RunningNode.dashboardLink`. */
   dashboardLink(): string | undefined {
     if (this.#listener === undefined || this.#dashboard === undefined) return undefined
-    const url = this.#node.config.admin?.publicUrl ?? this.#listener.url
+    const url = browserUrl(this.#listener.url, this.#node.config.admin)
     return logInLink(url, this.#dashboard.logIns.createCode(this.#listener.api.callers.owner).secret)
   }
 
@@ -171,6 +171,7 @@ export class NodeAdmin {
       nodes,
       listeners: () => listeners.urls,
       publicUrl,
+      lan: config.admin?.lan === true,
       delays: this.#delays,
       logIns: ways.logIns,
       people: ways.people,
@@ -189,6 +190,7 @@ export class NodeAdmin {
           busiest: this.#busiest,
           waits: this.#waits,
           random: host.random,
+          hasher: parts.hasher,
           storedOutputs: parts.storedOutputs,
           configuration: this.#node.configuration,
           logLevels: this.#node.logLevels,

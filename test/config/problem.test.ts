@@ -259,14 +259,15 @@ describe('invalid cluster settings', () => {
   for (const [given, wanted] of clusterCases) test(JSON.stringify(given), () => expect(errorText(given)).toBe(wanted))
 })
 
-const open = 'is open to other machines, and the token would cross the network unencrypted. To open it only to your local network, write lan:1 instead. To open it to all:'
+const open =
+  'is open to other machines, and the token would cross the network unencrypted. To open it only to your local network, write lan:1 instead. To open it to all:'
 const adminCases: readonly [Given, string][] = [
   [{ flags: { admin: 'on' } }, '--admin: must be an address like 127.0.0.1:18083, lan, lan:PORT or off, not "on"'],
   [{ env: { GODWIT_ADMIN_LISTN: 'off' } }, 'GODWIT_ADMIN_LISTN: unknown variable, did you mean "GODWIT_ADMIN_LISTEN"?'],
   [{ file: 'admin: off' }, `${at('1:8')}admin: must be a map with listen, publicUrl, tokenFile or tokens, not "off"`],
   [
     { file: 'admin: { tokens: [{ file: t, scope: write }] }' },
-    `${at('1:37')}admin.tokens.0.scope: must be metrics, read, command, operate, admin, not "write"`,
+    `${at('1:37')}admin.tokens.0.scope: must be metrics, read, inspect, command, operate, admin, not "write"`,
   ],
   [
     { flags: { admin: '0.0.0.0:1' } },

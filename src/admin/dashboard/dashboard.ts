@@ -23,10 +23,12 @@ interface DashboardNode extends ScrapedNode {
   readonly listeners: () => readonly string[]
   /** The address of the dashboard behind a proxy. */
   readonly publicUrl: string | undefined
+  /** The listener is open to the local network. */
+  readonly lan: boolean
 }
 
 /** What a node keeps for its dashboard. */
-export interface Dashboard extends Pick<DashboardNode, 'listeners' | 'logIns' | 'people'> {
+export interface Dashboard extends Pick<DashboardNode, 'listeners' | 'logIns' | 'people' | 'lan'> {
   readonly publicUrl?: URL | undefined
   readonly files: DashboardFiles
   readonly sampler: LiveSampler
@@ -56,6 +58,7 @@ export function createDashboard(node: DashboardNode): Dashboard {
     files: new DashboardFiles(readPageFiles, listeners),
     logIns: node.logIns,
     people: node.people,
+    lan: node.lan,
     close() {
       feed.close()
       sampler.stop()

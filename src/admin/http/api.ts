@@ -217,7 +217,7 @@ export class AdminApi {
       if (!route.direct) return this.#answer(request, found, body, audit)
       return route.handle({ ...inputOf(found, body), call: this.#callsFor(request), exchange })
     })
-    const hides = !includes(caller.scope, route.seesPayloads ?? 'inspect') && route.withoutPayloads
+    const hides = !includes(caller.scope, 'inspect') && route.withoutPayloads
     const answer = routeAnswer(route, hides ? hides(value as never) : value)
     return route.direct
       ? { ...answer, headers: { ...answer.headers, ...exchange.headers }, events: exchange.events }

@@ -3,7 +3,6 @@ import type { ApiCall } from '../../api/index.ts'
 import type { Page } from '../../api/pages.ts'
 import type { RouteAddress } from '../../api/paths.ts'
 import type { DeepReadonly, RouteSpec } from '../../api/route.ts'
-import type { Scope } from '../../api/scopes.ts'
 import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
 import type { Caller } from '../callers/caller.ts'
 import type { Callers } from '../callers/callers.ts'
@@ -55,10 +54,8 @@ interface Handling<Request, Answer> {
   readonly supplement?: (answer: Promise<never>, call: ApiCall) => Promise<object>
   /** For a `combined` route: makes one answer from those of the nodes. */
   readonly combine?: (answers: readonly never[], request: Request) => object
-  /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `seesPayloads`. */
+  /** Removes what may quote a payload from the answer of all nodes, for callers without the scope `inspect`. */
   readonly withoutPayloads?: (answer: never) => object
-  /** Default: `operate`. */
-  readonly seesPayloads?: Scope
   /** The texts of the answer that belong in the audit log, which otherwise gets only its numbers. */
   readonly audited?: (answer: never) => object
   /** @throws AdminProblem */

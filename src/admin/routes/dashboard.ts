@@ -8,12 +8,13 @@ import { checkOrigin, cookieText } from '../dashboard/cookies.ts'
 import type { Dashboard } from '../dashboard/dashboard.ts'
 import { webSocketUrls } from '../dashboard/files.ts'
 import { maxViewers } from '../dashboard/live-feed.ts'
+import { lanAddress } from '../http/lan.ts'
 import { AdminProblem } from '../http/problem.ts'
 import { bind, type Exchange, type Route } from '../http/route.ts'
 
 type Credentials = z.output<typeof credentials>
 
-interface LogInParts extends Pick<Dashboard, 'logIns' | 'people' | 'feed' | 'listeners' | 'publicUrl'> {
+interface LogInParts extends Pick<Dashboard, 'logIns' | 'people' | 'feed' | 'listeners' | 'publicUrl' | 'lan'> {
   readonly clock: Clock
   readonly name: string
   readonly version: string
@@ -36,6 +37,7 @@ export function logInRoutes(parts: LogInParts): readonly Route[] {
         code: secret,
         expiresAt: timeText(expiresMs),
         ...(parts.publicUrl && { publicUrl: parts.publicUrl.href }),
+        ...(parts.lan && { lanAddress: lanAddress() }),
       }
     },
   })
