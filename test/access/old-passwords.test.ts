@@ -10,7 +10,7 @@ import { Collections } from '../../src/collections/collections.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { finish } from '../../src/util/steps.ts'
 import { passwordLine } from '../node/kit.ts'
-import { TestCluster, type TestClusterOptions } from '../support/cluster.ts'
+import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 
 const hashOf = (password: string): string => passwordLine('', password).slice(1, -1)

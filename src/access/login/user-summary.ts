@@ -16,7 +16,7 @@ export interface UserSummary {
 }
 
 /** @param isOldValid the old password of the user has not ended */
-export function userSummary([name, user]: readonly [string, ListedUser], isOldValid: boolean): UserSummary {
+export function userSummary([name, user]: readonly [string, ListedUser], isOldValid = true): UserSummary {
   const { password, scram, tenant = null, groups = [], clientId, disabled, oldPasswordUntil: until } = user
   const limits = { ...(clientId !== undefined && { clientId }), ...(disabled && { disabled }) }
   const old = until !== undefined && { oldPassword: { until, valid: isOldValid } }

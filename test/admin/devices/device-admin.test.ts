@@ -32,6 +32,7 @@ function device(id: string, more: Partial<Device> = {}, attributes: Record<strin
     isEstablished: true,
     lastDisconnect: undefined,
     lastRefusal: undefined,
+    oldPasswordUntil: undefined,
     attributes: new Map(Object.entries(attributes)),
     attribute(name) {
       return this.attributes.get(name)

@@ -26,7 +26,7 @@ import { newPassword, showGenerated } from './password.ts'
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
   const { search = '', group, limit } = flags
   const users = [...(await withValidOldPasswords(readUsers(fileOf(flags, io)), flags, io))]
-    .map((entry) => userSummary(entry, true))
+    .map((entry) => userSummary(entry))
     .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
     .filter(({ groups }) => group === undefined || groups.includes(group))
     .slice(0, limit)
