@@ -30,7 +30,12 @@ test('a mosquitto.conf with mosquitto-go-auth gives the log-ins and rights of it
     'pg_superquery select count(*) from account where name = $1 and is_admin = true',
     'pg_aclquery select topic from acl where name = $1 and rw = $2',
   ]
-  const lines = [`listener ${await freePort()} 127.0.0.1`, 'user root', 'allow_anonymous true', 'auth_plugin /go-auth.so']
+  const lines = [
+    `listener ${await freePort()} 127.0.0.1`,
+    'user root',
+    'allow_anonymous true',
+    'auth_plugin /go-auth.so',
+  ]
   writeFileSync(conf, [...lines, ...options.map((option) => `auth_opt_${option}`)].join('\n'))
   const { program, port } = await startGodwit(['-c', conf])
   const connect = async (logIn: { username?: string; password?: string; clientId?: string }): Promise<MqttClient> => {

@@ -138,7 +138,13 @@ const goAuthPbkdf2: HashFormat = {
   fault(fields) {
     const [, , , salt, expected] = fields
     const { digest, iterations } = goAuthCostOf(fields)
-    if (fields.length !== 5 || !digest || !iterations || !/^\P{Cc}{1,128}$/u.test(salt!) || !isBase64(expected!, 16, 128))
+    if (
+      fields.length !== 5 ||
+      !digest ||
+      !iterations ||
+      !/^\P{Cc}{1,128}$/u.test(salt!) ||
+      !isBase64(expected!, 16, 128)
+    )
       return 'is not a hash of the form PBKDF2$sha512$ITERATIONS$SALT$HASH, or the same with sha256'
     return iterations > maxIterations ? 'is a PBKDF2 hash with more than 10,000,000 iterations' : undefined
   },
@@ -157,7 +163,10 @@ const goAuthPbkdf2: HashFormat = {
 }
 
 /** The digest is undefined, or the iterations are 0, if the fields have errors. */
-function goAuthCostOf([first, name, cost = '']: Fields): { digest: 'sha256' | 'sha512' | undefined; iterations: number } {
+function goAuthCostOf([first, name, cost = '']: Fields): {
+  digest: 'sha256' | 'sha512' | undefined
+  iterations: number
+} {
   if (first === '')
     return { digest: 'sha512', iterations: Number(/^(?:l=\d{1,3},)?i=(\d{1,8})(?:,l=\d{1,3})?$/.exec(cost)?.[1] ?? 0) }
   const digest = name === 'sha256' || name === 'sha512' ? name : undefined

@@ -14,7 +14,10 @@ const databases = new Map([
 
 /** Options that cannot change who has access. */
 const harmless: readonly (readonly [RegExp, string])[] = [
-  [/^(cache|cache_\w+|(auth|acl)_(cache|jitter)_seconds)$/, 'godwit asks the database at each log-in, and never for a message'],
+  [
+    /^(cache|cache_\w+|(auth|acl)_(cache|jitter)_seconds)$/,
+    'godwit asks the database at each log-in, and never for a message',
+  ],
   [/^log_(level|dest|file)$/, 'godwit has one log'],
   [/^((pg|mysql|files)_)?(hasher|hasher_\w+|salt_encoding)$/, 'godwit recognizes the kind of each hash'],
   [/^(retry_count|(pg|mysql)_(connect_tries|max_life_time))$/, 'godwit connects again whenever it needs to'],
@@ -35,7 +38,9 @@ const mysqlModes = {
 }
 
 export function isGoAuth(plugin: ConfLine, options: readonly ConfLine[]): boolean {
-  return /go[-_]?auth[^/\\]*$/.test(plugin.value) || options.some(({ option }) => /_opt_(pg|mysql)_userquery$/.test(option))
+  return (
+    /go[-_]?auth[^/\\]*$/.test(plugin.value) || options.some(({ option }) => /_opt_(pg|mysql)_userquery$/.test(option))
+  )
 }
 
 /** The options of the plugin mosquitto-go-auth as an `auth` section. The constructor marks each option. */

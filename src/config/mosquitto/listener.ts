@@ -49,7 +49,8 @@ export class ConfListener {
     this.isIpv6Only = /^[0:]*:[0:]*$/.test(this.hosts[0] ?? '') && (this.#named ?? domain) !== undefined
     const anonymous = this.get('allow_anonymous')
     this.allowsAnonymous = (anonymous?.flag() ?? !this.line) && this.#identity === undefined && !this.goAuth
-    if (this.goAuth && anonymous?.flag()) anonymous.mark('ignored', 'mosquitto-go-auth refuses clients without a user name')
+    if (this.goAuth && anonymous?.flag())
+      anonymous.mark('ignored', 'mosquitto-go-auth refuses clients without a user name')
   }
 
   get(option: string): ConfLine | undefined {
@@ -134,7 +135,9 @@ export class ConfListener {
       ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
       ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
       ...(this.get('allow_zero_length_clientid')?.flag() === false && { requireClientId: true }),
-      ...((this.get('acl_file') ?? this.get('dynamic_security') ?? this.goAuth?.aclQuery) && { acceptDeniedWills: true }),
+      ...((this.get('acl_file') ?? this.get('dynamic_security') ?? this.goAuth?.aclQuery) && {
+        acceptDeniedWills: true,
+      }),
       ...(this.port === 0 && { socketMode: '770' }),
       retainAvailable: this.get('retain_available')?.flag(),
       maxQos: this.get('max_qos')?.number(),

@@ -85,7 +85,8 @@ export class Plugins {
     const hasFiles = [global, ...listeners].some((section) => section.get('password_file') ?? section.get('acl_file'))
     const hasOthers = this.#all.some(
       (other) =>
-        other.line !== line && (/dynamic_security|_file\./.test(other.line.value) || isGoAuth(other.line, other.options)),
+        other.line !== line &&
+        (/dynamic_security|_file\./.test(other.line.value) || isGoAuth(other.line, other.options)),
     )
     const isAlone = !hasFiles && !hasOthers && (users.has(global) || listeners.every((section) => users.has(section)))
     if (awaitsImport && isAlone) {

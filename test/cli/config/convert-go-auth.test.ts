@@ -148,12 +148,20 @@ beforeEach(() => {
 function writeFiles(text: string): void {
   mkdirSync(join(folder, 'conf.d'))
   writeFileSync(conf, `listener 1883\ninclude_dir ${join(folder, 'conf.d')}\n`)
-  writeFileSync(join(folder, 'conf.d/go-auth.conf'), confOf(text))
+  writeFileSync(
+    join(folder, 'conf.d/go-auth.conf'),
+    confOf(text).replace('USER', `select hash from users where name = ${text === mysql ? '?' : '$1'}`),
+  )
 }
 
 test.each([postgres, mysql])('commands do not print the password of %s', async (text) => {
   writeFiles(text)
-  for (const args of [['convert', conf], ['convert', conf, '--json'], ['check', conf], ['show', '-c', conf]]) {
+  for (const args of [
+    ['convert', conf],
+    ['convert', conf, '--json'],
+    ['check', conf],
+    ['show', '-c', conf],
+  ]) {
     const { code, out, err } = await godwit(['config', ...args])
     expect([code, out + err], args[0]).toEqual([0, expect.not.stringContaining('planted')])
     if (args[0] === 'convert') expect(out + err).toContain('write it to the file sql-password')

@@ -121,7 +121,11 @@ export interface ConvertFlags extends CommonFlags {
 
 /** `godwit config convert`. @throws ConfigError, CliError */
 export async function convert(file: string, { output, json }: ConvertFlags, io: Io): Promise<void> {
-  const { config, lines, leftOut, hints, goAuth } = new Conversion(file, readWith(file, readTextFile, Exit.config), true)
+  const { config, lines, leftOut, hints, goAuth } = new Conversion(
+    file,
+    readWith(file, readTextFile, Exit.config),
+    true,
+  )
   const warnings = [...leftOut, ...hints].map(problemText)
   const password = goAuth?.password
   const problems = config === undefined ? [] : await problemsOf(config, password)
