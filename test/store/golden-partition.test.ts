@@ -76,7 +76,10 @@ function makePartition(to: string): void {
   cluster.machine('a').broker.parts.accounts.remove('gone')
   cluster.machine('a').broker.bans.add({ client: 'banned', reason: '', createdMs: 1, expiresMs: 2 })
   storedOutputs(cluster).set('stored', stored)
-  cluster.machine('a').broker.parts.collections.of('used-passwords').set('ann', { ids: ['rotation'] })
+  cluster
+    .machine('a')
+    .broker.parts.collections.of('used-passwords')
+    .set('ann', { ids: ['rotation'] })
   cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
   const { broker } = cluster.machine('a')
   logInsOf(broker).create({ scope: 'admin', person })

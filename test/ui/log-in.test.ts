@@ -21,7 +21,12 @@ test('people log in with their passwords, get the controls of their scope, and a
     admin: { listen: '127.0.0.1:0', groups },
   }
   const data = join(files.folder, 'data')
-  const { port, program } = await startGodwit(['-c', files.write('godwit.yaml', JSON.stringify(config)), '--data', data])
+  const { port, program } = await startGodwit([
+    '-c',
+    files.write('godwit.yaml', JSON.stringify(config)),
+    '--data',
+    data,
+  ])
   const lamp = await device(`mqtt://127.0.0.1:${port}`, 'lamp')
   await lamp.publishAsync('lamp/state', 'glowing', { qos: 1, retain: true })
   const ui = await Dashboard.open(data)

@@ -6,7 +6,13 @@ import type { OtherNodes, PeerAnswer, PeerRequest, RequestSender } from './acros
 
 const sender = object<RequestSender>({ scope: optional(string), user: optional(string), token: optional(string) })
 const adminCall = {
-  request: object<PeerRequest>({ method: string, target: string, remote: string, sender: optional(sender), body: string }),
+  request: object<PeerRequest>({
+    method: string,
+    target: string,
+    remote: string,
+    sender: optional(sender),
+    body: string,
+  }),
   response: object<PeerAnswer>({
     value: anything,
     problem: optional(object<NonNullable<PeerAnswer['problem']>>({ status: number, code: string, detail: string })),

@@ -35,7 +35,9 @@ test('only the right password of a person gives a scope, and all other answers a
     logIn(url, { user: 'bea', password: '' }),
   ])
   const answers = refused.map(async (one) => `${one.status} ${one.headers.get('www-authenticate')} ${await one.text()}`)
-  expect([...new Set(await Promise.all(answers))]).toEqual([expect.stringMatching(/^401 Bearer .*name or the password/)])
+  expect([...new Set(await Promise.all(answers))]).toEqual([
+    expect.stringMatching(/^401 Bearer .*name or the password/),
+  ])
   const lines = await auditLines()
   expect(lines).toContainEqual(expect.objectContaining({ user: 'bea', action: 'dashboard log-in with the scope read' }))
   expect(lines).toContainEqual(expect.objectContaining({ user: 'north', why: 'the user belongs to a tenant' }))
@@ -165,7 +167,10 @@ test.each([
   ['groups: { admins: root }', 'admin.groups.admins: must be metrics, read'],
   ['proxy: { userHeader: X-User }', 'addresses'],
   ['proxy: { addresses: [proxy.example] }', 'admin.proxy.addresses'],
-  ["proxy: { addresses: ['::1'], groupsHeader: 'X: Y' }", 'admin.proxy.groupsHeader: must be the name of an HTTP header'],
+  [
+    "proxy: { addresses: ['::1'], groupsHeader: 'X: Y' }",
+    'admin.proxy.groupsHeader: must be the name of an HTTP header',
+  ],
 ])('admin: { %s } is refused', (keys, message) => {
   expect(() => new AuthFiles().config(`admin: { ${keys} }`)).toThrow(message)
 })

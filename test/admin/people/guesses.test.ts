@@ -41,7 +41,9 @@ function company() {
     },
   }
   const chain = new Chain([table], new PasswordCheck(blockingHasher, digests, new SeededRandom(1)))
-  const server = new InProcessBroker({ access: { logIns: { chain, scram: undefined, separate: false }, audit: undefined } })
+  const server = new InProcessBroker({
+    access: { logIns: { chain, scram: undefined, separate: false }, audit: undefined },
+  })
   const { parts, peers, bans } = server.broker
   const people = new People({
     clock: parts.clock,

@@ -37,20 +37,24 @@ test('a change of the user or of its scope ends a log-in for good, and other cha
   }
 })
 
-test('a change of a stored user applies to its next request, and ends its event stream', { tags: ['slow'] }, async () => {
-  const { node, url, ask, status, cookie } = await peopleNode(filesOf({ other: {} }))
-  const user = { password: await quickHash('pw'), ...admin }
-  await node.stored.change({ users: [['ann', user]] })
-  const browser = await cookie(ann)
-  const events = liveEvents(url, browser()['cookie']!)
-  await events.next()
-  expect(await status(basic('ann'))).toBe(200)
-  await node.stored.change({ users: [['ann', { ...user, groups: ['support'] }]] })
-  expect(await (await ask(basic('ann'))).json()).toMatchObject({ scope: 'read' })
-  while (!(await events.next()).done);
-  await node.stored.change({ users: [['ann', undefined]] })
-  expect([await status(browser()), await status(basic('ann'))]).toEqual([401, 401])
-})
+test(
+  'a change of a stored user applies to its next request, and ends its event stream',
+  { tags: ['slow'] },
+  async () => {
+    const { node, url, ask, status, cookie } = await peopleNode(filesOf({ other: {} }))
+    const user = { password: await quickHash('pw'), ...admin }
+    await node.stored.change({ users: [['ann', user]] })
+    const browser = await cookie(ann)
+    const events = liveEvents(url, browser()['cookie']!)
+    await events.next()
+    expect(await status(basic('ann'))).toBe(200)
+    await node.stored.change({ users: [['ann', { ...user, groups: ['support'] }]] })
+    expect(await (await ask(basic('ann'))).json()).toMatchObject({ scope: 'read' })
+    while (!(await events.next()).done);
+    await node.stored.change({ users: [['ann', undefined]] })
+    expect([await status(browser()), await status(basic('ann'))]).toEqual([401, 401])
+  },
+)
 
 test('a reload adds and revokes tokens, with their log-ins and codes', async () => {
   const files = filesOf()
