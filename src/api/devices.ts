@@ -60,7 +60,9 @@ const device = z.object({
   oldPasswordUntil: z
     .string()
     .optional()
-    .describe('Only if its user has a valid old password, and the device has not switched to the new one: a time, or `used`.'),
+    .describe(
+      'Only if its user has a valid old password, and the device has not switched to the new one: a time, or `used`.',
+    ),
   attributes: z.record(z.string(), z.string()),
 })
 

@@ -1,5 +1,13 @@
 import type { DeviceDisconnect } from './device.ts'
-import { attributeText, connectionText, type DeviceRow, disconnectText, refusalText, type RowAttribute, type RowConnection } from './row.ts'
+import {
+  attributeText,
+  connectionText,
+  type DeviceRow,
+  disconnectText,
+  refusalText,
+  type RowAttribute,
+  type RowConnection,
+} from './row.ts'
 
 const keptDisconnects = 3
 

@@ -105,7 +105,8 @@ export class FileUsers {
   configure(config: Config): void {
     const before = this.#files
     const sections = sectionsOf(config)
-    this.#accounts.hasExternalUsers = this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.http ?? one.sql)
+    this.#accounts.hasExternalUsers =
+      this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.http ?? one.sql)
     this.#accounts.hasUnverifiedNames = hasUnverifiedNames(config)
     this.#files = filesOf(config)
     this.#paths = pathsOf(config)

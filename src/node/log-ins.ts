@@ -101,12 +101,24 @@ function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInH
     host.hashWrites?.add(write)
     return write.finally(() => host.hashWrites?.delete(write))
   })
-  return new PasswordAuthenticator('users', table, host.check, (...logIn) => void rehashing.verified(...logIn), host.oldPasswords)
+  return new PasswordAuthenticator(
+    'users',
+    table,
+    host.check,
+    (...logIn) => void rehashing.verified(...logIn),
+    host.oldPasswords,
+  )
 }
 
 function scramOf(auth: AuthConfig, { decoyKey, storedUsers, oldPasswords }: LogInHost): ScramUsers {
   const known = [...(auth.users?.users ?? [])].flatMap(([name, { scram, ...rest }]) =>
     scram ? [[name, { ...rest, scram }] as const] : [],
   )
-  return new ScramUsers(new Map(known), digests, decoyKey, (name) => scramUserOf(storedUserOf(auth, storedUsers, name)), oldPasswords)
+  return new ScramUsers(
+    new Map(known),
+    digests,
+    decoyKey,
+    (name) => scramUserOf(storedUserOf(auth, storedUsers, name)),
+    oldPasswords,
+  )
 }

@@ -249,7 +249,11 @@ function ruleFault(rule: StoredRule): string | undefined {
   return undefined
 }
 
-function secretFault(field: string, text: string | undefined, parse: (text: string) => object | string): string | undefined {
+function secretFault(
+  field: string,
+  text: string | undefined,
+  parse: (text: string) => object | string,
+): string | undefined {
   if (text === undefined || text.length > maxSecretChars) return lengthFault(field, text, maxSecretChars)
   const parsed = parse(text)
   return typeof parsed === 'string' ? `${field}: ${parsed}` : undefined

@@ -8,8 +8,10 @@ async function start() {
   const broker = await storingBroker()
   const call = localCalls(() => broker.node.api)
   const read = (file: string | Buffer) => call(api.userCsv.read, { content: Buffer.from(file).toString('base64') })
-  const send = async (file: string, options: { replace?: boolean; generate?: boolean; keepOld?: string; dryRun?: boolean } = {}) =>
-    call(api.userCsv.import, { users: (await read(file)).users, ...options })
+  const send = async (
+    file: string,
+    options: { replace?: boolean; generate?: boolean; keepOld?: string; dryRun?: boolean } = {},
+  ) => call(api.userCsv.import, { users: (await read(file)).users, ...options })
   const names = async () => (await call(api.access.users, { stored: true })).items.map(({ name }) => name)
   return { ...broker, call, read, send, names }
 }

@@ -40,7 +40,8 @@ test('imports rotate stored users, and a used password allows the next rotation'
   expect((await importing(passwordLine('lamp', 'two'), ' --keep-old until-used')).code).toBe(0)
   await lamp.expectQuiet()
   const csv = `name,password\nlamp,${passwordLine('', 'three').slice(1)}`
-  const rotating = (flags: string) => run(['users', 'import', files.write('users.csv', csv), ...words(`--replace ${flags}`)])
+  const rotating = (flags: string) =>
+    run(['users', 'import', files.write('users.csv', csv), ...words(`--replace ${flags}`)])
   expect((await rotating('--keep-old 1d')).err).toContain('already has an old password')
   expect(await exported()).toContain('"oldPasswordUntil": "used"')
 
@@ -85,7 +86,10 @@ test('the command says that SCRAM accepts only the new password', async () => {
   await files.users({ both: { password: 'a', scram: 'a' }, only: { scram: 'a' } })
   const place = ['--file', join(files.folder, 'users.yaml'), '--data', files.folder]
   const passwd = (name: string) => godwit([...words(`users passwd ${name} --generate --keep-old 1h`), ...place])
-  expect(await passwd('both')).toMatchObject({ code: 0, err: expect.stringContaining('SCRAM accepts only the new') as unknown })
+  expect(await passwd('both')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('SCRAM accepts only the new') as unknown,
+  })
   expect(await passwd('only')).toMatchObject({ code: 5, err: expect.stringContaining('only by SCRAM') as unknown })
 })
 

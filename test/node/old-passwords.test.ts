@@ -29,7 +29,8 @@ describe.each(['file', 'store'])('a user in the %s', (place) => {
     if (isNew) await set({ password: one })
     const logIn = (clientId: string, password: string) =>
       running.connect(0, { ...as('lamp', password), clientId, ...kept })
-    const withOld = () => listOf(running.node.broker).flatMap(({ id, oldPasswordUntil }) => (oldPasswordUntil ? id : []))
+    const withOld = () =>
+      listOf(running.node.broker).flatMap(({ id, oldPasswordUntil }) => (oldPasswordUntil ? id : []))
     return { ...running, files, set, logIn, withOld }
   }
 
@@ -86,7 +87,12 @@ test('a user that is missing for a while keeps its session if it returns with a 
   write({ password: one })
   const { node, connect, reload } = await nodeOf(files, yaml)
   await (await connect(0, { ...as('lamp', 'one'), clientId: 'id', ...kept })).disconnect()
-  for (const lamp of [undefined, { password: two, oldPassword: one, oldPasswordUntil: later }, undefined, { password: two }]) {
+  for (const lamp of [
+    undefined,
+    { password: two, oldPassword: one, oldPasswordUntil: later },
+    undefined,
+    { password: two },
+  ]) {
     write(lamp)
     await reload()
     // The request waits for the comparison of the files.

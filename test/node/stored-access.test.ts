@@ -152,7 +152,10 @@ test('one wrong entry refuses the whole change, and the message names the field'
     [withUser('b', {}), 'password: is missing'],
     [withUser('b', { password: 'plain' }), 'password: is not a password hash'],
     [withUser('b', { scram: 'plain' }), 'scram: is not a SCRAM verifier'],
-    [withUser('b', user('x', { oldPassword: 'plain', oldPasswordUntil: 'used' })), 'oldPassword: is not a password hash'],
+    [
+      withUser('b', user('x', { oldPassword: 'plain', oldPasswordUntil: 'used' })),
+      'oldPassword: is not a password hash',
+    ],
     [withUser('b', user('x', { oldPasswordUntil: 'used' })), 'oldPasswordUntil: needs oldPassword'],
     [withUser('b', user('x', { groups: ['\n'] })), 'groups: each must be'],
     [withUser('b', user('x', { tenant: 'south' })), 'tenant: "south" is not in'],

@@ -65,13 +65,16 @@ export function isUntil(value: unknown): value is string {
 
 /** Checks that the fields belong together. @returns an error text that begins with the name of a field */
 export function oldPasswordFault({ password, oldPassword, oldPasswordUntil }: UserHashes): string | undefined {
-  if (oldPassword === undefined) return oldPasswordUntil === undefined ? undefined : 'oldPasswordUntil: needs oldPassword'
+  if (oldPassword === undefined)
+    return oldPasswordUntil === undefined ? undefined : 'oldPasswordUntil: needs oldPassword'
   if (oldPasswordUntil === undefined) return 'oldPassword: needs oldPasswordUntil'
   if (password === undefined) return 'oldPassword: needs password'
   return isUntil(oldPasswordUntil) ? undefined : `oldPasswordUntil: ${untilRule}`
 }
 
-export function withoutOldPassword<User extends UserHashes>(user: User): Omit<User, 'oldPassword' | 'oldPasswordUntil'> {
+export function withoutOldPassword<User extends UserHashes>(
+  user: User,
+): Omit<User, 'oldPassword' | 'oldPasswordUntil'> {
   const { oldPassword: _, oldPasswordUntil: __, ...rest } = user
   return rest
 }

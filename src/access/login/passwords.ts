@@ -53,7 +53,11 @@ export class PasswordCheck {
    * takes about as long as for other users. A password in the cache needs neither.
    * @returns the first hash that matches
    */
-  async matchOf(hashes: readonly PasswordHash[], password: Bytes, turn?: PasswordTurn): Promise<PasswordHash | undefined> {
+  async matchOf(
+    hashes: readonly PasswordHash[],
+    password: Bytes,
+    turn?: PasswordTurn,
+  ): Promise<PasswordHash | undefined> {
     const all = hashes.map((hash) => ({ hash, key: this.#keyOf(hash, password) }))
     const cached = () => all.find(({ key }) => this.#cache.has(key))
     let match: PasswordHash | undefined

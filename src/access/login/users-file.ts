@@ -292,13 +292,21 @@ function readUser(document: Document, map: YAMLMap, error: ReportError): FileUse
   return undefined
 }
 
-const known = new Set<unknown>(['password', 'oldPassword', 'oldPasswordUntil', 'scram', 'tenant', 'groups', 'clientId', 'disabled'])
+const known = new Set<unknown>([
+  'password',
+  'oldPassword',
+  'oldPasswordUntil',
+  'scram',
+  'tenant',
+  'groups',
+  'clientId',
+  'disabled',
+])
 
 /** Checks a field of a user and adds it to `found`. @returns an error text */
 function addField(found: ParsedUserFields, name: unknown, value: unknown): string | undefined {
   if (name === 'password' || name === 'oldPassword' || name === 'scram') {
-    const read =
-      typeof value !== 'string' ? 'must be text' : name === 'scram' ? parseVerifier(value) : parseHash(value)
+    const read = typeof value !== 'string' ? 'must be text' : name === 'scram' ? parseVerifier(value) : parseHash(value)
     if (typeof read === 'string') return `.${name}: ${read}`
     Object.assign(found, { [name]: read })
   } else if (name === 'oldPasswordUntil') {
@@ -316,7 +324,8 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
   } else if (name === 'disabled') {
     if (typeof value !== 'boolean') return '.disabled: must be true or false'
     found.disabled = value
-  } else return ': unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known'
+  } else
+    return ': unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known'
   return undefined
 }
 

@@ -32,14 +32,21 @@ interface RowChange extends PlannedUser {
  * @param wallMs the present Unix time
  * @throws AdminProblem
  */
-export async function importCsvRows(parts: CsvImportParts, body: ImportBody, call: ApiCall, wallMs: number): Promise<ImportAnswer> {
+export async function importCsvRows(
+  parts: CsvImportParts,
+  body: ImportBody,
+  call: ApiCall,
+  wallMs: number,
+): Promise<ImportAnswer> {
   const { dryRun, keepOld } = body
   const until = keepOld === undefined ? undefined : untilAfter(keepOldSeconds(keepOld), wallMs)
   const { changes, faults } = await planned(parts, body).catch(whenBusy)
   if (faults[0] && !dryRun) throw malformed(`line ${faults[0].line}: ${faults[0].message}`)
   if (faults[0]) return { users: [], faults }
   // Before anything is stored, because attributes can be refused too.
-  const attributes = body.users.flatMap(({ name, user }) => (user.attributes ? [{ name, values: user.attributes }] : []))
+  const attributes = body.users.flatMap(({ name, user }) =>
+    user.attributes ? [{ name, values: user.attributes }] : [],
+  )
   const { changedAttributes = [] } = await call(api.access.importUsers, { attributes, dryRun: true })
 
   const users = []
@@ -58,7 +65,10 @@ export async function importCsvRows(parts: CsvImportParts, body: ImportBody, cal
   return { users: outcomes, faults, ...(preview && { preview }) }
 }
 
-async function planned(parts: CsvImportParts, body: ImportBody): Promise<{ changes: RowChange[]; faults: LineProblem[] }> {
+async function planned(
+  parts: CsvImportParts,
+  body: ImportBody,
+): Promise<{ changes: RowChange[]; faults: LineProblem[] }> {
   const { access, hasher, random } = parts
   const { replace, generate } = body
   const changes: RowChange[] = []
@@ -79,7 +89,12 @@ async function planned(parts: CsvImportParts, body: ImportBody): Promise<{ chang
   return { changes, faults }
 }
 
-function faultOf(access: AccessInUse, { name, user }: ImportRow, plan: PlannedUser, body: ImportBody): string | undefined {
+function faultOf(
+  access: AccessInUse,
+  { name, user }: ImportRow,
+  plan: PlannedUser,
+  body: ImportBody,
+): string | undefined {
   if (access.users?.has(name) || access.mosquitto?.has(name)) return `"${name}" is in a file: change it there`
   if (user.generated && !/^[0-9a-f]{32}$/.test(user.password ?? ''))
     return `the password of "${name}" is marked as generated, but has another form`

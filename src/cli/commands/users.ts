@@ -241,7 +241,12 @@ async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
   if ((await storedNames(flags, io)).length > 0) note(io, 'the broker also has stored users: --stored lists them too')
 }
 
-async function changeUser(action: 'passwd' | 'endOld' | 'remove', name: string, flags: FileFlags, io: Io): Promise<void> {
+async function changeUser(
+  action: 'passwd' | 'endOld' | 'remove',
+  name: string,
+  flags: FileFlags,
+  io: Io,
+): Promise<void> {
   const store = await stored()
   if (await isStored(flags, io)) return store[action](name, flags, io)
   try {

@@ -91,7 +91,9 @@ function State({ device }: OfDevice): VNode {
     'First connect': timeOf(device.firstConnect),
     Address: device.address ?? undefined,
     ...(device.node !== undefined && { Node: device.node }),
-    ...(device.oldPasswordUntil !== undefined && { Password: `The old one, valid ${untilText(device.oldPasswordUntil)}` }),
+    ...(device.oldPasswordUntil !== undefined && {
+      Password: `The old one, valid ${untilText(device.oldPasswordUntil)}`,
+    }),
   }
   const endings = [
     ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),

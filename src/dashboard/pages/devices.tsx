@@ -62,7 +62,13 @@ export function Devices({ query }: PageProps): VNode {
           <Field label="Group" name="group" defaultValue={group ?? ''} />
           <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware=1.2,site!=north" />
           {tenant !== undefined && <Field label="Tenant" name="tenant" defaultValue={tenant} />}
-          <Field label="Old password" name="oldPassword" type="checkbox" value="true" defaultChecked={oldPassword !== undefined} />
+          <Field
+            label="Old password"
+            name="oldPassword"
+            type="checkbox"
+            value="true"
+            defaultChecked={oldPassword !== undefined}
+          />
         </Form>
         <PagedTable
           route={api.devices.list}

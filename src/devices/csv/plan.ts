@@ -60,8 +60,14 @@ export function isChange({ row: { tenant, groups }, old, keepsPassword }: Planne
  * An empty cell leaves the tenant or the groups of an existing user as they are.
  * @param until keeps a replaced password, as `oldPasswordUntil`
  */
-export function entryOf({ row, old, keepsPassword }: PlannedUser, secrets: StoredUser, until?: string): [string, StoredUser] {
-  const { password, scram, oldPassword, oldPasswordUntil } = keepsPassword ? old! : { ...secrets, ...keptPassword(old, until) }
+export function entryOf(
+  { row, old, keepsPassword }: PlannedUser,
+  secrets: StoredUser,
+  until?: string,
+): [string, StoredUser] {
+  const { password, scram, oldPassword, oldPasswordUntil } = keepsPassword
+    ? old!
+    : { ...secrets, ...keptPassword(old, until) }
   const [tenant, groups] = [row.tenant ?? old?.tenant, row.groups ?? old?.groups]
   return [row.name, definedOnly({ password, scram, oldPassword, oldPasswordUntil, tenant, groups })]
 }

@@ -184,7 +184,13 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   }
   const count = plural(changed.length, 'user')
   note(io, flags.dryRun ? `would import ${count} into ${file}` : `${count} imported into ${file}`)
-  if (replacedUsers.size > 0) noteKept('each', until, [...replacedUsers.values()].some(({ scram }) => scram), io)
+  if (replacedUsers.size > 0)
+    noteKept(
+      'each',
+      until,
+      [...replacedUsers.values()].some(({ scram }) => scram),
+      io,
+    )
   if (changed.length < found.size)
     note(io, `${plural(found.size - changed.length, 'user')} already in ${file} with the same password`)
   if (!flags.dryRun && !isUnchanged) await applyChanges([usersChange(file, changed)], flags, io)

@@ -89,7 +89,13 @@ export async function importCsv(
   }
   const count = plural(planned.length, 'user')
   note(io, dryRun ? `would import ${count} into ${target.name}` : `${count} imported into ${target.name}`)
-  if (replaced.length > 0) noteKept('each', until, replaced.some(({ old }) => old!.scram !== undefined), io)
+  if (replaced.length > 0)
+    noteKept(
+      'each',
+      until,
+      replaced.some(({ old }) => old!.scram !== undefined),
+      io,
+    )
   if (flags.endOld) note(io, `${plural(rows.filter(endsOld).length, 'old password')} ${dryRun ? 'would end' : 'ended'}`)
   const changed = new Set([...planned.map(({ row }) => row.name), ...compared.changed])
   if (changed.size < rows.length)

@@ -61,7 +61,9 @@ async function usersWithUsedPassword(flags: FileFlags, io: Io): Promise<Readonly
   const names = new Set<string>()
   try {
     const client = await AdminClient.of(nodeOf(flags, io.env), io.env)
-    for await (const { items } of pagesOf((cursor?: string) => client.call(api.access.users, { limit: 1000, cursor }))) {
+    for await (const { items } of pagesOf((cursor?: string) =>
+      client.call(api.access.users, { limit: 1000, cursor }),
+    )) {
       for (const { name, source, oldPassword } of items)
         if (source === 'users' && oldPassword?.until === untilUsed && !oldPassword.valid) names.add(name)
       // The users file comes first in this list.

@@ -37,7 +37,13 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
     const answer = await call(api.userCsv.import, { users, ...options })
     faults.push(...answer.faults)
     effects = sumOfPreviews([effects, answer.preview])
-    for (const outcome of answer.users) rows.push(checked(users.find(({ name }) => name === outcome.name)!, outcome))
+    for (const outcome of answer.users)
+      rows.push(
+        checked(
+          users.find(({ name }) => name === outcome.name)!,
+          outcome,
+        ),
+      )
   })
   refuse(faults)
   if (turn === previews) previewed = { rows }
@@ -49,7 +55,10 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
       <Notices kind="warn" texts={[...(read.guessedEncoding ? [guessed] : []), ...linesText(read.warnings)]} />
       <Notices kind="good" texts={changeTexts(rows, skipped, read.attributes)} />
       {generated > 0 && <p class="notice good">The import saves {many(generated, 'generated password')} as a file.</p>}
-      <Notices kind={affectsClients(effects) ? 'warn' : 'good'} texts={previewLines(effects).map((line) => `${line}.`)} />
+      <Notices
+        kind={affectsClients(effects) ? 'warn' : 'good'}
+        texts={previewLines(effects).map((line) => `${line}.`)}
+      />
     </>
   )
 }
@@ -58,7 +67,9 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
 export async function run({ replace, keepOld }: Values): Promise<string | VNode> {
   const plan = previewed!
   const { rows } = plan
-  const passwords = rows.flatMap(({ name, user }) => (user.generated ? [{ ...user, name, password: user.password! }] : []))
+  const passwords = rows.flatMap(({ name, user }) =>
+    user.generated ? [{ ...user, name, password: user.password! }] : [],
+  )
   const save = (): void => download('passwords.csv', passwordsCsv(passwords))
   // First, so that no user is stored whose password nobody knows.
   if (passwords.length > 0 && !plan.isSaved) save()
@@ -70,13 +81,18 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
     done += users.length
   }).catch(({ message }: Error) => {
     const remedy = passwords.length > 0 ? ', or later import passwords.csv and then your file' : ''
-    throw new Error(`The import has stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`)
+    throw new Error(
+      `The import has stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
+    )
   })
   const text = `Imported ${many(rows.length, 'user')}.`
   if (passwords.length === 0) return text
   return (
     <>
-      <p>{text} Check that your browser has saved passwords.csv: after you close this dialog, nobody can get the passwords again.</p>
+      <p>
+        {text} Check that your browser has saved passwords.csv: after you close this dialog, nobody can get the
+        passwords again.
+      </p>
       <button type="button" onClick={save}>
         Save passwords.csv again
       </button>
@@ -123,7 +139,8 @@ function linesText(problems: readonly LineProblem[]): string[] {
 
 function refuse(faults: readonly LineProblem[]): void {
   const lines = many(new Set(faults.map(({ line }) => line)).size, 'line')
-  if (faults.length > 0) throw new Error([`Nothing was imported, as ${lines} cannot be used.`, ...linesText(faults)].join(' '))
+  if (faults.length > 0)
+    throw new Error([`Nothing was imported, as ${lines} cannot be used.`, ...linesText(faults)].join(' '))
 }
 
 function progressBar(): HTMLProgressElement {
