@@ -71,7 +71,12 @@ test.each<[Record<string, unknown>[], string[] | string]>([
   [[{ topic: 'a', actions: 'Publish, will', effect: 'DENY ' }], ['deny publish will: a']],
   [
     [0, 1, 2, '3', 4].map((rw) => ({ topic: `t${rw}`, rw })),
-    ['allow subscribe receive shared: t1', 'allow publish retain will: t2', `allow ${all}: t3`, 'allow subscribe shared: t4'],
+    [
+      'allow subscribe receive shared: t1',
+      'allow publish retain will: t2',
+      `allow ${all}: t3`,
+      'allow subscribe shared: t4',
+    ],
   ],
   [[{ topic: 'a/#/b', effect: 'deny' }], 'topic must be'],
   [[{ topic: '$share/g/a' }], 'topic must be'],
@@ -101,6 +106,11 @@ test.each([
   expect(textsOf(rules)).toEqual(
     isSuperuser
       ? [`allow ${all}: # $queue/# $stream/#`, expect.stringContaining('$SYS/#')]
-      : ['allow receive: in/#', 'allow publish retain will: out/%c', 'allow subscribe: in/#', 'allow subscribe shared: jobs/+'],
+      : [
+          'allow receive: in/#',
+          'allow publish retain will: out/%c',
+          'allow subscribe: in/#',
+          'allow subscribe shared: jobs/+',
+        ],
   )
 })

@@ -183,18 +183,21 @@ test('a silent database fails all waiting log-ins after one time-out', async () 
   expect([database.fault?.message, server.asked.length, server.connections]).toEqual(['no answer within 4 s', 8, 0])
 })
 
-test.each([Infinity, 3])('a storm uses few connections (the database allows %d), which close when idle', async (max) => {
-  const { server, database, pass, timers, logIn } = setUp()
-  let most = 0
-  server.maxConnections = max
-  server.before = () => ((most = Math.max(most, server.connections)), settled())
-  for (let at = 0; at < 100; at++) server.hashes.set(`d${at}`, oldHash)
-  const names = Array.from({ length: 300 }, (_, at) => `d${at % 100}`)
-  expect(await Promise.all(names.map((name) => logIn(name)))).toEqual(names.map((name) => `t/${name}`))
-  expect([most, server.asked.length, database.fault]).toEqual([Math.min(max, poolLimits.connections), 200, undefined])
-  await pass(poolLimits.idleMs)
-  expect([server.connections, timers.size]).toEqual([0, 0])
-})
+test.each([Infinity, 3])(
+  'a storm uses few connections (the database allows %d), which close when idle',
+  async (max) => {
+    const { server, database, pass, timers, logIn } = setUp()
+    let most = 0
+    server.maxConnections = max
+    server.before = () => ((most = Math.max(most, server.connections)), settled())
+    for (let at = 0; at < 100; at++) server.hashes.set(`d${at}`, oldHash)
+    const names = Array.from({ length: 300 }, (_, at) => `d${at % 100}`)
+    expect(await Promise.all(names.map((name) => logIn(name)))).toEqual(names.map((name) => `t/${name}`))
+    expect([most, server.asked.length, database.fault]).toEqual([Math.min(max, poolLimits.connections), 200, undefined])
+    await pass(poolLimits.idleMs)
+    expect([server.connections, timers.size]).toEqual([0, 0])
+  },
+)
 
 test('a log-in that finds the queue full or too slow is busy, also for a remembered user', async () => {
   const { server, database, pass, logIn } = setUp()

@@ -17,15 +17,24 @@ test.each([
   ['postgres', `h like '$2a$%' and "$2" = a$2 and b = $1 -- $2\n /* $3 */`, [1]],
   ['postgres', String.raw`$x$ $2 $x$ || $$ $2 $$ || E'\'$2' || '\' || $1`, [1]],
   ['mysql', 'a = ? and b = ?', [1, 2]],
-  ['mysql', 'a = \'\\\'?\' and `?` = "?" and b = ? # ?\n -- ?\n /* ? */', [1]],
+  ['mysql', "a = '\\'?' and `?` = \"?\" and b = ? # ?\n -- ?\n /* ? */", [1]],
 ] as const)('the parameters in %s: %s', (dialect, query, used) => {
   expect(parametersOf(dialect, query)).toEqual(used)
 })
 
 test.each([
-  ['mariadb://a%40b:p%2F@w@[::1]:3307/d%20b', { user: 'a@b', password: 'p/@w', host: '::1', port: 3307, database: 'd b' }],
-  ['mysql://u@/d?socket=/run/m.sock', { password: undefined, parameters: { socket: '/run/m.sock', sslmode: 'prefer' } }],
-  ['mysql://u:p@h?sslrootcert=system', { shown: 'mysql://u@h?sslrootcert=system', parameters: { sslmode: 'verify-full' } }],
+  [
+    'mariadb://a%40b:p%2F@w@[::1]:3307/d%20b',
+    { user: 'a@b', password: 'p/@w', host: '::1', port: 3307, database: 'd b' },
+  ],
+  [
+    'mysql://u@/d?socket=/run/m.sock',
+    { password: undefined, parameters: { socket: '/run/m.sock', sslmode: 'prefer' } },
+  ],
+  [
+    'mysql://u:p@h?sslrootcert=system',
+    { shown: 'mysql://u@h?sslrootcert=system', parameters: { sslmode: 'verify-full' } },
+  ],
 ])('the URL %s', (url, parsed) => {
   expect(parseMysqlUrl(url)).toMatchObject(parsed)
 })

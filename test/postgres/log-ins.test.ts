@@ -91,7 +91,8 @@ test('users check with the types of PostgreSQL, a pooler, several hosts and mist
     ['m1', `select name ${where}`, /^1 .*the column hash is not/],
     ['m1', `select secret as hash, id as tenant ${where}`, /^1 .*tenant "7" is not in the configuration/s],
   ]
-  for (const [name, query, output, other = url] of rows) expect(await check(name, { url: other, query })).toMatch(output)
+  for (const [name, query, output, other = url] of rows)
+    expect(await check(name, { url: other, query })).toMatch(output)
 })
 
 test('the guide works with MariaDB, also with TLS and through an outage', slow, async () => {
@@ -116,9 +117,13 @@ test('the guide works with MariaDB, also with TLS and through an outage', slow, 
     superuserQuery: 'select count(*) from devices where serial = ? and rw > 3',
     aclQuery: "select 'a/%u' from devices where serial = ? and rw >= ?",
   }
-  expect(await check('m1', { url, query, goAuth })).toMatch(/^0 .*groups {2}a\n.*receive on a.*will on a\/%u\n[^\n]*finds "M1"/s)
+  expect(await check('m1', { url, query, goAuth })).toMatch(
+    /^0 .*groups {2}a\n.*receive on a.*will on a\/%u\n[^\n]*finds "M1"/s,
+  )
   expect(await check('m1', { url: `${url}?socket=${mariadb.socket}`, query: 'call find(?)' })).toMatch(/^0 /)
-  expect(await check('m1', { url, query: 'select * from mysql.user where user = ?' })).toMatch(/^1 .*query fails: .*denied/)
+  expect(await check('m1', { url, query: 'select * from mysql.user where user = ?' })).toMatch(
+    /^1 .*query fails: .*denied/,
+  )
   expect(await check('m1', { url: url.replace('change-me', 'wrong'), query })).toMatch(/^1 .*Access denied/)
   expect(await check('m1', { url: `${url}?sslmode=require`, query })).toMatch(/^1 .*secure connection/)
 

@@ -21,7 +21,8 @@ export interface SqlQuery {
 export interface SqlSettings extends SqlAccess {
   readonly query: SqlQuery
   readonly rulesQuery: SqlQuery | undefined
-  readonly goAuth: { readonly aclQuery: SqlQuery | undefined; readonly superuserQuery: SqlQuery | undefined } | undefined
+  readonly goAuth:
+    { readonly aclQuery: SqlQuery | undefined; readonly superuserQuery: SqlQuery | undefined } | undefined
 }
 
 /** Whether both give the same users and rules. The password of the database may differ. */

@@ -45,7 +45,8 @@ export async function goAuthRules({ superuser, acl }: GoAuthQueries): Promise<re
 /** All these rules allow, so an invalid topic can be left out. */
 function addTopic(rules: RuleList, bits: number, text: string): void {
   // The plugin compares a shared subscription with its prefix.
-  const shared = bits === Act.subscribe ? /^(?:\$share\/[^/]+\/|\$share\/(?=#$)|(?=#$))(.+)/s.exec(text)?.[1] : undefined
+  const shared =
+    bits === Act.subscribe ? /^(?:\$share\/[^/]+\/|\$share\/(?=#$)|(?=#$))(.+)/s.exec(text)?.[1] : undefined
   const topic = shared ?? text
   if (isRuleTopic(topic)) rules.add('allow', shared === undefined ? bits : bits | Act.shared, topic)
 }

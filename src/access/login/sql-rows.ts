@@ -52,7 +52,11 @@ export function userOf({ columns, rows }: SqlResult, name: string): SqlUser | st
   if (!text) return 'the column hash is NULL, empty or no text'
   const password = parseHash(text)
   if (typeof password === 'string') return `the column hash ${password}`
-  const claimed = { user: name, groups: listOf(groups), tenant: isEmpty(tenant) ? undefined : (textOf(tenant) ?? tenant) }
+  const claimed = {
+    user: name,
+    groups: listOf(groups),
+    tenant: isEmpty(tenant) ? undefined : (textOf(tenant) ?? tenant),
+  }
   const identity = identityOf(claimed, 'sql', 'auth.sql.query')
   if (typeof identity === 'string') return identity
   return { password, ...definedOnly({ groups: identity.groups, tenant: identity.tenant }) }
@@ -108,10 +112,14 @@ export function isRuleTopic(text: string): boolean {
   return !text.startsWith('$share/') && attempt(() => parseFilter(text)) !== undefined
 }
 
+interface OpenRule extends Rule {
+  readonly topics: string[]
+}
+
 /** Joins the rows with the same effect and actions into one rule. */
 export class RuleList {
   readonly #source: string
-  readonly #rules = new Map<string, Rule & { readonly topics: string[] }>()
+  readonly #rules = new Map<string, OpenRule>()
 
   /** @param source names the query in explanations */
   constructor(source: string) {
@@ -122,7 +130,13 @@ export class RuleList {
     if (bits === 0) return
     const key = `${effect} ${bits}`
     const place = { source: this.#source }
-    const rule = this.#rules.get(key) ?? { effect, who: { everybody: true }, actions: actionsOf(bits), topics: [], place }
+    const rule: OpenRule = this.#rules.get(key) ?? {
+      effect,
+      who: { everybody: true },
+      actions: actionsOf(bits),
+      topics: [],
+      place,
+    }
     rule.topics.push(topic)
     this.#rules.set(key, rule)
   }

@@ -29,9 +29,15 @@ export function logInError(
   const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
   const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
   // The client gets the same text in all cases, so that it cannot learn which part was wrong.
-  const error = busy || unavailable
-    ? new MqttError(unavailable ? Reason.serverUnavailable : Reason.serverBusy, 'MQTT-3.1.4-2', why, 'try again later')
-    : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
+  const error =
+    busy || unavailable
+      ? new MqttError(
+          unavailable ? Reason.serverUnavailable : Reason.serverBusy,
+          'MQTT-3.1.4-2',
+          why,
+          'try again later',
+        )
+      : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
   return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser) })
 }
 

@@ -28,7 +28,9 @@ export function reviewContextOf(config: AccessConfig, stored: StoredEntries): Re
     policies: [ofFile, compileRules(stored.rules), ...acls],
     ofFile,
     ofListeners: listenerAuth ? acls : [],
-    hasOtherRules: auths.some(({ http, sql }) => http ?? sql?.rulesQuery ?? sql?.goAuth) || auth?.jwt?.claims.permissions !== undefined,
+    hasOtherRules:
+      auths.some(({ http, sql }) => http ?? sql?.rulesQuery ?? sql?.goAuth) ||
+      auth?.jwt?.claims.permissions !== undefined,
     users: usersOf(auths, auth?.stored ? stored.users : []),
     userCoverage: hasService || isTrusting || auths.some(({ jwt, certificate }) => jwt ?? certificate) ? 'open' : known,
     groupCoverage: hasService || auth?.jwt?.claims.groups !== undefined ? 'open' : known,

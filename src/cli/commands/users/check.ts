@@ -35,7 +35,8 @@ export async function check(name: string, flags: CheckFlags, io: Io): Promise<vo
 }
 
 async function show(name: string, clientId: string, database: SqlDatabase, config: Config, io: Io): Promise<void> {
-  const print = (label: string, text: string): void => void io.stdout.write(`${label.padEnd(8)}${escapeControls(text)}\n`)
+  const print = (label: string, text: string): void =>
+    void io.stdout.write(`${label.padEnd(8)}${escapeControls(text)}\n`)
   const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
   const result = await database.userRows(name, clientId)
   const user = userOf(result, name)
