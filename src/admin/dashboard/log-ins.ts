@@ -1,3 +1,4 @@
+import { setLatest } from '../../access/login/counts.ts'
 import type { Scope } from '../../api/scopes.ts'
 import { json } from '../../cluster-port/wire/fields.ts'
 import { array, boolean, number, object, optional, type Shape, string } from '../../cluster-port/wire/shapes.ts'
@@ -47,6 +48,7 @@ const logInShape = object<StoredLogIn>({
   isEnded: boolean,
 })
 
+const maxRehashed = 1000
 const codeMs = 10 * 60_000
 const cookieMs = 12 * 3_600_000
 /** `ofOne` applies to each person and token, so that nobody can log the others out. */
@@ -59,6 +61,8 @@ export class DashboardLogIns {
   readonly #rows: ReplicatedTable<StoredLogIn>
   /** By fingerprint, the oldest first. */
   readonly #codes = new Map<string, { readonly grant: Grant; readonly expiresMs: number }>()
+  /** The latest arguments of `rehashed`, by each fingerprint. A weak hash can be replaced before its log-in is stored. */
+  readonly #rehashed = new Map<string, readonly string[]>()
 
   /** Call it before the cluster starts. */
   constructor(host: LogInHost, tables: Pick<ReplicatedTables, 'open'>, node: string) {
@@ -90,6 +94,7 @@ export class DashboardLogIns {
     const expiresMs = Math.min(createdMs + cookieMs, person?.untilMs ?? Infinity)
     const row = { scope, token, person, node: this.#node, createdMs, expiresMs, isEnded: false }
     this.#rows.merge(fingerprint(secret), row)
+    for (const hash of person?.hashes ?? []) this.#addHashes(this.#rehashed.get(hash) ?? [])
     return { secret, expiresMs }
   }
 
@@ -111,6 +116,11 @@ export class DashboardLogIns {
 
   /** @param hashes fingerprints of hashes of one password. A log-in that has one of them gets the others too */
   rehashed(hashes: readonly string[]): void {
+    for (const hash of hashes) setLatest(this.#rehashed, hash, hashes, maxRehashed)
+    this.#addHashes(hashes)
+  }
+
+  #addHashes(hashes: readonly string[]): void {
     for (const [key, { person, ...row }] of this.all())
       if (person?.hashes.some((one) => hashes.includes(one)))
         this.#rows.merge(key, { ...row, person: { ...person, hashes } })

@@ -56,7 +56,7 @@ test('continues without a silent node, until the log-in expires', async () => {
   await tick()
   expect(send).toHaveBeenCalledTimes(3)
   expect(JSON.parse(send.mock.lastCall![0])).toMatchObject({ nodes: [{ node: 'a' }], unreachable: ['silent'] })
-  expect(sampleOf.mock.calls.flat()).toEqual(['a', 'silent', 'a', 'a'])
+  expect(sampleOf.mock.calls.flat()).toEqual(['a', 'silent', 'a', 'a', 'a'])
   expect(end).toHaveBeenCalled()
 })
 

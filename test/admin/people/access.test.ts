@@ -169,7 +169,7 @@ test.each([
   ['proxy: { addresses: [proxy.example] }', 'admin.proxy.addresses'],
   [
     "proxy: { addresses: ['::1'], groupsHeader: 'X: Y' }",
-    'admin.proxy.groupsHeader: must be the name of an HTTP header',
+    'admin.proxy.groupsHeader: "X: Y": must be the name of an HTTP header',
   ],
 ])('admin: { %s } is refused', (keys, message) => {
   expect(() => new AuthFiles().config(`admin: { ${keys} }`)).toThrow(message)
