@@ -81,7 +81,12 @@ async function plantedNode() {
   const properties = { payloadFormatIndicator: true }
   publisher.publish('d/1', Buffer.concat([Buffer.from(payload), Buffer.of(0xff)]), { properties })
   const sent = await asAdmin(contracts.commands.send, { to: { devices: ['x'] }, topic: 'c', payload })
-  return { asAdmin, asReader, asInspector: askWith('inspect.token'), commandId: (JSON.parse(sent.text) as { id: string }).id }
+  return {
+    asAdmin,
+    asReader,
+    asInspector: askWith('inspect.token'),
+    commandId: (JSON.parse(sent.text) as { id: string }).id,
+  }
 }
 
 const values: Readonly<Record<string, unknown>> = {

@@ -14,7 +14,10 @@ test(
     const port = await freePort()
     const url = `mqtt://127.0.0.1:${port}`
     const pi = new ServiceGuide('docs/guides/home.md', (text) =>
-      text.replace('0.0.0.0:1883', `127.0.0.1:${port}`).replace('  listen: lan', '  listen: lan:0').replace('godwit sub ', `godwit sub -p ${port} `),
+      text
+        .replace('0.0.0.0:1883', `127.0.0.1:${port}`)
+        .replace('  listen: lan', '  listen: lan:0')
+        .replace('godwit sub ', `godwit sub -p ${port} `),
     )
     await pi.followSection('Configure the broker')
 

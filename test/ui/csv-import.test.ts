@@ -36,5 +36,8 @@ test('import a CSV file over plain HTTP in the local network, and connect with a
   expect(passwords).toMatch(/^name,password\r\nlamp-1,\w{32}\r\n"'=<b>pump",\w{32}\r\n$/)
   await press(dialog, 'Close')
   await shows(rows(ui.main, 'lamp-1'), /never seen.*Köln/i)
-  await device(`mqtt://127.0.0.1:${port}`, 'lamp-1', undefined, { username: 'lamp-1', password: /\w{32}/.exec(passwords)![0] })
+  await device(`mqtt://127.0.0.1:${port}`, 'lamp-1', undefined, {
+    username: 'lamp-1',
+    password: /\w{32}/.exec(passwords)![0],
+  })
 })

@@ -6,7 +6,11 @@ import type { HttpAnswer, HttpRequest } from '../../platform/http/server.ts'
 
 /** Whether a browser is opening a page. Some HTTP libraries also accept text/html by default, but send a token. */
 export function wantsPage({ method, header }: HttpRequest): boolean {
-  return method === 'GET' && /\btext\/html\b/i.test(header('accept') ?? '') && !/^bearer /i.test(header('authorization') ?? '')
+  return (
+    method === 'GET' &&
+    /\btext\/html\b/i.test(header('accept') ?? '') &&
+    !/^bearer /i.test(header('authorization') ?? '')
+  )
 }
 
 /** Whether a path is outside of the admin API, whose errors stay JSON. */

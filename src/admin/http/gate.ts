@@ -27,7 +27,9 @@ export function gated(options: GateOptions, open: OpenRequest): OpenRequest {
 function refusal(request: HttpRequest, { audited }: GateOptions): OpenHttpRequest {
   new RequestAudit(audited, request).failed(outsideLan)
   const { status, code, message, headers } = outsideLan
-  const answer = wantsPage(request) ? outsideLanPage(hostOf(request.remote)) : errorAnswer(status, code, message, headers)
+  const answer = wantsPage(request)
+    ? outsideLanPage(hostOf(request.remote))
+    : errorAnswer(status, code, message, headers)
   return { bodyBytes: defaultBodyBytes, answer: () => Promise.resolve(answer) }
 }
 
@@ -40,7 +42,9 @@ function withPages(opened: OpenHttpRequest, { header, target }: HttpRequest, opt
       const { status } = answer
       if (status === 403 && !isAllowedHost(header('host'), options, publicUrl)) return foreignHostPage(header('host'))
       // Without a log-in, the API answers 401 also for a path that does not exist.
-      return (status === 401 || status === 404) && isPagePath(localTarget(target, publicUrl)) ? notFoundPage(publicUrl) : answer
+      return (status === 401 || status === 404) && isPagePath(localTarget(target, publicUrl))
+        ? notFoundPage(publicUrl)
+        : answer
     },
   }
 }
