@@ -1,12 +1,12 @@
 // A fleet of persistent clients that reconnects at once, with passwords.
 //
-//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|generated|pbkdf2|bcrypt] [--sql] [--seconds N]
-//                        [--presence] [--main FILE]
+//   node bench/storm.mjs [--clients N] [--users fleet|each] [--hash argon2id|generated|pbkdf2|bcrypt] [--sql [--rules]]
+//                        [--seconds N] [--presence] [--main FILE]
 //
 // The fleet connects three times: to a new broker, while its old connections are open, and after a restart of the broker. Like
 // MQTT.js, a client waits 30 s for CONNACK and tries again after 1 s. One more client measures the time to its PINGRESP, on a thread
 // of its own. A storm is ended after --seconds. The exit code is 1 when a client has not got in. Needs Linux, for the addresses.
-// With --sql, the users and one rule for each are in tables of Debian's PostgreSQL on this machine.
+// With --sql, the users are in a table of Debian's PostgreSQL on this machine. With --rules, a second query gives each one a rule.
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -51,6 +51,7 @@ async function main() {
       hash: text('argon2id'),
       seconds: text('900'),
       sql: { type: 'boolean', default: false },
+      rules: { type: 'boolean', default: false },
       presence: { type: 'boolean', default: false },
       main: text(own),
     },
@@ -69,7 +70,7 @@ async function main() {
   const folder = temporaryFolder()
   const [port, databasePort] = await freePorts(2)
   const database = values.sql ? await startPostgres(temporaryFolder(), databasePort) : undefined
-  const auth = database ? await inDatabase(users, databasePort) : inFile(users, folder)
+  const auth = database ? await inDatabase(users, databasePort, values.rules) : inFile(users, folder)
   writeFileSync(path.join(folder, 'auth.yaml'), JSON.stringify({ auth, ...(values.presence && { presence: true }) }))
   const command = [...godwit(path.resolve(values.main)).command({ port, folder }), '--config', 'auth.yaml']
 
@@ -100,7 +101,7 @@ function inFile(users, folder) {
 }
 
 /** @returns the section `auth` */
-async function inDatabase(users, port) {
+async function inDatabase(users, port, hasRules) {
   const url = `postgres://godwit@127.0.0.1:${port}/postgres`
   const client = new pg.Client(url)
   await client.connect()
@@ -113,7 +114,7 @@ async function inDatabase(users, port) {
     create index on rules (name); analyze`)
   await client.end()
   const query = 'select hash from devices where name = $1'
-  return { sql: { url, query, rulesQuery: 'select topic from rules where name = $1' } }
+  return { sql: { url, query, ...(hasRules && { rulesQuery: 'select topic from rules where name = $1' }) } }
 }
 
 function connectPacket(clientId, username) {

@@ -65,6 +65,8 @@ test('the guide works with PostgreSQL, also through an outage and a reload', slo
   await postgres.start()
   await expect.poll(() => alarmTexts(broker), patient).toEqual([])
   expect(await logIn(broker, 'm2')).toBe(0)
+  await postgres.query('alter table devices alter secret type varchar(100)')
+  expect([await logIn(broker, 'm2', 'no'), await alarmTexts(broker)]).toEqual([0x86, []])
   await postgres.query('revoke select on device_rules from mqtt; delete from devices where kind is not null')
   expect([await logIn(broker, 'm1'), await logIn(broker, 'm2')]).toEqual([0x86, 0])
   expect(await alarmTexts(broker)).toEqual([expect.stringContaining('rulesQuery fails: permission denied')])

@@ -1,5 +1,5 @@
-// A connection for queries that only read, so a standby will do. Its statements have no names, so a pooler in transaction mode can
-// be in between.
+// A connection for queries that only read, so a standby will do. Behind a pooler it keeps no state in the session, so the pooler
+// can be in transaction mode.
 
 import pg from 'pg'
 import {
@@ -38,9 +38,11 @@ export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) 
       const client = await logIn({ server, parameters, password, watch, isWanted: () => !signal.aborted }).catch(
         (error: unknown) => throwWithConnectGrant(error, parameters.user, parameters.dbname),
       )
-      await watch(client, prepare(client, (parameters.target_session_attrs ?? 'any') !== 'any'))
+      const prepared = prepare(client, (parameters.target_session_attrs ?? 'any') !== 'any')
+      await watch(client, prepared)
       client.on('error', ended).on('end', ended)
-      return { query: (text, values) => query(client, text, values) }
+      const names = (await prepared).isDirect ? new Map<string, string>() : undefined
+      return { query: (text, values) => query(client, names, text, values) }
     } catch (error) {
       current?.connection.stream.destroy()
       const { message, code } = error as NodeJS.ErrnoException
@@ -61,19 +63,23 @@ function settled(work: Promise<unknown>, signal: AbortSignal, limitMs: number | 
   }).finally(() => clearTimeout(timer))
 }
 
-async function prepare(client: pg.Client, needsPrimary: boolean): Promise<void> {
+async function prepare(client: pg.Client, needsPrimary: boolean): Promise<{ isDirect: boolean }> {
   const { rows } = await client.query<{ pid: number; standby: boolean }>(
     'select pg_backend_pid() as pid, pg_is_in_recovery() as standby',
   )
   if (needsPrimary && rows[0]!.standby) throw new Error('it is a standby')
-  // A pooler announces a process id of its own, and would pass the setting on to its other clients.
-  if (rows[0]!.pid === (client as { processID?: number }).processID)
-    await client.query(`set statement_timeout = ${serverTimeoutMs}`)
+  // A pooler announces a process id of its own.
+  const isDirect = rows[0]!.pid === (client as { processID?: number }).processID
+  if (isDirect) await client.query(`set statement_timeout = ${serverTimeoutMs}`)
+  return { isDirect }
 }
 
-async function query(client: pg.Client, text: string, values: readonly SqlValue[]): Promise<SqlResult> {
+/** @param names of the prepared statements by their text. The server plans a statement without a name anew for each call. */
+async function query(client: pg.Client, names: Map<string, string> | undefined, text: string, values: readonly SqlValue[]): Promise<SqlResult> {
+  if (names?.has(text) === false) names.set(text, `godwit_${names.size}`)
+  const name = names?.get(text) ?? ''
   try {
-    const { fields, rows } = await client.query<unknown[]>({ text, values: [...values], rowMode: 'array' })
+    const { fields, rows } = await client.query<unknown[]>({ name, text, values: [...values], rowMode: 'array' })
     return { columns: fields.map(({ name }) => name), rows }
   } catch (error) {
     throw error instanceof pg.DatabaseError ? classified(error) : error
@@ -85,6 +91,8 @@ function classified(error: pg.DatabaseError): Error {
   const { code = '', where = '', message } = error
   // Connection exception, insufficient resources, operator intervention, system error.
   if (/^(08|53|57|58)/.test(code)) return error
+  // The type of a column has changed since the statement was prepared, so a new connection is needed.
+  if (error.routine === 'RevalidateCachedQuery') return error
   if (!code.startsWith('22')) return new QueryError(message)
   // The context names a parameter that cannot be converted. Other data exceptions quote a value, which may be a hash.
   return /^[^\n"]*\$\d/.test(where) ? new ParameterError() : new QueryError(message.replace(/["«»].*/s, '(a value)'))
