@@ -75,7 +75,12 @@ async function prepare(client: pg.Client, needsPrimary: boolean): Promise<{ isDi
 }
 
 /** @param names of the prepared statements by their text. The server plans a statement without a name anew for each call. */
-async function query(client: pg.Client, names: Map<string, string> | undefined, text: string, values: readonly SqlValue[]): Promise<SqlResult> {
+async function query(
+  client: pg.Client,
+  names: Map<string, string> | undefined,
+  text: string,
+  values: readonly SqlValue[],
+): Promise<SqlResult> {
   if (names?.has(text) === false) names.set(text, `godwit_${names.size}`)
   const name = names?.get(text) ?? ''
   try {
