@@ -178,11 +178,11 @@ export class AccessAdmin {
     // A new user has no clients.
     const known = users.filter(([name]) => this.#stored.users.has(name))
     if (known.length + rules.length === 0) return { changed, preview: sumOfPreviews([]) }
-    const preview = await request.call(api.access.preview, {
+    const entries = {
       users: known.map(([name, user]) => ({ name, user })),
       rules: rules.map(([id, rule]) => ({ id, rule })),
-    })
-    return { changed, preview }
+    }
+    return { changed, preview: await request.call(api.access.preview, entries).catch(explainOldNode) }
   }
 
   /** So that a dry run is refused as the change would be. */
@@ -263,6 +263,13 @@ function membership(name: string, user: StoredUser | undefined, group: string, i
 
 function exists(name: string, more = ''): AdminProblem {
   return new AdminProblem(409, 'exists', `the user ${JSON.stringify(name)} exists already${more}`)
+}
+
+/** A node of 0.5.0 refuses the fields of an old password in a preview. */
+function explainOldNode(error: Error): never {
+  if (!error.message.includes('Unrecognized keys: "oldPassword"')) throw error
+  const why = 'a node of the cluster runs release 0.5.0, which accepts no old passwords: upgrade all nodes first'
+  throw new AdminProblem(409, 'not-possible', why)
 }
 
 function refusal(error: Error): never {
