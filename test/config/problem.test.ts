@@ -264,7 +264,10 @@ const open =
 const adminCases: readonly [Given, string][] = [
   [{ flags: { admin: 'on' } }, '--admin: must be an address like 127.0.0.1:18083, lan, lan:PORT or off, not "on"'],
   [{ env: { GODWIT_ADMIN_LISTN: 'off' } }, 'GODWIT_ADMIN_LISTN: unknown variable, did you mean "GODWIT_ADMIN_LISTEN"?'],
-  [{ file: 'admin: off' }, `${at('1:8')}admin: must be a map with listen, publicUrl, tokenFile, tokens, groups or proxy, not "off"`],
+  [
+    { file: 'admin: off' },
+    `${at('1:8')}admin: must be a map with listen, publicUrl, tokenFile, tokens, groups or proxy, not "off"`,
+  ],
   [
     { file: 'admin: { tokens: [{ file: t, scope: write }] }' },
     `${at('1:37')}admin.tokens.0.scope: must be metrics, read, inspect, command, operate, admin, not "write"`,

@@ -53,6 +53,7 @@ test(
     while (!(await events.next()).done);
     await node.stored.change({ users: [['ann', undefined]] })
     expect([await status(browser()), await status(basic('ann'))]).toEqual([401, 401])
+    expect(await (await ask(browser())).text()).toContain('the log-in has ended')
   },
 )
 
