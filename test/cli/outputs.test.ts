@@ -132,15 +132,9 @@ test('a token with the scope read sees no payloads and changes nothing', async (
   const admin = /http:\/\/(127\.0\.0\.1:\d+)/.exec(command.out.text)![1]!
   const run = shell((args) => godwit([...args, '--admin', admin, '--token-file', join(dirname(file), 'read-token')]))
   for (const line of ['outputs ls', 'outputs show warm', 'why --outputs a']) await run(line)
-  for (const line of [
-    'pause warm',
-    'resume warm',
-    'rewind warm --to 0 --yes',
-    'rm warm',
-    'test warm',
-    'test warm --topic a',
-  ])
+  for (const line of ['pause warm', 'resume warm', 'rewind warm --to 0 --yes', 'rm warm', 'test warm --topic a'])
     expect(await run(`outputs ${line}`, 5)).toContain('needs operate')
+  expect(await run('outputs test warm', 5)).toContain('needs inspect')
 })
 
 test('an output of a named stream has the filter of the stream', async () => {
