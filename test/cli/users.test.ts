@@ -314,7 +314,9 @@ describe('reports each error of an invalid users file without its values, and ch
     ],
     [
       `users:\n  anna: { password: ${hash}, pasword: x }`,
-      ['users.anna: unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known'],
+      [
+        'users.anna: unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known',
+      ],
     ],
     [`users:\n  anna: { password: ${hash} }\n  anna: { password: ${hash} }`, ['3:3: "anna" is listed twice']],
     [`users:\n  "": { password: ${hash} }`, ['2:3: no name of a user']],

@@ -207,6 +207,7 @@ godwit trace ip 10.0.0.7 --for 60s --json
 godwit users add lamp-7 --file users.yaml --group lamps
 godwit users add lamp-7 --file users.yaml --password-file lamp-7.password
 godwit users passwd lamp-7 --file users.yaml
+godwit users passwd lamp-7 --file users.yaml --keep-old 7d
 godwit users rm lamp-7 --config godwit.yaml --yes
 godwit users rm --missing --config godwit.yaml --dry-run
 godwit users ls --file users.yaml --json
