@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { isName, maxNameChars } from '../access/identity.ts'
+import type { AdminProxy } from '../admin/callers/proxy.ts'
 import { type Scope, tokenScopes } from '../api/scopes.ts'
 import type { ParsedFile } from './file.ts'
 import { isHeader } from './http-headers.ts'
@@ -10,13 +11,6 @@ import { object } from './schema-parts.ts'
 export interface PeopleConfig {
   readonly groups: ReadonlyMap<string, Scope>
   readonly proxy?: AdminProxy | undefined
-}
-
-export interface AdminProxy {
-  readonly addresses: readonly string[]
-  /** In lower case. */
-  readonly userHeader: string
-  readonly groupsHeader: string
 }
 
 export const scopeSchema = z.enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)

@@ -20,9 +20,17 @@ test('with the documented settings, oauth2-proxy logs a person in', async (conte
   // The file takes the place of a provider, whose addresses are never used.
   const provider = ['login', 'redeem', 'validate'].map((name) => `--${name}-url=${site}/unused`)
   const proxy = new Program(program, [
-    ...['--provider=github', '--client-id=x', '--client-secret=x', '--email-domain=*', ...provider],
-    ...[`--htpasswd-file=${htpasswd}`, '--htpasswd-user-group=staff,support', '--cookie-secure=false'],
-    ...[`--cookie-secret=${'s'.repeat(32)}`, `--http-address=${site}`, `--upstream=${url}/`],
+    '--provider=github',
+    '--client-id=x',
+    '--client-secret=x',
+    '--email-domain=*',
+    ...provider,
+    `--htpasswd-file=${htpasswd}`,
+    '--htpasswd-user-group=staff,support',
+    '--cookie-secure=false',
+    `--cookie-secret=${'s'.repeat(32)}`,
+    `--http-address=${site}`,
+    `--upstream=${url}/`,
   ])
   const ping = (): Promise<string> =>
     fetch(`${site}/ping`).then(

@@ -1,4 +1,3 @@
-import type { AdminProxy } from '../../config/people.ts'
 import { fingerprint } from '../../platform/fingerprint.ts'
 import type { HttpRequest } from '../../platform/http/server.ts'
 import { checkOrigin, cookieOf } from '../dashboard/cookies.ts'
@@ -6,7 +5,7 @@ import type { DashboardLogIns, StoredLogIn } from '../dashboard/log-ins.ts'
 import type { BasicLogIns } from './basic.ts'
 import { type Caller, type Grant, unauthorized } from './caller.ts'
 import type { People } from './people.ts'
-import { ProxyHeaders } from './proxy.ts'
+import { type AdminProxy, ProxyHeaders } from './proxy.ts'
 import type { AdminToken } from './tokens.ts'
 
 /** The ways to log in besides a token in the request. */

@@ -1,8 +1,14 @@
 import { hostOf } from '../../access/address.ts'
 import { isName } from '../../access/identity.ts'
-import type { AdminProxy } from '../../config/people.ts'
 import type { HttpRequest } from '../../platform/http/server.ts'
 import { TrustedProxies } from '../../platform/net/trusted-proxies.ts'
+
+export interface AdminProxy {
+  readonly addresses: readonly string[]
+  /** In lower case. */
+  readonly userHeader: string
+  readonly groupsHeader: string
+}
 
 /** Reads what a trusted proxy says about a request. The same headers from other addresses are ignored. */
 export class ProxyHeaders {

@@ -1,4 +1,3 @@
-import { basename } from 'node:path'
 import type { Scope } from '../../api/scopes.ts'
 import { openToken, tokenFileOf } from '../../platform/files/admin-files.ts'
 
@@ -20,5 +19,5 @@ export interface TokenFiles {
 /** Reads the tokens, and creates the missing files. The first token is that of `tokenFile`. @throws AdminTokenError */
 export function openTokens({ tokenFile, tokens = [], data }: TokenFiles): readonly AdminToken[] {
   const files = [{ file: tokenFile ?? tokenFileOf(data!), scope: 'admin' as const }, ...tokens]
-  return files.map(({ file, scope }) => ({ secret: openToken(file), scope, name: basename(file) }))
+  return files.map(({ file, scope }) => ({ secret: openToken(file), scope, name: file.split(/[/\\]/).at(-1)! }))
 }
