@@ -214,6 +214,7 @@ godwit users ls --file users.yaml --json
 godwit users import devices.csv --generate passwords.csv
 godwit users import /etc/mosquitto/passwd --file users.yaml --dry-run
 godwit users edit lamp-7 --group lamps --group north
+godwit users check meter-7 --config godwit.yaml
 godwit users groups ls
 godwit users groups add lamps lamp-7
 godwit users groups rm lamps lamp-7
