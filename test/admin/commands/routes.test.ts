@@ -181,7 +181,8 @@ test('the scope command adds only the routes of commands, also after a log-in to
   )
   for (const { method, path } of others)
     expect(await ask(method, path.replace(/:\w+/g, 'x')), path).toMatchObject({ status: 403, error: 'scope' })
-  expect(await ask('GET', '/v1/topics?payload=true')).toMatchObject({ status: 403 })
+  // The scope includes inspect.
+  expect(await ask('GET', '/v1/topics?payload=true')).toMatchObject({ status: 200 })
   const { code } = await ask('POST', '/v1/login/codes')
   expect(await ask('POST', '/v1/login', { code })).toMatchObject({ status: 200, scope: 'command' })
 })
