@@ -153,6 +153,7 @@ export class AccessLists {
   }
 
   #hasOldPassword(name: string, user: UserHashes): boolean {
+    if (user.oldPassword === undefined) return false
     return this.#access().stored.oldPasswords.validRotation(name, user) !== undefined
   }
 
