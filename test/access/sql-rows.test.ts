@@ -27,7 +27,8 @@ test.each<[string, Record<string, unknown>, object]>([
   ['an array of an enum', { hash, groups: '{a,NULL,b}' }, { groups: ['a', 'b'] }],
   ['commas, and a number as tenant', { hash, groups: 'a, b,', tenant: 12 }, { groups: ['a', 'b'], tenant: '12' }],
 ])('a user with %s', (_, row, traits) => {
-  expect(userOf(resultOf(row), 'm1')).toEqual({ password: expect.objectContaining({ text: hash }), ...traits })
+  const password: unknown = expect.objectContaining({ text: hash })
+  expect(userOf(resultOf(row), 'm1')).toEqual({ password, ...traits })
 })
 
 test.each<[Record<string, unknown>[], string]>([

@@ -23,9 +23,13 @@ export async function startMariadb(): Promise<Mariadb> {
   const own = ['--no-defaults', `--datadir=${data}`, `--user=${userInfo().username}`]
   const small = ['--innodb-log-file-size=4M', '--innodb-buffer-pool-size=8M']
   mkdirSync(data)
-  execFileSync('mariadb-install-db', [...own, ...small, '--auth-root-authentication-method=normal', '--skip-test-db'], {
-    stdio: 'pipe',
-  })
+  execFileSync(
+    '/usr/bin/mariadb-install-db',
+    [...own, ...small, '--auth-root-authentication-method=normal', '--skip-test-db'],
+    {
+      stdio: 'pipe',
+    },
+  )
   let server: Program
   const start = async (certificates?: Certificates): Promise<void> => {
     const tls = (['cert', 'key'] as const).flatMap((name) => {
@@ -41,7 +45,7 @@ export async function startMariadb(): Promise<Mariadb> {
   return {
     port,
     socket,
-    query: (text) => execFileSync('mariadb', client, { input: text, encoding: 'utf8' }).trim(),
+    query: (text) => execFileSync('/usr/bin/mariadb', client, { input: text, encoding: 'utf8' }).trim(),
     kill: () => server.kill(),
     start,
   }

@@ -86,7 +86,7 @@ function query(connection: mysql.Connection, text: string, values: readonly SqlV
       if (error) return reject(classified(error, values))
       // A call of a procedure has a list of results, and a statement that is no query has no fields.
       const isCall = Array.isArray(fields?.[0])
-      const columns = ((isCall ? fields![0] : fields) ?? []) as readonly mysql.FieldPacket[]
+      const columns = ((isCall ? fields[0] : fields) ?? []) as readonly mysql.FieldPacket[]
       const table = isCall ? (rows as unknown[])[0] : rows
       resolve({ columns: columns.map(({ name }) => name), rows: Array.isArray(table) ? (table as unknown[][]) : [] })
     })
