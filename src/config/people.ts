@@ -1,6 +1,5 @@
 import { z } from 'zod'
 import { isName, maxNameChars } from '../access/identity.ts'
-import type { AdminProxy } from '../admin/callers/proxy.ts'
 import { type Scope, tokenScopes } from '../api/scopes.ts'
 import type { ParsedFile } from './file.ts'
 import { isHeader } from './http-headers.ts'
@@ -10,7 +9,14 @@ import { object } from './schema-parts.ts'
 /** Who may use the admin API and the dashboard without a token. */
 export interface PeopleConfig {
   readonly groups: ReadonlyMap<string, Scope>
-  readonly proxy?: AdminProxy | undefined
+  readonly proxy?: ProxyConfig | undefined
+}
+
+interface ProxyConfig {
+  readonly addresses: readonly string[]
+  /** In lower case. */
+  readonly userHeader: string
+  readonly groupsHeader: string
 }
 
 export const scopeSchema = z.enum(tokenScopes, `must be ${tokenScopes.join(', ')}`)
