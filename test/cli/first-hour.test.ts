@@ -32,7 +32,8 @@ async function initialized(): Promise<string> {
   enter(folder)
   await run('init --user ann')
   edit('godwit.yaml', /127\.0\.0\.1:\d+/g, '127.0.0.1:0')
-  edit('godwit.yaml', 'data: godwit-data', 'data: state\nadmin: { listen: 127.0.0.1:0, tokenFile: token }')
+  edit('godwit.yaml', 'data: godwit-data', 'data: state')
+  edit('godwit.yaml', 'admin:\n', 'admin:\n  listen: 127.0.0.1:0\n  tokenFile: token\n')
   return folder
 }
 

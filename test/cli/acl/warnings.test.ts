@@ -21,7 +21,9 @@ test('acl set and config check warn of useless rules in the file and in the stor
   await godwit(['init', folder], { env })
   writeFileSync(
     file,
-    `${readFileSync(file, 'utf8').replaceAll(/:\d+(?=\/mqtt|\n)/g, ':0')}admin: { listen: 127.0.0.1:0 }\n`,
+    readFileSync(file, 'utf8')
+      .replaceAll(/:\d+(?=\/mqtt|\n)/g, ':0')
+      .replace('admin:\n', 'admin:\n  listen: 127.0.0.1:0\n'),
   )
   expect(await warningsOf('config check')).toBe('')
   await warningsOf('users add panel --group lamps')
