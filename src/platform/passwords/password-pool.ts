@@ -27,6 +27,17 @@ interface PasswordJob {
   readonly reject: (error: Error) => void
 }
 
+/** What a thread answers for one hash. */
+export type HashAnswer = { readonly hash: Bytes } | { readonly fault: string }
+
+/** Quick hashes go to a thread together, because a message between threads takes longer than one of them. */
+const maxBatch = 32
+
+function isQuick(work: PasswordWork): boolean {
+  if (work.kind === 'argon2id') return work.memoryKiB * work.passes <= 16
+  return work.kind === 'sha512' || (work.kind === 'pbkdf2' && work.iterations <= 1000)
+}
+
 /**
  * Hashes passwords on separate threads: a hash takes as long as a thousand messages, and on libuv's threads it would delay an
  * fsync.
@@ -38,7 +49,7 @@ export class PasswordPool implements PasswordHasher {
   readonly #maxWaiting: number
   readonly #script: URL
   readonly #idle: Worker[] = []
-  readonly #busy = new Map<Worker, PasswordJob>()
+  readonly #busy = new Map<Worker, readonly PasswordJob[]>()
   #queue: PasswordJob[] = []
   #refused = 0
   #closed = false
@@ -69,7 +80,7 @@ export class PasswordPool implements PasswordHasher {
   /** Ends the threads, and rejects pending hashes. */
   async close(): Promise<void> {
     this.#closed = true
-    const left = [...this.#busy.values(), ...this.#queue]
+    const left = [...this.#busy.values(), this.#queue].flat()
     const workers = [...this.#busy.keys(), ...this.#idle]
     this.#queue = []
     this.#busy.clear()
@@ -80,41 +91,44 @@ export class PasswordPool implements PasswordHasher {
 
   #next(): void {
     if (this.#queue.length === 0 || (this.#idle.length === 0 && this.#busy.size >= this.#threads)) return
-    const job = this.#queue.shift()!
+    const slowAt = this.#queue.findIndex(({ work }, at) => at === maxBatch || !isQuick(work))
+    const jobs = this.#queue.splice(0, slowAt < 0 ? maxBatch : Math.max(1, slowAt))
     let worker: Worker
     try {
       worker = this.#idle.pop() ?? this.#start()
     } catch (error) {
       // The system has no thread or descriptor for it.
-      job.reject(error as Error)
+      for (const { reject } of jobs) reject(error as Error)
       return queueMicrotask(() => this.#next())
     }
-    this.#busy.set(worker, job)
+    this.#busy.set(worker, jobs)
     // Only busy threads keep the process alive.
     worker.ref()
-    worker.postMessage(job.work)
+    worker.postMessage(jobs.map(({ work }) => work))
   }
 
   #start(): Worker {
     const worker = startWorker(this.#script, { execArgv: [] })
     let error = new Error('the thread that checked the password has ended')
-    worker.on('message', (answer: { readonly hash: Bytes } | { readonly fault: string }) => {
-      const job = this.#busy.get(worker)
-      if (!job) return
+    worker.on('message', (answers: readonly HashAnswer[]) => {
+      const jobs = this.#busy.get(worker)
+      if (!jobs) return
       this.#busy.delete(worker)
       this.#idle.push(worker)
       worker.unref()
-      if ('hash' in answer) job.resolve(answer.hash)
-      else job.reject(new Error(answer.fault))
+      for (const [at, answer] of answers.entries()) {
+        if ('hash' in answer) jobs[at]!.resolve(answer.hash)
+        else jobs[at]!.reject(new Error(answer.fault))
+      }
       this.#next()
     })
     worker.on('error', (thrown) => (error = thrown instanceof Error ? thrown : new Error(String(thrown))))
     worker.on('exit', () => {
-      const job = this.#busy.get(worker)
+      const jobs = this.#busy.get(worker) ?? []
       this.#busy.delete(worker)
       const at = this.#idle.indexOf(worker)
       if (at >= 0) this.#idle.splice(at, 1)
-      job?.reject(error)
+      for (const { reject } of jobs) reject(error)
       this.#next()
     })
     return worker

@@ -1,13 +1,16 @@
 import { parentPort } from 'node:worker_threads'
 import type { PasswordWork } from '../../host.ts'
+import type { HashAnswer } from './password-pool.ts'
 import { hashNow } from './password-work.ts'
 
 // A thread of `PasswordPool`: one hash at a time.
 
-parentPort!.on('message', (work: PasswordWork) => {
+parentPort!.on('message', (batch: readonly PasswordWork[]) => parentPort!.postMessage(batch.map(answerOf)))
+
+function answerOf(work: PasswordWork): HashAnswer {
   try {
-    parentPort!.postMessage({ hash: hashNow(work) })
+    return { hash: hashNow(work) }
   } catch (error) {
-    parentPort!.postMessage({ fault: (error as Error).message })
+    return { fault: (error as Error).message }
   }
-})
+}

@@ -45,6 +45,15 @@ test('threads compute the same hashes as the main thread', async () => {
   expect(hashes.map((hash) => Buffer.from(hash))).toEqual(works.map((work) => Buffer.from(hashNow(work))))
 })
 
+test('quick hashes that wait keep their own results, also beside an invalid one', async () => {
+  const pool = poolOf({ threads: 1 })
+  const works = Array.from({ length: 70 }, (_, at) => [pbkdf2, sha512][at % 2]!(`password ${at}`))
+  const invalid = { ...pbkdf2('x'), iterations: 0 }
+  const results = await Promise.allSettled(works.with(5, invalid).map((work) => pool.hash(work)))
+  const hashes = results.map((result) => (result.status === 'fulfilled' ? Buffer.from(result.value) : 'failed'))
+  expect(hashes).toEqual(works.map((work, at) => (at === 5 ? 'failed' : Buffer.from(hashNow(work)))))
+})
+
 test('limits waiting hashes, and refuses and counts further ones', async () => {
   const pool = poolOf({ threads: 1, waiting: 2 })
   const taken = [1, 2, 3].map((at) => pool.hash(sha512(`${at}`)))
