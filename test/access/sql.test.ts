@@ -13,12 +13,14 @@ const [oldHash, newHash] = [await quickHash('old'), await quickHash('new')]
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
 /** A database with the queries `user` and `rules`, and a clock that only the test advances. */
-function setUp({ rulesParameters = 1, recentBytes = 1e6 } = {}) {
+function setUp({ rulesParameters = 1, recentBytes = 1e6, pipelineDepth = 1 } = {}) {
   const server = {
     hashes: new Map(['m1', 'm2'].map((name) => [name, oldHash])),
     isDown: false,
     maxConnections: Infinity,
     connections: 0,
+    /** The most queries that one connection has had at the same time. */
+    depth: 0,
     asked: [] as string[],
     /** Runs before each answer, and may delay or fail it. */
     before: (_query: string): unknown => undefined,
@@ -28,10 +30,14 @@ function setUp({ rulesParameters = 1, recentBytes = 1e6 } = {}) {
     if (server.isDown || server.connections >= server.maxConnections) throw new Error('refused')
     server.connections++
     signal.addEventListener('abort', () => server.connections--)
+    let running = 0
     return {
+      pipelineDepth,
       async query(text, values) {
         server.asked.push([text, ...values].join(' '))
+        server.depth = Math.max(server.depth, ++running)
         await server.before(server.asked.at(-1)!)
+        running--
         if (server.isDown) throw new Error('lost')
         const value = text === 'user' ? server.hashes.get(String(values[0])) : `t/${values.join('/')}`
         return { columns: ['only'], rows: value === undefined ? [] : [[value]] }
@@ -172,6 +178,19 @@ test('a lost connection is replaced without an outage', async () => {
   const { server, database, logIn } = setUp()
   server.before = () => server.asked.length === 1 && Promise.reject(new Error('reset'))
   expect([await logIn('m1'), database.fault, server.connections]).toEqual(['t/m1', undefined, 1])
+})
+
+test('a pipeline takes several waiting queries, and repeats them all if its connection is lost', async () => {
+  const { server, database, logIn } = setUp({ pipelineDepth: 4 })
+  const names = Array.from({ length: 100 }, (_, at) => `d${at}`)
+  for (const name of names) server.hashes.set(name, oldHash)
+  server.before = async () => {
+    const isLost = server.asked.length === 2
+    await settled()
+    if (isLost) throw new Error('lost')
+  }
+  expect(await Promise.all(names.map((name) => logIn(name)))).toEqual(names.map((name) => `t/${name}`))
+  expect([server.depth, database.fault]).toEqual([4, undefined])
 })
 
 test('a silent database fails all waiting log-ins after one time-out', async () => {

@@ -19,6 +19,8 @@ export interface PostgresLogin {
   readonly watch: (client: pg.Client, connected: Promise<unknown>) => Promise<unknown>
   /** False: the caller has closed this client. */
   readonly isWanted: (client: pg.Client) => boolean
+  /** The driver sends a query without waiting for the answers to earlier ones. */
+  readonly pipeline?: boolean
 }
 
 /** Whether each attempt uses TLS, by `sslmode`. */
@@ -29,12 +31,13 @@ const attempts: Readonly<Record<string, readonly boolean[]>> = {
 }
 
 /** @throws the reason of each attempt */
-export async function logIn({ server, parameters, password, watch, isWanted }: PostgresLogin): Promise<pg.Client> {
+export async function logIn(login: PostgresLogin): Promise<pg.Client> {
+  const { server, parameters, password, watch, isWanted, pipeline } = login
   const host = server.host || (existsSync('/var/run/postgresql') ? '/var/run/postgresql' : '/tmp')
   const reasons = new Set<string>()
   const errors: unknown[] = []
   for (const usesTls of host.startsWith('/') ? [false] : (attempts[parameters.sslmode!] ?? [true])) {
-    const client = new pg.Client({ ...driverOptions(parameters, usesTls), host, port: server.port, password })
+    const client = new pg.Client({ ...driverOptions(parameters, usesTls), host, port: server.port, password, pipeline })
     let hasFailed = false
     let isReached = false
     client.on('error', () => {})

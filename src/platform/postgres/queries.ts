@@ -15,6 +15,9 @@ import { throwWithConnectGrant } from './grants.ts'
 import { logIn } from './login.ts'
 import { parsePostgresUrl } from './url.ts'
 
+/** Queries that are sent in one write. A write costs the broker more than the rest of a query. */
+const pipelineDepth = 16
+
 /** Tries the hosts of the URL in their order. */
 export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) => {
   const { servers, parameters } = parsePostgresUrl(url, process.env)
@@ -35,14 +38,16 @@ export const connect: SqlConnect = async ({ url, readPassword }, signal, ended) 
       return settled(connected, signal, limitMs)
     }
     try {
-      const client = await logIn({ server, parameters, password, watch, isWanted: () => !signal.aborted }).catch(
+      const isWanted = (): boolean => !signal.aborted
+      const client = await logIn({ server, parameters, password, watch, isWanted, pipeline: true }).catch(
         (error: unknown) => throwWithConnectGrant(error, parameters.user, parameters.dbname),
       )
       const prepared = prepare(client, (parameters.target_session_attrs ?? 'any') !== 'any')
       await watch(client, prepared)
       client.on('error', ended).on('end', ended)
       const names = (await prepared).isDirect ? new Map<string, string>() : undefined
-      return { query: (text, values) => query(client, names, text, values) }
+      // Not all poolers support pipelines.
+      return { pipelineDepth: names ? pipelineDepth : 1, query: (text, values) => query(client, names, text, values) }
     } catch (error) {
       current?.connection.stream.destroy()
       const { message, code } = error as NodeJS.ErrnoException
@@ -81,10 +86,14 @@ async function query(
   text: string,
   values: readonly SqlValue[],
 ): Promise<SqlResult> {
-  if (names?.has(text) === false) names.set(text, `godwit_${names.size}`)
   const name = names?.get(text) ?? ''
+  const { stream } = client.connection
+  stream.cork()
+  process.nextTick(() => stream.uncork())
   try {
     const { fields, rows } = await client.query<unknown[]>({ name, text, values: [...values], rowMode: 'array' })
+    // Only a query that has worked gets a name: in a pipeline, those after a failed one would only report a missing statement.
+    if (names?.has(text) === false) names.set(text, `godwit_${names.size}`)
     return { columns: fields.map(({ name }) => name), rows }
   } catch (error) {
     throw error instanceof pg.DatabaseError ? classified(error) : error

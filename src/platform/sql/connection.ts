@@ -17,8 +17,10 @@ export interface SqlResult {
   readonly rows: readonly (readonly unknown[])[]
 }
 
-/** Runs one query at a time. */
+/** Runs its queries one after another. */
 export interface SqlConnection {
+  /** How many queries may be sent before the first is answered. Default: 1. */
+  readonly pipelineDepth?: number
   /** Rejects with QueryError if the connection can be used further. */
   query(text: string, values: readonly SqlValue[]): Promise<SqlResult>
 }

@@ -26,8 +26,8 @@ interface Slot {
   readonly closer: AbortController
   /** Undefined while it is being opened. */
   connection: SqlConnection | undefined
-  job: Job | undefined
-  /** The start of opening, of the job, or of being idle. */
+  readonly jobs: Set<Job>
+  /** The start of opening, or the time of the last query or answer. */
   sinceMs: number
 }
 
@@ -66,7 +66,7 @@ export class SqlPool {
   /** Fails all queries, and closes the connections. A further query opens a new one. */
   close(error = new Error('the connection to the database is closed')): void {
     for (const slot of this.#slots) {
-      slot.job?.reject(error)
+      for (const job of slot.jobs) job.reject(error)
       this.#remove(slot)
     }
     for (const job of [...this.#urgent.splice(0), ...this.#waiting.splice(0)]) job.reject(error)
@@ -77,20 +77,28 @@ export class SqlPool {
     let isOpening = false
     for (const slot of this.#slots) {
       isOpening ||= slot.connection === undefined
-      const job = slot.connection && !slot.job ? (this.#urgent.shift() ?? this.#waiting.shift()) : undefined
-      if (job) void this.#run(slot, slot.connection!, job)
+      if (isIdle(slot)) for (const job of this.#take(slot.connection!)) void this.#run(slot, slot.connection!, job)
     }
     if (isOpening || this.#urgent.length + this.#waiting.length === 0) return
     const size = this.#nowMs < this.#limitedUntilMs ? 1 : poolLimits.connections
     if (this.#slots.size < size) void this.#open()
   }
 
+  /** The next jobs for a connection. It takes several only if that leaves as many for each other one. */
+  #take({ pipelineDepth = 1 }: SqlConnection): Job[] {
+    const share = Math.ceil((this.#urgent.length + this.#waiting.length) / poolLimits.connections)
+    const count = Math.min(pipelineDepth, share)
+    const urgent = this.#urgent.splice(0, count)
+    return [...urgent, ...this.#waiting.splice(0, count - urgent.length)]
+  }
+
   async #open(): Promise<void> {
-    const slot: Slot = { closer: new AbortController(), connection: undefined, job: undefined, sinceMs: this.#nowMs }
+    const closer = new AbortController()
+    const slot: Slot = { closer, connection: undefined, jobs: new Set(), sinceMs: this.#nowMs }
     this.#slots.add(slot)
     this.#stopTimer ??= this.#clock.every(tickMs, () => this.#tick())
     // Opening and queries report the end of their connection themselves.
-    const ended = (): void => void (slot.connection && !slot.job && this.#remove(slot))
+    const ended = (): void => void (isIdle(slot) && this.#remove(slot))
     try {
       slot.connection = await this.#connect(slot.closer.signal, ended)
       slot.sinceMs = this.#nowMs
@@ -107,25 +115,27 @@ export class SqlPool {
   }
 
   async #run(slot: Slot, connection: SqlConnection, job: Job): Promise<void> {
-    slot.job = job
+    slot.jobs.add(job)
     slot.sinceMs = this.#nowMs
     try {
       job.resolve(await connection.query(job.text, job.values))
     } catch (error) {
       if (error instanceof QueryError) job.reject(error)
-      else if (this.#slots.has(slot)) this.#repeat(slot, job, error as Error)
+      else if (this.#slots.has(slot)) this.#repeat(slot, error as Error)
     }
-    slot.job = undefined
+    slot.jobs.delete(job)
     slot.sinceMs = this.#nowMs
-    this.#dispatch()
+    if (slot.jobs.size === 0) this.#dispatch()
   }
 
   /** One lost connection is no outage: the server or a proxy may have closed it just now, and the idle ones with it. */
-  #repeat(failed: Slot, job: Job, error: Error): void {
-    if (job.isRepeated) return this.close(error)
-    for (const slot of this.#slots) if (slot === failed || (slot.connection && !slot.job)) this.#remove(slot)
-    job.isRepeated = true
-    this.#urgent.unshift(job)
+  #repeat(failed: Slot, error: Error): void {
+    const jobs = [...failed.jobs]
+    if (jobs.some(({ isRepeated }) => isRepeated)) return this.close(error)
+    for (const slot of this.#slots) if (slot === failed || isIdle(slot)) this.#remove(slot)
+    for (const job of jobs) job.isRepeated = true
+    this.#urgent.unshift(...jobs)
+    failed.jobs.clear()
   }
 
   #tick(): void {
@@ -133,7 +143,7 @@ export class SqlPool {
     for (const slot of this.#slots) {
       const ageMs = this.#nowMs - slot.sinceMs
       if (ageMs < sqlTimeoutMs) continue
-      if (slot.job) return this.close(silent)
+      if (slot.jobs.size > 0) return this.close(silent)
       if (!slot.connection) this.#notOpened(slot, silent)
       else if (ageMs >= poolLimits.idleMs) this.#remove(slot)
     }
@@ -152,6 +162,10 @@ export class SqlPool {
     this.#stopTimer = undefined
     return true
   }
+}
+
+function isIdle({ connection, jobs }: Slot): boolean {
+  return connection !== undefined && jobs.size === 0
 }
 
 const overloaded = new BusyError('too many log-ins are waiting for the database')
