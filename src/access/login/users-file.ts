@@ -196,8 +196,10 @@ class UsersDocument implements UsersText {
     if (!isMap(document.contents)) document.contents = document.createNode({})
     if (!isMap(document.get('users', true))) document.set('users', document.createNode({}))
     for (const [key, value] of Object.entries(fields) as [keyof UserFields, UserFields[keyof UserFields]][]) {
-      if (value === null) document.deleteIn(['users', name, key])
-      else if (value !== undefined) document.setIn(['users', name, key], nodeOf(document, value))
+      const path = ['users', name, key]
+      // `deleteIn` throws for a new user, who has no map yet.
+      if (value === null && document.hasIn(path)) document.deleteIn(path)
+      else if (value !== null && value !== undefined) document.setIn(path, nodeOf(document, value))
     }
   }
 
