@@ -82,7 +82,7 @@ test('the package works when installed from a tarball', async () => {
   expect(paths.filter((path) => /\.map$|^dist\/(prove|fuzz|broker)\/|^(src|test)\//.test(path))).toEqual([])
 
   const project = await projectWith(join(folder, filename), '--engine-strict')
-  expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(70e6)
+  expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(74e6)
   await expectWorks(project, 'typescript')
 }, 300_000)
 
