@@ -5,7 +5,6 @@ import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import net from 'node:net'
-import { totalmem } from 'node:os'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
@@ -91,7 +90,7 @@ async function tuneAsCommand() {
   const { keepHeapHeadroom } = await import('../dist/platform/process/process.js')
   const { tuneForClients } = await import('../dist/platform/process/broker-runtime.js')
   keepHeapHeadroom()
-  return () => tuneForClients(false, totalmem() / 2)
+  return () => tuneForClients(false)
 }
 
 /** @param userOf gives the name and the group for each number below `count` */

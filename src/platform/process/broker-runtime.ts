@@ -2,14 +2,14 @@
 
 import { readdirSync } from 'node:fs'
 import { availableParallelism, getPriority, setPriority } from 'node:os'
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { attempt } from '../../util/attempt.ts'
 import { freeChunksEarly } from '../net/chunks.ts'
 import { releaseFreeMemory } from '../net/epoll/system-calls.ts'
 import { allowYoungGrowth, garbageCollector } from './process.ts'
 
-/** Call it when the stored state is read: until then, no client waits for the main thread. @returns stops its timers */
-export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0): () => void {
+/** Call it when the stored state is read: until then, no client waits for the main thread. @returns stops its timer */
+export function tuneForClients(hasOutputs: boolean): () => void {
   // Parsing the modules has left free memory in the allocator.
   releaseFreeMemory()
   // Helper threads free chunks too late for their memory to be reused.
@@ -18,17 +18,7 @@ export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0): () =>
   if (availableParallelism() === 1) setFlagsFromString('--no-parallel-scavenge')
   if (availableParallelism() <= 2 && process.platform === 'linux') attempt(lowerHelperPriority)
   // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
-  const stops = [compactWhenNeeded(memoryLimitBytes), ...(hasOutputs ? [] : [adaptYoungGeneration()])]
-  return () => stops.forEach((stop) => stop())
-}
-
-/** Compaction takes three quarters of the pause of a major collection, so it is off while the heap has much room. */
-function compactWhenNeeded(memoryLimitBytes: number): () => void {
-  const timer = setInterval(() => {
-    const { total_heap_size: heapBytes, heap_size_limit: heapLimitBytes } = getHeapStatistics()
-    setFlagsFromString(heapBytes > Math.min(memoryLimitBytes / 8, heapLimitBytes / 4) ? '--compact' : '--no-compact')
-  }, 1000).unref()
-  return () => clearInterval(timer)
+  return hasOutputs ? () => {} : adaptYoungGeneration()
 }
 
 /**
