@@ -15,15 +15,17 @@ export function tuneForClients(hasOutputs: boolean): () => void {
   // Helper threads free chunks too late for their memory to be reused.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping')
   freeChunksEarly(garbageCollector('young'))
-  if (availableParallelism() === 1) setFlagsFromString('--no-parallel-scavenge')
-  if (availableParallelism() <= 2 && process.platform === 'linux') attempt(lowerHelperPriority)
+  if (availableParallelism() === 1) {
+    setFlagsFromString('--no-parallel-scavenge')
+    if (process.platform === 'linux') attempt(lowerHelperPriority)
+  }
   // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
   return hasOutputs ? () => {} : adaptYoungGeneration()
 }
 
 /**
- * With few cores, V8's four helper threads would leave little time to clients while they compile. With a still lower priority, a
- * busy broker would run unoptimized code for seconds.
+ * On one core, V8's four helper threads would leave a fifth of the time to clients while they compile. With a still lower priority,
+ * a busy broker would run unoptimized code for seconds.
  */
 function lowerHelperPriority(): void {
   if (/v8[-_]pool[-_]size/.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
