@@ -19,7 +19,9 @@ test('the migration page copies retained messages back to Mosquitto', async () =
   await writer.endAsync()
 
   const [copyPort, oldPort] = [await freePort(), await freePort()]
-  const block = /## Going back[^]*?```text\n([^`]*)```/.exec(readFileSync(join(root, 'docs/guides/mosquitto.md'), 'utf8'))![1]!
+  const block = /## Going back[^]*?```text\n([^`]*)```/.exec(
+    readFileSync(join(root, 'docs/guides/mosquitto.md'), 'utf8'),
+  )![1]!
   const copy = block.replace(/^ +/gm, '').replace('/var/lib/mosquitto', files.folder)
   const moved = copy.replace('18830', String(copyPort)).replace(':1883', `:${port}`)
   const copying = new Program('mosquitto', ['-v', '-c', files.write('copy.conf', `user root\n${moved}`)])
