@@ -25,7 +25,7 @@ const layers = [
   ['commands'],
   ['publish'],
   ['broker'],
-  ['kafka'],
+  ['kafka', 'amqp'],
   ['cluster', 'outputs'],
   ['bridges'],
   ['api'],

@@ -39,6 +39,10 @@ interface RoutingFacts {
   readonly isUnretained: boolean
   /** It is a copy from an earlier part of its stream, which only Kafka consumers get. */
   readonly isKafkaCopy: boolean
+  /** The properties that an AMQP client has sent, for `decodeContentProperties`. They are in memory of their own. */
+  readonly amqpProperties: Uint8Array | undefined
+  /** The exchange to which it was published, if it has the topic of an alternate exchange. */
+  readonly firstExchange: string | undefined
 }
 
 /** When and where a message has first reached an output. */
@@ -79,6 +83,8 @@ const notRouted: RoutingFacts = {
   isOutdated: false,
   isUnretained: false,
   isKafkaCopy: false,
+  amqpProperties: undefined,
+  firstExchange: undefined,
 }
 
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */

@@ -1,3 +1,4 @@
+import { copyBytes } from '../../message/bytes.ts'
 import {
   type FirstArrival,
   noOrigin,
@@ -31,6 +32,8 @@ const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>
   isOutdated: flag(12),
   isUnretained: flag(13),
   isKafkaCopy: flag(14),
+  amqpProperties: bytes(15),
+  firstExchange: text(16),
 }
 
 /** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */
@@ -133,6 +136,14 @@ function text(tag: number): Field<string> {
     tag,
     write: (writer, value) => writer.text(value),
     read: ({ buffer, at, end }) => buffer.toString('utf8', at, end),
+  }
+}
+
+function bytes(tag: number): Field<Uint8Array> {
+  return {
+    tag,
+    write: (writer, value) => writer.block(value, 0, value.length),
+    read: ({ buffer, at, end }) => copyBytes(buffer, at, end),
   }
 }
 
