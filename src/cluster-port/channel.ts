@@ -32,6 +32,8 @@ export const ChannelKind = {
   wills: 33,
   smallTables: 34,
   sharedBacklogs: 35,
+  declaredQueues: 36,
+  bindings: 37,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

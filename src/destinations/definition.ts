@@ -25,6 +25,9 @@ export interface Binding {
 
 export const maxPartitions = 256
 
+/** For an `ackSeconds` or `maxDeliveries` that is never reached. JSON cannot store Infinity. */
+export const unlimited = 2 ** 31 - 1
+
 interface CommonDefinition extends Redelivery {
   /** With a number, also with 1, the node of a publisher applies the filters and selects the partition. */
   readonly partitions?: number | undefined
@@ -41,6 +44,30 @@ interface CommonDefinition extends Redelivery {
   readonly maxBytes?: number | undefined
   /** Compresses closed segments. */
   readonly compress: boolean
+  /** Undefined: no AMQP client has declared it. */
+  readonly declared?: Declaration | undefined
+}
+
+/** What an AMQP client has asked for, apart from the effects that other fields of the definition have. */
+export interface Declaration {
+  readonly type: 'classic' | 'quorum' | 'stream'
+  /** False: it is deleted when its node starts. */
+  readonly isDurable: boolean
+  /** It is temporary: it is only in the memory of its connection's node, and ends with that connection. */
+  readonly isExclusive: boolean
+  /** It is deleted when its last consumer has left. */
+  readonly isAutoDelete: boolean
+  /** It is deleted when nobody has used it for this time. */
+  readonly unusedMs?: number | undefined
+  /** The result of `encodeTable`, in base64. */
+  readonly arguments: string
+}
+
+/** Where a queue publishes the messages that it gives up. */
+export interface DeadLetterExchange {
+  readonly exchange: string
+  /** Default: that of the message. */
+  readonly routingKey?: string | undefined
 }
 
 export interface QueueDefinition extends CommonDefinition {
@@ -51,6 +78,11 @@ export interface QueueDefinition extends CommonDefinition {
   readonly priorities: boolean
   /** A message replaces the waiting one with the same key. */
   readonly lastValue: boolean
+  /** With `priorities`: higher ones count as this one. */
+  readonly maxPriority?: number | undefined
+  /** A message expires when it has been in the queue for this time. */
+  readonly messageTtlMs?: number | undefined
+  readonly deadLetterExchange?: DeadLetterExchange | undefined
 }
 
 export interface StreamDefinition extends CommonDefinition {

@@ -15,6 +15,8 @@ import {
 import { parseJson } from '../util/attempt.ts'
 import {
   type Binding,
+  type DeadLetterExchange,
+  type Declaration,
   type Definition,
   type OutputBufferDefinition,
   overflows,
@@ -62,6 +64,16 @@ const common = {
   filter: optional(string),
   key: storedField(string),
   maxMessages: optional(quantity),
+  declared: optional(
+    object<Declaration>({
+      type: oneOf('classic', 'quorum', 'stream'),
+      isDurable: boolean,
+      isExclusive: boolean,
+      isAutoDelete: boolean,
+      unusedMs: optional(number),
+      arguments: string,
+    }),
+  ),
 }
 
 const definitions = {
@@ -72,6 +84,9 @@ const definitions = {
     overflow: storedField(oneOf(...overflows)),
     priorities: storedField(boolean),
     lastValue: storedField(boolean),
+    maxPriority: optional(number),
+    messageTtlMs: optional(number),
+    deadLetterExchange: optional(object<DeadLetterExchange>({ exchange: string, routingKey: optional(string) })),
   }),
   stream: object<StreamDefinition>({
     ...common,
