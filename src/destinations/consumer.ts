@@ -37,7 +37,18 @@ export const Detached = { interrupted: 0, complete: 1, deleted: 2 } as const
 export type Detached = (typeof Detached)[keyof typeof Detached]
 
 /** From `returned` on, the client did not get the message. `unsent` does not count as a delivery. The numbers are on the wire. */
-export const Outcome = { acknowledged: 0, failed: 1, returned: 2, notAllowed: 3, tooLarge: 4, unsent: 5 } as const
+export const Outcome = {
+  acknowledged: 0,
+  failed: 1,
+  returned: 2,
+  notAllowed: 3,
+  tooLarge: 4,
+  unsent: 5,
+  /** The client has got it and does not want it: it is a dead letter at once. */
+  rejected: 6,
+  /** The client has got it and gives it back, for itself or another consumer. */
+  requeued: 7,
+} as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
 /** The connection of a consumer to its destination. */
