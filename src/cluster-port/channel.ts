@@ -1,6 +1,6 @@
 import type { RecordReader, RecordWriter } from '../store/records/codec.ts'
 
-/** Features that exchange data between nodes. The numbers, up to 35, are on the wire and on disk, and are never reused, like 26. */
+/** Features that exchange data between nodes. The numbers, up to 52, are on the wire and on disk, and are never reused, like 26. */
 export const ChannelKind = {
   queues: 0,
   deduplication: 1,

@@ -2,7 +2,7 @@ import type { Channel, ChannelKind, ChannelListener, ChannelMember } from '../cl
 import type { RecordReader } from '../store/records/codec.ts'
 import type { Forwarding } from './forwarding/forwarding.ts'
 import type { Gossip } from './gossip/gossip.ts'
-import { channelKey } from './gossip/keys.ts'
+import { channelKey, channelKindOf } from './gossip/keys.ts'
 import type { KnownNodes } from './known-nodes.ts'
 import type { Links } from './transport/links.ts'
 import type { ClusterModule, NodeId } from './transport/peers.ts'
@@ -14,7 +14,7 @@ const confirmMs = 5000
  * Frames and table keys of features whose content is opaque to the cluster.
  *
  *   frame   kind (u8) · content
- *   key     q · kind (one digit of base 36) · key of the feature; without the last part: the node has the feature
+ *   key     q · kind (one character) · key of the feature; without the last part: the node has the feature
  */
 export class Channels implements ClusterModule {
   readonly family = 0x70
@@ -61,7 +61,7 @@ export class Channels implements ClusterModule {
   }
 
   tableChanged(node: NodeId, key: string, value: number): void {
-    const channel = this.#open.get(parseInt(key.charAt(1), 36))
+    const channel = this.#open.get(channelKindOf(key))
     if (key.length > 2) channel?.listener.announced?.(node, key.slice(2), value)
     else if (value === 0) channel?.capable.delete(node)
     else channel?.capable.add(node)

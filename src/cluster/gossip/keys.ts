@@ -36,8 +36,16 @@ export const backlogKey = KeyKind.backlog
 export const NodeState = { serving: 1, draining: 2 } as const
 export const StartState = { restoring: 1, restored: 2 } as const
 
+/** One character for each kind. Nodes of 0.5.0 read it as a digit of base 36, so they ignore the signs. */
+const channelChars = '0123456789abcdefghijklmnopqrstuvwxyz!#$%&()*,.:;<=>?@'
+
 export function channelKey(kind: number, key: string): string {
-  return KeyKind.channel + kind.toString(36) + key
+  return KeyKind.channel + channelChars.charAt(kind) + key
+}
+
+/** -1: a later release has added the kind. */
+export function channelKindOf(key: string): number {
+  return channelChars.indexOf(key.charAt(1))
 }
 
 export function clientAddressKey(address: string): string {
