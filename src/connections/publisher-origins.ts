@@ -1,6 +1,6 @@
 import { type LeftBy, publisherFactsOf } from '../access/authorization/stored-publisher.ts'
 import type { Message } from '../message/message.ts'
-import { noOrigin, type Origin, type PublisherFacts, publisherFactsIn } from '../message/origin.ts'
+import { amqpOriginOf, noOrigin, type Origin, type PublisherFacts, publisherFactsIn } from '../message/origin.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { Peer } from './peer.ts'
 
@@ -20,6 +20,7 @@ export class PublisherOrigins {
   // Messages come in runs from one client, and share its origin.
   #key = ''
   #origin = noOrigin
+  #lastJoin = { sent: noOrigin, publisher: noOrigin, result: noOrigin }
 
   get areNeeded(): boolean {
     return this.#areNeeded
@@ -43,11 +44,14 @@ export class PublisherOrigins {
 
   /**
    * For a message that a client publishes now. Call it before the record of the message begins. An origin that the message has
-   * already stays.
+   * already stays, but that of an AMQP message gets its publisher.
    */
   setOrigin(message: Message, session = message.publisher): void {
-    if (!this.#areNeeded || session?.clientId === undefined || message.origin !== noOrigin) return
-    message.origin = this.#originOf(session.clientId, session.username)
+    if (!this.#areNeeded || session?.clientId === undefined) return
+    const { origin } = message
+    if (origin === noOrigin) message.origin = this.#originOf(session.clientId, session.username)
+    else if (origin.amqpProperties !== undefined && origin.client === '')
+      message.origin = this.#joined(origin, this.#originOf(session.clientId, session.username))
   }
 
   /** The facts to store with a message that is published later. An output may exist by then, so they are always needed. */
@@ -60,7 +64,13 @@ export class PublisherOrigins {
    * its session may have another connection by now, or none.
    */
   setStoredOrigin(message: Message, by: LeftBy): void {
-    if (this.#areNeeded) message.origin = { ...noOrigin, ...publisherFactsOf(by) }
+    if (this.#areNeeded) message.origin = { ...amqpOriginOf(message.origin), ...publisherFactsOf(by) }
+  }
+
+  #joined(sent: Origin, publisher: Origin): Origin {
+    if (sent !== this.#lastJoin.sent || publisher !== this.#lastJoin.publisher)
+      this.#lastJoin = { sent, publisher, result: { ...sent, ...publisherFactsIn(publisher) } }
+    return this.#lastJoin.result
   }
 
   /** The only place that builds the facts about a client. Its parameters have no defaults, so both callers must give each one. */

@@ -60,7 +60,8 @@ export class AddedProperties {
     if (this.#length === 0 && own === message.properties) return message
     const { topic, qos, source, payloadStart, payloadEnd, expiresAtMs } = message
     const properties = this.#length === 0 ? own : this.#followedBy(own)
-    return new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs)
+    return copy.withAmqpOriginOf(message)
   }
 
   #followedBy(own: Uint8Array | undefined): Uint8Array {

@@ -12,7 +12,7 @@ export interface ApplicationProperties {
   readonly userProperties?: readonly (readonly [name: string, value: string])[] | undefined
 }
 
-const Id = {
+export const PropertyId = {
   payloadFormatIndicator: 0x01,
   contentType: 0x03,
   responseTopic: 0x08,
@@ -33,11 +33,11 @@ export function decodeMessageProperties(block: Uint8Array | undefined): Applicat
   const pairs: [string, string][] = []
   while (reader.left > 0) {
     const id = reader.u8()
-    if (id === Id.payloadFormatIndicator) properties.payloadFormatIndicator = reader.u8() === 1
-    else if (id === Id.contentType) properties.contentType = text()
-    else if (id === Id.responseTopic) properties.responseTopic = text()
-    else if (id === Id.correlationData) properties.correlationData = reader.binary()
-    else if (id === Id.userProperty) pairs.push([text(), text()])
+    if (id === PropertyId.payloadFormatIndicator) properties.payloadFormatIndicator = reader.u8() === 1
+    else if (id === PropertyId.contentType) properties.contentType = text()
+    else if (id === PropertyId.responseTopic) properties.responseTopic = text()
+    else if (id === PropertyId.correlationData) properties.correlationData = reader.binary()
+    else if (id === PropertyId.userProperty) pairs.push([text(), text()])
     // The block was checked when the message arrived.
     else throw new Error(`a message with property 0x${id.toString(16)}`)
   }
@@ -64,11 +64,11 @@ export function encodeMessageProperties(
     }
   }
   if (payloadFormatIndicator !== undefined)
-    parts.push(Uint8Array.of(Id.payloadFormatIndicator, payloadFormatIndicator ? 1 : 0))
-  if (contentType !== undefined) add(Id.contentType, contentType)
-  if (responseTopic !== undefined) add(Id.responseTopic, responseTopic)
-  if (correlationData !== undefined) add(Id.correlationData, correlationData)
-  for (const [name, value] of userProperties) add(Id.userProperty, name, value)
+    parts.push(Uint8Array.of(PropertyId.payloadFormatIndicator, payloadFormatIndicator ? 1 : 0))
+  if (contentType !== undefined) add(PropertyId.contentType, contentType)
+  if (responseTopic !== undefined) add(PropertyId.responseTopic, responseTopic)
+  if (correlationData !== undefined) add(PropertyId.correlationData, correlationData)
+  for (const [name, value] of userProperties) add(PropertyId.userProperty, name, value)
   if (parts.length === 0) return undefined
   const block = Buffer.concat(parts)
   const prefixed = Buffer.alloc(varintLength(block.length) + block.length)

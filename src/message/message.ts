@@ -1,7 +1,7 @@
 import { copyBytes, RepeatedCopy } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
 import type { QoS, Topic } from './topic.ts'
-import { noOrigin, type Origin } from './origin.ts'
+import { amqpOriginOf, noOrigin, type Origin } from './origin.ts'
 import type { Publisher } from './publisher.ts'
 
 /**
@@ -19,7 +19,7 @@ class RareFields {
   firstNode: string | undefined = undefined
   serial = 0
   origin = noOrigin
-  birthBytes = 0
+  originBytes = 0
 }
 
 /**
@@ -117,7 +117,13 @@ export class Message {
     if (origin === this.origin) return
     const rare = (this.#rare ??= new RareFields())
     rare.origin = origin
-    rare.birthBytes = origin.birth === undefined ? 0 : origin.birth.length
+    rare.originBytes = (origin.birth?.length ?? 0) + (origin.amqpProperties?.length ?? 0)
+  }
+
+  /** For a new copy of `original` that needs no other part of its origin. */
+  withAmqpOriginOf(original: Message): this {
+    if (original.#rare !== undefined) this.origin = amqpOriginOf(original.#rare.origin)
+    return this
   }
 
   /**
@@ -138,9 +144,9 @@ export class Message {
 
   /** Memory that the message counts for limits. */
   get bytes(): number {
-    // The names of Sparkplug metrics can be many times as large as the payload.
-    const birthBytes = this.#rare === undefined ? 0 : this.#rare.birthBytes
-    return overheadBytes + this.topic.bytes.length + this.payloadLength + (this.properties?.length ?? 0) + birthBytes
+    // The names of Sparkplug metrics and the headers of AMQP can be many times as large as the payload.
+    const originBytes = this.#rare === undefined ? 0 : this.#rare.originBytes
+    return overheadBytes + this.topic.bytes.length + this.payloadLength + (this.properties?.length ?? 0) + originBytes
   }
 
   /** Bytes of the topic, payload and properties. */

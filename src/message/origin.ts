@@ -128,5 +128,17 @@ export function deletesRetained({ origin, retain, payloadLength }: WithOrigin): 
 export function originInStream(message: WithOrigin): Origin {
   const { birth, isKafkaCopy } = message.origin
   const isDeletion = deletesRetained(message)
-  return birth === undefined && !isDeletion && !isKafkaCopy ? noOrigin : { ...noOrigin, birth, isDeletion, isKafkaCopy }
+  const base = amqpOriginOf(message.origin)
+  return birth === undefined && !isDeletion && !isKafkaCopy ? base : { ...base, birth, isDeletion, isKafkaCopy }
+}
+
+// Messages come in runs with one origin, and the store encodes an origin only if it is another object than the last one.
+let lastAmqpOrigin = noOrigin
+
+/** Only what an AMQP client has sent. Each copy of a message for a consumer needs it. `noOrigin`: it came another way. */
+export function amqpOriginOf({ amqpProperties, firstExchange }: Origin): Origin {
+  if (amqpProperties === undefined && firstExchange === undefined) return noOrigin
+  if (amqpProperties !== lastAmqpOrigin.amqpProperties || firstExchange !== lastAmqpOrigin.firstExchange)
+    lastAmqpOrigin = { ...noOrigin, amqpProperties, firstExchange }
+  return lastAmqpOrigin
 }

@@ -73,7 +73,8 @@ function withRestartNotice(consumer: Consumer): Consumer {
       isTold = true
       const { topic, qos, source, payloadStart, payloadEnd, properties = new Uint8Array(), expiresAtMs } = message
       const all = Buffer.concat([properties, restartProperty])
-      return consumer.take(new Message(topic, qos, false, source, payloadStart, payloadEnd, all, expiresAtMs), ticket)
+      const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, all, expiresAtMs)
+      return consumer.take(copy.withAmqpOriginOf(message), ticket)
     },
     detached: (why) => consumer.detached(why),
   }

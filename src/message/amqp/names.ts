@@ -66,10 +66,11 @@ export function routeOfTopic(topic: string): Route {
   }
   const name = destinationTopic.exec(topic)?.[1]
   if (name !== undefined) return { exchange: '', routingKey: decodeName(name) }
-  return { exchange: mqttExchange, routingKey: topic === emptyMqttKey ? '' : keyOfMqttTopic(topic) }
+  return { exchange: mqttExchange, routingKey: keyOfMqttTopic(topic) }
 }
 
-function keyOfMqttTopic(topic: string): string {
+export function keyOfMqttTopic(topic: string): string {
+  if (topic === emptyMqttKey) return ''
   const key = topic.replace(/[./]/g, (char) => (char === '.' ? '/' : '.'))
   return key.replace(escapes, (run) => {
     const text = unescaped(run)

@@ -1,4 +1,5 @@
 import { partitionPrefix } from '../../destinations/address.ts'
+import { exchangePrefix } from '../../message/amqp/names.ts'
 import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { isTenantTopic } from '../../message/tenant-name.ts'
@@ -63,10 +64,10 @@ export function beginsWithDollar({ bytes, wire }: Topic, hasTenant: boolean): bo
   return (hasTenant ? wire : bytes)[0] === dollar
 }
 
-/** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$", except its queues and streams. */
+/** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$", except its queues, streams and exchanges. */
 export function isReserved(topic: Topic, retain: boolean, hasTenant: boolean): boolean {
   const { name, wire } = topic
-  if (hasTenant) return wire[0] === dollar && !isForDestination(topic)
+  if (hasTenant) return wire[0] === dollar && !isForDestination(topic) && !topic.shown.startsWith(exchangePrefix)
   if (isBelow(name, '$SYS')) return !(retain && bridgeState.test(name))
   return isBelow(name, '$share') || isAboutDeadLetters(name) || isTenantTopic(name) || name.startsWith(partitionPrefix)
 }

@@ -321,5 +321,6 @@ export class DelayedMessages extends StoredMessages {
 
 export function withTopic(message: Message, topic: Topic, expiresAtMs: number, publisher = message.publisher): Message {
   const { qos, retain, source, payloadStart, payloadEnd, properties } = message
-  return new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+  const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+  return copy.withAmqpOriginOf(message)
 }

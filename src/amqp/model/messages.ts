@@ -1,0 +1,70 @@
+// Builds a `Message` from the parts that an AMQP client sends, and gives the properties of any message for such a client.
+import type { Peer } from '../../connections/peer.ts'
+import { decodeContentProperties, encodeContentProperties } from '../../message/amqp/content-properties.ts'
+import { DeliveryMode, mqttPropertiesOf } from '../../message/amqp/mqtt-properties.ts'
+import { copyBytes } from '../../message/bytes.ts'
+import { Message } from '../../message/message.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
+import type { PropertyLimits } from '../../message/properties.ts'
+import type { QoS, Topic } from '../../message/topic.ts'
+import { AmqpError } from '../wire/errors.ts'
+
+export { amqpPropertiesOf as propertiesOf } from '../../message/amqp/mqtt-properties.ts'
+
+/** The name under which a channel consumes its direct replies, and asks for them. */
+export const directReplyTo = 'amq.rabbitmq.reply-to'
+const directReplyToBytes = Buffer.from(directReplyTo)
+/** Ten years, as in RabbitMQ. */
+const maxExpirationMs = 315_360_000_000
+
+/** The checked properties of a publisher. All its messages with the same properties can share one. */
+export class MessageTemplate {
+  readonly isPersistent: boolean
+  /** Its `reply_to` names `replyQueue`. */
+  readonly asksDirectReply: boolean
+  readonly #origin: Origin
+  readonly #mqttProperties: Uint8Array | undefined
+  readonly #expirationMs: number
+
+  /**
+   * @param sent encoded properties in memory of their own
+   * @param replyQueue replaces `directReplyTo`
+   * @throws AmqpError 406, or AmqpSyntaxError
+   */
+  constructor(sent: Uint8Array, from: Pick<Peer, 'username'>, limits: PropertyLimits, replyQueue?: string) {
+    const properties = decodeContentProperties(sent)
+    if (properties.userId !== undefined) checkUser(properties.userId.toString(), from.username)
+    this.isPersistent = properties.deliveryMode === DeliveryMode.persistent
+    this.#expirationMs = properties.expiration === undefined ? Infinity : parseExpiration(properties.expiration)
+    this.#mqttProperties = mqttPropertiesOf(properties, limits)
+    this.asksDirectReply = properties.replyTo?.equals(directReplyToBytes) === true
+    if (this.asksDirectReply) {
+      if (replyQueue === undefined) throw new AmqpError('preconditionFailed', 'fast reply consumer does not exist')
+      const changed = encodeContentProperties({ ...properties, replyTo: Buffer.from(replyQueue) })
+      sent = copyBytes(changed, 0, changed.length)
+    }
+    this.#origin = { ...noOrigin, amqpProperties: sent }
+  }
+
+  /** The message refers to `source[start, end)` without a copy. */
+  message(from: Peer, topic: Topic, qos: QoS, source: Uint8Array, start: number, end: number, nowMs: number): Message {
+    const expiresAtMs = this.#expirationMs === Infinity ? Infinity : nowMs + this.#expirationMs
+    const message = new Message(topic, qos, false, source, start, end, this.#mqttProperties, expiresAtMs, from.session)
+    message.origin = this.#origin
+    return message
+  }
+}
+
+/** A client without a user name has given that of RabbitMQ's default user, or none. */
+function checkUser(claimed: string, username = 'guest'): void {
+  if (claimed === username) return
+  const why = `user_id property set to '${claimed}' but authenticated user was '${username}'`
+  throw new AmqpError('preconditionFailed', why)
+}
+
+function parseExpiration(bytes: Buffer): number {
+  const text = bytes.toString()
+  if (/^\+?\d+$/.test(text) && Number(text) <= maxExpirationMs) return Number(text)
+  const rule = `it must be a whole number of milliseconds from 0 to ${maxExpirationMs}`
+  throw new AmqpError('preconditionFailed', `invalid expiration '${text}': ${rule}`)
+}
