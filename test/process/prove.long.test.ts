@@ -12,6 +12,7 @@ const plan = { cycles: 4, seconds: 0.5, rate: 2000, patienceSeconds: 10, seed: 1
 test('finds no lost message after kill -9', { tags: ['full'], timeout: 600_000 }, async () => {
   const outcome = await prove({ ...plan, broker: [process.execPath, main], data: join(temporary(), 'data') }, () => {})
   expect(outcome.findings.slice(0, 20)).toEqual([])
+  expect(outcome.amqpConfirmed).toBeGreaterThan(0)
   expect(outcome.kills).toBe(plan.cycles + 1)
   expect(Math.min(...Object.values(outcome.acknowledged), ...Object.values(outcome.delivered))).toBeGreaterThan(0)
 })
@@ -31,6 +32,7 @@ test('reports lost data for a broker that deletes its data at each start', { tag
   const { findings } = await prove({ ...plan, cycles: 2, patienceSeconds: 1, broker, data }, () => {})
   const found = new Set(findings.map(({ kind }) => kind))
   expect([...found]).toEqual(expect.arrayContaining(['lost', 'session vanished', 'retained went back', 'will lost']))
+  expect(findings.some(({ what }) => /^AMQP message .* is lost/.test(what))).toBe(true)
 })
 
 test('--help prints the usage', async () => {

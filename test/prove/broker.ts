@@ -11,6 +11,7 @@ export class BrokerError extends Error {
 export class Broker {
   /** 0 until the first start. */
   port = 0
+  amqpPort = 0
   readonly #command: readonly string[]
   readonly #folder: string
   readonly #config: string
@@ -32,8 +33,8 @@ export class Broker {
   /** @returns milliseconds until it listened. @throws BrokerError */
   async start(): Promise<number> {
     const [program, ...words] = this.#command
-    const listen = `tcp://127.0.0.1:${this.port}`
-    const args = [...words, 'start', '--listen', listen, '--data', this.#folder, '--config', this.#config]
+    const listen = [`tcp://127.0.0.1:${this.port}`, `amqp://127.0.0.1:${this.amqpPort}`].flatMap((url) => ['--listen', url])
+    const args = [...words, 'start', ...listen, '--data', this.#folder, '--config', this.#config]
     const startedMs = performance.now()
     const child = spawn(program!, args, { stdio: ['ignore', 'pipe', 'pipe'] })
     this.#child = child
@@ -47,18 +48,20 @@ export class Broker {
     const late = new Promise<string>((resolve) => {
       timer = setTimeout(resolve, startMs, `it did not say within ${startMs / 1000} s where it listens: ${stderrText}`)
     })
-    const listening = new Promise<number>((resolve) => {
+    const listening = new Promise<[number, number]>((resolve) => {
       let shown = ''
       child.stdout.setEncoding('utf8').on('data', (text: string) => {
         shown += text
         const port = /tcp:\/\/127\.0\.0\.1:(\d+)\s/.exec(shown)?.[1]
-        if (port !== undefined) resolve(Number(port))
+        const amqpPort = /amqp:\/\/127\.0\.0\.1:(\d+)\s/.exec(shown)?.[1]
+        if (port !== undefined && amqpPort !== undefined) resolve([Number(port), Number(amqpPort)])
       })
     })
     const outcome = await Promise.race([listening, this.#ended, late])
     clearTimeout(timer)
     if (typeof outcome === 'string') throw new BrokerError(`${this.#command.join(' ')}: ${outcome}`)
-    this.port = outcome
+    this.port = outcome[0]
+    this.amqpPort = outcome[1]
     return performance.now() - startedMs
   }
 

@@ -16,7 +16,8 @@ export const help = `npm run prove -- [options]
 Kills a real broker (kill -9) again and again under mixed QoS 1 and 2 load, with clients that crash, stay away and come
 back, starts it again on the same folder, and checks at the end that every promise was kept: nothing that was
 acknowledged is lost, nothing of QoS 2 comes twice, everything comes in order, and sessions, subscriptions, retained
-messages, wills and QoS 2 packet ids are still there.
+messages, wills and QoS 2 packet ids are still there. AMQP clients publish with confirms and in transactions, through
+exchanges, bindings and dead-letter exchanges, and their consumers must get every confirmed message.
 
   --cycles N         how often the broker is killed (50)
   --seconds S        the longest time from ready to kill (0.8); the shortest is an eighth of it
@@ -25,7 +26,7 @@ messages, wills and QoS 2 packet ids are still there.
   --seed N           for the same choices again, though never at the same moments
   --data DIR         the broker's folder: empty, or not there; by default a temporary one
   --keep             keep the temporary folder. It is kept anyway when a promise was broken
-  --broker COMMAND   words that come before "start --listen URL --data DIR --config FILE" ("node dist/main.js")
+  --broker COMMAND   words that come before "start --listen URL... --data DIR --config FILE" ("node dist/main.js")
   --help             show this
 
 Exit codes: 0 every promise was kept, 1 one was broken, 2 it could not be tried.

@@ -19,6 +19,7 @@ export function report(outcome: Outcome): string {
     '',
     row('kills', kills),
     row('ready after, ms', `median ${ms(middle(readyMs))}`, `   max ${ms(Math.max(...readyMs))}`),
+    row('confirmed by AMQP', outcome.amqpConfirmed),
     row('wills that fell due', wills),
     row('repeats dropped by their id', dropped),
     ...(refused > 0 ? [row('refused with a reason', refused)] : []),

@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { SeededRandom } from '../support/random.ts'
+import { AmqpClients } from './amqp/sockets.ts'
 import { Broker, BrokerError } from './broker.ts'
 import { check, type Verdict } from './checker.ts'
 import { LoadClients } from './load-clients.ts'
@@ -28,6 +29,7 @@ export interface Outcome extends Verdict {
   readonly readyMs: readonly number[]
   readonly refused: number
   readonly dropped: number
+  readonly amqpConfirmed: number
 }
 
 /** Limits that are never reached, because messages that a full queue drops would count as lost. */
@@ -53,12 +55,14 @@ export async function prove(plan: Plan, progress: (cycle: number) => void): Prom
   process.on('exit', cleanUp)
   const history = new History()
   const clients = new LoadClients(history, plan.seed, plan.rate)
+  const amqp = new AmqpClients(broker, plan.seed)
   const readyMs: number[] = []
   try {
     await broker.start()
-    await new Run(plan, broker, clients, history, readyMs, progress).toTheEnd()
+    await new Run(plan, broker, clients, amqp, history, readyMs, progress).toTheEnd()
   } finally {
     clients.end()
+    amqp.end()
     await broker.kill()
     cleanUp()
     process.off('exit', cleanUp)
@@ -66,13 +70,16 @@ export async function prove(plan: Plan, progress: (cycle: number) => void): Prom
   const { findings, acknowledged, wills, delivered, duplicates } = check(history)
   const { refused, dropped } = history
   const kills = readyMs.length
-  return { findings, acknowledged, wills, delivered, duplicates, kills, readyMs, refused, dropped }
+  const all = [...findings, ...amqp.load.history.findings]
+  const amqpConfirmed = amqp.load.history.confirmed
+  return { findings: all, acknowledged, wills, delivered, duplicates, kills, readyMs, refused, dropped, amqpConfirmed }
 }
 
 class Run {
   readonly #plan: Plan
   readonly #broker: Broker
   readonly #clients: LoadClients
+  readonly #amqp: AmqpClients
   readonly #history: History
   readonly #readyMs: number[]
   readonly #progress: (cycle: number) => void
@@ -82,6 +89,7 @@ class Run {
     plan: Plan,
     broker: Broker,
     clients: LoadClients,
+    amqp: AmqpClients,
     history: History,
     readyMs: number[],
     progress: (cycle: number) => void,
@@ -89,6 +97,7 @@ class Run {
     this.#plan = plan
     this.#broker = broker
     this.#clients = clients
+    this.#amqp = amqp
     this.#history = history
     this.#readyMs = readyMs
     this.#progress = progress
@@ -109,6 +118,7 @@ class Run {
         this.#progress(cycle)
       }
       clients.settle()
+      await this.#amqp.settle(this.#plan.patienceSeconds)
       await this.#drain()
       // Restarts once without load: acknowledged QoS 2 messages must not be delivered again.
       await this.#killAndStart()
@@ -129,8 +139,9 @@ class Run {
   /** Waits until there is data of each kind that could be lost, even on a slow machine. */
   async #untilPromised(): Promise<void> {
     const begunMs = performance.now()
-    while (!this.#clients.isPromised && performance.now() - begunMs < firstPromiseMs) await sleep(pollMs)
-    if (!this.#clients.isPromised) this.#history.incident('misbehaved', 'nothing was acknowledged')
+    const isPromised = (): boolean => this.#clients.isPromised && this.#amqp.load.history.confirmed > 0
+    while (!isPromised() && performance.now() - begunMs < firstPromiseMs) await sleep(pollMs)
+    if (!isPromised()) this.#history.incident('misbehaved', 'nothing was acknowledged')
   }
 
   /** Runs the load for this time, during which the broker must not exit. */
