@@ -1,46 +1,51 @@
 import { dropSeconds } from '../../store/store-time.ts'
-import { earlierExpiry, type MessageLog } from './message-log.ts'
+import type { MessageLog } from './message-log.ts'
+import type { LogEntry } from './tail.ts'
 
+/** Its times are monotonic. */
 export interface ExpirySearch {
-  /** In the store's time. */
-  readonly nowSeconds: number
+  readonly nowMs: number
   /** `Store.offsetMs`. */
   readonly offsetMs: number
-  /** Called for each expired message. It was read just before. */
-  expired(offset: number): void
+  /** Called for each expired message. */
+  expired(entry: LogEntry): void
 }
 
 /**
- * Finds the expired messages of a log. It reads only segments that contain one.
+ * Finds the expired messages of a log. The log knows only the second of each expiry, so messages are read once that second has begun.
  * @yields after each message; false: it waits for the disk
- * @returns the second of the next expiry; 0: there is none
+ * @returns a time before which no other message expires
  */
 export function* findExpired(log: MessageLog, search: ExpirySearch): Generator<boolean, number> {
-  let next = 0
+  let nextMs = Infinity
   const { end, tail } = log
+  const { nowMs, offsetMs } = search
   for (let offset = log.seek(0); offset < end; offset = log.seek(offset)) {
     const summary = log.segmentAt(offset)?.summary
     const to = summary?.end ?? offset + 1
-    let expiry = summary?.nextExpiry ?? tail.expiryOf(offset)
-    if (expiry !== 0 && expiry <= search.nowSeconds) expiry = yield* findIn(log, summary?.first ?? offset, to, search)
-    if (summary) summary.nextExpiry = expiry
-    next = earlierExpiry(next, expiry)
+    const second = summary?.nextExpiry ?? tail.expiryOf(offset)
+    let expiryMs = second === 0 ? Infinity : (second - 1) * 1000 - offsetMs
+    if (expiryMs <= nowMs) {
+      expiryMs = yield* findIn(log, summary?.first ?? offset, to, search)
+      if (summary) summary.nextExpiry = dropSeconds(expiryMs + offsetMs)
+    }
+    nextMs = Math.min(nextMs, expiryMs)
     offset = to
     yield true
   }
-  return next
+  return nextMs
 }
 
 function* findIn(log: MessageLog, from: number, to: number, search: ExpirySearch): Generator<boolean, number> {
-  let next = 0
+  let nextMs = Infinity
   for (let offset = log.seek(from); offset < to; offset = log.seek(offset)) {
-    const message = log.read(offset)?.message
-    if (message !== undefined) {
-      const expiry = dropSeconds(message.expiresAtMs + search.offsetMs)
-      if (expiry !== 0 && expiry <= search.nowSeconds) search.expired(offset)
-      if (log.has(offset++)) next = earlierExpiry(next, expiry)
+    const entry = log.read(offset)
+    if (entry !== undefined) {
+      const { expiresAtMs } = entry.message
+      if (expiresAtMs <= search.nowMs) search.expired(entry)
+      if (log.has(offset++)) nextMs = Math.min(nextMs, expiresAtMs)
     }
-    yield message !== undefined
+    yield entry !== undefined
   }
-  return next
+  return nextMs
 }

@@ -1,0 +1,53 @@
+import { type Death, recordDeath } from '../../message/amqp/deaths.ts'
+import { decodeName, encodeName, mqttExchange, routeOf, topicOfRoute } from '../../message/amqp/names.ts'
+import { Message } from '../../message/message.ts'
+import { noOrigin } from '../../message/origin.ts'
+import { MqttError, orRefusal } from '../../message/reason.ts'
+import type { MessageLoss } from '../../sessions/losses.ts'
+import { addressOfTopic, shownAddress, topicPrefixOf } from '../address.ts'
+import type { DeadLetterExchange } from '../definition.ts'
+import type { DestinationContext } from '../destination.ts'
+
+/** A message that no consumer may get is not passed on, because that could give it to a client without the permission. */
+const reasons: Partial<Record<MessageLoss, Death['reason']>> = {
+  'refused-by-client': 'rejected',
+  expired: 'expired',
+  'queue-full': 'maxlen',
+  'too-many-attempts': 'delivery_limit',
+}
+
+/**
+ * Publishes a message that a queue gives up. Not while the record of a message is being written.
+ * @returns why it was not published, or has reached nobody; undefined: a queue or subscriber has it
+ */
+export function publishToExchange(
+  { topics, clock, queues, deadLetters }: DestinationContext,
+  address: string,
+  { exchange, routingKey }: DeadLetterExchange,
+  message: Message,
+  loss: MessageLoss,
+): string | undefined {
+  const reason = reasons[loss]
+  if (reason === undefined) return 'it gets no message that the consumers could not get'
+  const name = topicOfRoute(exchange, routingKey ?? routeOf(message).routingKey)
+  if (exchange === mqttExchange && name.startsWith('$')) return 'a routing key for amq.topic cannot begin with "$"'
+  const topic = orRefusal(() => topics.named((topicPrefixOf(address)?.text ?? '') + name))
+  if (topic instanceof MqttError) return topic.message
+
+  const shown = shownAddress(address)
+  const queue = decodeName(shown.slice(shown.indexOf('/') + 1))
+  const death = { queue, reason, unixSeconds: Math.floor(clock.wall() / 1000) }
+  const { properties, cycle } = recordDeath(message, death, clock.now())
+  const skipped = cycle.map((one) => `$queue/${encodeName(one)}${address.slice(shown.length)}`)
+  if (skipped.includes(addressOfTopic(topic.name) ?? '')) return 'the message would go round in a cycle'
+
+  // Routing may read from the store, which overwrites the payload. With QoS 0, a full queue would drop the letter without a refusal.
+  const { source, payloadStart, payloadEnd } = message.keep()
+  const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
+  letter.origin = { ...noOrigin, amqpProperties: properties, hasDeaths: true, partitioned: skipped }
+  const { ledger } = queues
+  const copiesBefore = ledger.copies + ledger.copiesElsewhere
+  const refusal = deadLetters.publishToExchange(letter)
+  if (refusal instanceof MqttError) return refusal.message
+  return ledger.copies + ledger.copiesElsewhere > copiesBefore ? undefined : 'no queue takes the message'
+}
