@@ -5,12 +5,14 @@ import type { TopicFilter } from '../message/topic.ts'
 import {
   type Binding,
   type ClientDefinition,
+  type QueueDefinition,
   type StreamDefinition,
   maxPartitions,
   overflows,
   queueDefaults,
   strategies,
   streamDefaults,
+  unlimited,
 } from '../destinations/definition.ts'
 import { duration, durationWithUnit, nodeName, plainFilter, size, wholeNumber } from './fields.ts'
 import { formatDuration, plainAmounts } from './units.ts'
@@ -21,6 +23,8 @@ export type DestinationKind = ClientDefinition['kind']
 
 /** Most consumers that the admin API lists for a queue or group. */
 export const maxConsumers = 1000
+/** Most AMQP bindings that it lists. */
+export const maxBindings = 1000
 
 const daySeconds = 86_400
 const flag = z.boolean('must be true or false')
@@ -163,21 +167,37 @@ export const settingShapes = { queue: queueShape, stream: streamShape }
 const error: z.core.$ZodErrorMap = ({ code }) =>
   code === 'invalid_type' ? 'must be a map with settings such as filter, or {}' : undefined
 
-/** Reads settings. */
-export const definitionSchemas = {
+function schemasOf(queue: typeof queueShape, stream: typeof streamShape) {
+ return {
   queue: z
-    .strictObject(queueShape, { error })
+    .strictObject(queue, { error })
     .refine(({ priorities, lastValue }) => !(priorities && lastValue), {
       path: ['lastValue'],
       error: 'is not possible together with priorities',
     })
     .transform((settings): ClientDefinition => ({ kind: 'queue', ...withBindings(settings) })),
-  stream: z.strictObject(streamShape, { error }).transform(({ maxAge, ...settings }): ClientDefinition => ({
+  stream: z.strictObject(stream, { error }).transform(({ maxAge, ...settings }): ClientDefinition => ({
     kind: 'stream',
     ...withBindings(settings),
     maxAgeSeconds: maxAge,
   })),
 }
+}
+
+/** Reads settings. */
+export const definitionSchemas = schemasOf(queueShape, streamShape)
+
+function withoutLimits<Shape extends ReturnType<typeof commonShape>>(shape: Shape): Shape {
+  const open = (field: Shape['ackSeconds' | 'maxDeliveries']) =>
+    field.unwrap().default(unlimited).meta({
+      default: field.def.defaultValue,
+      description: `${field.description} What an AMQP client has declared has no limit by default.`,
+    })
+  return { ...shape, ackSeconds: open(shape.ackSeconds), maxDeliveries: open(shape.maxDeliveries) }
+}
+
+/** For the admin API. A missing `ackSeconds` or `maxDeliveries` gives `unlimited`, because its default depends on who has created the queue. */
+export const requestSchemas = schemasOf(withoutLimits(queueShape), withoutLimits(streamShape))
 
 export type Settings<Kind extends DestinationKind = DestinationKind> = z.input<(typeof definitionSchemas)[Kind]>
 
@@ -190,12 +210,18 @@ export function settingsOf(definition: ClientDefinition): Settings {
     hasRetentionBytes: _hasRetentionBytes,
     incarnation: _incarnation,
     kafka: _kafka,
+    declared: _declared,
+    maxPriority: _maxPriority,
+    messageTtlMs: _messageTtlMs,
+    deadLetterExchange: _deadLetterExchange,
     bindings,
     maxAgeSeconds,
     ...settings
-  }: ClientDefinition & Partial<Omit<StreamDefinition, 'kind'>> = definition
+  }: ClientDefinition & Partial<Omit<StreamDefinition & Omit<QueueDefinition, 'kind'>, 'kind'>> = definition
   return {
     ...settings,
+    ...(settings.ackSeconds === unlimited && { ackSeconds: undefined }),
+    ...(settings.maxDeliveries === unlimited && { maxDeliveries: undefined }),
     ...(settings.filter !== undefined && { filter: clientFilter(settings.filter as TopicFilter) }),
     ...(bindings && { filter: bindings.map(filterSettingOf) }),
     ...(maxAgeSeconds !== undefined && { maxAge: formatDuration(maxAgeSeconds) }),

@@ -7,7 +7,7 @@ import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
 import { waitingLetterFields } from './stored-messages.ts'
-import { definitionSchemas, type DestinationKind, maxConsumers } from './destination-settings.ts'
+import { type DestinationKind, maxBindings, maxConsumers, requestSchemas } from './destination-settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.
 
@@ -50,7 +50,22 @@ const earlierPart = z.object({
   messages: int.optional().describe('Absent if the node does not answer.'),
 })
 
+const amqpTable = z.record(z.string(), z.unknown())
+const amqpRoute = z.object({ exchange: z.string(), routingKey: z.string() })
+
 const destinationSummary = plainSummary.extend({
+  amqp: z
+    .object({
+      name: z.string().describe('As AMQP clients write it.'),
+      type: z.enum(['classic', 'quorum', 'stream']),
+      durable: z.boolean(),
+      exclusive: z.boolean(),
+      autoDelete: z.boolean(),
+      arguments: amqpTable,
+    })
+    .optional()
+    .describe('If an AMQP client has declared it.'),
+  bindingCount: int.optional().describe('If it is bound to AMQP exchanges.'),
   filters: z
     .array(z.union([z.string(), z.object({ topic: z.string(), match: z.record(z.string(), z.array(z.string())) })]))
     .optional()
@@ -77,6 +92,10 @@ const destinationDetails = destinationSummary.extend({
   firstOffset: int.optional().describe('Of a stream, or of one partition.'),
   nextOffset: int.optional().describe('Of a stream, or of one partition: the offset that the next message gets.'),
   settings: z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.array(z.unknown())]).optional()),
+  bindings: z
+    .array(amqpRoute.extend({ arguments: amqpTable }))
+    .optional()
+    .describe(`The first ${maxBindings} bindings to AMQP exchanges.`),
   clients: z
     .array(
       z.object({
@@ -142,6 +161,10 @@ const item = z.object({
   failures: int.optional().describe('In a queue: failed deliveries.'),
   consumer: z.string().optional().describe('In a queue: the client that has it now.'),
   ...shownContent,
+  amqp: amqpRoute
+    .extend({ properties: amqpTable.optional().describe('Only with `payload=true`. Bytes are shown as UTF-8.') })
+    .optional()
+    .describe('If it was published with AMQP, or to a dead-letter exchange.'),
 })
 export const peekPage = pageSchema(item)
 export type DestinationItem = z.output<typeof item>
@@ -189,7 +212,7 @@ function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
     set: {
       ...changeAll,
       summary: `Creates a ${kind}, or replaces all its settings`,
-      body: definitionSchemas[kind],
+      body: requestSchemas[kind],
       answer: destinationDetails,
     },
     delete: { ...changeAll, summary: `Deletes a ${kind} with its messages`, answer: removed },

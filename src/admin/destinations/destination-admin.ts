@@ -18,6 +18,8 @@ import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../http/problem.ts'
 import { whyFull } from '../../store/port.ts'
 import { detailsOf, pendingDetailsOf, pendingSummaryOf, summaryOf, partitionOf, withPartition } from './stats.ts'
+import { changedDefinition } from './amqp.ts'
+import { encodeName } from '../../message/amqp/names.ts'
 import { totalOf } from './totals.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import type { AdminServices } from '../services.ts'
@@ -47,8 +49,13 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#node = node
   }
 
+  /** `jobs@host` is the queue of a tenant, or else the one that AMQP clients call so, if only that exists. */
   addressOf(name: string): string {
-    return `$${this.kind}/${name}`
+    const address = `$${this.kind}/${name}`
+    const { directory } = this.services.destinations
+    if (!name.includes('@') || directory.nodesOf(address).length > 0) return address
+    const encoded = `$${this.kind}/${encodeName(name)}`
+    return directory.nodesOf(encoded).length > 0 ? encoded : address
   }
 
   countOf(name: string): number {
@@ -196,11 +203,12 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     this.#refuseMoving(name)
     const address = this.addressOf(name)
     const { destinations } = this.services
-    const stored = parseField('filter', () => withTenantFilter(address, definition))
-    // A Kafka topic stays with its creator, and in that user's shares.
+    const changed = changedDefinition(definition, destinations.hosted.get(address)?.state.definition)
+    const stored = parseField('filter', () => withTenantFilter(address, changed))
+    // A Kafka topic or an AMQP queue stays with its creator, and in that user's shares.
     const isOfClient =
-      isKafkaTopic(destinations.partitions.definitionOf(address)) &&
-      destinations.partitions.originOf(address).origin === 'client'
+      stored.declared !== undefined || (isKafkaTopic(destinations.partitions.definitionOf(address)) &&
+      destinations.partitions.originOf(address).origin === 'client')
     const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
     if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
     if (this.services.cluster.alone || destinations.hosted.has(address))

@@ -10,6 +10,7 @@ import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { contentOf, expiryField } from '../messages/messages.ts'
 import { malformed } from '../http/problem.ts'
+import { amqpField } from './amqp.ts'
 import { partitionPoint } from '../../util/search.ts'
 
 /** A page ends when messages of this size were read. */
@@ -44,6 +45,7 @@ export async function peek(
       ...expiryField(clock, entry.message.expiresAtMs),
       ...deliveryOf?.(priority, offset),
       ...(payload && contentOf(entry.message)),
+      ...amqpField(entry.message, payload),
     })
     if (slices.isOver()) await slices.next()
   }

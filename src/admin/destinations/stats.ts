@@ -1,7 +1,7 @@
 import { baseAddress, partitionIndex } from '../../destinations/address.ts'
 import { usedOffsets } from '../../destinations/log/gaps.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
-import { filterSettingOf, maxConsumers, settingsOf } from '../../api/destination-settings.ts'
+import { filterSettingOf, maxBindings, maxConsumers, settingsOf } from '../../api/destination-settings.ts'
 import type { GroupSummary, SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import { sum } from '../../api/units.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
@@ -11,6 +11,7 @@ import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
 import type { ClientDefinition, Definition } from '../../destinations/definition.ts'
+import { declarationField, shownBinding } from './amqp.ts'
 
 export function summaryOf(hosted: HostedDestination, node: string): SourceSummary {
   const { destination, state, life } = hosted
@@ -25,6 +26,8 @@ export function summaryOf(hosted: HostedDestination, node: string): SourceSummar
     state: life.is('retired') || !life.is('settled') ? 'moved' : destination.rejects ? 'full' : 'active',
     ...(life.is('retired') && { isEarlierPart: true }),
     ...filtersOf(definition),
+    ...declarationField(address, definition),
+    ...(hosted.bindings.length > 0 && { bindingCount: hosted.bindings.length }),
     messages,
     bytes,
     received: receivedBy(hosted),
@@ -57,6 +60,7 @@ export function detailsOf(hosted: HostedDestination, node: string): SourceDetail
       nextOffset: destination.log.end,
     }),
     settings: settingsOf(state.definition as ClientDefinition),
+    ...(hosted.bindings.length > 0 && { bindings: hosted.bindings.slice(0, maxBindings).map(shownBinding) }),
     clients: members.slice(0, maxConsumers).map(({ request, inFlight, window }) => ({
       client: clientIdOf(request.client),
       node: request.node || node,
@@ -103,7 +107,7 @@ export function withPartition<Summary extends SourceSummary>(
   const { destination } = hosted
   const partition = partitionOf(all, destination.address)
   if (partition === undefined) return summary
-  const { name: _, origin: _origin, filter: _filter, filters: _filters, ...counts } = summaryOf(hosted, summary.node)
+  const { name: _, origin: _origin, filter: _filter, filters: _filters, amqp: _amqp, bindingCount: _bindingCount, ...counts } = summaryOf(hosted, summary.node)
   const lag =
     destination instanceof MessageStream
       ? groupsOf(destination).reduce((most, one) => Math.max(most, groupSummaryOf(destination, one).lag), 0)

@@ -1,23 +1,29 @@
 import type { SourceSummary } from '../../api/destinations.ts'
+import { sum } from '../../api/units.ts'
 import { baseAddress } from '../../destinations/address.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
 import { groupsOf, groupSummaryOf, partitionOf, summaryOf } from '../destinations/stats.ts'
+import { isShortLived } from '../destinations/amqp.ts'
 import { type Metric, metricsFrom } from './metric.ts'
 
 /** Clients can create queues, streams and groups, so the number and the length of labels are limited. */
 const maxLabels = 200
 const maxGroupLength = 256
+const temporaryLabel = '$queue/(temporary)'
 
 interface DestinationStats {
   readonly destinations: readonly (readonly [address: string, summary: SourceSummary, partition: number | undefined])[]
+  /** The temporary queues of AMQP clients. They share one label, and have no counters, which would decrease. */
+  readonly temporary: readonly SourceSummary[]
   readonly lags: readonly (readonly [group: string, lag: number, partition: number | undefined])[]
 }
 
 /** The figures of the queues and streams with the most messages, and their groups with the largest lag. */
-export function destinationStats(hosted: Iterable<HostedDestination>, all: Destinations): DestinationStats {
-  const largest = [...hosted]
+export function destinationStats(hosted: readonly HostedDestination[], all: Destinations): DestinationStats {
+  const largest = hosted
+    .filter(({ state }) => !isShortLived(state.definition))
     .sort((a, b) => b.destination.messages - a.destination.messages)
     // Only operators define partitions, and a sum needs them all.
     .filter(({ destination }, rank) => rank < maxLabels || partitionOf(all, destination.address) !== undefined)
@@ -31,6 +37,7 @@ export function destinationStats(hosted: Iterable<HostedDestination>, all: Desti
       summaryOf(one, ''),
       partitionOf(all, one.destination.address),
     ]),
+    temporary: hosted.filter(({ state }) => isShortLived(state.definition)).map((one) => summaryOf(one, '')),
     lags: lags.filter(([group]) => groups.has(group)),
   }
 }
@@ -65,7 +72,10 @@ export const destinationMetrics: readonly Metric<DestinationStats>[] = [
     define(
       `godwit_source_${name}`,
       help,
-      ({ destinations }) => destinations.map(([address, summary, partition]) => [address, summary[field], partition]),
+      ({ destinations, temporary }) => [
+        ...destinations.map(([address, summary, partition]) => [address, summary[field], partition] as const),
+        ...(define === gauge && temporary.length > 0 ? [[temporaryLabel, sum(temporary, (one) => one[field])] as const] : []),
+      ],
       'source',
     ),
   ),

@@ -9,6 +9,7 @@ import type {
   PartitionSummary,
   SourceSummary,
 } from '../../api/destinations.ts'
+import { declarationText } from '../../api/declaration-text.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { DestinationActions, positions } from '../components/destination-actions.tsx'
@@ -27,6 +28,12 @@ const consumerColumns: Column<SourceDetails['clients'][number]>[] = [
   { head: 'Group', cell: (row) => row.group },
   { head: 'Node', cell: (row) => row.node },
   { head: 'In flight', cell: (row) => row.inFlight, right: true },
+]
+
+const bindingColumns: Column<NonNullable<SourceDetails['bindings']>[number]>[] = [
+  { head: 'Exchange', cell: (row) => <Code text={row.exchange} /> },
+  { head: 'Key', cell: (row) => <Code text={row.routingKey} /> },
+  { head: 'Arguments', cell: (row) => <Code text={JSON.stringify(row.arguments)} /> },
 ]
 
 const partitionColumns: Column<Partial<PartitionSummary>>[] = [
@@ -91,6 +98,13 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
               </Table>
             </Card>
           )}
+          {destination.bindings && (
+            <Card title="Bindings">
+              <Table columns={bindingColumns} rows={destination.bindings}>
+                No bindings.
+              </Table>
+            </Card>
+          )}
           <SourceCharts kind={kind} name={name} />
           {kind === 'stream' && <Groups name={name} address={address} />}
           <Card title="Consumers">
@@ -109,12 +123,13 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
   )
 }
 
-function Summary({ kind, ...destination }: SourceSummary & { kind: DestinationKind }): VNode {
+function Summary({ kind, amqp, ...destination }: SourceSummary & { kind: DestinationKind }): VNode {
   const facts = {
     State: <Badge state={destination.state} />,
     Node: destination.node,
     Filter: <Code text={filtersText(destination.filters ?? [destination.filter])} />,
     'Defined by': origins[destination.origin],
+    ...(amqp && { AMQP: <Code text={declarationText(amqp)} />, Arguments: <Code text={JSON.stringify(amqp.arguments)} /> }),
     Messages: atLeast(destination.messages, lacksMessages(destination)),
     Size: bytes(destination.bytes),
     Received: destination.received,

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { DestinationKind } from '../../../api/destination-settings.ts'
 import { isDestinationName, destinationNameRule } from '../../../destinations/address.ts'
+import { encodeName } from '../../../message/amqp/names.ts'
 import { adminCommand, AdminClient, type AdminFlags } from '../admin/client.ts'
 import { flagParser, integer } from '../flags.ts'
 import { api } from '../../../api/index.ts'
@@ -17,7 +18,9 @@ export function destinationCommand(
   ...examples: string[]
 ): Command {
   const nameOf = (text: string): string => {
-    const name = text.startsWith(`$${kind}/`) ? text.slice(kind.length + 2) : text
+    const given = text.startsWith(`$${kind}/`) ? text.slice(kind.length + 2) : text
+    // AMQP clients can use any name.
+    const name = verb === 'add' || isDestinationName(given) ? given : encodeName(given)
     if (!isDestinationName(name)) throw new Error(`A name has ${destinationNameRule}`)
     return name
   }

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { declarationText } from '../../../api/declaration-text.ts'
 import { api } from '../../../api/index.ts'
 import type { DestinationKind } from '../../../api/destination-settings.ts'
 import type {
@@ -43,6 +44,17 @@ const columns: readonly Column<SourceSummary>[] = [
   lettersColumn,
 ]
 
+const amqpColumns: readonly Column<SourceSummary>[] = [
+  numbers('BINDINGS', ({ bindingCount }) => bindingCount),
+  shortened('AMQP', ({ amqp }) => amqp && declarationText(amqp)),
+]
+
+const bindingColumns: readonly Column<NonNullable<SourceDetails['bindings']>[number]>[] = [
+  shortened('EXCHANGE', ({ exchange }) => exchange),
+  shortened('KEY', ({ routingKey }) => routingKey),
+  shortened('ARGUMENTS', (binding) => tableText(binding.arguments)),
+]
+
 type PartitionRow = Partial<Omit<PartitionSummary, 'node'>> & { node?: string | undefined }
 
 const partitionColumns: readonly Column<PartitionRow>[] = [
@@ -74,6 +86,8 @@ const deliveryColumns: readonly Column<DestinationItem>[] = [
   shortened('CONSUMER', ({ consumer }) => consumer),
 ]
 
+const amqpProperties = shortened<DestinationItem>('AMQP', ({ amqp }) => tableText(amqp?.properties))
+
 export function listCommand(kind: DestinationKind, io: Io): Command {
   return listFlags(adminCommand('ls', `list the ${kind}s of all nodes`))
     .addHelpText('after', `\nExample:\n  godwit ${kind}s ls`)
@@ -85,7 +99,9 @@ export function listCommand(kind: DestinationKind, io: Io): Command {
         )
         return rowsText<PartitionRow & { name: string }>(rows, ['name', ...partitionColumns], how, io)
       }
-      return showList(api[`${kind}s`].list, {}, flags.partitions ? text : columns, flags, io, (rows) =>
+      const plain = (all: readonly SourceSummary[], how: ShowFlags): string =>
+        rowsText(all, all.some((one) => one.amqp ?? one.bindingCount) ? [...columns, ...amqpColumns] : columns, how, io)
+      return showList(api[`${kind}s`].list, {}, flags.partitions ? text : plain, flags, io, (rows) =>
         noteUncounted(rows, io),
       )
     })
@@ -124,7 +140,7 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
       const query = { name, payload, partition: flags.partition, ...(kind === 'stream' && { from, last }) }
       const text = (items: readonly DestinationItem[], how: ShowFlags): string =>
-        rowsText(items, items[0]?.partition === undefined ? shown : ['partition', ...shown], how, io)
+        rowsText(items, [...(items[0]?.partition === undefined ? [] : ['partition' as const]), ...shown, ...(items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : [])], how, io)
       return showList(api[`${kind}s`].peek, query, text, { ...flags, ...(limit !== undefined && { limit }) }, io)
     })
 }
@@ -160,16 +176,21 @@ function earlierPartText({ partition, node, messages }: EarlierPart): string {
   return messages === undefined ? `${part}, which does not answer` : `${plural(messages, 'message')} in ${part}`
 }
 
-function detailsText({ settings, clients, partitions, unavailable = [], ...stats }: SourceDetails, io: Io): string {
-  const shown = Object.entries(stats).filter(
+function tableText(table: object = {}): string | undefined {
+  return Object.keys(table).length === 0 ? undefined : JSON.stringify(table)
+}
+
+function detailsText({ amqp, bindings, settings, clients, partitions, unavailable = [], ...stats }: SourceDetails, io: Io): string {
+  const shown = Object.entries({ ...stats, ...(amqp && { amqp: declarationText(amqp), arguments: tableText(amqp.arguments) }) }).filter(
     ([name]) => !['schemaVersion', 'filter', 'filters', 'partitionCount', 'earlierParts'].includes(name),
   )
-  const given = Object.entries(settings).flatMap(([name, value]) =>
+  const given = Object.entries({ ...settings, ackSeconds: settings.ackSeconds ?? 'none', maxDeliveries: settings.maxDeliveries ?? 'none' }).flatMap(([name, value]) =>
     [value].flat().map((one): [string, unknown] => [name, typeof one === 'object' ? JSON.stringify(one) : one]),
   )
   const parts = [shown, given].map((rows) => rowsText(rows, pairColumns(), { headers: false }, io))
   if (partitions)
     parts.push(rowsText<PartitionRow>([...partitions, ...unavailable], partitionColumns, { headers: true }, io))
+  if (bindings) parts.push(rowsText(bindings, bindingColumns, { headers: true }, io))
   if (clients.length > 0) parts.push(rowsText(clients, consumerColumns, { headers: true }, io))
   return parts.join('\n')
 }

@@ -1,0 +1,80 @@
+// What the admin API shows of queues and messages of AMQP clients, and what it keeps of their declarations.
+import type { DestinationItem, SourceSummary } from '../../api/destinations.ts'
+import { shownAddress } from '../../destinations/address.ts'
+import { type ClientDefinition, type Definition, queueDefaults, streamDefaults, unlimited } from '../../destinations/definition.ts'
+import { decodeContentProperties } from '../../message/amqp/content-properties.ts'
+import { decodeTable, EncodedField, type FieldTable, type FieldValue, isFieldArray, isFieldTable } from '../../message/amqp/field-table.ts'
+import { decodeName, routeOf } from '../../message/amqp/names.ts'
+import type { Message } from '../../message/message.ts'
+import { malformed } from '../http/problem.ts'
+
+export function declarationField(address: string, definition: Definition): Pick<SourceSummary, 'amqp'> {
+  if (definition.kind === 'buffer' || definition.declared === undefined) return {}
+  const { type, isDurable, isExclusive, isAutoDelete, arguments: encoded } = definition.declared
+  return {
+    amqp: {
+      name: decodeName(shownAddress(address).slice(address.indexOf('/') + 1)),
+      type,
+      durable: isDurable,
+      exclusive: isExclusive,
+      autoDelete: isAutoDelete,
+      arguments: shownTable(decodeTable(Buffer.from(encoded, 'base64'))),
+    },
+  }
+}
+
+/** Applications make such a queue for each connection or process, so its name soon means nothing. */
+export function isShortLived(definition: Definition): boolean {
+  const declared = definition.kind === 'buffer' ? undefined : definition.declared
+  return declared !== undefined && (declared.isExclusive || (!declared.isDurable && declared.isAutoDelete))
+}
+
+export function amqpField(message: Message, withProperties: boolean | undefined): Pick<DestinationItem, 'amqp'> {
+  const encoded = message.origin.amqpProperties
+  if (encoded === undefined) return {}
+  if (!withProperties) return { amqp: routeOf(message) }
+  const { headers, timestamp, ...others } = decodeContentProperties(encoded)
+  const properties = {
+    ...Object.fromEntries(Object.entries(others).map(([name, value]) => [name, shownValue(value ?? null)])),
+    ...(timestamp && { timestamp: Number(timestamp.readBigUInt64BE()) }),
+    ...(headers && { headers: shownTable(decodeTable(headers)) }),
+  }
+  return { amqp: { ...routeOf(message), properties } }
+}
+
+export function shownTable(table: FieldTable): Record<string, unknown> {
+  return Object.fromEntries(Array.from(table, ([name, value]) => [name, shownValue(value)]))
+}
+
+function shownValue(value: FieldValue): unknown {
+  if (isFieldTable(value)) return shownTable(value)
+  if (isFieldArray(value)) return value.map(shownValue)
+  if (value instanceof EncodedField) return shownEncoded(value)
+  if (value instanceof Uint8Array) return Buffer.from(value).toString()
+  return typeof value === 'bigint' ? String(value) : value
+}
+
+/** A timestamp as Unix seconds, and a decimal as a number. */
+function shownEncoded({ bytes }: EncodedField): number {
+  const field = Buffer.from(bytes)
+  return field.toString('latin1', 0, 1) === 'T' ? Number(field.readBigUInt64BE(1)) : field.readInt32BE(2) / 10 ** field[1]!
+}
+
+/**
+ * The definition after an operator has replaced the settings. What only a declaration can say stays.
+ * @param wanted has `unlimited` for a deadline or a number of deliveries that the request leaves out
+ */
+export function changedDefinition(wanted: ClientDefinition, present: Definition | undefined): ClientDefinition {
+  if (present === undefined || present.kind === 'buffer' || present.declared === undefined) {
+    const defaults = wanted.kind === 'queue' ? queueDefaults : streamDefaults
+    const valueOf = (key: 'ackSeconds' | 'maxDeliveries'): number => (wanted[key] === unlimited ? defaults : wanted)[key]
+    return { ...wanted, ackSeconds: valueOf('ackSeconds'), maxDeliveries: valueOf('maxDeliveries') }
+  }
+  const { declared } = present
+  if (wanted.partitions !== undefined)
+    throw malformed(`${wanted.bindings ? 'filter' : 'partitions'}: what an AMQP client has declared can have neither partitions nor a list of filters`)
+  if (declared.isExclusive && wanted.node !== undefined) throw malformed('node: a temporary queue stays on the node of its connection')
+  if (present.kind === 'stream' || wanted.kind === 'stream') return { ...wanted, declared }
+  const { maxPriority, messageTtlMs, deadLetterExchange } = present
+  return { ...wanted, declared, maxPriority, messageTtlMs, deadLetterExchange }
+}
