@@ -1,4 +1,5 @@
 import { bufferAddress, outputOfAddress } from '../../destinations/address.ts'
+import { isShortLived } from '../destinations/amqp.ts'
 import type { LoopDelays } from '../metrics/loop-delays.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 import { destinationSubject, nodeSubject, outputSubject } from './figures.ts'
@@ -12,7 +13,7 @@ export function createHistory(node: ScrapedNode, delays: LoopDelays): HistoryRec
     node: nodeSubject(node, delays),
     *sources() {
       for (const name of outputs.hosted.keys()) yield bufferAddress(name)
-      yield* hosted.keys()
+      for (const [address, { state }] of hosted) if (!isShortLived(state.definition)) yield address
     },
     subjectOf(source) {
       const name = outputOfAddress(source)

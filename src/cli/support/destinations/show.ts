@@ -36,7 +36,7 @@ const countColumns: readonly Column<Partial<Pick<SourceSummary, 'messages' | 'by
 
 const columns: readonly Column<SourceSummary>[] = [
   'name',
-  shortened('FILTER', ({ filter, filters }) => (filters ? JSON.stringify(filters) : filter)),
+  shortened('FILTER', ({ filter, filters, bindingCount }) => [filters ? JSON.stringify(filters) : filter, bindingCount && plural(bindingCount, 'binding')].filter(Boolean).join(' and ') || undefined),
   ...countColumns,
   'state',
   'origin',
@@ -44,10 +44,8 @@ const columns: readonly Column<SourceSummary>[] = [
   lettersColumn,
 ]
 
-const amqpColumns: readonly Column<SourceSummary>[] = [
-  numbers('BINDINGS', ({ bindingCount }) => bindingCount),
-  shortened('AMQP', ({ amqp }) => amqp && declarationText(amqp)),
-]
+// The AMQP columns are only for the screen, because a program that reads the output needs the same columns on each page.
+const amqpColumn = shortened<SourceSummary>('AMQP', ({ amqp }) => amqp && declarationText(amqp))
 
 const bindingColumns: readonly Column<NonNullable<SourceDetails['bindings']>[number]>[] = [
   shortened('EXCHANGE', ({ exchange }) => exchange),
@@ -100,7 +98,7 @@ export function listCommand(kind: DestinationKind, io: Io): Command {
         return rowsText<PartitionRow & { name: string }>(rows, ['name', ...partitionColumns], how, io)
       }
       const plain = (all: readonly SourceSummary[], how: ShowFlags): string =>
-        rowsText(all, all.some((one) => one.amqp ?? one.bindingCount) ? [...columns, ...amqpColumns] : columns, how, io)
+        rowsText(all, isForScreen(how, io) && all.some(({ amqp }) => amqp) ? [...columns, amqpColumn] : columns, how, io)
       return showList(api[`${kind}s`].list, {}, flags.partitions ? text : plain, flags, io, (rows) =>
         noteUncounted(rows, io),
       )
@@ -140,7 +138,7 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
       const query = { name, payload, partition: flags.partition, ...(kind === 'stream' && { from, last }) }
       const text = (items: readonly DestinationItem[], how: ShowFlags): string =>
-        rowsText(items, [...(items[0]?.partition === undefined ? [] : ['partition' as const]), ...shown, ...(items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : [])], how, io)
+        rowsText(items, [...(items[0]?.partition === undefined ? [] : ['partition' as const]), ...shown, ...(isForScreen(how, io) && items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : [])], how, io)
       return showList(api[`${kind}s`].peek, query, text, { ...flags, ...(limit !== undefined && { limit }) }, io)
     })
 }
