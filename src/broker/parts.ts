@@ -162,6 +162,7 @@ export function createParts(
   })
   const publish = (letter: Message): void => void later.publishing.submit('dead-letter', letter)
   const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish })
+  deadLetters.publishToExchange = (letter) => later.publishing.submit('dead-letter-exchange', letter)
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   const permissions = new SessionPermissions(options.policySet ?? openToAll, identities)

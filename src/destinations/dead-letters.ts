@@ -121,6 +121,8 @@ export class DeadLetters extends StoredMessages {
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
   ownerOfDestination = (destination: string): string => destination
+  /** Publishes a message that a queue sends to its dead-letter exchange, and that is not kept here. */
+  publishToExchange!: (letter: Message) => Lsn | MqttError
   #policy: DeadLetterPolicy | undefined = undefined
   readonly #owned = new OwnedNumbers()
   readonly #counts = new LetterCounts()

@@ -43,6 +43,8 @@ interface RoutingFacts {
   readonly amqpProperties: Uint8Array | undefined
   /** The exchange to which it was published, if it has the topic of an alternate exchange. */
   readonly firstExchange: string | undefined
+  /** A queue has written the header `x-death` in `amqpProperties`, and no client. */
+  readonly hasDeaths: boolean
 }
 
 /** When and where a message has first reached an output. */
@@ -85,6 +87,7 @@ const notRouted: RoutingFacts = {
   isKafkaCopy: false,
   amqpProperties: undefined,
   firstExchange: undefined,
+  hasDeaths: false,
 }
 
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */
@@ -136,9 +139,9 @@ export function originInStream(message: WithOrigin): Origin {
 let lastAmqpOrigin = noOrigin
 
 /** Only what an AMQP client has sent. Each copy of a message for a consumer needs it. `noOrigin`: it came another way. */
-export function amqpOriginOf({ amqpProperties, firstExchange }: Origin): Origin {
+export function amqpOriginOf({ amqpProperties, firstExchange, hasDeaths }: Origin): Origin {
   if (amqpProperties === undefined && firstExchange === undefined) return noOrigin
   if (amqpProperties !== lastAmqpOrigin.amqpProperties || firstExchange !== lastAmqpOrigin.firstExchange)
-    lastAmqpOrigin = { ...noOrigin, amqpProperties, firstExchange }
+    lastAmqpOrigin = { ...noOrigin, amqpProperties, firstExchange, hasDeaths }
   return lastAmqpOrigin
 }

@@ -148,7 +148,8 @@ export class PublishPort {
       if (ingress !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')
     }
-    const isOnce = ingress === 'delayed' || ingress === 'output' || (ingress === 'bridge' && message.qos === 2)
+    const isRemoved = ingress === 'delayed' || ingress === 'output' || ingress === 'dead-letter-exchange'
+    const isOnce = isRemoved || (ingress === 'bridge' && message.qos === 2)
     return router.inject(message, durability, isOnce ? 'record' : 'nobody')
   }
 

@@ -82,3 +82,8 @@ export function dropSeconds(atMs: number): number {
   const seconds = Math.max(1, Math.ceil(atMs / 1000))
   return seconds > 0xffff_ffff ? 0 : seconds
 }
+
+/** The earlier of two results of `dropSeconds`. */
+export function earlierExpiry(a: number, b: number): number {
+  return a === 0 || (b !== 0 && b < a) ? b : a
+}

@@ -2,6 +2,8 @@ import type { Clock } from '../host.ts'
 
 /** Messages that one run of a task handles: about a millisecond. */
 export const stepsPerRun = 1024
+/** Each KiB counts as one step of a run. */
+export const stepShift = 10
 
 /** Time per turn for all tasks. */
 const turnMs = 8

@@ -5,7 +5,7 @@ import { type Attachment, type AttachRequest, type Consumer, type Detached, Outc
 import type { Redelivery, Strategy } from '../definition.ts'
 import type { Quota, Share } from '../../store/quotas.ts'
 import { type LogContext, type MessageLog, sizeOf } from '../log/message-log.ts'
-import { stepsPerRun } from '../../util/tasks.ts'
+import { stepShift, stepsPerRun } from '../../util/tasks.ts'
 import { type DiscardReason, failureTexts, type LastFailure, lastFailure } from './failure.ts'
 import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { Lane, OpenMessage } from './lane.ts'
@@ -29,6 +29,8 @@ export interface DispatchPolicy {
   endOf(log: MessageLog): number
   /** The message as consumers get it. */
   present(entry: LogEntry, failures: number): Message
+  /** Default: by the expiry of the message. */
+  isExpired?(lane: Lane, entry: LogEntry, nowMs: number): boolean
   acknowledged(open: OpenMessage): void
   discarded(open: OpenMessage, message: Message, why: DiscardReason, last: LastFailure | undefined): void
   /** Calls `then` when all acknowledgements so far are durable. */
@@ -46,8 +48,6 @@ export interface DispatchContext extends LogContext {
 const minOpen = 2
 /** With so many messages that wait for a retry or for their key, no new ones are read. */
 const maxHeld = 10_000
-/** Each KiB counts as one step of a run. */
-const stepShift = 10
 /** A message that no consumer may get is offered again after this time, because permissions can change. */
 const setAsideSeconds = 10
 /** A member that was overdue gets messages again when it has not answered a stale one for this time. */
@@ -287,7 +287,7 @@ export class Dispatcher {
       const open = lane.open(bytes)
       this.#open++
       this.#share?.add(1)
-      if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')
+      if (this.#isExpired(lane, entry)) this.#discard(open, message, 'expired')
       else if (strategy === 'key') this.#addToKeyQueue(open, entry, this.#policy.keyOf(message))
       else if (strategy === 'single-active') this.#addToKeyQueue(open, entry, '')
       else this.#send(open, entry, member!)
@@ -374,7 +374,7 @@ export class Dispatcher {
     if (entry === undefined) return undefined
     const { message } = entry
     if (this.#isExhausted(open)) this.#discard(open, message, this.#exhausted.get(open)?.why ?? 'too-many-attempts')
-    else if (message.expiresAtMs <= this.#nowMs) this.#discard(open, message, 'expired')
+    else if (this.#isExpired(open.lane, entry)) this.#discard(open, message, 'expired')
     return entry
   }
 
@@ -394,7 +394,12 @@ export class Dispatcher {
     if (outcome !== undefined) this.#settle(member, open, outcome)
   }
 
+  #isExpired(lane: Lane, entry: LogEntry): boolean {
+    return this.#policy.isExpired?.(lane, entry, this.#nowMs) ?? entry.message.expiresAtMs <= this.#nowMs
+  }
+
   #discard(open: OpenMessage, message: Message, why: DiscardReason): void {
+    this.#steps -= open.bytes >> stepShift
     const last = this.#exhausted.get(open)
     this.close(open)
     this.#policy.discarded(open, message, why, last)

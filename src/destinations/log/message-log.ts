@@ -8,7 +8,7 @@ import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import { partitionPoint } from '../../util/search.ts'
 import type { Tasks } from '../../util/tasks.ts'
-import { dropSeconds } from '../../store/store-time.ts'
+import { dropSeconds, earlierExpiry } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables, type OffsetRange } from '../tables.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, type SegmentCache } from './segment.ts'
@@ -361,11 +361,12 @@ export class MessageLog {
     summary.messages = summary.bytes = 0
   }
 
-  /** Removes all messages before an offset. May wait for the disk. @returns their number */
-  removeBefore(end: number): number {
+  /** Removes the messages [from, end). May wait for the disk. @returns their number */
+  removeBefore(end: number, from = 0): number {
     const before = this.messages
-    for (const segment of this.segments) if (segment.summary.end <= end) this.removeSegment(segment)
-    for (let offset = this.seek(0); offset < Math.min(end, this.end); offset = this.seek(offset + 1)) {
+    for (const segment of this.segments)
+      if (segment.summary.first >= from && segment.summary.end <= end) this.removeSegment(segment)
+    for (let offset = this.seek(from); offset < Math.min(end, this.end); offset = this.seek(offset + 1)) {
       const message = offset < this.tail.head ? this.read(offset, true)?.message : undefined
       this.remove(offset, message ? sizeOf(message) : 0)
     }
@@ -592,9 +593,4 @@ export class MessageLog {
 /** Not in `#indexOf`, where the closure would cost each call an allocation. */
 function searchSegments(segments: readonly LogSegment[], offset: number): number {
   return partitionPoint(segments.length, (at) => segments[at]!.summary.end <= offset)
-}
-
-/** The earlier of two results of `dropSeconds`, where 0 means never. */
-export function earlierExpiry(a: number, b: number): number {
-  return a === 0 || (b !== 0 && b < a) ? b : a
 }

@@ -1,8 +1,8 @@
 import type { Message } from '../../message/message.ts'
 import { isBacklogged } from '../../store/port.ts'
-import { stepsPerRun } from '../../util/tasks.ts'
+import { stepShift, stepsPerRun } from '../../util/tasks.ts'
 import type { QueueDefinition } from '../definition.ts'
-import { type DispatchContext, type Dispatcher, stepShift } from '../dispatch/dispatcher.ts'
+import type { DispatchContext, Dispatcher } from '../dispatch/dispatcher.ts'
 import type { Lane } from '../dispatch/lane.ts'
 import { findExpired } from '../log/expired.ts'
 import type { MessageLog } from '../log/message-log.ts'
@@ -148,7 +148,8 @@ export class QueueExpiry {
       this.#nextOwnMs = Math.min(this.#nextOwnMs, nextMs)
     }
     const nowMs = context.clock.now()
-    this.#nextSearchMs = nowMs + Math.max(definition.declared ? 0 : searchPauseMs, (nowMs - startMs) * searchPauseFactor)
+    this.#nextSearchMs =
+      nowMs + Math.max(definition.declared ? 0 : searchPauseMs, (nowMs - startMs) * searchPauseFactor)
   }
 
   /** Dead letters must not be written faster than the disk takes them. Then the next tick continues. */

@@ -1,14 +1,13 @@
 import type { Message } from '../../message/message.ts'
-import { userPropertyOf } from '../../message/user-properties.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
 import type { QueueDefinition, Strategy } from '../definition.ts'
 import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import type { DiscardReason } from '../dispatch/failure.ts'
 import { FailureCounts } from '../dispatch/failure-counts.ts'
 import type { LetterCause } from '../dead-letters.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
-import { findExpired } from '../log/expired.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
@@ -16,11 +15,10 @@ import { Destination, type DestinationContext } from '../destination.ts'
 import { keyOfSession } from '../tables.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import type { LogEntry } from '../log/tail.ts'
-
-const priorityName = Buffer.from('priority')
-const priorities = 10
-/** Between two searches for expired messages there is a pause of a second, or of this many times the last search. */
-const searchPauseFactor = 10
+import { publishToExchange } from './dead-letter-exchange.ts'
+import { QueueExpiry } from './expiry.ts'
+import { laneCount, laneOf } from './priority.ts'
+import { type Waiting, waitingIn } from './waiting.ts'
 
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
 export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
@@ -32,12 +30,11 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   /** Called when `rejects` may have changed. */
   sizeChanged = (): void => {}
   #compaction: KeyCompaction | undefined = undefined
-  /** No waiting message expires before this monotonic time. A start does not know it. */
-  #nextExpiryMs = 0
-  #nextSearchMs = 0
+  readonly #expiry = new QueueExpiry(this)
   /** `Dispatcher.acknowledged` at the last tick. */
   #syncedAcks = 0
-  #expirySearch: Generator<boolean, void> | undefined = undefined
+  /** Messages have gone to the dead-letter exchange, and their removal may not be recorded yet. */
+  #hasPassedOn = false
 
   constructor(
     address: string,
@@ -48,14 +45,15 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     super(address, definition, context)
     this.dispatcher = new Dispatcher([], this, context)
     const hadPriorities = sessions.some((session) => !keyOfSession(session).startsWith(`${address}/log/0/`))
-    this.#addLanes(hadPriorities ? priorities : 1, sessions)
+    this.#addLanes(hadPriorities ? laneCount(definition) : 1, sessions)
     this.configure(definition)
   }
 
   configure(definition: QueueDefinition): void {
     this.definition = definition
     this.keyOf = keyFunction(definition.key)
-    if (definition.priorities) this.#addLanes(priorities, [])
+    if (definition.priorities) this.#addLanes(laneCount(definition), [])
+    this.#expiry.configured()
     this.#compaction?.forgetKeys()
     this.#compaction = definition.lastValue ? new KeyCompaction(this.logs[0]!, this, 0) : undefined
     this.dispatcher.wake()
@@ -65,17 +63,31 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     return [this.dispatcher]
   }
 
+  /** The messages that no consumer has. */
+  get ready(): number {
+    return this.messages - this.dispatcher.inFlight
+  }
+
   get rejects(): boolean {
-    return this.definition.overflow === 'reject' && this.#exceedsLimits(1)
+    if (this.definition.overflow !== 'reject' || !this.#exceedsLimits(1, 1)) return false
+    const room = this.#roomOfConsumers()
+    return room <= this.ready && this.#exceedsLimits(1 - room, 1)
   }
 
   append(message: Message): boolean {
-    if (message.expiresAtMs < this.#nextExpiryMs) this.#nextExpiryMs = message.expiresAtMs
-    return this.logs[this.definition.priorities ? priorityOf(message) : 0]!.append(message)
+    this.#expiry.added(message)
+    return this.logs[this.definition.priorities ? laneOf(message, this.definition) : 0]!.append(message)
   }
 
   attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
+    if (this.definition.declared !== undefined) this.enforceLimits()
     return [this.dispatcher.attach(consumer, request), 0]
+  }
+
+  /** Removes what has expired or exceeds a limit now, before a client counts or takes the messages. */
+  enforceLimits(): void {
+    this.#expiry.catchUp()
+    this.#finishRun()
   }
 
   readable(): void {
@@ -87,9 +99,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     // Removals are not synced by themselves, so a power failure would repeat all jobs since the last message.
     if (this.#syncedAcks !== this.dispatcher.acknowledged) this.whenRecorded(() => {})
     this.#syncedAcks = this.dispatcher.acknowledged
-    if (this.#expirySearch !== undefined || nowMs < Math.max(this.#nextExpiryMs, this.#nextSearchMs)) return
-    this.#expirySearch = this.#removeExpired(nowMs)
-    this.dispatcher.wake()
+    this.#expiry.tick(nowMs)
   }
 
   /** Removes all messages, also those in flight. @returns their number */
@@ -97,6 +107,19 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     this.dispatcher.closeAll()
     this.dispatcher.wake()
     return this.logs.reduce((sum, log) => sum + log.removeBefore(Infinity), 0)
+  }
+
+  /** Removes the messages that no consumer has. May wait for the disk. @returns their number */
+  purgeWaiting(): number {
+    const { dispatcher, ready } = this
+    if (dispatcher.inFlight === 0) return this.purge()
+    for (const open of dispatcher.select(({ member }) => member === undefined)) {
+      dispatcher.close(open)
+      open.lane.log.remove(open.offset, open.bytes)
+    }
+    for (const { log, cursor } of dispatcher.lanes) log.removeBefore(Infinity, cursor)
+    dispatcher.wake()
+    return ready - this.ready
   }
 
   override flush(): void {
@@ -136,8 +159,17 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     lane.log.remove(offset, bytes)
   }
 
-  discarded({ lane, offset, failures }: OpenMessage, message: Message, why: MessageLoss, cause?: LetterCause): void {
-    this.#drop(lane.log, offset, message, why, failures, cause)
+  isExpired(lane: Lane, entry: LogEntry, nowMs: number): boolean {
+    return this.#expiry.isExpired(lane, entry, nowMs)
+  }
+
+  discarded(
+    { lane, offset, failures }: OpenMessage,
+    message: Message,
+    why: DiscardReason | 'rejected',
+    cause?: LetterCause,
+  ): void {
+    this.#remove(lane.log, offset, message, why === 'rejected' ? 'refused-by-client' : why, failures, cause)
   }
 
   /** Consumers were served first, so that limits apply to what is left. */
@@ -146,77 +178,65 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     const before = compaction?.compacted
     const isCompacting = compaction?.step(0) === true || compaction?.compacted !== before
     if (isCompacting) this.dispatcher.wake()
-    this.#continueExpirySearch()
-    if (this.definition.overflow !== 'reject') this.#dropOverflow()
-    this.sizeChanged()
+    this.#expiry.run()
+    this.#finishRun()
   }
 
   // ── limits ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Messages in flight do not count. @param more messages and bytes that would be added */
-  #exceedsLimits(more: number): boolean {
+  /** Gives up a message that no consumer has. */
+  drop({ log }: Lane, [offset, open]: Waiting, message: Message, loss: MessageLoss): void {
+    if (open !== undefined) this.dispatcher.close(open)
+    this.#remove(log, offset, message, loss, open?.failures ?? 0)
+  }
+
+  #finishRun(): void {
+    if (this.definition.overflow !== 'reject') this.#dropOverflow()
+    // In the same commit as the letters, so that a start does not send them again.
+    if (this.#hasPassedOn) super.flush()
+    this.#hasPassedOn = false
+    this.sizeChanged()
+  }
+
+  /** Messages in flight do not count. The arguments are what would be added. */
+  #exceedsLimits(messages: number, bytes: number): boolean {
     const { maxMessages, maxBytes } = this.definition
-    const { inFlight, inFlightBytes } = this.dispatcher
     return (
-      (maxMessages !== undefined && this.messages - inFlight + more > maxMessages) ||
-      (maxBytes !== undefined && this.bytes - inFlightBytes + more > maxBytes)
+      (maxMessages !== undefined && this.ready + messages > maxMessages) ||
+      (maxBytes !== undefined && this.bytes - this.dispatcher.inFlightBytes + bytes > maxBytes)
     )
+  }
+
+  /** How many messages the consumers of a declared queue would take now. In RabbitMQ these never wait, so they count for no limit. */
+  #roomOfConsumers(): number {
+    if (this.definition.declared === undefined) return 0
+    const { all, active } = this.dispatcher.members
+    let room = 0
+    for (const member of all)
+      if (member.ready && (this.strategy !== 'single-active' || member === active))
+        room += member.window.size - member.inFlight
+    return room
   }
 
   /** Removes the oldest waiting messages of the lowest priority. */
   #dropOverflow(): void {
-    if (!this.#exceedsLimits(0)) return
+    if (!this.#exceedsLimits(0, 0) || this.#roomOfConsumers() > 0) return
     let steps = stepsPerRun
     // Messages that cannot be delivered yet may still go to a consumer, or replace others.
-    const undecided = this.logs.reduce((sum, log) => sum + log.end - this.endOf(log), 0)
-    for (const [log, offset, open] of this.#waiting()) {
-      if (!this.#exceedsLimits(-undecided)) return
-      if (steps-- === 0) return this.dispatcher.wake()
-      const message = log.read(offset)?.message
-      if (message === undefined) return
-      if (open !== undefined) this.dispatcher.close(open)
-      this.#drop(log, offset, message, 'queue-full', open?.failures ?? 0)
-    }
-  }
-
-  *#waiting(): Generator<readonly [MessageLog, number, OpenMessage?], void> {
-    for (const lane of this.dispatcher.lanes.toReversed()) {
-      const { log } = lane
-      for (const open of lane.select(({ member, offset }) => member === undefined && log.has(offset)))
-        yield [log, open.offset, open]
-      for (let offset = log.seek(lane.cursor); offset < this.endOf(log); offset = log.seek(offset + 1))
-        yield [log, offset]
-    }
-  }
-
-  #continueExpirySearch(): void {
-    for (let steps = 0; this.#expirySearch !== undefined; steps++) {
-      if (steps === stepsPerRun) return this.dispatcher.wake()
-      const step = this.#expirySearch.next()
-      if (step.done === true) this.#expirySearch = undefined
-      else if (!step.value) return
-    }
-  }
-
-  /** Messages that the dispatcher has taken are checked when they are delivered. */
-  *#removeExpired(startMs: number): Generator<boolean, void> {
-    const { offsetMs } = this.context.queues.store
-    const nowSeconds = (startMs + offsetMs) / 1000
-    this.#nextExpiryMs = Infinity
-    for (const lane of this.dispatcher.lanes) {
-      const { log } = lane
-      const expired = (offset: number): void => {
-        if (offset >= lane.cursor) this.#drop(log, offset, log.read(offset)!.message, 'expired', 0)
+    const endOf = (log: MessageLog): number => (this.definition.declared ? log.end : this.endOf(log))
+    const undecided = this.logs.reduce((sum, log) => sum + log.end - endOf(log), 0)
+    for (const lane of this.dispatcher.lanes.toReversed())
+      for (const waiting of waitingIn(lane, endOf(lane.log))) {
+        if (!this.#exceedsLimits(-undecided, -undecided)) return
+        if (steps-- === 0) return this.dispatcher.wake()
+        const message = lane.log.read(waiting[0])?.message
+        if (message === undefined) return
+        this.drop(lane, waiting, message, 'queue-full')
       }
-      const next = yield* findExpired(log, { nowSeconds, offsetMs, expired })
-      if (next !== 0) this.#nextExpiryMs = Math.min(this.#nextExpiryMs, next * 1000 - offsetMs)
-    }
-    const nowMs = this.context.clock.now()
-    this.#nextSearchMs = nowMs + Math.max(1000, (nowMs - startMs) * searchPauseFactor)
   }
 
   /** The dead letter is recorded before the removal, so a crash cannot lose both. */
-  #drop(
+  #remove(
     log: MessageLog,
     offset: number,
     message: Message,
@@ -225,12 +245,18 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     cause?: LetterCause,
   ): void {
     const { deadLetters } = this.context
-    const isKept =
-      loss === 'expired'
-        ? deadLetters.wants(message)
-        : loss !== 'queue-full' || this.definition.overflow === 'dead-letter'
-    this.lose(loss, message, isKept)
-    if (isKept) deadLetters.addJob(loss, this.address, message, failures, cause)
+    const { deadLetterExchange: target, overflow } = this.definition
+    const failure = target && publishToExchange(this.context, this.address, target, message, loss)
+    if (target !== undefined && failure === undefined) this.#hasPassedOn = true
+    else {
+      const isKept =
+        target !== undefined ||
+        (loss === 'expired' ? deadLetters.wants(message) : loss !== 'queue-full' || overflow === 'dead-letter')
+      this.lose(loss, message, isKept)
+      if (target !== undefined)
+        cause = { ...cause, detail: `not sent to the exchange '${target.exchange}': ${failure}` }
+      if (isKept) deadLetters.addJob(loss, this.address, message, failures, cause)
+    }
     log.remove(offset, sizeOf(message))
   }
 
@@ -242,9 +268,4 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
       this.dispatcher.lanes.unshift(new Lane(log, 0, counts, this.logs.length - 1))
     }
   }
-}
-
-function priorityOf({ properties }: Message): number {
-  const priority = Math.floor(Number(userPropertyOf(properties, priorityName)))
-  return priority > 0 ? Math.min(priority, priorities - 1) : 0
 }

@@ -24,6 +24,8 @@ export const ingresses = {
   'tx-check': { kinds: ['plain'], whenFull: 'skip' },
   // These come from the broker or its operator, so only the permissions of their recipients are checked.
   'dead-letter': { kinds: ['plain'], whenFull: 'skip' },
+  /** A queue gives up a message. The client that has declared the queue needed the permission. */
+  'dead-letter-exchange': { kinds: ['plain'], whenFull: 'refuse' },
   presence: { kinds: ['plain'], whenFull: 'skip' },
   /** The retained copy of a Sparkplug birth. */
   certificate: { kinds: ['plain'], whenFull: 'skip' },

@@ -6,7 +6,7 @@ import { publishAll } from '../../../src/admin/messages/publishing.ts'
 import { adminServices } from '../../../src/admin/services.ts'
 import { Message } from '../../../src/message/message.ts'
 import { type Ingress, ingresses } from '../../../src/publish/admission/ingresses.ts'
-import { streamDefaults } from '../../../src/destinations/definition.ts'
+import { queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
 import { data } from '../../formats/sparkplug-payloads.ts'
 import { received, schemes, send, Site, topicsOf } from './site.ts'
 
@@ -71,6 +71,17 @@ const rows: Record<Ingress, Row> = {
       const small = await site.connect('door', { clientId: 'small', properties: { maximumPacketSize: 100 } })
       await small.subscribe('door/open', 1)
       return () => byLibrary(site, Buffer.alloc(200))
+    },
+  },
+  'dead-letter-exchange': {
+    isOfClient: false,
+    prepare({ broker, prefix }) {
+      const { destinations, parts } = broker.node.broker
+      const deadLetterExchange = { exchange: 'amq.topic', routingKey: 'door.open' }
+      const definition = { ...queueDefaults, messageTtlMs: 0, deadLetterExchange }
+      const hosted = destinations.declare(prefix === '' ? '$queue/q' : '$queue/q@north', definition, 'api')
+      const message = new Message(parts.topics.named(`${prefix}$queue/q`), 1, false, payload)
+      return Promise.resolve(() => destinations.add(hosted, message))
     },
   },
   presence: {
