@@ -181,7 +181,17 @@ export abstract class StreamPeer extends ConnectionBase<PeerSession> implements 
 
   /** Whether the next frame must wait. A protocol that adds a reason calls `continueLater` when that reason ends. */
   protected get mustWait(): boolean {
-    return this.state === 'closed' || this.isHeld || this.isFull || (this.output.congested && !this.ended)
+    return this.state === 'closed' || this.isHeld || this.isFull || (this.hasUnreadAnswers && !this.ended)
+  }
+
+  /** Whether the client must read before it gets further answers. `drained` ends that. */
+  protected get hasUnreadAnswers(): boolean {
+    return this.output.congested
+  }
+
+  /** Whether the last frame took so little time that the clock need not be read after it. */
+  protected get wasShortFrame(): boolean {
+    return false
   }
 
   /** Whether too many frames wait for their answers. The further ones are handled later, even if the socket has ended. */
@@ -234,6 +244,7 @@ export abstract class StreamPeer extends ConnectionBase<PeerSession> implements 
       this.activeMs = sinceMs
       this.output.traffic.othersIn++
       this.handle(frame)
+      if (this.wasShortFrame && --pace.steps >= 0) continue
       if (this.unreadBytes > 0 && !this.mustWait && pace.mustWait(this, sinceMs, this.#paced)) this.hold()
     }
   }

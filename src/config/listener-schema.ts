@@ -106,7 +106,7 @@ const advertised = parsedText('must be an address like broker.example.com:9092',
 export const listenerSchema = object(
   {
     url: address.describe(
-      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket. `kafka://` or `kafkas://` for Kafka clients.',
+      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket. `kafka://` or `kafkas://` for Kafka clients, `amqp://` or `amqps://` for AMQP 0-9-1.',
     ),
     advertise: advertised
       .optional()
@@ -120,7 +120,7 @@ export const listenerSchema = object(
       .describe(
         'Creates a missing topic when a Kafka client first uses it, if its user may create the topic. A number sets its partitions, and `true` is one. Default: the client waits, and the log names the topic.',
       ),
-    tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://` and `kafkas://`.'),
+    tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://`, `kafkas://` and `amqps://`.'),
     allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),

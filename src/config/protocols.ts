@@ -24,6 +24,7 @@ export interface Protocol {
 }
 
 const loadKafka = lazyModule(() => import('../kafka/server.ts'))
+const loadAmqp = lazyModule(() => import('../amqp/server.ts'))
 
 /** The protocols of clients by name. A further protocol needs a row here, and its server in a folder of its own. */
 export const protocols: Readonly<Record<string, Protocol>> = {
@@ -49,6 +50,19 @@ export const protocols: Readonly<Record<string, Protocol>> = {
     async load() {
       const { KafkaServer } = await loadKafka()
       return (broker: Broker) => new KafkaServer(broker)
+    },
+  },
+  amqp: {
+    title: 'AMQP',
+    schemes: [
+      ['amqp', 'tcp', 5672],
+      ['amqps', 'tls', 5671],
+    ],
+    // Only a node with the listener knows the exchanges, and answers calls for its queues.
+    isOnAllNodes: true,
+    async load() {
+      const { AmqpServer } = await loadAmqp()
+      return (broker: Broker) => new AmqpServer(broker)
     },
   },
 }

@@ -1,6 +1,6 @@
+import { parsePlain } from '../access/login/plain.ts'
 import { scramMethod } from '../access/login/scram.ts'
 import type { Broker } from '../broker/broker.ts'
-import type { PeerLogIn } from '../broker/connect/authentication.ts'
 import { checkClient } from '../connections/peer.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
@@ -122,13 +122,4 @@ export class KafkaLogIns {
     exchange.respond = undefined
     respond(answer)
   }
-}
-
-/** `[IDENTITY] NUL USER NUL PASSWORD` (RFC 4616). @throws MqttError */
-function parsePlain(data: Uint8Array): Pick<PeerLogIn, 'username' | 'password'> {
-  const passwordAt = data.indexOf(0, data.indexOf(0) + 1) + 1
-  const [identity, username] = Buffer.from(data.subarray(0, passwordAt)).toString().split('\0')
-  if (!username || /[\p{Cc}\ufffd]/u.test(username)) throw malformedRequest('SASL PLAIN has no valid user name')
-  if (identity !== '' && identity !== username) throw malformedRequest('an authorization identity is not supported')
-  return { username, password: Buffer.from(data.subarray(passwordAt)) }
 }

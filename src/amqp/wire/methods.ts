@@ -1,4 +1,6 @@
 // The methods of AMQP 0-9-1, with the extensions of RabbitMQ. `ticket` and the fields named `reserved` are ignored.
+import type { AmqpReader } from '../../message/amqp/bytes.ts'
+import { AmqpError } from './errors.ts'
 import { bit, bytes, long, longLong, method, type Method, octet, short, table, text } from './method.ts'
 
 const closing = { replyCode: short, replyText: text, classId: short, methodId: short } as const
@@ -134,3 +136,11 @@ export const methods = {
 } as const
 
 export const methodsById: ReadonlyMap<number, Method> = new Map(Object.values(methods).map((one) => [one.id, one]))
+
+/** Reads the id at the start of a method frame. @throws AmqpError if it is unknown */
+export function methodAt(reader: AmqpReader): Method {
+  const id = reader.u32()
+  const found = methodsById.get(id)
+  if (found) return found
+  throw new AmqpError('notImplemented', `method ${id & 0xffff} of class ${id >>> 16} is not supported`)
+}

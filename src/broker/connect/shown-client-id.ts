@@ -1,5 +1,5 @@
 /**
- * A `client.id` can be any text of 32,767 bytes. The broker knows the client by a form that is also valid in MQTT: control characters
+ * Kafka and AMQP clients can name themselves with any text. The broker knows the client by a form that is also valid in MQTT: control characters
  * are written as `\xNN`, and the rest is cut. Nothing depends on the id being unique, because any client can choose any id.
  */
 export function shownClientId(sent: string, maxBytes: number): string {

@@ -1,0 +1,143 @@
+import type { Broker } from '../broker/broker.ts'
+import { shownClientId } from '../broker/connect/shown-client-id.ts'
+import { emptyTable, type FieldValue, isFieldTable } from '../message/amqp/field-table.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import type { InputBuffer } from '../util/input-buffer.ts'
+import type { AmqpConnection } from './connection.ts'
+import { credentialsOf, mechanismsFor } from './sasl.ts'
+import { AmqpError } from './wire/errors.ts'
+import { protocolHeader } from './wire/frames.ts'
+import type { FieldsOf, Method } from './wire/method.ts'
+import { methods } from './wire/methods.ts'
+
+/** The same as RabbitMQ's. A client may choose lower limits, and any heartbeat. */
+export const offeredTuning = { channelMax: 2047, frameMax: 131_072, heartbeat: 60 } as const
+const minFrameMax = 4096
+const maxProductBytes = 128
+
+const ownCapabilities = [
+  'publisher_confirms',
+  'exchange_exchange_bindings',
+  'basic.nack',
+  'consumer_cancel_notify',
+  'connection.blocked',
+  'authentication_failure_close',
+  'per_consumer_qos',
+  'direct_reply_to',
+]
+
+/**
+ * Opens a connection (AMQP 0-9-1, section 2.2.4).
+ *
+ *   protocol header ─▶ start ─▶ start-ok ─▶ log-in ─▶ tune ─▶ tune-ok ─▶ open ─▶ open-ok
+ */
+export class Handshake {
+  readonly #peer: AmqpConnection
+  readonly #broker: Broker
+  /** Undefined: the protocol header. */
+  #expected: Method | undefined
+
+  constructor(peer: AmqpConnection, broker: Broker) {
+    this.#peer = peer
+    this.#broker = broker
+  }
+
+  /** Whether the client would understand `connection.close` now. */
+  get expectsClose(): boolean {
+    const { state, capabilities } = this.#peer
+    return this.#expected !== undefined && (state !== 'connecting' || capabilities.has('authentication_failure_close'))
+  }
+
+  /** False: the protocol header is incomplete. @throws MqttError if it is wrong, after sending the right one (section 4.2.2) */
+  takesHeader(input: InputBuffer): boolean {
+    if (this.#expected) return true
+    const sent = input.unread.subarray(0, protocolHeader.length)
+    if (!sent.equals(protocolHeader.subarray(0, sent.length))) {
+      this.#peer.answer(protocolHeader)
+      throw new MqttError(Reason.unsupportedProtocolVersion, 'godwit', whyWrong(sent), {
+        remedy: 'use a client for AMQP 0-9-1, and the scheme and port of the listener',
+      })
+    }
+    if (sent.length < protocolHeader.length) return false
+    input.take(sent.length)
+    this.#start()
+    return true
+  }
+
+  /** @returns true when the connection is open @throws MqttError */
+  receive(channel: number, method: Method, fields: unknown): boolean {
+    if (channel !== 0 || method !== this.#expected)
+      throw new AmqpError('commandInvalid', `expected ${this.#expected!.name} on channel 0, but got ${method.name}`)
+    if (method === methods.connectionStartOk) this.#logIn(fields as FieldsOf<typeof methods.connectionStartOk>)
+    else if (method === methods.connectionTuneOk) this.#tune(fields as FieldsOf<typeof methods.connectionTuneOk>)
+    else this.#open(fields as FieldsOf<typeof methods.connectionOpen>)
+    return method === methods.connectionOpen
+  }
+
+  #start(): void {
+    this.#expected = methods.connectionStartOk
+    this.#peer.send(0, methods.connectionStart, {
+      versionMajor: 0,
+      versionMinor: 9,
+      serverProperties: new Map<string, FieldValue>([
+        ['product', 'godwit'],
+        ['version', this.#broker.parts.version],
+        ['capabilities', new Map(ownCapabilities.map((name) => [name, true]))],
+      ]),
+      mechanisms: Buffer.from(mechanismsFor(this.#peer).join(' ')),
+      locales: Buffer.from('en_US'),
+    })
+  }
+
+  #logIn({ clientProperties, mechanism, response }: FieldsOf<typeof methods.connectionStartOk>): void {
+    const peer = this.#peer
+    const sent = clientProperties.get('capabilities')
+    const capabilities = isFieldTable(sent) ? sent : emptyTable
+    peer.capabilities = new Set(ownCapabilities.filter((name) => capabilities.get(name) === true))
+    peer.product = shownClientId(textOf(clientProperties.get('product')), maxProductBytes)
+    const name = textOf(clientProperties.get('connection_name')) || peer.product
+    peer.clientId = shownClientId(name, this.#broker.parts.limits.clientIdBytes)
+    this.#expected = methods.connectionTuneOk
+    const credentials = credentialsOf(peer, mechanism, response, this.#broker.parts)
+    peer.logIn(credentials, () => peer.send(0, methods.connectionTune, offeredTuning))
+  }
+
+  #tune({ channelMax, frameMax, heartbeat }: FieldsOf<typeof methods.connectionTuneOk>): void {
+    this.#peer.channelMax = negotiated('channel_max', channelMax, 1, offeredTuning.channelMax)
+    this.#peer.frameMax = negotiated('frame_max', frameMax, minFrameMax, offeredTuning.frameMax)
+    this.#peer.beginHeartbeats(heartbeat)
+    this.#expected = methods.connectionOpen
+  }
+
+  /** A virtual host is a tenant. Other names are refused, because applications expect that they separate their queues. */
+  #open({ virtualHost }: FieldsOf<typeof methods.connectionOpen>): void {
+    const peer = this.#peer
+    const tenant = peer.topicPrefix?.tenant
+    // A URL that ends with one slash has the empty name.
+    if (virtualHost !== '/' && virtualHost !== '' && virtualHost !== tenant) {
+      const remedy = tenant === undefined ? "'/', or a user of a tenant with that name" : `'/' or '${tenant}'`
+      throw new AmqpError('notAllowed', `vhost ${virtualHost} not found: use ${remedy}`)
+    }
+    peer.virtualHost = virtualHost || '/'
+    peer.send(0, methods.connectionOpenOk, {})
+  }
+}
+
+function textOf(value: FieldValue | undefined): string {
+  return typeof value === 'string' ? value : ''
+}
+
+/** @param value 0: the client has no limit of its own */
+function negotiated(name: string, value: number, least: number, most: number): number {
+  if (value === 0) return most
+  if (value >= least && value <= most) return value
+  throw new AmqpError('notAllowed', `negotiated ${name} = ${value} is not between ${least} and ${most}`)
+}
+
+function whyWrong(header: Buffer): string {
+  if (header[0] === 0x16) return 'the client uses TLS, which needs an amqps:// listener'
+  if (header[0] === 0x10) return 'the client uses MQTT, but this listener is for AMQP'
+  if (header.toString('latin1', 0, 4) !== 'AMQP') return 'the client does not use AMQP'
+  const isVersionOne = header[5] === 1 && header[6] === 0
+  return `the client uses ${isVersionOne ? 'AMQP 1.0' : 'another version of AMQP'}, but this listener is for AMQP 0-9-1`
+}

@@ -1,0 +1,43 @@
+import { isValidUserName, parsePlain } from '../access/login/plain.ts'
+import { type PeerLogIn, requiresLogIn } from '../broker/connect/authentication.ts'
+import type { BrokerParts } from '../broker/parts.ts'
+import type { Peer } from '../connections/peer.ts'
+import { decodeTable } from '../message/amqp/field-table.ts'
+import { AmqpError } from './wire/errors.ts'
+
+type Credentials = Pick<PeerLogIn, 'username' | 'password'>
+
+const noCredentials: Credentials = { username: undefined, password: undefined }
+/** The user and the password that all client libraries send if the application has set none. */
+const libraryDefault = 'guest'
+
+export function mechanismsFor({ transport }: Peer): readonly string[] {
+  return transport.certificate ? ['PLAIN', 'AMQPLAIN', 'EXTERNAL'] : ['PLAIN', 'AMQPLAIN']
+}
+
+/** Reads the response of `connection.start-ok`. @throws MqttError */
+export function credentialsOf(peer: Peer, mechanism: string, response: Uint8Array, parts: BrokerParts): Credentials {
+  const mechanisms = mechanismsFor(peer)
+  if (!mechanisms.includes(mechanism))
+    throw new AmqpError('commandInvalid', `the mechanism '${mechanism}' is not one of ${mechanisms.join(', ')}`)
+  if (mechanism === 'EXTERNAL') return noCredentials
+  const sent = mechanism === 'PLAIN' ? parsePlain(response) : parseAmqPlain(response)
+  return isAnonymous(peer, sent, parts) ? noCredentials : sent
+}
+
+function parseAmqPlain(response: Uint8Array): Credentials {
+  const table = decodeTable(response)
+  const username = table.get('LOGIN')
+  const password = table.get('PASSWORD')
+  if (typeof username !== 'string' || !isValidUserName(username))
+    throw new AmqpError('syntaxError', 'AMQPLAIN has no valid LOGIN')
+  if (typeof password !== 'string' && !(password instanceof Uint8Array))
+    throw new AmqpError('syntaxError', 'AMQPLAIN has no PASSWORD')
+  return { username, password: Buffer.from(password) }
+}
+
+/** An AMQP client cannot leave out its credentials. So where anonymous clients are allowed, the default stands for none. */
+function isAnonymous(peer: Peer, { username, password }: Credentials, { access, permissions }: BrokerParts): boolean {
+  if (username !== libraryDefault || !Buffer.from(libraryDefault).equals(password!)) return false
+  return peer.listener.allowAnonymous && requiresLogIn(access) && !permissions.hasUser(peer, username)
+}

@@ -1,0 +1,63 @@
+import type { Broker } from '../broker/broker.ts'
+import { addressOf } from '../connections/peer.ts'
+import type { ProtocolListener, ProtocolServer } from '../connections/protocol-server.ts'
+import type { ByteStream } from '../host.ts'
+import { LogThrottle } from '../util/log-throttle.ts'
+import type { AmqpContext, AmqpService, Handler } from './api.ts'
+import type { AmqpChannel } from './channel.ts'
+import { AmqpConnection } from './connection.ts'
+import { Exchanges } from './model/exchanges.ts'
+import { Queues } from './model/queues.ts'
+import { createServices } from './services.ts'
+import { AmqpError } from './wire/errors.ts'
+import type { Method } from './wire/method.ts'
+import { methods } from './wire/methods.ts'
+
+/** Accepts AMQP clients, and knows the handlers of their methods. Build it before the broker is restored. */
+export class AmqpServer implements ProtocolServer, AmqpContext {
+  readonly broker: Broker
+  readonly queues: Queues
+  readonly exchanges: Exchanges
+  readonly #log: LogThrottle
+  readonly #services: readonly AmqpService[]
+  readonly #handlers: ReadonlyMap<Method, Handler>
+
+  constructor(broker: Broker) {
+    this.broker = broker
+    this.queues = new Queues(broker)
+    this.exchanges = new Exchanges(broker, this.queues)
+    this.#log = new LogThrottle(broker.parts.clock)
+    this.#services = createServices(this)
+    this.#handlers = new Map(this.#services.flatMap(({ handlers }) => handlers.map((each) => [each.method, each])))
+  }
+
+  accept(stream: ByteStream, listener: ProtocolListener): AmqpConnection {
+    return new AmqpConnection(stream, listener, this).open()
+  }
+
+  tick(nowMs: number): void {
+    for (const service of this.#services) service.tick?.(nowMs)
+  }
+
+  /** @throws AmqpError if a client may not send the method on a channel */
+  handlerOf(method: Method): Handler {
+    const found = this.#handlers.get(method)
+    if (found) return found
+    if (method.classId === methods.connectionOpen.classId)
+      throw new AmqpError('commandInvalid', `${method.name} is only valid on channel 0`)
+    throw new AmqpError('notImplemented', `${method.name} is not supported`)
+  }
+
+  /** It is no warning, because clients test for a queue by provoking such an error. */
+  channelFailed({ peer, number }: AmqpChannel, { replyCode, message }: AmqpError, method: Method | undefined): void {
+    const fields = { ...peer.logFields, channel: number, method: method?.name, replyCode, detail: message }
+    const address = addressOf(peer)
+    const write = (more: object): void =>
+      this.broker.parts.host.log.info({ ...fields, ...more }, 'an AMQP channel is closed with an error')
+    this.#log.log(`${address} ${message}`, write, address)
+  }
+
+  closed(peer: AmqpConnection): void {
+    for (const service of this.#services) service.closed?.(peer)
+  }
+}

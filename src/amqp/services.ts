@@ -1,0 +1,9 @@
+import type { AmqpContext, AmqpService } from './api.ts'
+import { consumeService } from './consume/service.ts'
+import { exchangeService } from './exchange-methods.ts'
+import { publishService } from './publish/service.ts'
+import { queueService } from './queue-methods.ts'
+
+export function createServices(context: AmqpContext): readonly AmqpService[] {
+  return [publishService(context), consumeService(context), queueService(context), exchangeService(context)]
+}
