@@ -14,6 +14,12 @@ export interface PacketRun {
 /** Names a delivery in `Attachment.settle`. */
 export interface Ticket {
   readonly offset: number
+  /** A client may have had the message before. Another node tells this and the next two only with `AttachRequest.isAmqp`. */
+  readonly isRedelivered?: boolean
+  /** Earlier deliveries that count against the message. */
+  readonly failures?: number
+  /** In the answer to a pull: how many other messages wait. */
+  readonly remaining?: number
 }
 
 /** Gets messages from a queue or stream: a client of this node or of another one. */
@@ -28,6 +34,8 @@ export interface Consumer {
   readonly takesRuns?: boolean
   /** False: it needs single messages. */
   takeRun?(run: PacketRun): boolean
+  /** The answer to `Attachment.pull` if there is no message for it. */
+  foundEmpty?(): void
   /** No more messages come. */
   detached(why: Detached): void
 }
@@ -36,7 +44,7 @@ export interface Consumer {
 export const Detached = { interrupted: 0, complete: 1, deleted: 2 } as const
 export type Detached = (typeof Detached)[keyof typeof Detached]
 
-/** From `returned` on, the client did not get the message. `unsent` does not count as a delivery. The numbers are on the wire. */
+/** From `notAllowed` to `unsent`, the client did not get the message. `unsent` does not count as a delivery. The numbers are on the wire. */
 export const Outcome = {
   acknowledged: 0,
   failed: 1,
@@ -51,6 +59,11 @@ export const Outcome = {
 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
+/** Whether the client has answered the message. */
+export function isAnswer(outcome: Outcome): boolean {
+  return outcome <= Outcome.failed || outcome >= Outcome.rejected
+}
+
 /** The connection of a consumer to its destination. */
 export interface Attachment {
   /**
@@ -60,6 +73,10 @@ export interface Attachment {
    */
   settle(ticket: Ticket, outcome: Outcome, confirmed?: (isAccepted: boolean) => void, error?: string): void
   wake(): void
+  /** Replaces `AttachRequest.fixedPrefetch`. */
+  setPrefetch(prefetch: number): void
+  /** With `AttachRequest.pulls`: asks for one message. `Consumer.take` or `foundEmpty` follows, unless the attachment ends. */
+  pull(): void
   /** The client needs more time for the messages that it has. @param seconds from now; 0: `ackSeconds` */
   extend(seconds: number): void
   /** Whether the client has an earlier message of another subscription, behind which those of this one may wait. */
@@ -97,6 +114,12 @@ export interface AttachRequest {
   readonly prefetch: number
   /** The consumer asks for exactly so many, unless the destination sets fewer. */
   readonly fixedPrefetch?: number | undefined
+  /** The consumer gets the facts of each `Ticket`, and only its prefetch limits what its client has not settled. */
+  readonly isAmqp?: boolean | undefined
+  /** It gets a message only for each `Attachment.pull`, and does not count as a consumer. */
+  readonly pulls?: boolean | undefined
+  /** The destination may have no other consumer. */
+  readonly isExclusive?: boolean | undefined
   /** Creates the destination with this filter if it does not exist. */
   readonly create?: string | undefined
   /** Its connection is closed when the destination no longer exists. */
@@ -107,6 +130,8 @@ export interface AttachRequest {
   readonly group?: string | undefined
   /** Where to begin when no offset is stored, or with `resets`. Default: latest. */
   readonly start?: StreamStart | undefined
+  /** The start `latest` includes the newest message. */
+  readonly includesLast?: boolean | undefined
   readonly resets?: boolean | undefined
   /** Where the subscription has ended so far, by the identity of the stream. It comes before `start`. */
   readonly positions?: Readonly<Record<string, number>> | undefined

@@ -28,6 +28,14 @@ export class LaterAttachment implements Attachment {
     this.#inner?.wake()
   }
 
+  setPrefetch(prefetch: number): void {
+    this.#inner?.setPrefetch(prefetch)
+  }
+
+  pull(): void {
+    this.#inner?.pull()
+  }
+
   extend(seconds: number): void {
     this.#inner?.extend(seconds)
   }

@@ -23,9 +23,14 @@ export type ConsumePortParts = PeerFeedParts & SubscribeCheckParts & Pick<Broker
 export type FeedOptions = Omit<FeedRequest, 'address' | 'group' | 'client' | 'owner' | 'node'>
 
 /** A queue or stream of the peer's tenant, with the unchecked names that its client has sent. */
-export interface ConsumeRequest extends Pick<AttachRequest, 'group' | 'start' | 'prefetch'> {
+export interface ConsumeRequest extends Pick<
+  AttachRequest,
+  'group' | 'start' | 'includesLast' | 'prefetch' | 'isAmqp' | 'pulls' | 'isExclusive'
+> {
   readonly kind: 'queue' | 'stream'
   readonly name: string
+  /** Tells several subscriptions of a peer to one destination apart. */
+  readonly id?: number
 }
 
 const invalidName = new MqttError(Reason.topicFilterInvalid, 'godwit', 'the name or the group is not valid')
@@ -49,21 +54,23 @@ export class ConsumePort {
   /** Replaces an earlier subscription to the same. @returns the filter for `unsubscribe`; undefined: the names are not valid */
   subscribe(peer: Peer, request: ConsumeRequest, consumer: ProtocolConsumer, opened: FeedOpened): string | undefined {
     assert(peer.state === 'connected', 'only a connected peer subscribes')
-    const { kind, name, group, start, prefetch } = request
+    const { kind, name, group, id, ...options } = request
     const asSent = group === undefined ? `$${kind}/${name}` : `$share/${group}/$${kind}/${name}`
-    const filter = hasValidNames(request) ? (peer.topicPrefix?.filter(asSent) ?? asSent) : undefined
+    const plain = hasValidNames(request) ? (peer.topicPrefix?.filter(asSent) ?? asSent) : undefined
     const answer: FeedOpened = (refusal, offset) => {
       if (refusal) countRefusedFilter(this.#parts, peer, asSent, refusal)
       opened(refusal, offset)
     }
     peer.allowance?.charge([asSent])
-    if (filter === undefined) return void answer(invalidName)
-    const check: FilterToCheck = { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(filter), denied: undefined }
+    if (plain === undefined) return void answer(invalidName)
+    // The id has the place of the filter that would create the destination, which `open` ignores.
+    const filter = id === undefined ? plain : `${plain}/${id}`
+    const check: FilterToCheck = { entry: { filter: asSent, qos: 1 }, parsed: parseFilter(plain), denied: undefined }
     authorizeFilters(this.#parts, peer, [check], () => {
       const denied = check.denied ?? this.#overLimit(peer, filter) ?? this.memoryRefusal(peer, filter)
       if (denied) answer(denied)
       else
-        this.open(peer, filter, { start, prefetch }, consumer, (refusal, offset) => {
+        this.open(peer, filter, options, consumer, (refusal, offset) => {
           if (refusal) this.unsubscribe(peer, filter)
           answer(refusal, offset)
         })
@@ -155,6 +162,8 @@ export class ConsumePort {
     const feeds = [...own.feeds.values(), ...own.cancelled.keys()]
     own.cancelled.clear()
     for (const feed of feeds) feed.close(hasCrashed)
+    // The peer may have closed during a delivery.
+    if (own.account !== undefined) this.#destinations.tasks.create(() => own.account!.close())()
     // Otherwise a client that reconnects could add tasks faster than they run.
     this.#destinations.tasks.create(() => feeds.forEach((feed) => this.#uncount(feed)))()
   }
@@ -186,15 +195,17 @@ export class ConsumePort {
         const { size } = feed
         feed.refresh()
         this.#countGrowth(feed, size)
-        if (feed.noticeDeletion()) this.#deleted(own.peer, feed.request)
+        if (feed.noticeDeletion()) this.#deleted(own.peer, feed)
       }
       if (own.cancelled.size > 0 && !own.isFreeing) this.#freeEnded(own)
     }
     this.reviewPermissions()
   }
 
-  #deleted(peer: Peer, { client, address, closesOnDelete }: AttachRequest): void {
-    if (closesOnDelete === true)
+  #deleted(peer: Peer, { request, target }: Feed): void {
+    const { client, address, closesOnDelete, isAmqp } = request
+    if (isAmqp === true) target.ended?.()
+    else if (closesOnDelete === true)
       peer.close(Reason.administrativeAction, `${shownAddress(address)} no longer exists`, {
         remedy: remedies.noDestination,
       })

@@ -17,6 +17,10 @@ import { PartitionTurns } from './partition-turns.ts'
 
 /** Where the messages of a feed go. */
 export interface FeedTarget extends Pick<Consumer, 'ready' | 'admitsLarge' | 'takesRuns' | 'takeRun'> {
+  /** Replaces `AttachRequest.fixedPrefetch`. Call `Feed.prefetchChanged` after a change. */
+  readonly prefetch?: number | undefined
+  /** The destination is deleted or lost, or has got an exclusive consumer during an interruption. */
+  ended?(): void
   /** As `Consumer.take`. Without a result, it calls `link.settle` later. */
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined
   /** See `Attachment.setBehind`. */
@@ -36,21 +40,25 @@ export interface FeedRequest extends AttachRequest {
   readonly starts?: readonly StreamStart[] | undefined
 }
 
+/** `answered`: the target was offered a message. */
+export type PullResult = 'answered' | 'empty' | 'unreachable'
+
 /** A subscription to a destination:  Feed ─▶ a PartitionFeed for each partition ─▶ a FeedLink for each node that has it. */
 export class Feed {
   readonly request: FeedRequest
   readonly #destinations: Destinations
-  readonly #target: FeedTarget
+  readonly target: FeedTarget
   readonly #turns: PartitionTurns
   /** By index. */
   readonly #partitions = new Map<number, PartitionFeed>()
   #wasGone = false
+  #pulls = 0
   /** `FeedLink.settled` of all links at the last refresh. */
   #settled = 0
 
   constructor(destinations: Destinations, target: FeedTarget, request: FeedRequest) {
     this.#destinations = destinations
-    this.#target = target
+    this.target = target
     this.request = request
     this.#turns = new PartitionTurns(target, destinations.tasks)
   }
@@ -114,6 +122,21 @@ export class Feed {
     return this.#wasGone && !wasGone
   }
 
+  prefetchChanged(): void {
+    for (const { attachment } of this.links) attachment?.setPrefetch(this.target.prefetch!)
+  }
+
+  /** With `AttachRequest.pulls`: asks its links for a message, until one has any. They take turns to be first. */
+  pull(then: (result: PullResult) => void): void {
+    const links = this.links.filter(({ attachment, isAttaching }) => attachment !== undefined && !isAttaching)
+    const first = this.#pulls++
+    const ask = (at: number, before: PullResult): void => {
+      if (at === links.length || before === 'answered') return then(before)
+      links[(first + at) % links.length]!.pull((result) => ask(at + 1, result === 'unreachable' ? before : result))
+    }
+    ask(0, 'unreachable')
+  }
+
   wake(): void {
     if (this.#turns.isActive) this.#turns.wake()
     else this.#partitions.get(this.request.partition ?? 0)?.wake()
@@ -133,11 +156,12 @@ export class Feed {
 
   #grow(count: number): void {
     while (this.#partitions.size < Math.max(1, count)) this.#add(this.#partitions.size)
-    if (count <= 1) return
+    if (count <= 1 || this.request.pulls === true) return
     // A link that already waits must ask for its turn.
     if (!this.#turns.isActive) this.wake()
     this.#turns.isActive = true
-    const { address, prefetch, fixedPrefetch } = this.request
+    const { address, prefetch } = this.request
+    const fixedPrefetch = this.target.prefetch ?? this.request.fixedPrefetch
     const most = this.#competes ? this.#destinations.partitions.definitionOf(address)?.prefetch : Math.max(1, prefetch)
     this.#turns.window.fixed = fixedPrefetch === undefined ? most : Math.min(fixedPrefetch, most ?? Infinity)
   }
@@ -149,7 +173,7 @@ export class Feed {
       address: partitionAddress(request.address, index),
       start: starts?.[index] ?? starts?.at(-1) ?? request.start,
     }
-    this.#partitions.set(index, new PartitionFeed(this.#destinations, this.#target, own, this.#turns))
+    this.#partitions.set(index, new PartitionFeed(this.#destinations, this.target, own, this.#turns))
   }
 
   /** Joins the answers of all partitions. One that cannot be read for now is tried again later. */
@@ -235,6 +259,7 @@ class PartitionFeed {
     const { directory, configured } = this.#destinations
     const { address } = this.request
     if (!this.#hasBegun || this.links.some(({ attachment }) => attachment !== undefined)) return false
+    if (this.request.isAmqp && this.links.some(({ refusal }) => refusal?.reason === Reason.notAuthorized)) return true
     return !configured.has(address) && directory.nodesOf(address).length === 0
   }
 
@@ -250,6 +275,12 @@ class PartitionFeed {
   close(hasCrashed = false): void {
     for (const link of this.links) link.close(hasCrashed)
     this.#report(undefined)
+  }
+
+  get #mayReturn(): boolean {
+    const { configured, directory } = this.#destinations
+    const { address } = this.request
+    return this.#turns.isActive || configured.has(address) || directory.nodesOf(address).length > 1
   }
 
   #resumptionAt(node: string | undefined): AttachRequest {
@@ -270,6 +301,8 @@ class PartitionFeed {
       if (isDetached) this.#version = -1
       else this.#hasBegun ||= link.next >= 0
       this.#answered()
+      // The name may be in use again before the next tick.
+      if (link.isDeleted && this.links.length === 1 && !this.#mayReturn) this.#target.ended?.()
     })
     const at = this.links.findIndex((known) => (known.node ?? node) === node)
     this.links[at < 0 ? this.links.length : at] = link
@@ -297,6 +330,7 @@ export class FeedLink implements Consumer {
   refusal: MqttError | undefined = undefined
   warning: string | undefined = undefined
   isComplete = false
+  isDeleted = false
   lastTurn = 0
   /** Messages that the client has answered. */
   settled = 0
@@ -311,6 +345,7 @@ export class FeedLink implements Consumer {
   #isCancelled = false
   #isBehind = false
   #wasBehind = false
+  #pulled: ((result: PullResult) => void) | undefined = undefined
 
   constructor(
     readonly node: string | undefined,
@@ -337,9 +372,9 @@ export class FeedLink implements Consumer {
     this.#requestedMonotonicMs = destinations.clock.now()
     const { node } = this
     if (node === undefined) return
-    const result = orRefusal(() =>
-      destinations.attach(node, this, this.request, (...answer) => this.#attached(...answer)),
-    )
+    const { prefetch } = this.target
+    const request = prefetch === undefined ? this.request : { ...this.request, fixedPrefetch: prefetch }
+    const result = orRefusal(() => destinations.attach(node, this, request, (...answer) => this.#attached(...answer)))
     if (result instanceof MqttError) this.refusal = result
     else this.attachment = result
   }
@@ -358,10 +393,22 @@ export class FeedLink implements Consumer {
     this.#next = ticket.offset + 1
     const outcome = this.target.take(message, ticket, this)
     this.turns.served(this)
-    if (outcome !== undefined || this.attachment === undefined) return outcome
-    this.#unsettled++
-    this.turns.unsettled++
-    return undefined
+    if (outcome === undefined && this.attachment !== undefined) {
+      this.#unsettled++
+      this.turns.unsettled++
+    }
+    this.#answerPull('answered')
+    return outcome
+  }
+
+  pull(then: (result: PullResult) => void): void {
+    if (this.attachment === undefined) return then('unreachable')
+    this.#pulled = then
+    this.attachment.pull()
+  }
+
+  foundEmpty(): void {
+    this.#answerPull('empty')
   }
 
   admitsLarge(bytes: number): boolean {
@@ -391,7 +438,8 @@ export class FeedLink implements Consumer {
 
   detached(why: Detached): void {
     this.isComplete = why === Detached.complete
-    if (why === Detached.deleted) this.#next = 0
+    this.isDeleted = why === Detached.deleted
+    if (this.isDeleted) this.#next = 0
     else if (this.#next < 0 && this.request.create !== undefined)
       this.refusal = new MqttError(
         Reason.unspecifiedError,
@@ -426,6 +474,13 @@ export class FeedLink implements Consumer {
     this.attachment = undefined
     attachment?.close(hasCrashed)
     if (attachment) this.turns.closed(this, this.#unsettled)
+    this.#answerPull('unreachable')
+  }
+
+  #answerPull(result: PullResult): void {
+    const pulled = this.#pulled
+    this.#pulled = undefined
+    pulled?.(result)
   }
 
   #attached(result: number | MqttError, streamId?: string, warning?: string): void {

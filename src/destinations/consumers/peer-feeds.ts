@@ -1,6 +1,7 @@
 import type { BrokerServices } from '../../broker-services.ts'
 import type { Peer, PeerSession } from '../../connections/peer.ts'
 import type { Message } from '../../message/message.ts'
+import type { MemoryAccount } from '../../sessions/message-memory.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
 
@@ -31,6 +32,8 @@ export class PeerFeeds {
   isFreeing = false
   /** A feed has found that nothing can be sent, and waits for `wake`. */
   isAwaited = false
+  /** The large messages that the socket has not taken, by `Output.writes`. An MQTT session has an account of its own. */
+  account: MemoryAccount | undefined = undefined
 
   /** @param rulesVersion with which the subscriptions were checked. Nothing is sent while there are newer rules */
   constructor(
@@ -40,6 +43,7 @@ export class PeerFeeds {
 
   /** There may be space for more messages. The feeds take turns to be first. */
   wake(): void {
+    this.account?.reached(this.peer.output.writes)
     if (!this.isAwaited) return
     this.isAwaited = false
     for (const feed of this.feeds.values()) feed.wake()
@@ -89,6 +93,14 @@ export class CheckedTarget implements FeedTarget {
     if (this.consumer.admitsLarge?.(bytes) !== false) return true
     this.feeds.isAwaited = true
     return false
+  }
+
+  get prefetch(): number | undefined {
+    return this.consumer.prefetch
+  }
+
+  ended(): void {
+    this.consumer.ended?.()
   }
 
   get takesRuns(): boolean {

@@ -1,51 +1,31 @@
 import { assert } from '../../message/reason.ts'
 import type { Message } from '../../message/message.ts'
 import { backOff } from '../../util/back-off.ts'
-import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome } from '../consumer.ts'
-import type { Redelivery, Strategy } from '../definition.ts'
-import type { Quota, Share } from '../../store/quotas.ts'
-import { type LogContext, type MessageLog, sizeOf } from '../log/message-log.ts'
+import { type Attachment, type AttachRequest, type Consumer, type Detached, isAnswer, Outcome } from '../consumer.ts'
+import { type Redelivery, unlimited } from '../definition.ts'
+import type { Quota } from '../../store/quotas.ts'
+import { type LogContext, sizeOf } from '../log/message-log.ts'
 import { stepShift, stepsPerRun } from '../../util/tasks.ts'
 import { type DiscardReason, failureTexts, type LastFailure, lastFailure } from './failure.ts'
-import { type KeyQueue, KeyQueues } from './key-queues.ts'
+import { KeyQueues } from './key-queues.ts'
 import type { Lane, OpenMessage } from './lane.ts'
 import { Member } from './member.ts'
 import { Members } from './members.ts'
+import { OpenShare } from './open-share.ts'
+import type { DispatchPolicy } from './policy.ts'
+import { Pulls } from './pulls.ts'
+import { Selection } from './selection.ts'
 import type { LogEntry } from '../log/tail.ts'
 import { isBacklogged, type Store } from '../../store/port.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
-
-/** What differs between a queue, a consumer group and a single reader. */
-export interface DispatchPolicy {
-  readonly strategy: Strategy
-  /** Most messages of one key that are in flight. */
-  readonly keyPrefetch: number
-  /** Undefined: there is no deadline, and a message that fails is skipped. */
-  readonly redelivery: Redelivery | undefined
-  /** Before this offset, messages with `copyNote` are skipped. */
-  readonly copiesEnd?: number | undefined
-  keyOf(message: Message): string
-  /** Messages before this offset may be delivered. */
-  endOf(log: MessageLog): number
-  /** The message as consumers get it. */
-  present(entry: LogEntry, failures: number): Message
-  /** Default: by the expiry of the message. */
-  isExpired?(lane: Lane, entry: LogEntry, nowMs: number): boolean
-  acknowledged(open: OpenMessage): void
-  discarded(open: OpenMessage, message: Message, why: DiscardReason, last: LastFailure | undefined): void
-  /** Calls `then` when all acknowledgements so far are durable. */
-  whenRecorded(then: () => void): void
-  /** Called after each run. */
-  dispatched(): void
-}
 
 export interface DispatchContext extends LogContext {
   /** The open messages of the queues, groups and readers that clients have created. */
   readonly openMessages: Quota
 }
 
-/** Without space in its share, a dispatcher may have so many open messages, and one for each member. */
-const minOpen = 2
+/** An open message of a declared queue has no key, which is most of the memory of others. */
+const declaredWeight = 1 / 4
 /** With so many messages that wait for a retry or for their key, no new ones are read. */
 const maxHeld = 10_000
 /** A message that no consumer may get is offered again after this time, because permissions can change. */
@@ -63,11 +43,13 @@ const backlogPerMember = 10
  *              └── after a delay ───┴── after `maxDeliveries` ──▶ discarded
  *
  * A failure counts only against a message that can have caused it. All others return without a delay.
+ * A declared queue follows RabbitMQ: it has no suspects and no key queues, and returned messages keep their order.
  */
 export class Dispatcher {
   readonly members = new Members()
-  /** The members, and those that have unsubscribed and may still answer. */
+  /** The members, those that pull, and those that have unsubscribed and may still answer. */
   readonly attached = new Set<Member>()
+  readonly pulls = new Pulls()
   /** Schedules a run. */
   readonly wake: () => void
   inFlight = 0
@@ -79,20 +61,20 @@ export class Dispatcher {
   readonly #clock: LogContext['clock']
   readonly #store: Store
   readonly #keyQueues = new KeyQueues()
+  readonly #selection: Selection
   /** Messages without a key queue whose delay is over. */
   readonly #due = new Set<OpenMessage>()
   /** Messages that have failed too often, with their last failure. */
   readonly #exhausted = new Map<OpenMessage, LastFailure>()
   /** Messages that no member can get. During their delay, later messages of their key pass them. */
   readonly #setAside = new Set<OpenMessage>()
-  readonly #quota: Quota
-  #share: Share | undefined = undefined
-  #open = 0
+  readonly #open: OpenShare
   /** No delay ends before this time. */
   #nextDueMs = Infinity
   // State of the current run.
   #nowMs = 0
   #steps = 0
+  #awaitsDisk = false
 
   /** @param lanes the first one has the highest priority */
   constructor(
@@ -101,27 +83,38 @@ export class Dispatcher {
     { clock, queues, tasks, openMessages }: DispatchContext,
   ) {
     this.#policy = policy
+    this.#selection = new Selection(policy, this.members, this.pulls, this.#keyQueues)
     this.#clock = clock
     this.#store = queues.store
-    this.#quota = openMessages
+    this.#open = new OpenShare(openMessages)
     this.wake = tasks.create(() => this.#run())
   }
 
+  /** @throws MqttError */
   attach(consumer: Consumer, request: AttachRequest): Attachment {
     const member = new Member(consumer, request)
     this.#updateWindow(member, this.#clock.now())
-    this.members.add(member)
+    if (request.pulls !== true) this.members.admit(member)
     this.attached.add(member)
     this.#offerSetAside()
     this.#membersChanged()
     const cancel = (): void => {
-      if (this.members.remove(member)) this.#membersChanged()
+      if (this.members.remove(member) || this.pulls.remove(member)) this.#membersChanged()
     }
     return {
       wake: this.wake,
       settle: (ticket, outcome, confirmed, error) => {
         const isAccepted = this.#settle(member, ticket as OpenMessage, outcome, error)
         if (confirmed !== undefined) this.#confirm(isAccepted, confirmed)
+      },
+      setPrefetch: (prefetch) => {
+        member.prefetch = prefetch
+        this.#updateWindow(member, this.#clock.now())
+      },
+      pull: () => {
+        if (this.attached.has(member)) this.pulls.add(member)
+        this.#keyQueues.activateAll()
+        this.wake()
       },
       extend: (seconds) => this.#extend(member, seconds),
       setBehind: (isBehind) => {
@@ -139,14 +132,13 @@ export class Dispatcher {
 
   /** Counts the open messages in the share of an owner. Undefined: in none, which a removed dispatcher needs. */
   chargeTo(owner: string | undefined): void {
-    if (this.#share !== undefined) this.#quota.release(this.#share.owner, this.#open)
-    this.#share = owner === undefined ? undefined : this.#quota.take(owner, this.#open)
+    this.#open.chargeTo(owner, this.#isDeclared ? declaredWeight : 1)
   }
 
   /** Detaches all consumers. */
   stop(why: Detached): void {
     this.closeAll()
-    for (const member of [...this.members.all]) {
+    for (const member of [...this.members.all, ...[...this.attached].filter(({ request }) => request.pulls)]) {
       this.members.remove(member)
       member.consumer.detached(why)
     }
@@ -168,9 +160,16 @@ export class Dispatcher {
     for (const { counts } of this.lanes) counts?.clear()
   }
 
-  /** Reads the failure counts again, after they were copied from another node. */
+  /** Discards now what the next run would discard first. */
+  removeExhausted(): void {
+    this.#steps = stepsPerRun
+    this.#discardExhausted()
+  }
+
+  /** Reads the failure counts again, after they were copied from another node with the messages. */
   restoreFailures(): void {
     for (const { counts } of this.lanes) counts?.restore()
+    for (const lane of this.lanes) lane.repeatedEnd = lane.log.end
   }
 
   /** Records the failure counts. */
@@ -183,7 +182,7 @@ export class Dispatcher {
     const { redelivery } = this.#policy
     if (redelivery === undefined) return
     for (const member of this.attached) this.#check(member, nowMs, redelivery)
-    if (this.attached.size === 0 && this.#share !== undefined) for (const lane of this.lanes) this.#rewind(lane)
+    if (this.attached.size === 0 && this.#open.isCharged) for (const lane of this.lanes) this.#rewind(lane)
     this.save()
     if (this.#exhausted.size > 0) this.wake()
     if (nowMs < this.#nextDueMs) return
@@ -195,12 +194,23 @@ export class Dispatcher {
 
   // ── delivery ───────────────────────────────────────────────────────────────────────────────────────────────────
 
+  get #isDeclared(): boolean {
+    return this.#policy.redelivery?.declared !== undefined
+  }
+
   #run(): void {
     this.#nowMs = Math.floor(this.#clock.now())
     this.#steps = stepsPerRun
+    this.#awaitsDisk = false
     // Each part returns false when it must wait for the disk or has no steps left.
     if (this.#discardExhausted() && this.#deliverDue()) this.#deliverByPriority()
     if (this.#steps <= 0) this.wake()
+    else if (
+      this.pulls.isAnyWaiting &&
+      !this.#awaitsDisk &&
+      this.lanes.every(({ log }) => this.#policy.endOf(log) >= log.end)
+    )
+      this.pulls.answerEmpty()
     this.#policy.dispatched()
   }
 
@@ -220,7 +230,7 @@ export class Dispatcher {
   /** While a suspect waits, no member gets more, so that one of them becomes empty. */
   #deliverDue(): boolean {
     for (const open of this.#due) {
-      const member = this.#pick(open)
+      const member = this.#selection.pick(open)
       // A message that only some members can get must not stop the others.
       if (member === undefined && open.refusers !== undefined) continue
       const entry = this.#read(open)
@@ -236,9 +246,21 @@ export class Dispatcher {
   #deliverByPriority(): void {
     let takesNew = true
     for (const lane of this.lanes) {
-      if (!this.#deliverKeyQueues(lane)) return
+      if (!this.#deliverKeyQueues(lane) || !this.#deliverReturned(lane)) return
       takesNew &&= this.#deliverNew(lane)
     }
+  }
+
+  #deliverReturned({ returned }: Lane): boolean {
+    for (let open = returned.first; open !== undefined; open = returned.first) {
+      const member = this.#selection.pick(open)
+      const entry = this.#read(open)
+      if (!open.isOpen) continue
+      if (entry === undefined || member === undefined) return false
+      returned.shift()
+      this.#send(open, entry, member)
+    }
+    return true
   }
 
   #deliverKeyQueues({ priority }: Lane): boolean {
@@ -248,7 +270,7 @@ export class Dispatcher {
           this.#keyQueues.activate(keyQueue)
           break
         }
-        const member = this.#memberFor(keyQueue, open)
+        const member = this.#selection.memberFor(keyQueue, open)
         if (member === undefined) break
         const entry = this.#read(open)
         if (!open.isOpen) continue
@@ -266,15 +288,15 @@ export class Dispatcher {
     const { log } = lane
     const { strategy, copiesEnd = 0 } = this.#policy
     const end = this.#policy.endOf(log)
-    const maxOpen = lane.cursor < end ? this.#maxOpen() : 0
+    const maxOpen = lane.cursor < end ? this.#open.most(this.attached.size) : 0
     while (lane.cursor < end && (lane.cursor = log.seek(lane.cursor)) < end) {
       // Waiting messages of other priorities leave it some space.
-      const isFull = this.#open - this.inFlight >= maxHeld && lane.size >= maxHeld / this.lanes.length
-      if (this.#steps-- <= 0 || isFull || this.#open >= maxOpen) return false
-      const member = this.#pick(undefined)
+      const isFull = this.#open.count - this.inFlight >= maxHeld && lane.size >= maxHeld / this.lanes.length
+      if (this.#steps-- <= 0 || isFull || this.#open.count >= maxOpen) return false
+      const member = this.#selection.pick(undefined)
       const mayBeCopy = lane.cursor < copiesEnd
       if (member?.consumer.takesRuns === true && !mayBeCopy && this.#sendRun(lane, end, member)) continue
-      const entry = member && log.read(lane.cursor)
+      const entry = member && this.#entryAt(lane, lane.cursor)
       if (entry === undefined) return false
       const { message } = entry
       if (mayBeCopy && message.origin.isKafkaCopy) {
@@ -284,33 +306,31 @@ export class Dispatcher {
       const bytes = sizeOf(message)
       // A member without space is no longer ready, so another one is picked.
       if (!member!.hasSpaceFor(bytes)) continue
+      const isExpired = this.#isExpired(lane, entry)
+      // It may become a dead letter. The next tick continues.
+      if (isExpired && this.#isDeclared && (this.#awaitsDisk ||= isBacklogged(this.#store))) return false
       const open = lane.open(bytes)
-      this.#open++
-      this.#share?.add(1)
-      if (this.#isExpired(lane, entry)) this.#discard(open, message, 'expired')
+      this.#open.add(1)
+      if (isExpired) this.#discard(open, message, 'expired')
       else if (strategy === 'key') this.#addToKeyQueue(open, entry, this.#policy.keyOf(message))
-      else if (strategy === 'single-active') this.#addToKeyQueue(open, entry, '')
+      else if (strategy === 'single-active' && !this.#isDeclared) this.#addToKeyQueue(open, entry, '')
       else this.#send(open, entry, member!)
     }
     return true
   }
 
-  /** Half of what the other dispatchers of its owner leave, so that one which is stuck does not stop them. */
-  #maxOpen(): number {
-    if (this.#share === undefined) return Infinity
-    const { limit, used } = this.#share
-    return Math.max((limit - used + this.#open) / 2, minOpen + this.attached.size)
-  }
-
   /** When space is short, forgets the newest waiting messages. They are read again for the next member. */
   #rewind(lane: Lane): void {
-    while (this.#open > 0 && this.#quota.used > this.#quota.limit / 4) {
+    const { cursor } = lane
+    while (this.#open.isSpaceShort) {
       const open = lane.beforeCursor
-      if (open === undefined || open.failures > 0 || open.isSuspect) return
+      if (open === undefined || open.failures > 0 || open.isSuspect || this.#exhausted.has(open)) break
+      if (open.isRedelivered) lane.repeatedEnd = Math.max(lane.repeatedEnd, open.offset + 1)
       this.close(open)
       open.keyQueue?.trim()
       lane.cursor = open.offset
     }
+    if (lane.cursor < cursor) lane.returned.removeClosed()
   }
 
   #sendRun(lane: Lane, end: number, { consumer }: Member): boolean {
@@ -325,44 +345,10 @@ export class Dispatcher {
   #addToKeyQueue(open: OpenMessage, entry: LogEntry, key: string): void {
     const keyQueue = (open.keyQueue = this.#keyQueues.open(key))
     keyQueue.push(open)
-    const member = keyQueue.first === open ? this.#memberFor(keyQueue, open) : undefined
+    const member = keyQueue.first === open ? this.#selection.memberFor(keyQueue, open) : undefined
     if (member === undefined) return
     keyQueue.shift()
     this.#send(open, entry, member)
-  }
-
-  /** @param open undefined for a new message */
-  #pick(open: OpenMessage | undefined): Member | undefined {
-    const { strategy } = this.#policy
-    const isRefused = open !== undefined && this.#substituteFor(open) !== undefined
-    if (strategy !== 'single-active' || isRefused) return this.members.pick(strategy === 'least-in-flight', open)
-    const { active } = this.members
-    return (open === undefined ? active?.ready : active?.accepts(open)) ? active : undefined
-  }
-
-  /** For a message that members have refused: one that has not. If there is none, all are asked again. */
-  #substituteFor(open: OpenMessage): Member | undefined {
-    if (open.refusers === undefined) return undefined
-    const member = this.members.firstFor(open)
-    if (member === undefined) open.refusers = undefined
-    return member
-  }
-
-  /** Who gets the next message of a key queue. Undefined: it must wait. */
-  #memberFor(keyQueue: KeyQueue, open: OpenMessage): Member | undefined {
-    const { strategy, keyPrefetch } = this.#policy
-    const owner = strategy === 'single-active' ? this.members.active : this.members.ownerOf(keyQueue.hash)
-    const member = owner !== undefined && open.refusers?.has(owner) ? (this.#substituteFor(open) ?? owner) : owner
-    if (member === undefined || open.dueMs !== 0) return undefined
-    // A message that has failed is repeated alone. If it crashes its consumer, the following ones do not fail with it.
-    if (
-      keyQueue.inFlight > 0 &&
-      (keyQueue.holder !== member || open.lastFailedMember !== undefined || keyQueue.inFlight >= keyPrefetch)
-    )
-      return undefined
-    if (member.accepts(open)) return member
-    this.#keyQueues.park(keyQueue, member, open)
-    return undefined
   }
 
   /** Reads a waiting message, or closes it if it must not be delivered. */
@@ -370,11 +356,17 @@ export class Dispatcher {
     if (this.#steps-- <= 0) return undefined
     const { log } = open.lane
     if (!log.has(open.offset)) return void this.close(open)
-    const entry = log.read(open.offset)
+    const entry = this.#entryAt(open.lane, open.offset)
     if (entry === undefined) return undefined
     const { message } = entry
     if (this.#isExhausted(open)) this.#discard(open, message, this.#exhausted.get(open)?.why ?? 'too-many-attempts')
     else if (this.#isExpired(open.lane, entry)) this.#discard(open, message, 'expired')
+    return entry
+  }
+
+  #entryAt({ log }: Lane, offset: number): LogEntry | undefined {
+    const entry = log.read(offset)
+    this.#awaitsDisk ||= entry === undefined
     return entry
   }
 
@@ -390,6 +382,8 @@ export class Dispatcher {
       keyQueue.inFlight++
       keyQueue.holder = failures === 0 ? member : undefined
     }
+    if (member.request.pulls === true && this.pulls.remove(member))
+      open.remaining = this.lanes.reduce((sum, { log }) => sum + log.messages, -this.inFlight)
     const outcome = member.consumer.take(this.#policy.present(entry, failures), open)
     if (outcome !== undefined) this.#settle(member, open, outcome)
   }
@@ -413,7 +407,7 @@ export class Dispatcher {
     if (!isHeld) {
       member.answeredLate()
       this.wake()
-    } else if (outcome === Outcome.acknowledged || outcome === Outcome.failed) member.completed(open)
+    } else if (isAnswer(outcome)) member.completed(open)
     if (member.isOverdue) this.#setOverdue(member, false)
     if (outcome !== Outcome.acknowledged) {
       if (isHeld) this.#notAcknowledged(member, open, outcome, error)
@@ -432,9 +426,8 @@ export class Dispatcher {
     if (open.member !== undefined) this.#release(open)
     else for (const waiting of [this.#due, this.#exhausted, this.#setAside]) waiting.delete(open)
     open.lane.close(open)
-    this.#open--
-    this.#share?.add(-1)
-    assert(this.#open >= this.inFlight, 'each message in flight is open')
+    this.#open.add(-1)
+    assert(this.#open.count >= this.inFlight, 'each message in flight is open')
     if (open.keyQueue !== undefined) this.#keyQueues.close(open.keyQueue)
     this.wake()
   }
@@ -451,18 +444,14 @@ export class Dispatcher {
     for (const open of member.messages()) open.dueMs = Math.max(open.dueMs, dueMs)
   }
 
-  #updateWindow({ window, request, inFlight }: Member, nowMs: number): void {
+  #updateWindow(member: Member, nowMs: number): void {
     const { redelivery } = this.#policy
-    const before = window.size
-    const most = redelivery === undefined ? Math.max(1, request.prefetch) : redelivery.prefetch
-    window.fixed = request.fixedPrefetch === undefined ? most : Math.min(request.fixedPrefetch, most ?? Infinity)
-    window.advance(nowMs)
-    window.batch.tick(nowMs, inFlight, inFlight > 0 && this.#hasBacklog())
-    if (window.size > before) this.wake()
+    const most = redelivery === undefined ? Math.max(1, member.request.prefetch) : redelivery.prefetch
+    if (member.updateWindow(most, nowMs, member.inFlight > 0 && this.#hasBacklog())) this.wake()
   }
 
   #hasBacklog(): boolean {
-    let waiting = this.#open - this.inFlight
+    let waiting = this.#open.count - this.inFlight
     for (const { log, cursor } of this.lanes) waiting += this.#policy.endOf(log) - cursor
     return waiting >= backlogPerMember * this.attached.size
   }
@@ -492,9 +481,10 @@ export class Dispatcher {
 
   /** A crash with several messages counts against none. Even the oldest may be done, with its acknowledgement not yet sent. */
   #left(member: Member, hasCrashed: boolean): void {
-    const counts = hasCrashed && member.inFlight === 1 && member.hasReachedOldest
+    const isDeclared = this.#isDeclared
+    const counts = hasCrashed && (isDeclared || (member.inFlight === 1 && member.hasReachedOldest))
     for (const open of member.messages()) {
-      open.isSuspect ||= hasCrashed
+      open.isSuspect ||= hasCrashed && !isDeclared
       if (counts) this.#fail(member, open, failureTexts.disconnected)
       else this.#return(open)
     }
@@ -502,23 +492,26 @@ export class Dispatcher {
 
   #notAcknowledged(member: Member, open: OpenMessage, outcome: Outcome, error: string | undefined): void {
     if (outcome === Outcome.unsent) return this.#putBack(open, 0)
-    if (outcome === Outcome.returned) return this.#return(open)
+    // RabbitMQ counts each return against a delivery limit.
+    if (outcome === Outcome.returned && !(this.#isDeclared && member.request.isAmqp)) return this.#return(open)
     if (outcome === Outcome.notAllowed) return this.#refused(member, open, 'not-allowed')
     if (outcome === Outcome.tooLarge) return this.#refused(member, open, 'too-large')
     open.isSuspect = false
-    this.#fail(member, open, error ?? failureTexts.refused)
+    if (outcome === Outcome.rejected) this.#fail(member, open, failureTexts.rejected, 'rejected')
+    else this.#fail(member, open, error ?? failureTexts.refused)
   }
 
   /** The member cannot get the message. That counts as one failure when no member can. */
   #refused(member: Member, open: OpenMessage, why: 'not-allowed' | 'too-large'): void {
     const { all } = this.members
     const refusers = (open.refusers ??= new WeakSet()).add(member)
-    if (this.members.firstFor(open) !== undefined) return this.#return(open)
+    if (this.members.firstFor(open) !== undefined) return this.#return(open, 0, false)
     this.#setAside.add(open)
     // Otherwise a consumer without any permission would turn the whole queue into dead letters.
     const counts = all.some(({ hasAcknowledged }) => hasAcknowledged || why === 'too-large')
-    if (counts && all.every((one) => refusers.has(one))) this.#fail(member, open, failureTexts[why], why)
-    else this.#return(open, setAsideSeconds)
+    if (counts && !this.#isDeclared && all.every((one) => refusers.has(one)))
+      this.#fail(member, open, failureTexts[why], why)
+    else this.#return(open, setAsideSeconds, false)
   }
 
   /** There is a new member, or one that has shown that it may get messages. */
@@ -529,14 +522,18 @@ export class Dispatcher {
   #fail(member: Member, open: OpenMessage, error: string, why: DiscardReason = 'too-many-attempts'): void {
     const { redelivery } = this.#policy
     if (redelivery === undefined) return this.#complete(open)
-    const seconds = backOff(redelivery.retrySeconds, redelivery.maxRetrySeconds, open.failures++)
-    open.lane.counts?.set(open.offset, open.failures)
-    if (this.#isExhausted(open)) this.#exhausted.set(open, lastFailure(member, error, why))
+    const { retrySeconds, maxRetrySeconds, maxDeliveries, declared } = redelivery
+    const seconds = retrySeconds === 0 ? 0 : backOff(retrySeconds, maxRetrySeconds, open.failures)
+    // The consumers of a quorum queue are told the count, also without a limit.
+    if (maxDeliveries < unlimited || declared?.type !== 'classic') open.failures++
+    if (maxDeliveries < unlimited) open.lane.counts?.set(open.offset, open.failures)
+    if (why === 'rejected' || this.#isExhausted(open)) this.#exhausted.set(open, lastFailure(member, error, why))
     this.#return(open, seconds)
   }
 
   /** Takes a message from its member, and delivers it again after a delay. */
-  #return(open: OpenMessage, seconds = 0): void {
+  #return(open: OpenMessage, seconds = 0, wasSent = true): void {
+    open.isRedelivered ||= wasSent
     open.lastFailedMember = open.member!.hash
     this.#putBack(open, seconds)
   }
@@ -555,8 +552,9 @@ export class Dispatcher {
   #resume(open: OpenMessage): void {
     open.dueMs = 0
     if (this.#setAside.delete(open)) open.keyQueue?.putBack(open)
-    if (open.keyQueue === undefined) this.#due.add(open)
-    else this.#keyQueues.activate(open.keyQueue)
+    if (open.keyQueue !== undefined) this.#keyQueues.activate(open.keyQueue)
+    else if (this.#isDeclared && open.refusers === undefined) open.lane.returned.add(open)
+    else this.#due.add(open)
     this.wake()
   }
 
@@ -568,8 +566,11 @@ export class Dispatcher {
     if (open.keyQueue !== undefined) open.keyQueue.inFlight--
   }
 
-  #isExhausted({ failures }: OpenMessage): boolean {
-    return failures >= (this.#policy.redelivery?.maxDeliveries ?? Infinity)
+  #isExhausted(open: OpenMessage): boolean {
+    return (
+      open.failures >= (this.#policy.redelivery?.maxDeliveries ?? Infinity) ||
+      this.#exhausted.get(open)?.why === 'rejected'
+    )
   }
 
   #setDue(open: OpenMessage, dueMs: number): void {
@@ -585,7 +586,7 @@ export class Dispatcher {
   #membersChanged(): void {
     // The creator may have left, and use up its share elsewhere.
     const owner = this.members.all[0]?.request.owner
-    if (this.#share !== undefined && owner !== undefined) this.chargeTo(owner)
+    if (this.#open.isCharged && owner !== undefined) this.chargeTo(owner)
     this.#keyQueues.activateAll()
     this.wake()
   }

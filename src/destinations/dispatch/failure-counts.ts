@@ -28,8 +28,8 @@ export class FailureCounts {
   }
 
   set(offset: number, failures: number): void {
-    if (failures === 0) this.#counts.delete(offset)
-    else this.#counts.set(offset, failures)
+    if (failures > 0) this.#counts.set(offset, failures)
+    else if (!this.#counts.delete(offset)) return
     this.#isChanged = true
   }
 

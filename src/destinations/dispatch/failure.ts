@@ -4,7 +4,7 @@ import type { LetterCause } from '../dead-letters.ts'
 import type { Member } from './member.ts'
 
 /** Why a message is removed without an acknowledgement. */
-export type DiscardReason = 'expired' | 'too-many-attempts' | 'not-allowed' | 'too-large'
+export type DiscardReason = 'expired' | 'too-many-attempts' | 'not-allowed' | 'too-large' | 'rejected'
 
 /** The last attempt of a message that has failed too often. */
 export interface LastFailure extends LetterCause {
@@ -14,6 +14,7 @@ export interface LastFailure extends LetterCause {
 /** The errors of attempts for which the worker has sent no text. */
 export const failureTexts = {
   refused: 'the worker has refused the job',
+  rejected: 'the worker has rejected the job',
   overdue: 'the worker has not answered before the deadline (ackSeconds)',
   disconnected: 'the connection of the worker was lost before it answered',
   'not-allowed': 'the worker may not receive the topic of the job',

@@ -4,6 +4,7 @@ import type { MessageLog } from '../log/message-log.ts'
 import type { FailureCounts } from './failure-counts.ts'
 import type { KeyQueue } from './key-queues.ts'
 import type { Member } from './member.ts'
+import { ReturnedMessages } from './returned-messages.ts'
 
 /** A message that was taken from its log, and is not completed. It is in flight, or waits for a consumer. */
 export class OpenMessage implements Ticket {
@@ -12,6 +13,8 @@ export class OpenMessage implements Ticket {
   /** `Member.hash` of who had it when it last failed or was returned. The member would keep its closed connection in memory. */
   lastFailedMember: number | undefined = undefined
   failures = 0
+  isRedelivered = false
+  remaining = 0
   /** It may have stopped a consumer. So it is the only message of the next one, and a further failure is its own. */
   isSuspect = false
   /** Members that cannot get it, because of their permissions or its size. */
@@ -43,6 +46,9 @@ export class Lane {
   first: OpenMessage | undefined = undefined
   /** The number of open messages. */
   size = 0
+  readonly returned = new ReturnedMessages()
+  /** The messages before this offset may have been delivered before they were opened, as before a start or a move. */
+  repeatedEnd: number
   #last: OpenMessage | undefined = undefined
 
   /** @param counts undefined: messages are not repeated */
@@ -51,7 +57,9 @@ export class Lane {
     public cursor: number,
     readonly counts: FailureCounts | undefined,
     readonly priority = 0,
-  ) {}
+  ) {
+    this.repeatedEnd = counts === undefined ? 0 : log.end
+  }
 
   /** All messages before it are completed. */
   get committed(): number {
@@ -67,6 +75,7 @@ export class Lane {
   open(bytes: number): OpenMessage {
     const message = new OpenMessage(this, this.cursor++, bytes)
     message.failures = this.counts?.of(message.offset) ?? 0
+    message.isRedelivered = message.offset < this.repeatedEnd
     message.previous = this.#last
     this.size++
     if (this.#last) this.#last.next = message

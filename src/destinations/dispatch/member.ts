@@ -13,6 +13,8 @@ import { largeMessageBytes } from '../../sessions/message-memory.ts'
 export class Member {
   readonly window = new PrefetchWindow()
   readonly hash: number
+  /** What its consumer asks for. Undefined: no fixed number. */
+  prefetch: number | undefined
   inFlight = 0
   oldest: OpenMessage | undefined = undefined
   /** Messages that were taken from it, and that it may still work on. */
@@ -39,6 +41,7 @@ export class Member {
     readonly request: AttachRequest,
   ) {
     this.hash = hashOf(request.client)
+    this.prefetch = request.fixedPrefetch
   }
 
   /** It can get a message now. */
@@ -59,6 +62,20 @@ export class Member {
 
   hasSpaceFor(bytes: number): boolean {
     return bytes < largeMessageBytes || this.consumer.admitsLarge?.(bytes) !== false
+  }
+
+  /**
+   * @param most what the destination allows. Undefined: any number
+   * @returns whether the window has grown
+   */
+  updateWindow(most: number | undefined, nowMs: number, hasBacklog: boolean): boolean {
+    const { window, prefetch } = this
+    const before = window.size
+    window.fixed = prefetch === undefined ? most : Math.min(prefetch, most ?? Infinity)
+    if (this.request.pulls === true) window.fixed = Infinity
+    window.advance(nowMs)
+    window.batch.tick(nowMs, this.inFlight, hasBacklog)
+    return window.size > before
   }
 
   /** Its messages in flight, the oldest first. */

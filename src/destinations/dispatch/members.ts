@@ -1,3 +1,4 @@
+import { MqttError, Reason } from '../../message/reason.ts'
 import { mix } from '../../util/hash.ts'
 import type { OpenMessage } from './lane.ts'
 import type { Member } from './member.ts'
@@ -15,6 +16,14 @@ export class Members {
   readonly all: Member[] = []
   #turn = 0
   #owners: (Member | undefined)[] | undefined = undefined
+
+  /** @throws MqttError if the new member or an earlier one must be alone */
+  admit(member: Member): void {
+    const [first] = this.all
+    if (first !== undefined && (first.request.isExclusive === true || member.request.isExclusive === true))
+      throw new MqttError(Reason.notAuthorized, 'MQTT-3.9.3', 'the queue is in exclusive use')
+    this.add(member)
+  }
 
   add(member: Member): void {
     this.all.push(member)

@@ -3,8 +3,9 @@ import type { MessageLoss } from '../../sessions/losses.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
 import type { QueueDefinition, Strategy } from '../definition.ts'
-import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import { Dispatcher } from '../dispatch/dispatcher.ts'
 import type { DiscardReason } from '../dispatch/failure.ts'
+import type { DispatchPolicy } from '../dispatch/policy.ts'
 import { FailureCounts } from '../dispatch/failure-counts.ts'
 import type { LetterCause } from '../dead-letters.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
@@ -80,12 +81,19 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   }
 
   attach(consumer: Consumer, request: AttachRequest): readonly [Attachment, number] {
-    if (this.definition.declared !== undefined) this.enforceLimits()
-    return [this.dispatcher.attach(consumer, request), 0]
+    if (this.definition.declared === undefined) return [this.dispatcher.attach(consumer, request), 0]
+    this.enforceLimits()
+    const attachment = this.dispatcher.attach(consumer, request)
+    const pull = (): void => {
+      this.enforceLimits()
+      attachment.pull()
+    }
+    return [{ ...attachment, pull }, 0]
   }
 
-  /** Removes what has expired or exceeds a limit now, before a client counts or takes the messages. */
+  /** Removes what is rejected, has expired or exceeds a limit now, before a client counts or takes the messages. */
   enforceLimits(): void {
+    this.dispatcher.removeExhausted()
     this.#expiry.catchUp()
     this.#finishRun()
   }
@@ -163,12 +171,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     return this.#expiry.isExpired(lane, entry, nowMs)
   }
 
-  discarded(
-    { lane, offset, failures }: OpenMessage,
-    message: Message,
-    why: DiscardReason | 'rejected',
-    cause?: LetterCause,
-  ): void {
+  discarded({ lane, offset, failures }: OpenMessage, message: Message, why: DiscardReason, cause?: LetterCause): void {
     this.#remove(lane.log, offset, message, why === 'rejected' ? 'refused-by-client' : why, failures, cause)
   }
 

@@ -1,6 +1,6 @@
 import type { MqttError } from '../../message/reason.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
-import type { Attachment, AttachRequest, Consumer, StartTime } from '../consumer.ts'
+import { type Attachment, type AttachRequest, type Consumer, Outcome, type StartTime } from '../consumer.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { flag, json, struct, text, trailing, u8, varint } from '../../cluster-port/wire/fields.ts'
 import { boolean, either, object, oneOf, optional, record, string } from '../../cluster-port/wire/shapes.ts'
@@ -19,11 +19,13 @@ export const Frame = {
   close: 4,
   extend: 5,
   behind: 6,
-  /** tag of a large message that no longer waits at the consumer's node varint */
+  /** tag of a message that no longer waits at the consumer's node varint. Only for large ones, except with `isAmqp` */
   taken: 8,
   /** The consumer gives back the messages that it has not taken, and wants none until `resume` */
   pause: 10,
   resume: 11,
+  prefetch: 12,
+  pull: 13,
   // To the consumer.
   attached: 16,
   refused: 17,
@@ -35,6 +37,9 @@ export const Frame = {
   paused: 21,
   /** Follows the first messages after `resume` */
   resumed: 22,
+  /** As `deliver`, and before the body: redelivered u8 · failures varint · remaining varint */
+  deliverWithFacts: 23,
+  empty: 24,
 } as const
 
 const start = either(
@@ -49,11 +54,15 @@ const attachRequest = object<AttachRequest>({
   node: string,
   prefetch: quantity,
   fixedPrefetch: optional(quantity),
+  isAmqp: optional(boolean),
+  pulls: optional(boolean),
+  isExclusive: optional(boolean),
   create: optional(string),
   closesOnDelete: optional(boolean),
   expects: optional(object({ filter: string, mustCover: boolean })),
   group: optional(string),
   start: optional(start),
+  includesLast: optional(boolean),
   resets: optional(boolean),
   positions: optional(record(quantity)),
   keepSeconds: optional(quantity),
@@ -67,6 +76,7 @@ export const frameFields = {
   attach: json(attachRequest),
   close: struct({ takenTag: varint, hasCrashed: flag }),
   extend: struct({ seconds: varint }),
+  prefetch: struct({ prefetch: varint }),
   behind: struct({ isBehind: flag }),
   pause: struct({ takenTag: varint }),
   /** A warning without a stream follows an empty `streamId`. */
@@ -84,6 +94,11 @@ export function frameSender(channel: Channel, node: string, id: number): SendFra
       writer.varint(id)
       fields?.(writer)
     })
+}
+
+/** For a message that has not reached the client of a consumer that leaves. An AMQP client would see it as redelivered. */
+export function untakenOutcome({ isAmqp }: AttachRequest): Outcome {
+  return isAmqp === true ? Outcome.unsent : Outcome.returned
 }
 
 /** Reads a field at the end of a frame that the sender may leave out. */

@@ -4,7 +4,7 @@ import type { Channel } from '../../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, type Detached, Outcome, type Ticket } from '../consumer.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
-import { type Attach, Frame, frameFields, frameSender, optionalText, type SendFrame } from './frames.ts'
+import { type Attach, Frame, frameFields, frameSender, optionalText, type SendFrame, untakenOutcome } from './frames.ts'
 import { largeMessageBytes, MessageMemory, MemoryAccount } from '../../sessions/message-memory.ts'
 import { anonymous } from '../../store/quotas.ts'
 import type { Tasks } from '../../util/tasks.ts'
@@ -93,7 +93,9 @@ export class RemoteConsumers {
     const consumer = consumers?.get(id)
     if (type === Frame.settle)
       consumer?.settle(reader.varint(), reader.u8() as Outcome, reader.u8() === 1, optionalText(reader))
-    else if (type === Frame.taken) consumer?.account?.reached(reader.varint())
+    else if (type === Frame.taken) consumer?.taken(reader.varint())
+    else if (type === Frame.pull) consumer?.attachment?.pull()
+    else if (type === Frame.prefetch) consumer?.attachment?.setPrefetch(frameFields.prefetch.read(reader).prefetch)
     else if (type === Frame.pause) consumer?.pause(frameFields.pause.read(reader).takenTag)
     else if (type === Frame.resume) consumer?.resume(tasks)
     else if (type === Frame.cancel) consumer?.attachment?.cancel()
@@ -135,8 +137,9 @@ class RemoteConsumer implements Consumer {
   account: MemoryAccount | undefined = undefined
   /** The size of a large message that has found no space, if none was sent since; else 0. */
   #neededBytes = 0
-  readonly #unsettled = new Map<number, { readonly ticket: Ticket; readonly bytes: number }>()
+  readonly #unsettled = new Map<number, { readonly ticket: Ticket; bytes: number }>()
   #tag = 0
+  #takenTag = 0
   #bytes = 0
   #isAttached = false
   #isPaused = false
@@ -157,7 +160,7 @@ class RemoteConsumer implements Consumer {
     return (
       this.#isAttached &&
       !isFull &&
-      (size === 0 || hasSpace) &&
+      (this.#bytes === 0 || hasSpace) &&
       (this.#neededBytes === 0 || this.admitsLarge(this.#neededBytes))
     )
   }
@@ -185,11 +188,34 @@ class RemoteConsumer implements Consumer {
     this.#neededBytes = 0
     if (message.bytes >= largeMessageBytes) this.account?.holdCopy(bytes, tag)
     this.lastTurn = ++this.client.turns
-    this.send(Frame.deliver, (writer) => {
+    const hasFacts = this.request.isAmqp === true
+    this.send(hasFacts ? Frame.deliverWithFacts : Frame.deliver, (writer) => {
       writer.varint(tag)
       writer.varint(ticket.offset)
+      if (hasFacts) {
+        writer.u8(ticket.isRedelivered === true ? 1 : 0)
+        writer.varint(ticket.failures ?? 0)
+        writer.varint(ticket.remaining ?? 0)
+      }
       writeBody(writer, message, message.expiresAtMs === Infinity ? 0 : -this.now())
     })
+  }
+
+  /** The messages up to this one have left the memory of the other node. An AMQP client may keep any number of them unsettled. */
+  taken(tag: number): void {
+    this.account?.reached(tag)
+    if (this.request.isAmqp !== true) return
+    while (this.#takenTag < Math.min(tag, this.#tag)) {
+      const delivery = this.#unsettled.get(++this.#takenTag)
+      if (delivery === undefined) continue
+      this.#count(-delivery.bytes)
+      delivery.bytes = 0
+    }
+    this.attachment?.wake()
+  }
+
+  foundEmpty(): void {
+    this.send(Frame.empty)
   }
 
   detached(why: Detached): void {
@@ -225,7 +251,7 @@ class RemoteConsumer implements Consumer {
 
   /** @param takenTag later messages have not reached the client */
   close(takenTag = Infinity, hasCrashed = false): void {
-    for (const tag of this.#unsettled.keys()) if (tag > takenTag) this.settle(tag, Outcome.returned, false)
+    for (const tag of this.#unsettled.keys()) if (tag > takenTag) this.settle(tag, untakenOutcome(this.request), false)
     const { all, node } = this.client
     all.delete(this)
     if (all.size === 0) node.clients.delete(this.request.client)

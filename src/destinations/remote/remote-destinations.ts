@@ -1,11 +1,11 @@
 import type { Message } from '../../message/message.ts'
 import { MqttError, type Reason } from '../../message/reason.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
-import { type Attachment, type AttachRequest, type Consumer, Detached, Outcome, type Ticket } from '../consumer.ts'
+import { type Attachment, type AttachRequest, type Consumer, Detached, type Outcome, type Ticket } from '../consumer.ts'
 import type { DestinationContext } from '../destination.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { MessageReader } from '../../store/records/message.ts'
-import { type Attached, Frame, frameFields, frameSender, type SendFrame } from './frames.ts'
+import { type Attached, Frame, frameFields, frameSender, type SendFrame, untakenOutcome } from './frames.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
 import { writing } from '../../cluster-port/wire/fields.ts'
 
@@ -32,7 +32,7 @@ export class RemoteDestinations {
     const send = frameSender(this.#channel, node, id)
     if (!send(Frame.attach, writing(frameFields.attach, request))) return undefined
     const forget = (): boolean => this.#attachments.delete(id)
-    const attachment = new RemoteAttachment({ node, consumer, send, attached, forget }, this.#context)
+    const attachment = new RemoteAttachment({ node, consumer, request, send, attached, forget }, this.#context)
     this.#attachments.set(id, attachment)
     return attachment
   }
@@ -43,6 +43,8 @@ export class RemoteDestinations {
     const { attached, consumer } = attachment.options
     if (type === Frame.deliver)
       attachment.deliver({ tag: reader.varint(), offset: reader.varint() }, this.#read(reader))
+    else if (type === Frame.deliverWithFacts) attachment.deliver(ticketWithFacts(reader), this.#read(reader))
+    else if (type === Frame.empty) consumer.foundEmpty?.()
     else if (type === Frame.confirmed) attachment.confirmed(reader.varint(), reader.u8() === 1)
     else if (type === Frame.attached) {
       const { offset, streamId, warning } = frameFields.attached.read(reader)
@@ -66,9 +68,20 @@ export class RemoteDestinations {
   }
 }
 
+function ticketWithFacts(reader: RecordReader): RemoteTicket {
+  return {
+    tag: reader.varint(),
+    offset: reader.varint(),
+    isRedelivered: reader.u8() === 1,
+    failures: reader.varint(),
+    remaining: reader.varint(),
+  }
+}
+
 interface RemoteAttachmentOptions {
   readonly node: string
   readonly consumer: Consumer
+  readonly request: AttachRequest
   readonly send: SendFrame
   readonly attached: Attached
   readonly forget: () => void
@@ -85,6 +98,7 @@ class RemoteAttachment implements Attachment {
   /** Messages that came while the consumer was not ready. The other node limits them. */
   readonly #waiting: (readonly [RemoteTicket, Message])[] = []
   readonly #confirmations = new Map<number, (isAccepted: boolean) => void>()
+  readonly #reportTaken: () => void
   #takenTag = 0
   #isCancelled = false
   #isClosed = false
@@ -93,6 +107,7 @@ class RemoteAttachment implements Attachment {
     readonly options: RemoteAttachmentOptions,
     { tasks }: DestinationContext,
   ) {
+    this.#reportTaken = tasks.create(() => this.#sendTaken())
     this.wake = tasks.create(() => {
       while (this.#waiting.length > 0 && this.#isReady(this.#waiting[0]![1]))
         this.#passToConsumer(...this.#waiting.shift()!)
@@ -109,6 +124,14 @@ class RemoteAttachment implements Attachment {
       writer.u8(confirmed === undefined ? 0 : 1)
       if (error !== undefined) writer.text(error)
     })
+  }
+
+  setPrefetch(prefetch: number): void {
+    this.options.send(Frame.prefetch, writing(frameFields.prefetch, { prefetch }))
+  }
+
+  pull(): void {
+    this.options.send(Frame.pull)
   }
 
   extend(seconds: number): void {
@@ -180,8 +203,15 @@ class RemoteAttachment implements Attachment {
 
   #passToConsumer(ticket: RemoteTicket, message: Message): void {
     this.#takenTag = ticket.tag
-    const outcome = this.#isCancelled ? Outcome.returned : this.options.consumer.take(message, ticket)
+    const outcome = this.#isCancelled
+      ? untakenOutcome(this.options.request)
+      : this.options.consumer.take(message, ticket)
     if (outcome !== undefined) this.settle(ticket, outcome)
-    else if (message.bytes >= largeMessageBytes) this.options.send(Frame.taken, (writer) => writer.varint(ticket.tag))
+    else if (message.bytes >= largeMessageBytes) this.#sendTaken()
+    else if (this.options.request.isAmqp === true) this.#reportTaken()
+  }
+
+  #sendTaken(): void {
+    if (!this.#isClosed) this.options.send(Frame.taken, (writer) => writer.varint(this.#takenTag))
   }
 }

@@ -1,7 +1,8 @@
 import type { Message } from '../../message/message.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
 import type { Redelivery, Strategy } from '../definition.ts'
-import { Dispatcher, type DispatchPolicy } from '../dispatch/dispatcher.ts'
+import { Dispatcher } from '../dispatch/dispatcher.ts'
+import type { DispatchPolicy } from '../dispatch/policy.ts'
 import type { DiscardReason, LastFailure } from '../dispatch/failure.ts'
 import { FailureCounts } from '../dispatch/failure-counts.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
@@ -158,8 +159,9 @@ export class StreamReader implements DispatchPolicy {
   discarded({ failures }: OpenMessage, message: Message, why: DiscardReason, last: LastFailure | undefined): void {
     if (why === 'expired') return
     const stream = this.#stream
-    stream.lose(why, message, true)
-    stream.context.deadLetters.addJob(why, `$share/${this.group}/${stream.address}`, message, failures, last)
+    const loss = why === 'rejected' ? 'refused-by-client' : why
+    stream.lose(loss, message, true)
+    stream.context.deadLetters.addJob(loss, `$share/${this.group}/${stream.address}`, message, failures, last)
   }
 
   whenRecorded(then: () => void): void {

@@ -315,6 +315,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     const known = this.storedReader(key)
     const { groupStarts } = this.#context
     let offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
+    if (request.includesLast === true && start === 'latest') offset = this.log.seek(Math.max(0, offset - 1))
     // Clocks can be set, so the time skips only messages that were here before this node was reachable again.
     if (key !== undefined && known === undefined && resets !== true && start === 'earliest')
       offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key, creationId)), this.#linkedEnd))
