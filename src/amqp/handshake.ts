@@ -81,7 +81,7 @@ export class Handshake {
       versionMinor: 9,
       serverProperties: new Map<string, FieldValue>([
         ['product', 'godwit'],
-        ['version', this.#broker.parts.version],
+        ['version', this.#broker.version],
         ['capabilities', new Map(ownCapabilities.map((name) => [name, true]))],
       ]),
       mechanisms: Buffer.from(mechanismsFor(this.#peer).join(' ')),

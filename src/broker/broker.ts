@@ -367,6 +367,10 @@ export class Broker implements BrokerSide {
     return { ...readStats(this.parts, this.#options), uptimeSeconds: this.uptimeSeconds, logInsDenied }
   }
 
+  get version(): string {
+    return this.#options.version
+  }
+
   get uptimeSeconds(): number {
     return (this.parts.now() - this.#startedMs) / 1000
   }

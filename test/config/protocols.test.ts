@@ -12,6 +12,8 @@ test.each([
   ['wss://a/b', 'wss://a:8084/b', 'wss', undefined],
   ['KAFKA://a/', 'kafka://a:9092', 'tcp', 'kafka'],
   ['kafkas://a', 'kafkas://a:9093', 'tls', 'kafka'],
+  ['amqp://a', 'amqp://a:5672', 'tcp', 'amqp'],
+  ['amqps://a/', 'amqps://a:5671', 'tls', 'amqp'],
 ])('%s is %s', (given, url, transport, protocol) => {
   const address = addressOf(given)
   expect([addressUrl(address), address.transport, address.protocol]).toEqual([url, transport, protocol])
@@ -21,7 +23,7 @@ test('no scheme is in two rows, and an unknown one gets the list of all', () => 
   const schemes = Object.values(protocols).flatMap((row) => row.schemes.map(([scheme]) => scheme))
   expect(schemes).toEqual([...new Set(schemes)])
   expect(parseAddress('http://a')).toBe(
-    'listeners are tcp://, tls://, ws://, wss://, kafka:// or kafkas://: write it like tcp://127.0.0.1:1883',
+    'listeners are tcp://, tls://, ws://, wss://, kafka://, kafkas://, amqp:// or amqps://: write it like tcp://127.0.0.1:1883',
   )
 })
 
