@@ -34,6 +34,8 @@ export const ChannelKind = {
   sharedBacklogs: 35,
   declaredQueues: 36,
   bindings: 37,
+  /** Its announcements are not stored. */
+  temporaryQueues: 45,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

@@ -14,8 +14,8 @@ import { remedies } from '../message/remedies.ts'
 //   $queue/jobs:3@north   the same: it is partition 3. Partition 0 has the base address, which is the one above
 //   $output/cloud         none: the buffer of an output is not for clients
 
-/** As for the topics of Kafka. */
-const name = '[A-Za-z0-9._-]{1,249}'
+/** As for the topics of Kafka. `~XX` is another byte in the name that an AMQP client has given: see `encodeName`. */
+const name = '(?:[A-Za-z0-9._-]|~[0-9A-F]{2}){1,249}'
 const namePattern = new RegExp(`^${name}(?:@(.*))?$`, 's')
 const filterPattern = new RegExp(`^\\$(queue|stream)/(${name})(?:/(.+))?$`, 's')
 const groupPattern = new RegExp(`^\\$(?:queue:(${name})|stream:(${name})(?::(.+))?)$`, 's')

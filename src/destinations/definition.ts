@@ -57,6 +57,8 @@ export interface Declaration {
   readonly isExclusive: boolean
   /** It is deleted when its last consumer has left. */
   readonly isAutoDelete: boolean
+  /** The broker has named it. Unless it is durable, it is temporary too. */
+  readonly isServerNamed?: true | undefined
   /** It is deleted when nobody has used it for this time. */
   readonly unusedMs?: number | undefined
   /** The result of `encodeTable`, in base64. */
@@ -138,6 +140,20 @@ export type Definitions = ReadonlyMap<string, Definition>
 
 export function bindingsOf({ bindings, filter }: ClientDefinition): readonly Binding[] {
   return bindings ?? (filter === undefined ? [] : [{ filter }])
+}
+
+export function declarationOf(definition: Definition): Declaration | undefined {
+  return definition.kind === 'buffer' ? undefined : definition.declared
+}
+
+export function isExclusive(definition: Definition): boolean {
+  return declarationOf(definition)?.isExclusive === true
+}
+
+/** A temporary queue is only in the memory of one node, and ends with the connection that has declared it. */
+export function isTemporary(definition: Definition): boolean {
+  const declared = declarationOf(definition)
+  return declared !== undefined && (declared.isExclusive || (declared.isServerNamed === true && !declared.isDurable))
 }
 
 const common = { key: 'topic', ackSeconds: 30, maxDeliveries: 5, retrySeconds: 1, maxRetrySeconds: 60 } as const

@@ -1,21 +1,25 @@
 import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
-import { MqttError, Reason, errorOf } from '../message/reason.ts'
+import { MqttError, Reason } from '../message/reason.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
 import { OutputBuffer } from './buffer/output-buffer.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import { checkTenantLimit, ConsumerFilters } from './consumers/consumer-filters.ts'
+import { ClientLimits } from './creation/client-limits.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerHosts } from './creation/former-hosts.ts'
 import { announceMs, MissingDestinations } from './creation/missing-destinations.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
 import { StreamVotes } from './creation/stream-votes.ts'
+import { DeclaredQueues } from './declared-queues.ts'
 import {
   type ClientDefinition,
+  declarationOf,
   type Definition,
   type Definitions,
+  isTemporary,
   queueDefaults,
   streamDefaults,
 } from './definition.ts'
@@ -32,7 +36,7 @@ import { KnownReaders } from './stream/known-readers.ts'
 import { SessionPositions } from './stream/session-positions.ts'
 import { addressOfKey, type DestinationOrigin, destinationPrefix } from './tables.ts'
 import type { Tasks } from '../util/tasks.ts'
-import { type RecoveredSession, fullStore } from '../store/port.ts'
+import type { RecoveredSession } from '../store/port.ts'
 import { anonymous } from '../store/quotas.ts'
 import type { GroupStarts } from './stream/group-starts.ts'
 import { type KafkaGroups, MessageStream } from './stream/stream.ts'
@@ -64,6 +68,8 @@ export class Destinations {
   readonly hosted = new Map<string, HostedDestination>()
   readonly directory: Directory
   readonly consumerFilters: ConsumerFilters
+  readonly clientLimits: ClientLimits
+  readonly declared: DeclaredQueues
   readonly moves: Moves
   readonly pending: PendingStreams
   readonly formerHosts: FormerHosts
@@ -112,7 +118,7 @@ export class Destinations {
           if (destination instanceof MessageStream) destination.linked()
       },
       unlinked: (node) => {
-        consumers.unlinked(node)
+        this.declared.linkEnded(() => consumers.unlinked(node))
         this.#remote.unlinked(node)
       },
       announced: (node, key, value) => this.directory.announced(node, key, value),
@@ -138,6 +144,8 @@ export class Destinations {
     this.#positions = new SessionPositions(parts, this, destinations.groupStarts)
     const knownReaders = new KnownReaders(parts, channel.self)
     this.readers = { kafkaGroups: destinations.kafkaGroups, groupStarts: destinations.groupStarts, knownReaders }
+    const space = spaceQuota(parts)
+    this.clientLimits = new ClientLimits(parts, this.hosted)
     this.#context = {
       parts,
       destinations,
@@ -146,9 +154,10 @@ export class Destinations {
       directory: this.directory,
       formerFilters: this.formerFilters,
       partitions: this.partitions,
-      space: spaceQuota(parts),
-      clientDestinations: parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues),
+      space,
+      clientDestinations: this.clientLimits.quota,
     }
+    this.declared = new DeclaredQueues(parts, this.#context, this.hosted, (address) => this.delete(address))
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
     const outputNodes = (this.outputNodes = new OutputNodes(
@@ -229,10 +238,10 @@ export class Destinations {
   #create(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
     const createdSeconds = Math.floor(this.clock.wall() / 1000)
     const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
-    this.earlyMessages.created(address)
+    if (!isTemporary(definition)) this.earlyMessages.created(address)
     const state = withLife({ definition, origin, owner, createdSeconds, ...range }, Life.created)
     const hosted = this.#host(address, state, [])
-    this.formerHosts.end(address)
+    if (!hosted.isTemporary) this.formerHosts.end(address)
     this.#reserveOffsets(hosted)
     return hosted
   }
@@ -244,7 +253,8 @@ export class Destinations {
     // Another part may go on using offsets.
     if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
       this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
-    if (hosted?.life.is('current')) this.formerHosts.deleted(address)
+    if (hosted?.life.is('current') && !hosted.isTemporary) this.formerHosts.deleted(address)
+    if (hosted) this.declared.deleted(hosted)
     hosted?.delete()
     this.earlyMessages.deleted(address)
     this.#conditionSinceMs.delete(address)
@@ -323,7 +333,7 @@ export class Destinations {
       hosted.destination.tick(nowMs)
       hosted.checkFull()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
-      else if (this.#parts.cluster.ready && !this.moves.has(hosted.destination.address)) {
+      else if (this.#parts.cluster.ready && !hosted.isTemporary && !this.moves.has(hosted.destination.address)) {
         this.restored.confirm(hosted, nowMs)
         this.moves.follow(hosted)
         this.partitions.returned.follow(hosted)
@@ -373,6 +383,7 @@ export class Destinations {
     const { address } = request
     const warning = this.#check(request)
     const known = this.hosted.get(address)
+    if (known) this.declared.checkAccess(known, request, this.self)
     // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
     const isCopied = known?.destination instanceof MessageStream && this.directory.isCopied(address)
     if (isCopied || this.isMoving(address)) {
@@ -395,7 +406,7 @@ export class Destinations {
     // Consumers must be able to empty a full disk, and to read during an outage of the replica.
     if (store.full) this.clock.endOfTurn(confirm)
     else this.whenEffective(hosted, unlessOutage(store, confirm, confirm))
-    return hosted.attachments.add(consumer, attachment)
+    return hosted.attachments.add(consumer, attachment, () => this.declared.consumerLeft(hosted, request.node))
   }
 
   /** Before a destination is created or gets a consumer. @returns a warning @throws MqttError */
@@ -408,7 +419,7 @@ export class Destinations {
   /** The arguments of `declare` for a destination that a consumer needs. @throws MqttError */
   #definitionFor(request: AttachRequest): readonly [Definition, DestinationOrigin, string | undefined] {
     const { address, create: filter, owner = anonymous } = request
-    const { limits, store } = this.#parts
+    const { limits } = this.#parts
     const configured = this.configured.get(address)
     if (this.#mayBeOnUnknownNode(configured))
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} may be on a node that is down`)
@@ -418,16 +429,7 @@ export class Destinations {
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
     }
     if (filter === undefined) throw noSuchDestination(address)
-    if (store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
-    const { clientDestinations } = this.#context
-    const share = clientDestinations.refuse(owner)
-    const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
-    if (share !== undefined)
-      throw new MqttError(
-        Reason.quotaExceeded,
-        'MQTT-3.9.3',
-        clientDestinations.used < limits.clientQueues ? share : total,
-      )
+    this.clientLimits.checkNode(owner, true)
     // With `reject`, a subscriber could stop all publishers of a topic.
     const defaults: ClientDefinition = address.startsWith('$queue/')
       ? { ...queueDefaults, overflow: 'drop-oldest' }
@@ -438,7 +440,7 @@ export class Destinations {
   #deleteAbandoned({ destination }: HostedDestination): void {
     const { address, messages } = destination
     const why = 'a queue or stream that a client has created is deleted: nobody has read it for limits.unusedSeconds'
-    this.#parts.host.log.warn({ address, messages }, why)
+    if (declarationOf(destination.definition) === undefined) this.#parts.host.log.warn({ address, messages }, why)
     if (!(destination instanceof MessageStream))
       for (let count = 0; count < messages; count++) destination.lose('expired', undefined)
     this.delete(address)
@@ -541,7 +543,8 @@ export class Destinations {
   }
 
   #host(address: string, state: StoredState, sessions: readonly RecoveredSession[]): HostedDestination {
-    const hosted = new HostedDestination(address, { ...state, id: state.id ?? this.#newId() }, this.#context, sessions)
+    const context = isTemporary(state.definition) ? this.declared.temporaryContext() : this.#context
+    const hosted = new HostedDestination(address, { ...state, id: state.id ?? this.#newId() }, context, sessions)
     this.hosted.set(address, hosted)
     return hosted
   }
@@ -573,6 +576,7 @@ export class Destinations {
     this.restored.begin(restored.values())
     this.#votes.restore()
     this.pending.restore()
+    this.declared.deleteTransient()
     this.#isRestored = true
     this.#configure()
   }

@@ -1,3 +1,4 @@
+import type { Peer } from '../connections/peer.ts'
 import type { Message } from '../message/message.ts'
 import { parseFilter } from '../message/topic.ts'
 import type { EarlyMessages } from './creation/early-messages.ts'
@@ -14,7 +15,7 @@ import type { KnownReaders } from './stream/known-readers.ts'
 import { type BufferHost, OutputBuffer } from './buffer/output-buffer.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import { baseAddress, destinationKey, filtersOf, partitionTopic, shownAddress, topicOfAddress } from './address.ts'
-import type { Definition } from './definition.ts'
+import { declarationOf, type Definition, isTemporary } from './definition.ts'
 import { withTopicFields } from './kafka-topic.ts'
 import type { Partitions } from './partitions/partitions.ts'
 import type { PartitionRoutes } from './partitions/routes.ts'
@@ -63,6 +64,9 @@ export class HostedDestination extends InternalSubscriber {
   readonly attachments = new OpenAttachments()
   /** A move sees each message first. With a result, as that of `deliver`, it has taken the message. */
   intercept: ((message: Message) => boolean | undefined) | undefined = undefined
+  readonly isTemporary: boolean
+  /** For a temporary queue: the connection with which it ends. */
+  creator: Peer | undefined = undefined
   readonly #context: HostContext
   #row: StoredState
   #life: Life
@@ -82,7 +86,8 @@ export class HostedDestination extends InternalSubscriber {
 
   /** @param sessions those of its logs */
   constructor(address: string, state: StoredState, context: HostContext, sessions: readonly RecoveredSession[]) {
-    super(destinationKey(address), true)
+    super(destinationKey(address), !isTemporary(state.definition))
+    this.isTemporary = !this.persistent
     this.#context = context
     this.#row = state
     this.#life = readLife(state)
@@ -148,9 +153,14 @@ export class HostedDestination extends InternalSubscriber {
     return origin === 'client' ? owner : baseAddress(this.destination.address)
   }
 
-  /** A client has created it, and nobody has read it for `limits.unusedSeconds`. Call it regularly. */
+  /** A client has created it, and nobody has used it for `limits.unusedSeconds`, or for the time that it has declared. Call it regularly. */
   isAbandoned(nowMs: number): boolean {
     const { destination, state } = this
+    const declared = declarationOf(state.definition)
+    if (declared !== undefined) {
+      if (this.attachments.consumers > 0) this.#usedMs = nowMs
+      return nowMs - this.#usedMs >= (declared.unusedMs ?? Infinity)
+    }
     if (state.origin !== 'client' || state.owner === undefined || state.definition.partitions) return false
     const { unusedSeconds } = this.#context.parts.limits
     const isUsed =
@@ -221,7 +231,7 @@ export class HostedDestination extends InternalSubscriber {
     if (JSON.stringify(this.#row) !== JSON.stringify(states.get(destination.address)))
       states.set(destination.address, this.#row)
     this.#subscribeTo(this.#life.allows('subscribe') ? filtersOf(destination.address, definition) : [])
-    this.#context.directory.publish(destination.address, this)
+    this.#publish(true)
     this.checkFull()
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
   }
@@ -241,7 +251,7 @@ export class HostedDestination extends InternalSubscriber {
     this.#subscribeTo([])
     this.#context.formerFilters.forget(this)
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
-    this.#context.directory.publish(this.destination.address, undefined)
+    this.#publish(false)
     this.destination.context.tables.states.delete(this.destination.address)
     // Newer rows may have replaced those of its readers.
     if (this.destination instanceof MessageStream && this.#life.allows('change-shared-rows'))
@@ -259,12 +269,12 @@ export class HostedDestination extends InternalSubscriber {
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
     if (isHeld !== undefined) return isHeld
-    const { ledger, store } = this.#context.parts
+    const { ledger, store } = this.#context.destinations.queues
     ledger.copies++
     // Other messages were accepted by the node of their publisher, or cannot be refused.
     if (
       this.#isFull || this.destination.isFullFor(message)
-        ? message.qos === 0 || message.skipsFullQueues || this.#dropsMatch(message)
+        ? message.qos === 0 || message.skipsFullQueues || this.isTemporary || this.#dropsMatch(message)
         : message.qos === 0 && store.full
     ) {
       ledger.lose('queue-full', this.destination, message)
@@ -282,7 +292,10 @@ export class HostedDestination extends InternalSubscriber {
     if (share === undefined) return
     this.#countBytes()
     // A full disk refuses all messages, with its own reason.
-    const lacksSpace = share.isFull && !this.#context.parts.store.full
+    // A temporary queue whose consumer is stuck leaves space for the other queues of its owner.
+    const lacksSpace = this.isTemporary
+      ? share.isFullFor(this.#countedBytes)
+      : share.isFull && !this.#context.parts.store.full
     this.#bytesAtFullShare = lacksSpace ? (this.#bytesAtFullShare ?? this.#countedBytes) : undefined
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
     this.#setFull(this.#takesMessages && (lacksSpace || this.destination.rejects))
@@ -306,6 +319,13 @@ export class HostedDestination extends InternalSubscriber {
     // Only an operator can have given a filter to a Kafka topic.
     if (this.state.definition.partitions !== undefined) return false
     return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
+  }
+
+  #publish(exists: boolean): void {
+    const { directory } = this.#context
+    const { address } = this.destination
+    if (this.isTemporary) directory.temporary.publish(address, exists ? this.state.definition : undefined)
+    else directory.publish(address, exists ? this : undefined)
   }
 
   #connectStream(stream: MessageStream): void {
@@ -335,10 +355,10 @@ export class HostedDestination extends InternalSubscriber {
 
   #countBytes(): void {
     const more = this.#stored.bytes - this.#countedBytes
-    const { store, sessions } = this.#context.parts
+    const { store } = this.#context.destinations.queues
     this.#countedBytes += more
     this.#share!.add(more)
-    if (!store.hasDisk) sessions.queued.bytes += more
+    if (!store.hasDisk) this.#context.parts.sessions.queued.bytes += more
   }
 
   #takeShares(): void {
@@ -369,6 +389,8 @@ export class HostedDestination extends InternalSubscriber {
       return this.#context.directory.publishFull(own, own, isFull)
     }
     const topic = topicOfAddress(address)
+    // An announcement would outlast the queue if this node dies. So it drops the messages of other nodes and of exchanges.
+    if (this.isTemporary) return this.#context.parts.fullQueues.setFull('', topic, topic, isFull)
     const filters =
       definition.kind === 'buffer' ? definition.filters : [(this.#isOfClient ? undefined : definition.filter) ?? topic]
     for (const filter of filters) this.#context.directory.publishFull(topic, filter, isFull)

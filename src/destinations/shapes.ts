@@ -70,6 +70,7 @@ const common = {
       isDurable: boolean,
       isExclusive: boolean,
       isAutoDelete: boolean,
+      isServerNamed: optional(oneOf(true)),
       unusedMs: optional(number),
       arguments: string,
     }),

@@ -32,7 +32,7 @@ export class KafkaTopics {
 
   /** Undefined: no stream can have this name. */
   baseOf({ topicPrefix }: InTenant, name: string): string | undefined {
-    if (/[@:]/.test(name) || !isDestinationName(name)) return undefined
+    if (/[@:~]/.test(name) || !isDestinationName(name)) return undefined
     return streamPrefix + name + (topicPrefix ? `@${topicPrefix.tenant}` : '')
   }
 

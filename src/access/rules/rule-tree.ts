@@ -1,3 +1,4 @@
+import { nameInRules } from '../../message/amqp/server-names.ts'
 import { ShardedMap, maxMapEntries } from '../../util/sharded-map.ts'
 import { filledLevel, type TopicLevels, levelsOf, type Pattern, type Subject } from './placeholders.ts'
 
@@ -16,8 +17,9 @@ export class RequestedTopic {
 
   /** @param text a checked topic or filter, without `$share/group/` */
   constructor(text: string) {
-    const levels = levelsOf(text)
+    let levels = levelsOf(text)
     const first = levels[0]!
+    if (first === '$queue' && levels.length === 2) levels = [first, nameInRules(levels[1]!)]
     this.levels = levels
     this.open = levels[levels.length - 1] === '#'
     this.fixed = this.open ? levels.length - 1 : levels.length

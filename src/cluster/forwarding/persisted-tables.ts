@@ -1,4 +1,5 @@
-import { KeyKind } from '../gossip/keys.ts'
+import { ChannelKind } from '../../cluster-port/channel.ts'
+import { channelKindOf, KeyKind } from '../gossip/keys.ts'
 import type { TableVersion } from '../gossip/remote-tables.ts'
 import type { Lsn } from '../../store/port.ts'
 import type { Table } from '../../store/tables/table.ts'
@@ -149,9 +150,10 @@ export function persistentPart(key: string, value: number): number {
   switch (key[0]) {
     case KeyKind.filter:
       return value & SubscriberKind.persistent ? value : 0
+    case KeyKind.channel:
+      return channelKindOf(key) === ChannelKind.temporaryQueues ? 0 : value
     case KeyKind.persistentGroup:
     case KeyKind.relay:
-    case KeyKind.channel:
     // Every node has this key, so nodes without sessions are stored as well.
     case KeyKind.nodeState:
       return value

@@ -90,7 +90,7 @@ export class ConsumerFilters {
 export function checkTenantLimit(
   { tenants, events, sessions }: ConsumerFilterParts,
   hosted: ReadonlyMap<string, HostedDestination>,
-  { address, client, owner = anonymous }: AttachRequest,
+  { address, client, owner = anonymous }: Pick<AttachRequest, 'address' | 'client' | 'owner'>,
 ): void {
   const tenant = topicPrefixOf(address)?.tenant
   const most = tenant === undefined ? undefined : tenants.get(tenant).limits.queues

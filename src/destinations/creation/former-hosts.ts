@@ -1,4 +1,4 @@
-import { recordAnnouncement } from '../remote/directory.ts'
+import { recordAnnouncement } from '../remote/announcements.ts'
 import type { VoteParts } from './stream-votes.ts'
 import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { numberCodec } from '../../store/tables/codecs.ts'

@@ -3,7 +3,7 @@ import type { Holding } from '../../cluster-port/holdings.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { outputOfAddress } from '../address.ts'
-import type { Definition } from '../definition.ts'
+import { declarationOf, type Definition } from '../definition.ts'
 import { rankedNodes } from '../../util/hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import type { StoredState } from '../life/codec.ts'
@@ -55,7 +55,7 @@ export class Moves {
       left: () => this.#left(),
       handOver: (targets) => this.#handOver(targets),
       describe: () => this.#describe(),
-      holdings: () => Array.from(context.hosted.values(), holdingOf),
+      holdings: () => this.#movable().map(([, hosted]) => holdingOf(hosted)),
     })
   }
 
@@ -120,15 +120,20 @@ export class Moves {
 
   // ── drain ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
+  /** A temporary queue ends with its connection instead. */
+  #movable(): [address: string, hosted: HostedDestination][] {
+    return [...this.#context.hosted].filter(([, { isTemporary }]) => !isTemporary)
+  }
+
   #left(): number {
     let left = this.#arrivals.size + this.#unrecorded
-    for (const address of this.#context.hosted.keys()) left += 2 + (this.#departures.get(address)?.left ?? 0)
+    for (const [address] of this.#movable()) left += 2 + (this.#departures.get(address)?.left ?? 0)
     return left
   }
 
   #handOver(targets: readonly string[]): void {
     this.#drainTargets = targets.filter((node) => this.reaches(node))
-    for (const hosted of this.#context.hosted.values()) {
+    for (const [, hosted] of this.#movable()) {
       if (this.#departures.size >= maxDepartures) return
       const node = this.#mayBegin(hosted, retryMs.drain) ? this.#targetOf(hosted) : undefined
       if (node !== undefined) this.#begin(hosted, node, true)
@@ -149,12 +154,14 @@ export class Moves {
   }
 
   #fits({ destination }: HostedDestination, node: string): boolean {
-    return this.#context.outputNodes.fits(destination, node)
+    const { outputNodes, directory } = this.#context
+    const isDeclared = declarationOf(destination.definition) !== undefined
+    return outputNodes.fits(destination, node) && (!isDeclared || directory.temporary.knowsDeclarations(node))
   }
 
   #describe(): string[] {
     return [
-      ...Array.from(this.#context.hosted, ([address, hosted]) => `${address}: ${this.#whyHere(hosted)}`),
+      ...this.#movable().map(([address, hosted]) => `${address}: ${this.#whyHere(hosted)}`),
       ...Array.from(this.#arrivals, ([address, { attempt }]) => `${address}: it is coming from node ${attempt.node}`),
     ]
   }
@@ -163,7 +170,10 @@ export class Moves {
     const departure = this.#departures.get(hosted.destination.address)
     const failure = this.#failures.get(hosted)
     if (this.#drainTargets.length === 0) return 'no other node can take over'
-    if (this.#fittingTargets(hosted).length === 0) return 'no reachable node has its output in the configuration'
+    if (this.#fittingTargets(hosted).length === 0)
+      return hosted.state.definition.kind === 'buffer'
+        ? 'no reachable node has its output in the configuration'
+        : 'an AMQP client has declared it, and the other nodes have an earlier release'
     if (!this.#context.channel.reachesAll()) return 'a move needs all nodes: start or evict those that are down'
     if (failure !== undefined) return `the move to node ${failure.node} has failed: ${failure.why}`
     if (departure !== undefined) return `it is moving to node ${departure.attempt.node}`

@@ -1,4 +1,4 @@
-import { recordAnnouncement } from '../remote/directory.ts'
+import { recordAnnouncement } from '../remote/announcements.ts'
 import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
 import { outputOfAddress } from '../address.ts'
 import type { Destination } from '../destination.ts'

@@ -5,6 +5,8 @@ import type { FullQueues } from '../full-queues.ts'
 import { decodeStanding, encodeStanding, type Part, standingOf } from '../life/codec.ts'
 import { compareStandings, isOfMove, type Standing } from '../life/standing.ts'
 import { announcedJson } from '../shapes.ts'
+import { recordAnnouncement } from './announcements.ts'
+import { TemporaryQueues } from './temporary-queues.ts'
 
 // What a node announces to the others:
 //
@@ -21,6 +23,7 @@ export class Directory {
   readonly buffers = new Set<string>()
   /** Whether a node applies other stored outputs than this one. That ends when both have merged their changes. */
   hasOtherOutputs = (_node: string): boolean => false
+  readonly temporary: TemporaryQueues
   readonly #channel: Channel
   readonly #shares: Channel
   readonly #full: FullQueues
@@ -31,6 +34,7 @@ export class Directory {
   constructor(channel: Channel, open: OpenChannel, full: FullQueues) {
     this.#channel = channel
     this.#full = full
+    this.temporary = new TemporaryQueues(open, () => this.version++)
     this.#shares = open(ChannelKind.bufferShares, {
       frame() {},
       announced: (node, key, value) => {
@@ -52,7 +56,13 @@ export class Directory {
 
   /** The nodes that have a destination, reachable or not. The first one takes new messages. */
   nodesOf(address: string): string[] {
-    return [...(this.#standings.get(address) ?? [])].sort(compareParts).map(([node]) => node)
+    const standings = this.#standings.get(address)
+    return standings ? [...standings].sort(compareParts).map(([node]) => node) : this.temporary.nodesOf(address)
+  }
+
+  /** Whether `nodesOf` gives a node. */
+  has(address: string): boolean {
+    return this.#standings.has(address) || this.temporary.nodesOf(address).length > 0
   }
 
   /** As `nodesOf`, but the old node of a move stands for both until the new one has completed its copy. */
@@ -159,18 +169,4 @@ type NodeStanding = readonly [node: string, standing: Standing]
 /** Of two equal standings, that of the first name comes first. */
 function compareParts([aNode, a]: NodeStanding, [bNode, b]: NodeStanding): number {
   return compareStandings(a, b) || (aNode < bNode ? -1 : 1)
-}
-
-/** Keeps the value that `node` has announced for `key`. 0 withdraws it. */
-export function recordAnnouncement<Value>(
-  map: Map<string, Map<string, Value>>,
-  key: string,
-  node: string,
-  value: NoInfer<Value> | 0,
-): void {
-  const byNode = map.get(key) ?? new Map<string, Value>()
-  if (value === 0) byNode.delete(node)
-  else byNode.set(node, value)
-  if (byNode.size === 0) map.delete(key)
-  else map.set(key, byNode)
 }

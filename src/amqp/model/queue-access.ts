@@ -1,0 +1,65 @@
+// The permissions that requests about a queue need, by the rules and by the hooks.
+import { notAllowed } from '../../access/authorization/authorization.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import { clientInfo, type Peer } from '../../connections/peer.ts'
+import {
+  authorizeFilters,
+  countRefusedFilter,
+  type FilterToCheck,
+} from '../../destinations/consumers/subscribe-checks.ts'
+import type { MqttError } from '../../message/reason.ts'
+import { parseFilter } from '../../message/topic.ts'
+import { AmqpError } from '../wire/errors.ts'
+
+type Decided = (denied: AmqpError | undefined) => void
+
+/**
+ * @param topic that of the queue, without the prefix of the tenant
+ * @param need `use`: the permission to subscribe or to publish is enough
+ */
+export function authorizeQueue(
+  parts: BrokerParts,
+  peer: Peer,
+  { topic, subject, need }: { readonly topic: string; readonly subject: string; readonly need: 'use' | 'subscribe' },
+  then: Decided,
+): void {
+  const parsed = parseFilter((peer.topicPrefix?.text ?? '') + topic)
+  const reading: FilterToCheck = { entry: { filter: topic, qos: 1 }, parsed, denied: undefined }
+  const deny = (): void => {
+    countRefusedFilter(parts, peer, topic, reading.denied)
+    const actions = need === 'use' ? 'publish or subscribe' : 'subscribe'
+    then(new AmqpError('accessRefused', `access to ${subject} refused: no permission to ${actions} to ${topic}`))
+  }
+  authorizeFilters(parts, peer, [reading], () => {
+    if (reading.denied === undefined) then(undefined)
+    else if (need === 'subscribe') deny()
+    else publishDenial(parts, peer, topic, (denied) => (denied ? deny() : then(undefined)))
+  })
+}
+
+/** A queue publishes its dead letters in the name of the client that has declared it. @param topic without the tenant */
+export function authorizeDeadLetters(parts: BrokerParts, peer: Peer, topic: string, then: Decided): void {
+  publishDenial(parts, peer, topic, (denied) => {
+    if (denied === undefined) return then(undefined)
+    parts.audit.refused(peer, 'publish', topic, denied.message)
+    parts.refusals.message(peer, topic, denied, 'not-authorized')
+    then(new AmqpError('accessRefused', `access to the dead-letter exchange refused: no permission to publish to ${topic}`))
+  })
+}
+
+function publishDenial(
+  { hooks, hookRunner, topics }: BrokerParts,
+  peer: Peer,
+  shown: string,
+  then: (denied: MqttError | undefined) => void,
+): void {
+  const topic = (peer.topicPrefix?.text ?? '') + shown
+  if (peer.session!.rights?.publishes(topics.named(topic)) === false) return then(notAllowed.publish)
+  if (!hooks.authorizePublish) return then(undefined)
+  const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
+  hookRunner.run(
+    peer,
+    () => hooks.authorizePublish!(clientInfo(peer), writing),
+    (result) => then('denied' in result ? result.denied : undefined),
+  )
+}

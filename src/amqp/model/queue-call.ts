@@ -1,0 +1,72 @@
+import type { JsonCall } from '../../cluster-port/node-calls.ts'
+import { boolean, byType, number, object, oneOf, optional, string } from '../../cluster-port/wire/shapes.ts'
+import type { ClientDefinition } from '../../destinations/definition.ts'
+import { definitionShape } from '../../destinations/shapes.ts'
+
+interface AboutQueue {
+  readonly address: string
+  /** Names the queue in errors. */
+  readonly subject: string
+}
+
+export interface DeclareRequest extends AboutQueue {
+  readonly type: 'declare'
+  readonly definition: ClientDefinition
+  /** The session key of the client, and whose shares a new queue uses. */
+  readonly client: string
+  readonly owner: string
+}
+
+export interface DeleteRequest extends AboutQueue {
+  readonly type: 'delete'
+  readonly ifUnused: boolean
+  readonly ifEmpty: boolean
+}
+
+type PlainRequest<Type> = AboutQueue & { readonly type: Type }
+
+/** What the node of a client asks the node of a queue. */
+export type QueueRequest = DeclareRequest | DeleteRequest | PlainRequest<'inspect'> | PlainRequest<'purge'>
+
+export interface QueueCounts {
+  /** Those that no consumer has. After a purge or a deletion: those that were removed. */
+  readonly messages: number
+  readonly consumers: number
+}
+
+const refusals = ['accessRefused', 'resourceLocked', 'preconditionFailed', 'notImplemented'] as const
+
+export interface QueueRefusal {
+  readonly name: (typeof refusals)[number]
+  readonly why: string
+}
+
+/** Without counts and a refusal, the node does not serve the queue now. */
+export interface QueueReply {
+  readonly counts?: QueueCounts | undefined
+  readonly refusal?: QueueRefusal | undefined
+  /** Why the queue cannot be created now. */
+  readonly obstacle?: string | undefined
+}
+
+const about = { address: string, subject: string }
+
+export const queueCall: JsonCall<QueueRequest, QueueReply> = {
+  request: byType<QueueRequest>({
+    declare: object<DeclareRequest>({
+      ...about,
+      type: oneOf('declare'),
+      definition: definitionShape('queue', 'stream'),
+      client: string,
+      owner: string,
+    }),
+    delete: object<DeleteRequest>({ ...about, type: oneOf('delete'), ifUnused: boolean, ifEmpty: boolean }),
+    inspect: object<PlainRequest<'inspect'>>({ ...about, type: oneOf('inspect') }),
+    purge: object<PlainRequest<'purge'>>({ ...about, type: oneOf('purge') }),
+  }),
+  response: object<QueueReply>({
+    counts: optional(object<QueueCounts>({ messages: number, consumers: number })),
+    refusal: optional(object<QueueRefusal>({ name: oneOf(...refusals), why: string })),
+    obstacle: optional(string),
+  }),
+}

@@ -1,0 +1,155 @@
+import type { Broker } from '../../broker/broker.ts'
+import type { Peer } from '../../connections/peer.ts'
+import { type ClientDefinition, declarationOf, isExclusive, isTemporary } from '../../destinations/definition.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
+import { purgeWaiting } from '../../destinations/queue/purge.ts'
+import { WorkQueue } from '../../destinations/queue/work-queue.ts'
+import { MqttError } from '../../message/reason.ts'
+import { unlessOutage } from '../../store/replica-outage.ts'
+import { differenceOf } from './queue-arguments.ts'
+import type { DeclareRequest, DeleteRequest, QueueCounts, QueueRefusal, QueueReply, QueueRequest } from './queue-call.ts'
+
+type Reply = (reply: QueueReply) => void
+
+export function lockedText(subject: string): string {
+  return `cannot obtain exclusive access to locked ${subject}. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.`
+}
+
+/** Serves the requests about the queues and streams of this node. */
+export class QueueHost {
+  readonly #broker: Broker
+  /** Queues that are durable and known to the other nodes, so that a repeated declaration waits for nothing. */
+  readonly #effective = new WeakSet<HostedDestination>()
+  #hasWarnedOfQuorum = false
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  /** Undefined: this node does not have the queue, or it is moving. */
+  served(address: string): HostedDestination | undefined {
+    const { destinations } = this.#broker
+    destinations.declared.deleteEnded()
+    return destinations.isMoving(address) ? undefined : destinations.hosted.get(address)
+  }
+
+  /** The node of the client has checked its access to an exclusive queue. @param creator a temporary queue needs it */
+  serve(request: QueueRequest, creator: Peer | undefined, reply: Reply): void {
+    const hosted = this.served(request.address)
+    if (hosted === undefined) return request.type === 'declare' ? this.#create(request, creator, reply) : reply({})
+    switch (request.type) {
+      case 'declare':
+        return this.#compare(hosted, request, reply)
+      case 'inspect':
+        hosted.markUsed()
+        return reply({ counts: countsOf(hosted) })
+      case 'purge':
+        return this.#purge(hosted, request.subject, reply)
+      case 'delete':
+        return this.#delete(hosted, request, reply)
+    }
+  }
+
+  #compare(hosted: HostedDestination, { definition, subject }: DeclareRequest, reply: Reply): void {
+    const current = hosted.state.definition as ClientDefinition
+    if (isExclusive(definition) !== isExclusive(current))
+      return reply(refused('resourceLocked', lockedText(subject)))
+    const why = differenceOf(definition, current, subject)
+    if (why !== undefined) return reply(refused('preconditionFailed', why))
+    hosted.markUsed()
+    this.#whenEffective(hosted, () => reply({ counts: countsOf(hosted) }))
+  }
+
+  #create(request: DeclareRequest, creator: Peer | undefined, reply: Reply): void {
+    const { destinations } = this.#broker
+    const { address, definition, owner, subject } = request
+    const isTaken = (): boolean =>
+      destinations.configured.has(address) ||
+      destinations.isMoving(address) ||
+      destinations.directory.nodesOf(address).length > 0
+    if (isTaken() || (isTemporary(definition) && creator === undefined)) return reply({})
+    const refusal = this.#overLimit(request)
+    if (refusal) return reply(refusal)
+    const create = (obstacle: string | undefined): void => {
+      if (isTaken() || obstacle !== undefined) return reply({ obstacle })
+      const late = this.#overLimit(request)
+      if (late) return reply(late)
+      const hosted = destinations.declare(address, definition, 'client', owner)
+      if (hosted.isTemporary) destinations.declared.endWith(creator!, hosted)
+      this.#warnOfQuorum(request)
+      this.#whenEffective(hosted, () => {
+        // Without a vote, two nodes can create a temporary queue at the same time. The first of the directory keeps it.
+        if (!hosted.isTemporary || destinations.directory.nodesOf(address)[0] === destinations.self)
+          return reply({ counts: countsOf(hosted) })
+        if (destinations.hosted.get(address) === hosted) destinations.delete(address)
+        reply(refused('resourceLocked', lockedText(subject)))
+      })
+    }
+    if (isTemporary(definition)) create(undefined)
+    else destinations.requestCreation(address, create)
+  }
+
+  #overLimit({ address, client, owner, definition, subject }: DeclareRequest): QueueReply | undefined {
+    try {
+      return void this.#broker.destinations.clientLimits.check({ address, client, owner }, !isTemporary(definition))
+    } catch (error) {
+      if (!(error instanceof MqttError)) throw error
+      return refused('preconditionFailed', `cannot declare ${subject}: ${error.message}`)
+    }
+  }
+
+  #warnOfQuorum({ address, definition }: DeclareRequest): void {
+    const { cluster, store, host } = this.#broker.parts
+    if (definition.declared!.type !== 'quorum' || cluster.alone || store.replica || this.#hasWarnedOfQuorum) return
+    this.#hasWarnedOfQuorum = true
+    host.log.warn(
+      { address },
+      'a client has declared a quorum queue, but one node stores each queue: configure a replica, so that it survives the loss of that node',
+    )
+  }
+
+  #purge(hosted: HostedDestination, subject: string, reply: Reply): void {
+    const { destination } = hosted
+    if (!(destination instanceof WorkQueue))
+      return reply(refused('notImplemented', `queue.purge is not supported by the stream ${subject}`))
+    const counts = { messages: purgeWaiting(destination), consumers: hosted.attachments.consumers }
+    hosted.checkFull()
+    this.#whenChanged(hosted, () => reply({ counts }))
+  }
+
+  #delete(hosted: HostedDestination, { address, subject, ifUnused, ifEmpty }: DeleteRequest, reply: Reply): void {
+    const { origin, definition } = hosted.state
+    const counts = countsOf(hosted)
+    if (origin !== 'client' || declarationOf(definition) === undefined)
+      return reply(refused('accessRefused', `${subject} was not declared with AMQP, so only an operator can delete it`))
+    if (ifEmpty && counts.messages > 0) return reply(refused('preconditionFailed', `${subject} not empty`))
+    if (ifUnused && counts.consumers > 0) return reply(refused('preconditionFailed', `${subject} in use`))
+    this.#broker.destinations.delete(address)
+    this.#whenChanged(hosted, () => reply({ counts }))
+  }
+
+  #whenEffective(hosted: HostedDestination, then: () => void): void {
+    if (this.#effective.has(hosted)) return then()
+    this.#whenChanged(hosted, () => {
+      this.#effective.add(hosted)
+      then()
+    })
+  }
+
+  /** Clients must be able to empty a full disk, and to read during an outage of the replica. */
+  #whenChanged(hosted: HostedDestination, then: () => void): void {
+    const { destinations, parts } = this.#broker
+    if (hosted.isTemporary) destinations.whenEffective(hosted, then)
+    else if (parts.store.full) then()
+    else destinations.whenEffective(hosted, unlessOutage(parts.store, then, then))
+  }
+}
+
+function refused(name: QueueRefusal['name'], why: string): QueueReply {
+  return { refusal: { name, why } }
+}
+
+function countsOf({ destination, attachments }: HostedDestination): QueueCounts {
+  const inFlight = destination instanceof WorkQueue ? destination.dispatcher.inFlight : 0
+  return { messages: destination.messages - inFlight, consumers: attachments.consumers }
+}

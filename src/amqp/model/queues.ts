@@ -1,0 +1,326 @@
+import type { Broker } from '../../broker/broker.ts'
+import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
+import { gather, NodeCalls, servingJson } from '../../cluster-port/node-calls.ts'
+import type { Peer } from '../../connections/peer.ts'
+import { isDestinationName, shownAddress } from '../../destinations/address.ts'
+import { type ClientDefinition, isExclusive, isTemporary } from '../../destinations/definition.ts'
+import type { HostedDestination } from '../../destinations/hosted-destination.ts'
+import { emptyTable } from '../../message/amqp/field-table.ts'
+import { decodeName, encodeName, topicOfRoute } from '../../message/amqp/names.ts'
+import { directReplyName, generatedPrefix } from '../../message/amqp/server-names.ts'
+import { AmqpError, type Answer } from '../wire/errors.ts'
+import { authorizeDeadLetters, authorizeQueue } from './queue-access.ts'
+import { definitionOf, type QueueDeclaration } from './queue-arguments.ts'
+import {
+  type DeclareRequest,
+  type DeleteRequest,
+  queueCall,
+  type QueueCounts,
+  type QueueReply,
+  type QueueRequest,
+} from './queue-call.ts'
+import { lockedText, QueueHost } from './queue-host.ts'
+
+export interface FoundQueue {
+  readonly kind: ClientDefinition['kind']
+  /** Encoded, and without the tenant. */
+  readonly name: string
+  readonly address: string
+}
+
+export interface QueueStatus extends QueueCounts {
+  /** As the client writes it. */
+  readonly name: string
+}
+
+type QueuePeer = Peer & { readonly virtualHost?: string }
+
+/** Asks one node. Without a result, the call is repeated. */
+type Attempt<Result> = (node: string, done: (result: Result | AmqpError | undefined) => void) => void
+
+const callMs = 10_000
+const retryMs = 100
+/** How long a request waits: for a move, and for a node that is down or a majority, which covers a restart. */
+const waitMs = { moving: 60_000, unreachable: 15_000 } as const
+const noCounts: QueueCounts = { messages: 0, consumers: 0 }
+
+/** Queues and streams as a client sees them, on whichever node they are. */
+export class Queues {
+  readonly #broker: Broker
+  readonly #host: QueueHost
+  readonly #calls: NodeCalls
+
+  /** Create it before the cluster is restored. */
+  constructor(broker: Broker) {
+    this.#broker = broker
+    this.#host = new QueueHost(broker)
+    this.#calls = new NodeCalls(ChannelKind.declaredQueues, broker.parts, {
+      called: servingJson(queueCall, (request, answer) => this.#host.serve(request, undefined, answer)),
+    })
+  }
+
+  /** It checks no permission, so the caller must do that first. */
+  find(peer: QueuePeer, name: string): FoundQueue | AmqpError {
+    this.#broker.destinations.declared.deleteEnded()
+    const found = this.#existing(peer, name)
+    if (found === undefined) return new AmqpError('notFound', `no ${subjectOf(peer, name)}`)
+    return this.#isLocked(peer, found.address) ? locked(peer, name) : found
+  }
+
+  /** `find` after a check of the permissions, so that a client without them learns nothing. @param need see `authorizeQueue` */
+  findPermitted(peer: QueuePeer, name: string, need: 'use' | 'subscribe', answer: Answer<FoundQueue>): void {
+    this.#authorize(peer, name, this.#existing(peer, name)?.kind ?? 'queue', need, answer, () =>
+      answer(this.find(peer, name)),
+    )
+  }
+
+  /** The topic for a routing key of the default exchange, without the tenant. Undefined: there is no such queue. */
+  topicOf(peer: Peer, key: string): string | undefined {
+    const found = this.#existing(peer, key)
+    return found && `$${found.kind}/${found.name}`
+  }
+
+  declare(peer: QueuePeer, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
+    const { name } = declaration
+    if (name.startsWith('amq.'))
+      return answer(new AmqpError('accessRefused', `queue name '${name}' contains reserved prefix 'amq.*'`))
+    if (name !== '' && !isDestinationName(encodeName(name)))
+      return answer(new AmqpError('preconditionFailed', 'the name of a queue has at most 249 bytes'))
+    this.#declare(peer, name || generatedPrefix + this.#randomText(), declaration, answer)
+  }
+
+  /** Creates the temporary queue for the direct replies to one channel. `discard` deletes it. */
+  declareForReplies(peer: QueuePeer, answer: Answer<QueueStatus>): void {
+    const declaration = { name: '', isDurable: false, isExclusive: true, isAutoDelete: false, arguments: emptyTable }
+    this.#declare(peer, `${directReplyName}.${this.#randomText()}`, declaration, answer)
+  }
+
+  /** Deletes a temporary queue of the peer, if it still exists. */
+  discard(peer: Peer, name: string): void {
+    const { destinations } = this.#broker
+    const address = addressOf(peer, 'queue', encodeName(name))
+    const hosted = destinations.hosted.get(address)
+    if (hosted?.creator === peer) destinations.declared.end(hosted)
+  }
+
+  /** A passive declaration. Servers use it to ask whether the client of a direct reply is still there. */
+  inspect(peer: QueuePeer, name: string, answer: Answer<QueueStatus>): void {
+    if (name === directReplyName) return answer({ name, messages: 0, consumers: 1 })
+    this.findPermitted(peer, name, 'use', (found) => {
+      const isReplyQueue = name.startsWith(`${directReplyName}.`) && this.#existing(peer, name) !== undefined
+      if (isReplyQueue && (!(found instanceof AmqpError) || found.replyCode === 405))
+        answer({ name, messages: 0, consumers: 1 })
+      else if (found instanceof AmqpError) answer(found)
+      else this.#askPartitions(found, 'inspect', subjectOf(peer, name), named(name, answer))
+    })
+  }
+
+  /** Removes the messages that no consumer has. */
+  purge(peer: QueuePeer, name: string, answer: Answer<QueueCounts>): void {
+    this.findPermitted(peer, name, 'subscribe', (found) =>
+      found instanceof AmqpError ? answer(found) : this.#askPartitions(found, 'purge', subjectOf(peer, name), answer),
+    )
+  }
+
+  /** A queue that does not exist is no error. */
+  delete(
+    peer: QueuePeer,
+    name: string,
+    { ifUnused, ifEmpty }: Pick<DeleteRequest, 'ifUnused' | 'ifEmpty'>,
+    answer: Answer<QueueCounts>,
+  ): void {
+    const done: Answer<QueueCounts> = (result) =>
+      answer(result instanceof AmqpError && result.replyCode === 404 && !this.#existing(peer, name) ? noCounts : result)
+    this.findPermitted(peer, name, 'subscribe', (found) => {
+      if (found instanceof AmqpError) return done(found)
+      this.#ask({ type: 'delete', address: found.address, subject: subjectOf(peer, name), ifUnused, ifEmpty }, done)
+    })
+  }
+
+  /** Deletes the temporary queues of a connection. */
+  closed(peer: Peer): void {
+    this.#broker.destinations.declared.closed(peer)
+  }
+
+  /** For the node that gets a call of `onNodeOf`. Undefined: it does not have the queue or is moving it, and gives no result. */
+  served(address: string): HostedDestination | undefined {
+    return this.#host.served(address)
+  }
+
+  /**
+   * Runs a call on the node of a queue, which may be this one. It waits through moves and short outages, and answers 404 if the
+   * queue is gone or its node stays away.
+   * @param channel that of the call
+   */
+  onNodeOf<Result>(address: string, channel: Channel, attempt: Attempt<Result>, answer: Answer<Result>): void {
+    const subject = `queue '${decodeName(shownAddress(address).replace(/^\$\w+\//, ''))}'`
+    const startMs = this.#broker.parts.now()
+    const next = (): void => {
+      if (!this.#exists(address)) return answer(new AmqpError('notFound', `no ${subject}`))
+      const node = this.#nodeOf(address)
+      const member = channel.members().find((one) => one.node === node)
+      const isReachable = node === channel.self || member?.isReachable === true
+      const again = (): void => {
+        const limitMs = isReachable ? waitMs.moving : waitMs.unreachable
+        const why = isReachable ? 'is moving to another node' : `is on node '${node}', which is down or inaccessible`
+        if (this.#repeats(startMs + limitMs, next)) return
+        answer(new AmqpError('notFound', `${subject} ${node === undefined ? 'has not been created yet' : why}`))
+      }
+      if (member?.isReachable && !member.hasFeature)
+        answer(new AmqpError('preconditionFailed', `${subject} is on node '${node}', which has no AMQP listener`))
+      else if (isReachable) attempt(node!, (result) => (result === undefined ? again() : answer(result)))
+      else again()
+    }
+    next()
+  }
+
+  #declare(peer: QueuePeer, name: string, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
+    const { parts } = this.#broker
+    const subject = subjectOf(peer, name)
+    const definition = definitionOf(declaration, subject)
+    if (definition instanceof AmqpError) return answer(definition)
+    const { clientId: client, owner } = peer.session!
+    const request = { type: 'declare', subject, definition, client, owner } as const
+    const declare = (): void => this.#declarePermitted(peer, name, request, named(name, answer))
+    const target = definition.kind === 'queue' ? definition.deadLetterExchange : undefined
+    this.#authorize(peer, name, this.#existing(peer, name)?.kind ?? definition.kind, 'use', answer, () => {
+      if (target === undefined || this.#existing(peer, name)) return declare()
+      authorizeDeadLetters(parts, peer, topicOfRoute(target.exchange, target.routingKey ?? name), (denied) =>
+        denied ? answer(denied) : declare(),
+      )
+    })
+  }
+
+  /** A new queue is created on the node of its client, unless another node is creating it or has just deleted it. */
+  #declarePermitted(
+    peer: QueuePeer,
+    name: string,
+    wanted: Omit<DeclareRequest, 'address'>,
+    answer: Answer<QueueCounts>,
+  ): void {
+    const { destinations, parts } = this.#broker
+    const { definition, subject } = wanted
+    const endMs = parts.now() + waitMs.unreachable
+    const next = (): void => {
+      if (peer.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
+      destinations.declared.deleteEnded()
+      const found = this.#existing(peer, name)
+      const request = { ...wanted, address: found?.address ?? addressOf(peer, definition.kind, encodeName(name)) }
+      const { address } = request
+      if (found && this.#isLocked(peer, address)) return answer(locked(peer, name))
+      if (found)
+        return this.#ask(request, (result) =>
+          result instanceof AmqpError && result.replyCode === 404 && !this.#exists(address) ? next() : answer(result),
+        )
+      const node = isTemporary(definition) ? destinations.self : (destinations.holderOf(address) ?? destinations.self)
+      const replied = (reply: QueueReply | undefined): void => {
+        const result = resultOf(reply)
+        const why = reply?.obstacle ?? `node '${node}' must create it, and does not answer`
+        if (result !== undefined) answer(result)
+        else if (!this.#repeats(endMs, next))
+          answer(new AmqpError('resourceError', `cannot declare ${subject} now: ${why}`))
+      }
+      this.#call(node, request, replied, peer)
+    }
+    next()
+  }
+
+  #authorize(
+    peer: QueuePeer,
+    name: string,
+    kind: FoundQueue['kind'],
+    need: 'use' | 'subscribe',
+    refuse: (error: AmqpError) => void,
+    then: () => void,
+  ): void {
+    const topic = `$${kind}/${encodeName(name)}`
+    authorizeQueue(this.#broker.parts, peer, { topic, subject: subjectOf(peer, name), need }, (denied) =>
+      denied ? refuse(denied) : then(),
+    )
+  }
+
+  #askPartitions(found: FoundQueue, type: 'inspect' | 'purge', subject: string, answer: Answer<QueueCounts>): void {
+    gather<string, QueueCounts | AmqpError>(
+      this.#broker.destinations.partitions.addressesOf(found.address),
+      (address, answered) => this.#ask({ type, address, subject }, answered),
+      (results) => {
+        const counts = results.flatMap((one) => (one instanceof AmqpError ? [] : [one]))
+        const messages = counts.reduce((sum, one) => sum + one.messages, 0)
+        const consumers = Math.max(0, ...counts.map((one) => one.consumers))
+        answer(results.find((one) => one instanceof AmqpError) ?? { messages, consumers })
+      },
+    )
+  }
+
+  #ask(request: QueueRequest, answer: Answer<QueueCounts>): void {
+    const attempt: Attempt<QueueCounts> = (node, done) => this.#call(node, request, (reply) => done(resultOf(reply)))
+    this.onNodeOf(request.address, this.#calls.channel, attempt, answer)
+  }
+
+  #call(node: string, request: QueueRequest, then: (reply: QueueReply | undefined) => void, peer?: Peer): void {
+    const { channel } = this.#calls
+    if (node === channel.self) this.#host.serve(request, peer, then)
+    else if (channel.nodes().includes(node)) this.#calls.callJson(node, callMs, queueCall, request, then)
+    else then(undefined)
+  }
+
+  /** False: the time is over. */
+  #repeats(endMs: number, next: () => void): boolean {
+    const { wheel, now } = this.#broker.parts
+    if (now() < endMs) wheel.at(now() + retryMs, next)
+    return now() < endMs
+  }
+
+  /** If a queue and a stream have the same name, the client gets the queue. */
+  #existing(peer: Peer, amqpName: string): FoundQueue | undefined {
+    const name = encodeName(amqpName)
+    for (const kind of kinds) {
+      const address = addressOf(peer, kind, name)
+      if (this.#exists(address)) return { kind, name, address }
+    }
+    return undefined
+  }
+
+  #exists(address: string): boolean {
+    const { hosted, configured, directory } = this.#broker.destinations
+    return hosted.has(address) || configured.has(address) || directory.has(address)
+  }
+
+  #nodeOf(address: string): string | undefined {
+    const { hosted, directory, self } = this.#broker.destinations
+    return hosted.get(address)?.isTemporary ? self : directory.nodesOf(address)[0]
+  }
+
+  #isLocked(peer: Peer, address: string): boolean {
+    const { hosted, directory } = this.#broker.destinations
+    const own = hosted.get(address)
+    if (own === undefined) return directory.temporary.isExclusive(address)
+    return isExclusive(own.state.definition) && own.creator !== peer
+  }
+
+  #randomText(): string {
+    return Buffer.from(this.#broker.parts.host.random.bytes(16)).toString('base64url')
+  }
+}
+
+const kinds = ['queue', 'stream'] as const
+
+function addressOf({ topicPrefix }: Peer, kind: FoundQueue['kind'], name: string): string {
+  return topicPrefix === undefined ? `$${kind}/${name}` : `$${kind}/${name}@${topicPrefix.tenant}`
+}
+
+function subjectOf({ virtualHost = '/' }: QueuePeer, name: string): string {
+  return `queue '${name}' in vhost '${virtualHost}'`
+}
+
+function locked(peer: QueuePeer, name: string): AmqpError {
+  return new AmqpError('resourceLocked', lockedText(subjectOf(peer, name)))
+}
+
+function resultOf(reply: QueueReply | undefined): QueueCounts | AmqpError | undefined {
+  return reply?.refusal ? new AmqpError(reply.refusal.name, reply.refusal.why) : reply?.counts
+}
+
+function named(name: string, answer: Answer<QueueStatus>): Answer<QueueCounts> {
+  return (result) => answer(result instanceof AmqpError ? result : { ...result, name })
+}

@@ -1,0 +1,46 @@
+import { type AmqpContext, type AmqpService, handler } from './api.ts'
+import type { AmqpChannel } from './channel.ts'
+import type { QueueCounts } from './model/queue-call.ts'
+import type { QueueStatus } from './model/queues.ts'
+import { AmqpError } from './wire/errors.ts'
+import { methods } from './wire/methods.ts'
+
+/** An empty name stands for the queue that the channel has declared last. @throws AmqpError */
+export function queueNameOf({ lastQueue }: AmqpChannel, name: string): string {
+  if (name !== '') return name
+  if (!lastQueue) throw new AmqpError('notFound', 'no previously declared queue')
+  return lastQueue
+}
+
+/** `queue.declare`, `queue.purge` and `queue.delete`. */
+export function queueService({ queues }: AmqpContext): AmqpService {
+  const declare = handler(methods.queueDeclare, (fields, channel) => {
+    const { queue, passive, durable: isDurable, exclusive: isExclusive, autoDelete: isAutoDelete } = fields
+    const name = passive ? queueNameOf(channel, queue) : queue
+    const declaration = { name, isDurable, isExclusive, isAutoDelete, arguments: fields.arguments }
+    channel.ask<QueueStatus>(
+      (answer) =>
+        passive ? queues.inspect(channel.peer, name, answer) : queues.declare(channel.peer, declaration, answer),
+      ({ name: queue, messages, consumers }) => {
+        channel.lastQueue = queue
+        if (!fields.noWait)
+          channel.send(methods.queueDeclareOk, { queue, messageCount: messages, consumerCount: consumers })
+      },
+    )
+  })
+  const purge = handler(methods.queuePurge, ({ queue, noWait }, channel) => {
+    const name = queueNameOf(channel, queue)
+    channel.ask<QueueCounts>(
+      (answer) => queues.purge(channel.peer, name, answer),
+      ({ messages }) => noWait || channel.send(methods.queuePurgeOk, { messageCount: messages }),
+    )
+  })
+  const remove = handler(methods.queueDelete, (fields, channel) => {
+    const name = queueNameOf(channel, fields.queue)
+    channel.ask<QueueCounts>(
+      (answer) => queues.delete(channel.peer, name, fields, answer),
+      ({ messages }) => fields.noWait || channel.send(methods.queueDeleteOk, { messageCount: messages }),
+    )
+  })
+  return { handlers: [declare, purge, remove], closed: (peer) => queues.closed(peer) }
+}

@@ -1,0 +1,114 @@
+// What is special about the queues that AMQP clients declare, apart from their messages.
+import type { Peer } from '../connections/peer.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import { automatic } from '../limits/limits.ts'
+import { MemoryStore } from '../store/memory-store.ts'
+import type { AttachRequest } from './consumer.ts'
+import type { DestinationParts } from './context.ts'
+import { declarationOf, isExclusive } from './definition.ts'
+import type { HostContext, HostedDestination } from './hosted-destination.ts'
+import { openDestinationTables } from './tables.ts'
+
+const lockedQueue = new MqttError(Reason.notAuthorized, 'godwit', 'the queue is exclusive to another connection')
+
+export class DeclaredQueues {
+  readonly #parts: DestinationParts
+  readonly #context: HostContext
+  readonly #hosted: ReadonlyMap<string, HostedDestination>
+  readonly #remove: (address: string) => void
+  readonly #deleteSoon: () => void
+  /** The queues to delete at the end of the turn: a connection can close while a message is being recorded. */
+  readonly #ended = new Set<HostedDestination>()
+  /** The temporary queues of each connection. */
+  readonly #temporary = new Map<Peer, Set<HostedDestination>>()
+  #inMemory: HostContext['destinations'] | undefined = undefined
+  #isLinkEnding = false
+
+  constructor(
+    parts: DestinationParts,
+    context: HostContext,
+    hosted: ReadonlyMap<string, HostedDestination>,
+    remove: (address: string) => void,
+  ) {
+    this.#parts = parts
+    this.#context = context
+    this.#hosted = hosted
+    this.#remove = remove
+    // Tasks do not run after a stop, so the connections that a shutdown closes delete nothing.
+    this.#deleteSoon = context.destinations.tasks.create(() => this.deleteEnded())
+  }
+
+  /** The context of a temporary queue. It stores nothing, and its messages count in the memory of the sessions' queues. */
+  temporaryContext(): HostContext {
+    const { limits, sessions } = this.#parts
+    const { destinations } = this.#context
+    if (this.#inMemory === undefined) {
+      const store = new MemoryStore()
+      const queues = { ...destinations.queues, store }
+      this.#inMemory = { ...destinations, queues, tables: openDestinationTables(store) }
+    }
+    const space = limits.queueBytesTotal === automatic ? sessions.queueQuotas.memory : sessions.queueQuotas.size
+    return { ...this.#context, destinations: this.#inMemory, space }
+  }
+
+  /** Before a consumer of any protocol is attached. @throws MqttError */
+  checkAccess({ creator, state }: HostedDestination, { client, owner, node }: AttachRequest, self: string): void {
+    if (!isExclusive(state.definition)) return
+    if (node !== self || client !== creator?.session?.clientId || owner !== state.owner) throw lockedQueue
+  }
+
+  /** A new temporary queue lasts as long as this connection. */
+  endWith(peer: Peer, hosted: HostedDestination): void {
+    hosted.creator = peer
+    this.#temporary.set(peer, (this.#temporary.get(peer) ?? new Set()).add(hosted))
+  }
+
+  closed(peer: Peer): void {
+    for (const hosted of this.#temporary.get(peer) ?? []) this.end(hosted)
+    this.#temporary.delete(peer)
+  }
+
+  /** Deletes a queue at the end of the turn, or before the next request about a queue. */
+  end(hosted: HostedDestination): void {
+    this.#ended.add(hosted)
+    this.#deleteSoon()
+  }
+
+  /** Call it for each deleted destination. */
+  deleted(hosted: HostedDestination): void {
+    if (hosted.creator !== undefined) this.#temporary.get(hosted.creator)?.delete(hosted)
+  }
+
+  /** A consumer has unsubscribed or disconnected. One that has lost its link, or that a drain has closed, comes back. */
+  consumerLeft(hosted: HostedDestination, node: string): void {
+    const { cluster } = this.#parts
+    if (declarationOf(hosted.state.definition)?.isAutoDelete !== true || hosted.attachments.consumers > 0) return
+    if (this.#isLinkEnding || cluster.draining || cluster.nodes.isDraining(node)) return
+    this.end(hosted)
+  }
+
+  /** @param detach closes the consumers of the other node */
+  linkEnded(detach: () => void): void {
+    this.#isLinkEnding = true
+    try {
+      detach()
+    } finally {
+      this.#isLinkEnding = false
+    }
+  }
+
+  /** Deletes the queues that have ended in this turn. */
+  deleteEnded(): void {
+    for (const hosted of this.#ended) {
+      const { address } = hosted.destination
+      this.#ended.delete(hosted)
+      if (this.#hosted.get(address) === hosted) this.#remove(address)
+    }
+  }
+
+  /** Call it at a start. A queue whose move is decided belongs to the other node, and stays. */
+  deleteTransient(): void {
+    for (const [address, { state, life }] of this.#hosted)
+      if (declarationOf(state.definition)?.isDurable === false && life.is('settled')) this.#remove(address)
+  }
+}

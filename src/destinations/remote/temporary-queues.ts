@@ -1,0 +1,49 @@
+import { type Channel, ChannelKind, type OpenChannel } from '../../cluster-port/channel.ts'
+import { type Definition, isExclusive } from '../definition.ts'
+import { recordAnnouncement } from './announcements.ts'
+
+const Value = { shared: 1, exclusive: 2 } as const
+
+/** Which nodes have which temporary queues. No node stores these announcements, and they count only while there is a link. */
+export class TemporaryQueues {
+  readonly #channel: Channel
+  /** The announced values by address and node, including this node. */
+  readonly #values = new Map<string, Map<string, number>>()
+  readonly #changed: () => void
+
+  constructor(open: OpenChannel, changed: () => void) {
+    this.#changed = changed
+    this.#channel = open(ChannelKind.temporaryQueues, {
+      frame() {},
+      unlinked: changed,
+      announced: (node, address, value) => this.#record(node, address, value),
+    })
+  }
+
+  nodesOf(address: string): string[] {
+    const channel = this.#channel
+    const nodes = [...(this.#values.get(address)?.keys() ?? [])]
+    return nodes.filter((node) => node === channel.self || channel.wireVersion(node) !== 0).sort()
+  }
+
+  isExclusive(address: string): boolean {
+    return this.nodesOf(address).some((node) => this.#values.get(address)!.get(node) === Value.exclusive)
+  }
+
+  /** @param definition undefined: the queue is deleted */
+  publish(address: string, definition: Definition | undefined): void {
+    const value = definition === undefined ? 0 : isExclusive(definition) ? Value.exclusive : Value.shared
+    this.#channel.announce(address, value)
+    this.#record(this.#channel.self, address, value)
+  }
+
+  /** False for a node of 0.5.0, which would ignore what an AMQP client has declared, and refuse some names. */
+  knowsDeclarations(node: string): boolean {
+    return this.#channel.nodes().includes(node)
+  }
+
+  #record(node: string, address: string, value: number): void {
+    recordAnnouncement(this.#values, address, node, value)
+    this.#changed()
+  }
+}
