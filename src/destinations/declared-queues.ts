@@ -1,7 +1,7 @@
 // What is special about the queues that AMQP clients declare, apart from their messages.
 import type { Peer } from '../connections/peer.ts'
 import { MqttError, Reason } from '../message/reason.ts'
-import { automatic } from '../limits/limits.ts'
+import { automatic } from '../sessions/queue-limits.ts'
 import { MemoryStore } from '../store/memory-store.ts'
 import type { AttachRequest } from './consumer.ts'
 import type { DestinationParts } from './context.ts'

@@ -406,7 +406,8 @@ export class Destinations {
     // Consumers must be able to empty a full disk, and to read during an outage of the replica.
     if (store.full) this.clock.endOfTurn(confirm)
     else this.whenEffective(hosted, unlessOutage(store, confirm, confirm))
-    return hosted.attachments.add(consumer, attachment, () => this.declared.consumerLeft(hosted, request.node))
+    const left = (): void => this.declared.consumerLeft(hosted, request.node)
+    return hosted.attachments.add(consumer, attachment, request.pulls ? undefined : left)
   }
 
   /** Before a destination is created or gets a consumer. @returns a warning @throws MqttError */

@@ -83,6 +83,8 @@ export class HostedDestination extends InternalSubscriber {
   /** At the last `checkRank`. */
   #hasRival = false
   #usedMs: number
+  /** The requests for single messages at the last `isAbandoned`. */
+  #pulls = 0
 
   /** @param sessions those of its logs */
   constructor(address: string, state: StoredState, context: HostContext, sessions: readonly RecoveredSession[]) {
@@ -158,7 +160,9 @@ export class HostedDestination extends InternalSubscriber {
     const { destination, state } = this
     const declared = declarationOf(state.definition)
     if (declared !== undefined) {
-      if (this.attachments.consumers > 0) this.#usedMs = nowMs
+      const pulls = destination instanceof WorkQueue ? destination.dispatcher.pulls.count : 0
+      if (this.attachments.consumers > 0 || pulls !== this.#pulls) this.#usedMs = nowMs
+      this.#pulls = pulls
       return nowMs - this.#usedMs >= (declared.unusedMs ?? Infinity)
     }
     if (state.origin !== 'client' || state.owner === undefined || state.definition.partitions) return false

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts'
 import type { Channel } from '../../cluster-port/channel.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
-import { recordAnnouncement } from '../../destinations/remote/directory.ts'
+import { recordAnnouncement } from '../../destinations/remote/announcements.ts'
 import { hashOfStream } from '../../destinations/stream/known-readers.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
 import { applyCommit, committedOffset, hasMqttMembers, servedStream } from './group-positions.ts'
