@@ -292,6 +292,8 @@ export interface Cluster {
       local: Match<LocalSubscriber>,
       ahead?: ReservedAhead,
     ): string | undefined
+    /** Whether another node has a subscription for the topic. @param isIgnored selects nodes of which only shared ones count */
+    isSubscribed(topic: Topic, isIgnored: (node: string) => boolean): boolean
     /** Whether another node has members of this shared subscription (`$share/group/filter`). */
     sharesWith(group: string): boolean
     /**

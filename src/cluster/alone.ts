@@ -48,6 +48,7 @@ export const alone: Cluster = {
   forwarding: {
     assignSerial() {},
     refusal: () => undefined,
+    isSubscribed: () => false,
     sharesWith: () => false,
     hasCapacityIn: () => false,
     move: () => false,

@@ -2,6 +2,7 @@ import type { Clock } from '../host.ts'
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
+import { Bindings } from './bindings/bindings.ts'
 import { OutputBuffer } from './buffer/output-buffer.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../cluster-port/channel.ts'
@@ -75,6 +76,7 @@ export class Destinations {
   readonly formerHosts: FormerHosts
   readonly earlyMessages: EarlyMessages
   readonly formerFilters: FormerFilters
+  readonly bindings: Bindings
   /** The name of this node; empty without a cluster. */
   readonly self: string
   readonly clock: Clock
@@ -133,6 +135,7 @@ export class Destinations {
     this.restored = new RestoredDestinations(parts, channel, this.directory, votes.ranges)
     const { cluster, store } = parts
     this.formerFilters = new FormerFilters(channel, parts)
+    this.bindings = new Bindings(parts, this)
     const isKept = (address: string): boolean => parts.absentDestinations.has(address)
     this.earlyMessages = new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node), isKept)
     this.pending = new PendingStreams(parts, votes, this.directory, (...stream) => this.declare(...stream, 'api'))
@@ -153,6 +156,7 @@ export class Destinations {
       earlyMessages: this.earlyMessages,
       directory: this.directory,
       formerFilters: this.formerFilters,
+      bindings: this.bindings,
       partitions: this.partitions,
       space,
       clientDestinations: this.clientLimits.quota,
@@ -571,6 +575,7 @@ export class Destinations {
       if (stream instanceof MessageStream) stream.restoreReader(key, offset)
       else tables.offsets.delete(key)
     }
+    this.bindings.restore(tables.bindings, restored)
     ProducerSequences.restore(tables.producers, tables.producers, (at) => restored.get(at)?.destination.producers)
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
     for (const hosted of restored.values()) hosted?.beginRun(this.#newId())

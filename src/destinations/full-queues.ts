@@ -33,6 +33,8 @@ export class FullQueues {
   smallBytes = Infinity
   /** The shares of the buffers on this node, by address. They replace the announced figures, which are rounded up and arrive late. */
   readonly localShares = new Map<string, LocalShares>()
+  /** The address of a full queue that would get the message by a binding of AMQP. */
+  boundTo = (_message: Message): string | undefined => undefined
   readonly reservations = new Reservations()
   readonly #queues: FilterIndex<string, FullFilter>
   /** The nodes on which a destination refuses only its own topic, by that topic. One full share can add thousands of partitions. */

@@ -1,6 +1,8 @@
 import type { Peer } from '../connections/peer.ts'
 import type { Message } from '../message/message.ts'
 import { parseFilter } from '../message/topic.ts'
+import type { Bindings } from './bindings/bindings.ts'
+import { isRefusable, QueueBindings } from './bindings/queue-bindings.ts'
 import type { EarlyMessages } from './creation/early-messages.ts'
 import type { FormerFilters } from './former-filters.ts'
 import type { FullQueues } from './full-queues.ts'
@@ -47,10 +49,13 @@ export interface HostContext {
   readonly knownReaders: KnownReaders
   readonly earlyMessages: EarlyMessages
   readonly formerFilters: FormerFilters
+  readonly bindings: Bindings
   readonly partitions: Partitions
 }
 
 const maxRuns = 256
+/** An auto-delete queue that is not durable waits so long for consumers that it has lost with their node. */
+const orphanMs = 60_000
 /** Tombstones may enlarge a stream by this part after its share is used up. */
 const tombstoneMargin = 1 / 32
 const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -62,6 +67,7 @@ const grant = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId
 export class HostedDestination extends InternalSubscriber {
   readonly destination: Destination
   readonly attachments = new OpenAttachments()
+  readonly bindings: QueueBindings
   /** A move sees each message first. With a result, as that of `deliver`, it has taken the message. */
   intercept: ((message: Message) => boolean | undefined) | undefined = undefined
   readonly isTemporary: boolean
@@ -91,6 +97,7 @@ export class HostedDestination extends InternalSubscriber {
     super(destinationKey(address), !isTemporary(state.definition))
     this.isTemporary = !this.persistent
     this.#context = context
+    this.bindings = new QueueBindings(this, context.bindings.context)
     this.#row = state
     this.#life = readLife(state)
     this.#usedMs = context.parts.now()
@@ -163,7 +170,8 @@ export class HostedDestination extends InternalSubscriber {
       const pulls = destination instanceof WorkQueue ? destination.dispatcher.pulls.count : 0
       if (this.attachments.consumers > 0 || pulls !== this.#pulls) this.#usedMs = nowMs
       this.#pulls = pulls
-      return nowMs - this.#usedMs >= (declared.unusedMs ?? Infinity)
+      const isOrphan = declared.isAutoDelete && !declared.isDurable && this.attachments.hadConsumer
+      return nowMs - this.#usedMs >= Math.min(declared.unusedMs ?? Infinity, isOrphan ? orphanMs : Infinity)
     }
     if (state.origin !== 'client' || state.owner === undefined || state.definition.partitions) return false
     const { unusedSeconds } = this.#context.parts.limits
@@ -234,7 +242,8 @@ export class HostedDestination extends InternalSubscriber {
     if (JSON.stringify(definition) !== JSON.stringify(destination.definition)) destination.configure(definition)
     if (JSON.stringify(this.#row) !== JSON.stringify(states.get(destination.address)))
       states.set(destination.address, this.#row)
-    this.#subscribeTo(this.#life.allows('subscribe') ? filtersOf(destination.address, definition) : [])
+    const filters = [...filtersOf(destination.address, definition), ...this.bindings.filters.keys()]
+    this.#subscribeTo(this.#life.allows('subscribe') ? filters : [])
     this.#publish(true)
     this.checkFull()
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
@@ -257,6 +266,7 @@ export class HostedDestination extends InternalSubscriber {
     if (this.destination instanceof OutputBuffer) this.destination.announceShares()
     this.#publish(false)
     this.destination.context.tables.states.delete(this.destination.address)
+    this.bindings.clear()
     // Newer rows may have replaced those of its readers.
     if (this.destination instanceof MessageStream && this.#life.allows('change-shared-rows'))
       for (const { key } of this.destination.readers) if (key !== undefined) this.destination.storedChanged(key, true)
@@ -265,10 +275,18 @@ export class HostedDestination extends InternalSubscriber {
     this.#releaseShares()
   }
 
+  /** Call it when its bindings have got or lost a filter. */
+  followFilter(filter: string): void {
+    if (!this.#life.allows('subscribe')) return
+    if (this.bindings.filters.has(filter)) this.#subscribe(filter)
+    else if (!filtersOf(this.destination.address, this.state.definition).includes(filter)) this.#unsubscribe(filter)
+  }
+
   override deliver(message: Message): boolean {
     const { address } = this.destination
     const { earlyMessages } = this.#context
     if (this.destination.ignores(message) || message.origin.partitioned.includes(address)) return false
+    if (this.bindings.isTesting && !this.bindings.takes(message)) return false
     if (this.#hasRival && isSentToOthers(message) && this.#context.directory.isTakenElsewhere(address)) return false
     if (earlyMessages.has(address) && earlyMessages.add(address, message)) return false
     const isHeld = this.intercept?.(message)
@@ -319,7 +337,10 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   /** A subscriber must not stop the publishers of a topic, so its destination refuses only its own address. */
-  #dropsMatch({ topic }: Message): boolean {
+  #dropsMatch(message: Message): boolean {
+    const { topic } = message
+    if (this.bindings.selects(message) && (isRefusable(topic) || !this.bindings.isOwn(topic)))
+      return !isRefusable(topic)
     // Only an operator can have given a filter to a Kafka topic.
     if (this.state.definition.partitions !== undefined) return false
     return this.#isOfClient && topic.name !== topicOfAddress(this.destination.address)
@@ -401,20 +422,23 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   #subscribeTo(filters: readonly string[]): void {
-    const { tree } = this.#context.parts
-    for (const filter of filters) {
-      this.subscriptions.add(filter)
-      tree.subscribe(this, parseFilter(filter), grant)
-    }
-    for (const filter of [...this.subscriptions.keys()]) {
-      if (filters.includes(filter)) continue
-      this.subscriptions.delete(filter)
-      tree.unsubscribe(this, parseFilter(filter))
-    }
+    const wanted = new Set(filters)
+    for (const filter of wanted) this.#subscribe(filter)
+    for (const filter of this.subscriptions) if (!wanted.has(filter)) this.#unsubscribe(filter)
+  }
+
+  #subscribe(filter: string): void {
+    if (this.subscriptions.has(filter)) return
+    this.subscriptions.add(filter)
+    this.#context.parts.tree.subscribe(this, parseFilter(filter), grant)
+  }
+
+  #unsubscribe(filter: string): void {
+    if (this.subscriptions.delete(filter)) this.#context.parts.tree.unsubscribe(this, parseFilter(filter))
   }
 }
 
 /** Whether this node forwards the message. Some topics that begin with `$` stay on their node. */
 function isSentToOthers({ firstNode, topic }: Message): boolean {
-  return firstNode === undefined && /^(?!\$)|^\$(queue|stream)\//.test(topic.name.slice(topic.tenantPrefix.length))
+  return firstNode === undefined && /^(?!\$)|^\$(queue|stream|amqp)\//.test(topic.name.slice(topic.tenantPrefix.length))
 }

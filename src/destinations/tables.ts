@@ -2,6 +2,7 @@ import { internalQueues } from '../sessions/stored/stored-sessions.ts'
 import type { Store } from '../store/port.ts'
 import { jsonCodec } from '../store/tables/codecs.ts'
 import type { Codec, Table } from '../store/tables/table.ts'
+import type { ExchangeBinding } from './bindings/binding.ts'
 import type { Definition } from './definition.ts'
 import type { StoredState } from './life/codec.ts'
 
@@ -20,6 +21,7 @@ import type { StoredState } from './life/codec.ts'
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
 //   ADDRESS/output/NAME      output-positions                           the position of an output
 //   ADDRESS/producer/ID/…    producer-sequences                         the last batches of an idempotent producer
+//   ADDRESS/[EXCHANGE,…]     queue-bindings                             a binding of AMQP
 
 export const destinationPrefix = internalQueues.destination.prefix
 
@@ -226,6 +228,7 @@ export interface DestinationTables {
   readonly segments: Table<SegmentRow>
   readonly outputs: Table<OutputRow>
   readonly producers: Table<ProducerRow>
+  readonly bindings: Table<ExchangeBinding>
 }
 
 export function openDestinationTables(store: Store): DestinationTables {
@@ -236,5 +239,6 @@ export function openDestinationTables(store: Store): DestinationTables {
     segments: store.table('segments', segmentCodec),
     outputs: store.table('output-positions', jsonCodec<OutputRow>()),
     producers: store.table('producer-sequences', jsonCodec<ProducerRow>()),
+    bindings: store.table('queue-bindings', jsonCodec<ExchangeBinding>()),
   }
 }

@@ -329,6 +329,12 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.#groupsByNode.clear()
   }
 
+  /** See `Cluster.forwarding.isSubscribed`. */
+  isSubscribed(topic: Topic, isIgnored: (node: NodeId) => boolean): boolean {
+    const { deliveries, groups } = this.subscriptions.match(topic)
+    return groups.length > 0 || deliveries.some(({ subscriber }) => !isIgnored(subscriber.node))
+  }
+
   /** Whether another node has members of this shared subscription. */
   sharesWith(group: string): boolean {
     return this.subscriptions.group(group) !== undefined

@@ -51,14 +51,15 @@ export class DestinationArrival implements LogOwner {
   }
 
   /** Messages that were published before the offer are not in the marks of the old node, so they must not be held. */
-  begin({ state, logs }: StepOf<'offer'>): void {
+  begin({ state, logs, bindings = [] }: StepOf<'offer'>): void {
     const { channel } = this.#context
     channel.whenForwarded(() => {
       if (!this.#state.tryAdvance('barrierPassed')) return
       const arrival = { ...this.attempt, definition: state.definition, next: 0 }
       const life = new Life({ ...readLife(state).states, move: 'copying' })
       const definition = withoutRemovals(state.definition, logs)
-      this.#open(withLife({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, life), [])
+      const row = withLife({ ...state, definition, arrival, lastMove: arrival.id, firstOffsets: undefined }, life)
+      this.#context.bindings.adopt(this.#open(row, []), bindings)
       channel.whenKnown((isKnown) => {
         if (this.#state.is('over')) return
         if (isKnown && channel.reachesAll()) this.#send({ type: 'holding' })

@@ -69,6 +69,7 @@ export class DestinationDeparture {
       bytes,
       needsDisk,
       isDrain,
+      bindings: hosted.bindings.size > 0 ? [...hosted.bindings] : undefined,
     })
   }
 

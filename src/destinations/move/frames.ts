@@ -12,6 +12,7 @@ import {
   string,
   tuple,
 } from '../../cluster-port/wire/shapes.ts'
+import { bindingShape, type ExchangeBinding } from '../bindings/binding.ts'
 import type { StoredState } from '../life/codec.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
 import { both, definitionShape, offsetRanges, originShape, quantity, storedField } from '../shapes.ts'
@@ -38,6 +39,8 @@ export type MoveStep =
       readonly bytes: number
       readonly needsDisk: boolean
       readonly isDrain: boolean
+      /** Nodes of 0.5.0 send none. */
+      readonly bindings?: readonly ExchangeBinding[] | undefined
     }
   | { readonly type: 'cut'; readonly marks: LastSerials['rows'] }
   /** Followed by messages: offset varint · arrival time f64 · body as in the store, with the expiry as the time left */
@@ -158,7 +161,7 @@ export const moveFrame = json(
   both(
     object({ address: string, id: string }),
     byType<MoveStep>({
-      offer: object({ state, logs: number, bytes: number, needsDisk: boolean, isDrain: boolean }),
+      offer: object({ state, logs: number, bytes: number, needsDisk: boolean, isDrain: boolean, bindings: optional(array(bindingShape)) }),
       cut: object({ marks: byKey(array(number)) }),
       batch: object({ log: number }),
       end: object({ ends: array(number), rows, periods: optional(array(arrivalPeriod)) }),

@@ -153,10 +153,11 @@ export class Moves {
     return this.#drainTargets.filter((node) => this.#fits(hosted, node))
   }
 
-  #fits({ destination }: HostedDestination, node: string): boolean {
+  #fits(hosted: HostedDestination, node: string): boolean {
     const { outputNodes, directory } = this.#context
-    const isDeclared = declarationOf(destination.definition) !== undefined
-    return outputNodes.fits(destination, node) && (!isDeclared || directory.temporary.knowsDeclarations(node))
+    const { destination, bindings } = hosted
+    const needsAmqp = declarationOf(destination.definition) !== undefined || bindings.size > 0
+    return outputNodes.fits(destination, node) && (!needsAmqp || directory.temporary.knowsDeclarations(node))
   }
 
   #describe(): string[] {

@@ -8,6 +8,10 @@ export const tableNumbers = {
   segments: 3,
   /** The definition and the number of partitions of each partitioned queue and stream of the cluster. */
   'partition-layouts': 130,
+  /** The exchanges of AMQP, and the bindings between them. */
+  exchanges: 156,
+  /** The bindings of the queues and streams of this node. */
+  'queue-bindings': 157,
   /** Ids of recent messages, for deduplication. */
   'message-ids': 4,
   transactions: 5,

@@ -1,0 +1,214 @@
+import { ChannelKind } from '../../cluster-port/channel.ts'
+import { type JsonCall, NodeCalls, servingJson } from '../../cluster-port/node-calls.ts'
+import { boolean, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
+import type { Message } from '../../message/message.ts'
+import { whyFull } from '../../store/port.ts'
+import { unlessOutage } from '../../store/replica-outage.ts'
+import type { Table } from '../../store/tables/table.ts'
+import { topicOfAddress, topicPrefixOf } from '../address.ts'
+import type { DestinationParts } from '../context.ts'
+import type { Destinations } from '../destinations.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
+import { announcedJson } from '../shapes.ts'
+import { addressOfKey } from '../tables.ts'
+import { BindingIndex } from './binding-index.ts'
+import { bindingShape, type ExchangeBinding } from './binding.ts'
+import { type ExchangeLink, ExchangeTable } from './exchange-table.ts'
+import { type BindingContext, isRefusable } from './queue-bindings.ts'
+
+export interface BindingChange {
+  readonly address: string
+  readonly binding: ExchangeBinding
+  readonly isRemoval: boolean
+}
+
+const outcomes = ['done', 'elsewhere', 'locked', 'partitioned', 'refused'] as const
+
+export interface BindingResult {
+  /** `elsewhere`: this node does not have the queue, or the queue is moving. */
+  readonly outcome: (typeof outcomes)[number]
+  readonly why?: string | undefined
+}
+
+/** Without a change, the node answers when the exchanges that it has got are in effect. */
+export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined }, BindingResult> = {
+  request: object({
+    change: optional(object<BindingChange>({ address: string, binding: bindingShape, isRemoval: boolean })),
+  }),
+  response: object<BindingResult>({ outcome: oneOf(...outcomes), why: optional(string) }),
+}
+
+/** What a node announces for each binding of its queues. */
+const announcement = tuple<[address: string, binding: ExchangeBinding]>(string, bindingShape)
+
+/**
+ * The exchanges of AMQP and their bindings. A binding belongs to its queue, whose node announces it, so each node knows which
+ * queues take a message. All nodes do this, also those without an AMQP listener, because they can get a queue in a move.
+ */
+export class Bindings {
+  readonly exchanges: ExchangeTable
+  readonly index: BindingIndex
+  readonly calls: NodeCalls
+  readonly context: BindingContext
+  readonly #parts: DestinationParts
+  readonly #destinations: Pick<Destinations, 'hosted' | 'moves' | 'whenEffective'>
+  /** The destinations of this node that have bindings, including those that are arriving. By address. */
+  readonly #bound = new Map<string, HostedDestination>()
+
+  constructor(parts: DestinationParts, destinations: Pick<Destinations, 'hosted' | 'moves' | 'whenEffective'>) {
+    this.#parts = parts
+    this.#destinations = destinations
+    this.index = new BindingIndex(parts.topics, parts.tree.hashKey)
+    this.exchanges = new ExchangeTable(parts)
+    this.calls = new NodeCalls(ChannelKind.bindings, parts, {
+      called: servingJson(bindingCall, ({ change }, answer, from) =>
+        change ? this.#change(change, from, answer) : this.#whenEffective(undefined, answer),
+      ),
+      announced: (node, key, value) => {
+        const announced = announcedJson(announcement, key)
+        if (announced) this.#record(node, ...announced, value !== 0)
+      },
+    })
+    const counts = parts.sessions.quotas.unlisted('bindings', () => Infinity)
+    this.context = { parts, index: this.index, counts, changed: (...change) => this.#changedHere(...change) }
+    this.exchanges.follow({
+      deleted: (prefix, name) => this.#exchangeDeleted(prefix, name),
+      linkChanged: (key, prefix, link) => this.#linkChanged(key, prefix, link),
+    })
+    parts.fullQueues.boundTo = (message) => this.#fullQueueFor(message)
+  }
+
+  /** Gives the destinations their stored bindings after a start. */
+  restore(rows: Table<ExchangeBinding>, restored: ReadonlyMap<string, HostedDestination | undefined>): void {
+    for (const [key, binding] of [...rows]) {
+      const hosted = restored.get(addressOfKey(key))
+      if (hosted === undefined || this.#hasEnded(prefixOf(addressOfKey(key)), binding)) rows.delete(key)
+      else hosted.bindings.add(binding)
+    }
+  }
+
+  /** Gives an arriving destination the bindings that it has on its old node. */
+  adopt(hosted: HostedDestination, bindings: readonly ExchangeBinding[]): void {
+    const prefix = prefixOf(hosted.destination.address)
+    for (const binding of bindings) if (!this.#hasEnded(prefix, binding)) hosted.bindings.add(binding)
+  }
+
+  /** Whether a node can take a destination. One of 0.5.0 would lose its bindings. */
+  fits({ bindings }: HostedDestination, node: string): boolean {
+    return bindings.size === 0 || this.calls.channel.nodes().includes(node)
+  }
+
+  deleteExchange(prefix: string, name: string): void {
+    const sources = Array.from(this.index.into(prefix, name).values(), ({ binding }) => binding.exchange)
+    this.exchanges.delete(prefix, name)
+    for (const source of sources) this.unbound(prefix, source)
+  }
+
+  /** Call it when this node has ended a binding of the exchange. */
+  unbound(prefix: string, name: string): void {
+    const exchange = this.exchanges.find(prefix, name)
+    if (exchange?.isAutoDelete !== true) return
+    const deleteIfUnused = (): void => {
+      const isUnused = this.exchanges.find(prefix, name) === exchange && this.index.from(prefix, name).size === 0
+      if (isUnused) this.deleteExchange(prefix, name)
+    }
+    deleteIfUnused()
+    // Another node may be ending the only other binding.
+    if (this.index.from(prefix, name).size > 0) this.calls.channel.whenKnown(deleteIfUnused)
+  }
+
+  #change(change: BindingChange, from: string, answer: (result: BindingResult) => void, isFlushed = false): void {
+    const { address, binding, isRemoval } = change
+    const { channel } = this.calls
+    const { store } = this.#parts
+    const hosted = this.#destinations.hosted.get(address)
+    if (hosted === undefined || this.#destinations.moves.has(address)) return answer({ outcome: 'elsewhere' })
+    const { bindings, state } = hosted
+    if (state.definition.kind === 'buffer' || (state.definition.declared?.isExclusive && from !== channel.self))
+      return answer({ outcome: 'locked' })
+    if (state.definition.partitions !== undefined && !isRemoval) return answer({ outcome: 'partitioned' })
+    if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
+      return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
+    // Messages that other nodes have accepted for the binding must arrive before it ends.
+    if (isRemoval && !isFlushed) return channel.whenForwarded(() => this.#change(change, from, answer, true))
+    const why = isRemoval ? undefined : store.full && !hosted.isTemporary ? whyFull(store) : bindings.refusal(binding)
+    if (why !== undefined) return answer({ outcome: 'refused', why })
+    if (isRemoval) bindings.remove(binding)
+    else bindings.add(binding)
+    bindings.unconfirmed++
+    this.#whenEffective(hosted, (result) => {
+      bindings.unconfirmed--
+      answer(result)
+    })
+  }
+
+  #whenEffective(hosted: HostedDestination | undefined, answer: (result: BindingResult) => void): void {
+    const giveUp = (): void => answer({ outcome: 'refused', why: 'the replica is not reachable' })
+    const done = unlessOutage(this.#parts.store, () => answer({ outcome: 'done' }), giveUp)
+    this.#destinations.whenEffective(hosted, done)
+  }
+
+  #changedHere(hosted: HostedDestination, binding: ExchangeBinding, isPresent: boolean): void {
+    const { channel } = this.calls
+    const { address } = hosted.destination
+    if (hosted.bindings.size > 0) this.#bound.set(address, hosted)
+    else this.#bound.delete(address)
+    channel.announce(JSON.stringify([address, binding]), isPresent ? 1 : 0)
+    this.#record(channel.self, address, binding, isPresent)
+    if (!isPresent && !this.#hasEnded(prefixOf(address), binding)) this.unbound(prefixOf(address), binding.exchange)
+  }
+
+  #record(node: string, address: string, binding: ExchangeBinding, isPresent: boolean): void {
+    const key = JSON.stringify([node, address, binding])
+    const prefix = prefixOf(address)
+    if (isPresent && !this.#hasEnded(prefix, binding)) this.index.add(key, { prefix, binding, node, address })
+    else this.index.remove(key)
+  }
+
+  #exchangeDeleted(prefix: string, name: string): void {
+    for (const [key, known] of [...this.index.from(prefix, name), ...this.index.into(prefix, name)]) {
+      if (known.address === undefined) {
+        if (this.#hasLinkEnded(prefix, known.binding)) this.exchanges.removeEnded(key)
+      } else if (!this.#hasEnded(prefix, known.binding)) continue
+      else if (known.node === this.calls.channel.self) this.#bound.get(known.address)?.bindings.remove(known.binding)
+      else this.index.remove(key)
+    }
+  }
+
+  #linkChanged(key: string, prefix: string, link: ExchangeLink | undefined): void {
+    if (link && this.#hasLinkEnded(prefix, link)) return this.exchanges.removeEnded(key)
+    const before = this.index.remove(key)
+    if (link) this.index.add(key, { prefix, binding: link })
+    const destination = link?.destination ?? (before?.address === undefined ? before?.binding.destination : undefined)
+    if (destination === undefined) return
+    const followed = new Set<string>()
+    for (const { node, address, binding } of this.index.queuesBehind(prefix, destination)) {
+      const pair = `${address} ${binding.exchange}`
+      if (node !== this.calls.channel.self || followed.has(pair)) continue
+      followed.add(pair)
+      this.#bound.get(address)?.bindings.linksChanged(binding.exchange)
+    }
+  }
+
+  #hasEnded(prefix: string, { exchange, declaredMs }: ExchangeBinding): boolean {
+    return this.exchanges.hasEnded(prefix, exchange, declaredMs)
+  }
+
+  #hasLinkEnded(prefix: string, link: ExchangeLink): boolean {
+    return this.#hasEnded(prefix, link) || this.exchanges.hasEnded(prefix, link.destination, link.destinationDeclaredMs)
+  }
+
+  #fullQueueFor(message: Message): string | undefined {
+    const { fullQueues, topics } = this.#parts
+    if (this.index.size === 0 || !isRefusable(message.topic)) return undefined
+    for (const address of this.index.addressesFor(message)) {
+      const full = fullQueues.matching(topics.named(topicOfAddress(address)), message.origin, true)
+      if (full !== undefined) return full
+    }
+    return undefined
+  }
+}
+
+function prefixOf(address: string): string {
+  return topicPrefixOf(address)?.text ?? ''
+}
