@@ -12,7 +12,7 @@ import { parseSenderNote, parseStreamNote } from '../../store/older-formats/send
 // A segment has its messages as the packets that a reader with MQTT 5 and QoS 0 gets, so these are sent in one piece.
 //
 //   content   encoding u8 · PUBLISH packets · origins · a row for each packet · number of rows u32     encoding 1: the rest is deflated
-//   origins   for each message that has one: offset in the segment u16 · origin
+//   origins   for each message that has one: offset in the segment u16 · origin. With `sameOrigin` in the offset, that is left out
 //   row       offset in the segment u16 · QoS u8 · bytes of properties that the broker added u8 · bytes of the packet u32
 //             · arrival time f64 · expiry in the store's time f64
 //
@@ -22,6 +22,8 @@ const Encoding = { plain: 0, deflate: 1 } as const
 const Row = { index: 0, qos: 2, added: 3, length: 4, atMs: 8, expiry: 16, bytes: 24 } as const
 const Flags = { qos: 3, retain: 4 } as const
 const publishHeader = 0x30
+/** The origin equals the one before it, as the properties of an AMQP client often do. From format 11 on. */
+const sameOrigin = 0x8000
 
 /** Most offsets of a segment. */
 export const segmentOffsets = 4096
@@ -37,6 +39,7 @@ export class SegmentEncoder {
   readonly #rows = new RecordWriter(segmentOffsets * Row.bytes)
   readonly #origins = new RecordWriter(64)
   readonly #offsetMs: number
+  #lastOrigin = noOrigin
   /** The last message for `recordTime`, and its arrival time. */
   #timed: Message | undefined = undefined
   #timedMs = 0
@@ -69,6 +72,8 @@ export class SegmentEncoder {
   /** For a message of `add`. */
   addOrigin(index: number, origin: Origin): void {
     if (origin === noOrigin) return
+    if (origin === this.#lastOrigin) return this.#origins.u16(index | sameOrigin)
+    this.#lastOrigin = origin
     this.#origins.u16(index)
     writeOrigin(this.#origins, origin)
   }
@@ -202,10 +207,15 @@ export class SegmentContent {
       if (length > maxTopicBytes && this.#repair(row, at, at + length)) return this.#index(this.#bytes.length - 4)
       at += length
     }
-    for (const reader = this.#reader.over(this.#bytes, at, rowsStart); reader.left > 0; reader.block()) {
+    let originAt = 0
+    for (const reader = this.#reader.over(this.#bytes, at, rowsStart); reader.left > 0;) {
       const index = reader.u16()
+      if (index < sameOrigin) {
+        originAt = reader.at
+        reader.skipBlock()
+      }
       this.#origins ??= new Uint32Array(this.#rows.length)
-      this.#origins[index] = reader.at
+      this.#origins[index & ~sameOrigin] = originAt
     }
   }
 
