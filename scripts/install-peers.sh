@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/peers, test/faults, test/net and the benchmarks use, and stops their services.
-# Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy and librdkafka. Does nothing when all of them are installed.
+# Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
+# Does nothing when all of them are installed.
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui; with `platforms`: those of test/platforms.
 set -euo pipefail
 
-packages=(influxdb iproute2 kcat mosquitto mosquitto-clients nats-server postgresql prometheus python3-confluent-kafka python3-kafka python3-paho-mqtt strace systemd)
+packages=(influxdb iproute2 kcat librabbitmq-client-java mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika strace systemd)
+command -v javac >/dev/null || packages+=(default-jdk-headless)
 services=(influxdb mosquitto nats-server postgresql prometheus)
-programs=(influxd ip tc kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
-module=paho.mqtt.client,confluent_kafka,kafka
+programs=(influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
+module=paho.mqtt.client,confluent_kafka,kafka,pika,celery
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server mariadb-server patroni pgbouncer postgresql python3-confluent-kafka python3-etcd)
   services=(etcd mariadb patroni pgbouncer postgresql)
@@ -51,6 +53,16 @@ fi
 if [ "${1:-peers}" = peers ] && [ ! -e "$peers/librdkafka/lib/librdkafka.so.1" ] && command -v micromamba >/dev/null; then
   echo 'peers: installing librdkafka'
   micromamba create -y -p "$peers/librdkafka" -c conda-forge --override-channels --quiet librdkafka=2.14
+fi
+
+# Debian 12 has only RabbitMQ 3.10.
+if [ "${1:-peers}" = peers ] && [ ! -e "$peers/rabbitmq/bin/rabbitmq-server" ]; then
+  if command -v micromamba >/dev/null; then
+    echo 'peers: installing rabbitmq-server'
+    micromamba create -y -p "$peers/rabbitmq" -c conda-forge --override-channels --quiet rabbitmq-server=4.2
+  else
+    echo 'peers: without micromamba, RabbitMQ is not installed, and the comparison with it is skipped'
+  fi
 fi
 
 installed() { dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed; }

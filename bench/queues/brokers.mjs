@@ -14,7 +14,7 @@ export function queueBrokers(main, others) {
   return new Map([
     ['godwit', { start: (folder) => godwit(main, folder) }],
     ...others.map((name) => [name, { start: (folder) => godwit(name.slice('godwit@'.length), folder) }]),
-    ['rabbitmq', { start: rabbitmq, missing: !existsSync(rabbitmqServer) && install('rabbitmq-server') }],
+    ['rabbitmq', { start: startRabbitmq, missing: !existsSync(rabbitmqServer) && install('rabbitmq-server') }],
     ['nats', { start: nats, missing: !isOnPath('nats-server') && install('nats-server') }],
   ])
 }
@@ -42,9 +42,11 @@ async function nats(folder) {
   return { ...(await startServer(0, command, port, folder)), queue: endpoint, stream: endpoint }
 }
 
-async function rabbitmq(folder) {
+/** @param options `script` starts another RabbitMQ than Debian's, and needs the variables `environment` */
+export async function startRabbitmq(folder, { script = rabbitmqServer, environment = {}, hasStreams = true } = {}) {
   const [port, streamPort, epmdPort, nodePort] = await freePorts(4)
   const env = {
+    ...environment,
     HOME: folder,
     ERL_EPMD_ADDRESS: '127.0.0.1',
     ERL_EPMD_PORT: epmdPort,
@@ -59,15 +61,15 @@ async function rabbitmq(folder) {
     RABBITMQ_CONF_ENV_FILE: write(folder, 'env.conf', []),
     RABBITMQ_CONFIG_FILES: path.join(folder, 'conf.d'),
     RABBITMQ_ADVANCED_CONFIG_FILE: write(folder, 'advanced.config', ['[].']),
-    RABBITMQ_ENABLED_PLUGINS_FILE: write(folder, 'plugins', ['[rabbitmq_stream].']),
+    RABBITMQ_ENABLED_PLUGINS_FILE: write(folder, 'plugins', [hasStreams ? '[rabbitmq_stream].' : '[].']),
     RABBITMQ_CONFIG_FILE: write(folder, 'rabbitmq.conf', [
       `listeners.tcp.1 = 127.0.0.1:${port}`,
-      `stream.listeners.tcp.1 = 127.0.0.1:${streamPort}`,
+      ...(hasStreams ? [`stream.listeners.tcp.1 = 127.0.0.1:${streamPort}`] : []),
     ]),
   }
   const epmd = await startServer(0, ['epmd'], epmdPort, folder, undefined, env)
   try {
-    const server = await startServer(0, [rabbitmqServer], port, folder, 120_000, env)
+    const server = await startServer(0, [script], port, folder, 120_000, env)
     return {
       pid: server.pid,
       stop: () => server.stop().then(() => epmd.stop()),
