@@ -51,7 +51,7 @@ export class AmqpConnection extends StreamPeer {
     super(stream, listener, server.broker)
     this.#server = server
     this.input = new AmqpFrames(server.broker.parts.turn.input)
-    this.#handshake = new Handshake(this, server.broker)
+    this.#handshake = new Handshake(this, server)
     this.confirms = new Confirms(this)
   }
 
@@ -161,7 +161,7 @@ export class AmqpConnection extends StreamPeer {
   protected override finished(): void {
     this.#heartbeats?.stop()
     for (const channel of this.channels.values()) this.removeChannel(channel)
-    if (this.session) this.#server.closed(this)
+    this.#server.closed(this)
   }
 
   /** Serves a method that belongs to no open channel. */

@@ -1,10 +1,10 @@
-import type { Broker } from '../broker/broker.ts'
 import { shownClientId } from '../broker/connect/shown-client-id.ts'
 import { emptyTable, type FieldValue, isFieldTable } from '../message/amqp/field-table.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import type { InputBuffer } from '../util/input-buffer.ts'
 import type { AmqpConnection } from './connection.ts'
 import { credentialsOf, mechanismsFor } from './sasl.ts'
+import type { AmqpServer } from './server.ts'
 import { AmqpError } from './wire/errors.ts'
 import { protocolHeader } from './wire/frames.ts'
 import type { FieldsOf, Method } from './wire/method.ts'
@@ -33,13 +33,13 @@ const ownCapabilities = [
  */
 export class Handshake {
   readonly #peer: AmqpConnection
-  readonly #broker: Broker
+  readonly #server: AmqpServer
   /** Undefined: the protocol header. */
   #expected: Method | undefined
 
-  constructor(peer: AmqpConnection, broker: Broker) {
+  constructor(peer: AmqpConnection, server: AmqpServer) {
     this.#peer = peer
-    this.#broker = broker
+    this.#server = server
   }
 
   /** Whether the client would understand `connection.close` now. */
@@ -81,7 +81,7 @@ export class Handshake {
       versionMinor: 9,
       serverProperties: new Map<string, FieldValue>([
         ['product', 'godwit'],
-        ['version', this.#broker.version],
+        ['version', this.#server.broker.version],
         ['capabilities', new Map(ownCapabilities.map((name) => [name, true]))],
       ]),
       mechanisms: Buffer.from(mechanismsFor(this.#peer).join(' ')),
@@ -96,10 +96,12 @@ export class Handshake {
     peer.capabilities = new Set(ownCapabilities.filter((name) => capabilities.get(name) === true))
     peer.product = shownClientId(textOf(clientProperties.get('product')), maxProductBytes)
     const name = textOf(clientProperties.get('connection_name')) || peer.product
-    peer.clientId = shownClientId(name, this.#broker.parts.limits.clientIdBytes)
+    peer.clientId = shownClientId(name, this.#server.broker.parts.limits.clientIdBytes)
     this.#expected = methods.connectionTuneOk
-    const credentials = credentialsOf(peer, mechanism, response, this.#broker.parts)
-    peer.logIn(credentials, () => peer.send(0, methods.connectionTune, offeredTuning))
+    const credentials = credentialsOf(peer, mechanism, response, this.#server.broker.parts)
+    peer.logIn(credentials, () => {
+      if (this.#server.admits(peer)) peer.send(0, methods.connectionTune, offeredTuning)
+    })
   }
 
   #tune({ channelMax, frameMax, heartbeat }: FieldsOf<typeof methods.connectionTuneOk>): void {

@@ -2,6 +2,7 @@ import type { Broker } from '../broker/broker.ts'
 import { addressOf } from '../connections/peer.ts'
 import type { ProtocolListener, ProtocolServer } from '../connections/protocol-server.ts'
 import type { ByteStream } from '../host.ts'
+import { Reason } from '../message/reason.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import type { AmqpContext, AmqpService, Handler } from './api.ts'
 import type { AmqpChannel } from './channel.ts'
@@ -13,11 +14,15 @@ import { AmqpError } from './wire/errors.ts'
 import type { Method } from './wire/method.ts'
 import { methods } from './wire/methods.ts'
 
+/** A drain closes so many connections in each tick. */
+const drainedPerTick = 100
+
 /** Accepts AMQP clients, and knows the handlers of their methods. Build it before the broker is restored. */
 export class AmqpServer implements ProtocolServer, AmqpContext {
   readonly broker: Broker
   readonly queues: Queues
   readonly exchanges: Exchanges
+  readonly #connections = new Set<AmqpConnection>()
   readonly #log: LogThrottle
   readonly #services: readonly AmqpService[]
   readonly #handlers: ReadonlyMap<Method, Handler>
@@ -29,6 +34,12 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     this.#log = new LogThrottle(broker.parts.clock)
     this.#services = createServices(this)
     this.#handlers = new Map(this.#services.flatMap(({ handlers }) => handlers.map((each) => [each.method, each])))
+    // A client that stayed could get confirms for messages that the node no longer passes on.
+    broker.parts.cluster.onDrain({
+      left: () => this.#connections.size,
+      handOver: () => this.#closeForDrain(),
+      describe: () => [`${this.#connections.size} AMQP connections`],
+    })
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): AmqpConnection {
@@ -57,7 +68,26 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     this.#log.log(`${address} ${message}`, write, address)
   }
 
-  closed(peer: AmqpConnection): void {
-    for (const service of this.#services) service.closed?.(peer)
+  /** Called after the log-in. False: the connection is closed instead. */
+  admits(peer: AmqpConnection): boolean {
+    if (this.broker.parts.cluster.draining) sendAway(peer)
+    else this.#connections.add(peer)
+    return peer.state !== 'closed'
   }
+
+  closed(peer: AmqpConnection): void {
+    if (this.#connections.delete(peer)) for (const service of this.#services) service.closed?.(peer)
+  }
+
+  #closeForDrain(): void {
+    let left = drainedPerTick
+    for (const peer of this.#connections) {
+      if (left-- === 0) return
+      sendAway(peer)
+    }
+  }
+}
+
+function sendAway(peer: AmqpConnection): void {
+  peer.close(Reason.serverMoved, 'this node is being drained: connect to another one')
 }
