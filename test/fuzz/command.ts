@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { fuzzAmqp } from './amqp.ts'
 import { campaign, type Found } from './campaign.ts'
 import { CorpusCollector } from './corpus-collector.ts'
 import { corpusFolder, foundFolder } from './seed-scripts.ts'
@@ -18,6 +19,7 @@ const help = `npm run fuzz -- [options]
 Mutates real sequences of packets, of several clients, and runs them on brokers in this process: nothing may throw, hang,
 leak or answer wrongly, and an honest pair of clients beside them must notice nothing. What breaks a broker is
 minimised and written to ${foundFolder}, where it is tested from then on.
+Then an AMQP listener gets a tenth as many odd and damaged frames. The seed repeats what they break.
 
   --frames N   packets that a broker reads (2000000)
   --seed N     for the same ones again (by the clock)
@@ -73,7 +75,9 @@ export async function command(args: readonly string[], screen: Screen): Promise<
     writeFileSync(join(corpusFolder, `seed-${seed}.txt`), about + grown.map(printScript).join('\n'))
   }
   if (grow) screen.result(`corpus    ${grown.length} scripts more\n`)
-  if (!outcome.found) return slowest.ms > mostMs || outcome.rssGrowthBytes > mostGrowthBytes ? 1 : 0
+  const amqp = fuzzAmqp(Math.ceil(frames / 10), seed)
+  screen.result(`amqp      ${amqp.frames} frames, ${amqp.outcomes.size} kinds of answers, ${amqp.fault ?? 'no fault'}\n`)
+  if (!outcome.found) return amqp.fault !== undefined || slowest.ms > mostMs || outcome.rssGrowthBytes > mostGrowthBytes ? 1 : 0
   screen.result(`\n${describe(outcome.found)}\nkept as ${keep(describe(outcome.found), outcome.found.script)}\n`)
   return 1
 }
