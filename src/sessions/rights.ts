@@ -13,6 +13,8 @@ export interface Rights {
   /** Whether a rule explicitly denies one of these actions on a topic, or on all topics of a filter. */
   denies(actions: number, topic: string): boolean
   publishes(topic: Topic): boolean
+  /** True when the client may publish to every topic that the filter matches. @param filter without the tenant */
+  publishesAll(filter: string): boolean
   receives(topic: Topic): boolean
   /** True when every topic that the filter matches is allowed. When false, each message must be checked. */
   receivesAll(filter: TopicFilter): boolean

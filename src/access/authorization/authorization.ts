@@ -178,6 +178,7 @@ const untilLogIn: Rights = {
   mayConsume: () => false,
   denies: () => false,
   publishes: () => false,
+  publishesAll: () => false,
   receives: () => true,
   receivesAll: () => true,
 }

@@ -206,17 +206,27 @@ export class ClientPermissions {
     if (this.#generation !== this.#all.generation) this.#renew()
     if (this.#policies.length === 0) return true
     if (hasOriginal(clientFilter(filter))) return false
-    const requested = new RequestedTopic(clientFilter(filter))
+    return this.#allowsAll(Act.receive, new RequestedTopic(clientFilter(filter)))
+  }
+
+  publishesAll(filter: string): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    return this.#policies.length === 0 || this.#allowsAll(Act.publish, new RequestedTopic(filter))
+  }
+
+  #allowsAll(action: number, requested: RequestedTopic): boolean {
     return (
-      this.#receivesAll(requested, this.#subject) && (!this.#withoutId || this.#receivesAll(requested, this.#withoutId))
+      this.#allowsAllAs(this.#subject, action, requested) &&
+      (!this.#withoutId || this.#allowsAllAs(this.#withoutId, action, requested))
     )
   }
 
-  #receivesAll(requested: RequestedTopic, subject: Subject): boolean {
+  #allowsAllAs(subject: Subject, action: number, requested: RequestedTopic): boolean {
+    const decides = (allows: boolean) => (one: Statement) => one.allows === allows && (one.actions & action) !== 0
     let allowed = false
     for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
-      if (stage.overlapping(requested, subject).some(deniesReceiving)) return false
-      allowed ||= stage.covering(requested, subject).some(allowsReceiving)
+      if (stage.overlapping(requested, subject).some(decides(false))) return false
+      allowed ||= stage.covering(requested, subject).some(decides(true))
     }
     return allowed
   }
@@ -268,12 +278,4 @@ export class ClientPermissions {
     this.#policies = this.#own.length === 0 ? policies : [...policies, ...this.#own]
     this.#number = this.#all.addClient(this.#subject, this.#policies)
   }
-}
-
-function deniesReceiving({ allows, actions }: Statement): boolean {
-  return !allows && (actions & Act.receive) !== 0
-}
-
-function allowsReceiving({ allows, actions }: Statement): boolean {
-  return allows && (actions & Act.receive) !== 0
 }

@@ -7,6 +7,8 @@ import {
   countRefusedFilter,
   type FilterToCheck,
 } from '../../destinations/consumers/subscribe-checks.ts'
+import type { DeadLetterExchange } from '../../destinations/definition.ts'
+import { mqttExchange, topicOfRoute } from '../../message/amqp/names.ts'
 import type { MqttError } from '../../message/reason.ts'
 import { parseFilter } from '../../message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
@@ -37,8 +39,10 @@ export function authorizeQueue(
   })
 }
 
-/** A queue publishes its dead letters in the name of the client that has declared it. @param topic without the tenant */
-export function authorizeDeadLetters(parts: BrokerParts, peer: Peer, topic: string, then: Decided): void {
+/** A queue publishes its dead letters without a check, so its creator must be allowed each topic that they can have. */
+export function authorizeDeadLetters(parts: BrokerParts, peer: Peer, target: DeadLetterExchange, then: Decided): void {
+  const { exchange, routingKey } = target
+  const topic = routingKey === undefined ? filterOfExchange(exchange) : topicOfRoute(exchange, routingKey)
   publishDenial(parts, peer, topic, (denied) => {
     if (denied === undefined) return then(undefined)
     parts.audit.refused(peer, 'publish', topic, denied.message)
@@ -47,14 +51,20 @@ export function authorizeDeadLetters(parts: BrokerParts, peer: Peer, topic: stri
   })
 }
 
+function filterOfExchange(exchange: string): string {
+  if (exchange === mqttExchange) return '#'
+  return exchange === '' ? '$queue/+' : `${topicOfRoute(exchange, '')}/#`
+}
+
+/** @param shown a topic or a filter, without the tenant */
 function publishDenial(
-  { hooks, hookRunner, topics }: BrokerParts,
+  { hooks, hookRunner }: BrokerParts,
   peer: Peer,
   shown: string,
   then: (denied: MqttError | undefined) => void,
 ): void {
   const topic = (peer.topicPrefix?.text ?? '') + shown
-  if (peer.session!.rights?.publishes(topics.named(topic)) === false) return then(notAllowed.publish)
+  if (peer.session!.rights?.publishesAll(shown) === false) return then(notAllowed.publish)
   if (!hooks.authorizePublish) return then(undefined)
   const writing = { topic, payload: Buffer.alloc(0), qos: 1, retain: false, will: false } as const
   hookRunner.run(

@@ -6,7 +6,7 @@ import { isDestinationName, shownAddress } from '../../destinations/address.ts'
 import { type ClientDefinition, isExclusive, isTemporary } from '../../destinations/definition.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { emptyTable } from '../../message/amqp/field-table.ts'
-import { decodeName, encodeName, topicOfRoute } from '../../message/amqp/names.ts'
+import { decodeName, encodeName } from '../../message/amqp/names.ts'
 import { directReplyName, generatedPrefix } from '../../message/amqp/server-names.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
 import { authorizeDeadLetters, authorizeQueue } from './queue-access.ts'
@@ -49,6 +49,7 @@ export class Queues {
   readonly #broker: Broker
   readonly #host: QueueHost
   readonly #calls: NodeCalls
+  #names = 0
 
   /** Create it before the cluster is restored. */
   constructor(broker: Broker) {
@@ -185,9 +186,7 @@ export class Queues {
     const target = definition.kind === 'queue' ? definition.deadLetterExchange : undefined
     this.#authorize(peer, name, this.#existing(peer, name)?.kind ?? definition.kind, 'use', answer, () => {
       if (target === undefined || this.#existing(peer, name)) return declare()
-      authorizeDeadLetters(parts, peer, topicOfRoute(target.exchange, target.routingKey ?? name), (denied) =>
-        denied ? answer(denied) : declare(),
-      )
+      authorizeDeadLetters(parts, peer, target, (denied) => (denied ? answer(denied) : declare()))
     })
   }
 
@@ -298,8 +297,9 @@ export class Queues {
     return isExclusive(own.state.definition) && own.creator !== peer
   }
 
+  /** The random part cannot be guessed, and the number makes it unique on this node. */
   #randomText(): string {
-    return Buffer.from(this.#broker.parts.host.random.bytes(16)).toString('base64url')
+    return Buffer.from(this.#broker.parts.host.random.bytes(15)).toString('base64url') + (++this.#names).toString(36)
   }
 }
 
