@@ -3,6 +3,7 @@ import type { AmqpChannel } from './channel.ts'
 import type { AmqpConnection } from './connection.ts'
 import type { Exchanges } from './model/exchanges.ts'
 import type { Queues } from './model/queues.ts'
+import type { BlockedPublishers } from './publish/blocked-publishers.ts'
 import type { Method } from './wire/method.ts'
 
 /** What the handlers of methods use. */
@@ -10,6 +11,7 @@ export interface AmqpContext {
   readonly broker: Broker
   readonly queues: Queues
   readonly exchanges: Exchanges
+  readonly blocked: BlockedPublishers
 }
 
 /** Serves one method on an open channel. An `AmqpError` that it throws closes the channel or the connection. */

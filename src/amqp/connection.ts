@@ -2,7 +2,9 @@ import { StreamPeer } from '../broker/stream-peer.ts'
 import type { ProtocolListener } from '../connections/protocol-server.ts'
 import type { ByteStream } from '../host.ts'
 import { AmqpReader } from '../message/amqp/bytes.ts'
+import type { Refusal } from '../message/reason.ts'
 import type { QoS } from '../message/topic.ts'
+import type { MessageProblem } from '../sessions/ledger.ts'
 import { AmqpChannel } from './channel.ts'
 import { closeReplyOf } from './close-reply.ts'
 import { Handshake, offeredTuning } from './handshake.ts'
@@ -52,7 +54,7 @@ export class AmqpConnection extends StreamPeer {
     this.#server = server
     this.input = new AmqpFrames(server.broker.parts.turn.input)
     this.#handshake = new Handshake(this, server)
-    this.confirms = new Confirms(this)
+    this.confirms = new Confirms()
   }
 
   override get inputBytes(): number {
@@ -80,6 +82,10 @@ export class AmqpConnection extends StreamPeer {
 
   receipt(id: number, _qos: QoS, reason: number, why?: string): void {
     this.confirms.receipt(id, reason, why)
+  }
+
+  refused(refusal: Refusal, problem: MessageProblem): void {
+    this.confirms.refused(refusal, problem)
   }
 
   /** Closes the connection, and names the method at fault. */

@@ -9,6 +9,7 @@ import type { AmqpChannel } from './channel.ts'
 import { AmqpConnection } from './connection.ts'
 import { Exchanges } from './model/exchanges.ts'
 import { Queues } from './model/queues.ts'
+import { BlockedPublishers } from './publish/blocked-publishers.ts'
 import { createServices } from './services.ts'
 import { AmqpError } from './wire/errors.ts'
 import type { Method } from './wire/method.ts'
@@ -22,6 +23,7 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
   readonly broker: Broker
   readonly queues: Queues
   readonly exchanges: Exchanges
+  readonly blocked: BlockedPublishers
   readonly #connections = new Set<AmqpConnection>()
   readonly #log: LogThrottle
   readonly #services: readonly AmqpService[]
@@ -31,6 +33,7 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     this.broker = broker
     this.queues = new Queues(broker)
     this.exchanges = new Exchanges(broker, this.queues)
+    this.blocked = new BlockedPublishers(broker)
     this.#log = new LogThrottle(broker.parts.clock)
     this.#services = createServices(this)
     this.#handlers = new Map(this.#services.flatMap(({ handlers }) => handlers.map((each) => [each.method, each])))

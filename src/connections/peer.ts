@@ -4,10 +4,11 @@ import type { CredentialSource } from '../access/identity.ts'
 import type { ByteStream } from '../host.ts'
 import type { Allowance } from '../message/allowance.ts'
 import type { ProducerState } from '../message/producer-offset.ts'
-import { asError, type Reason, type RefusalFacts } from '../message/reason.ts'
+import { asError, type Reason, type Refusal, type RefusalFacts } from '../message/reason.ts'
 import type { QoS } from '../message/topic.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import type { TenantTopicPrefix } from '../mqtt/tenant-topic-prefix.ts'
+import type { MessageProblem } from '../sessions/ledger.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability } from '../store/port.ts'
 import type { Publisher } from '../message/publisher.ts'
@@ -72,6 +73,8 @@ export interface Peer {
   heldSyncs: number
   /** The answer to `PublishPort.publish`. @param reason from 0x80 on, the message is refused */
   receipt(id: number, qos: QoS, reason: number, why?: string, durability?: Durability): void
+  /** The peer's latest message is refused, whatever its QoS is. A receipt may have to wait for those of earlier messages. */
+  refused?(refusal: Refusal, problem: MessageProblem): void
 
   /** `close` and `fail` set the state `closed` and call `ConnectedPeers.closed`, unless that was done before. */
   close(reason: Reason, why?: string, facts?: RefusalFacts): void

@@ -61,6 +61,7 @@ export class PublishPort {
   readonly transactional: PublishTransactional
   readonly #parts: PublishParts
   readonly #rules: PublishRules
+  readonly #delivery: LocalDelivery
   // These are fields because every PUBLISH reads them.
   #full: boolean
   readonly #clustered: boolean
@@ -69,7 +70,7 @@ export class PublishPort {
   constructor(parts: PublishParts, rules: PublishRules) {
     this.#parts = parts
     this.#rules = rules
-    const delivery = new LocalDelivery(parts)
+    const delivery = (this.#delivery = new LocalDelivery(parts))
     this.router = new MessageRouter(parts, delivery)
     this.sharedBacklogs = new SharedBacklogs(parts, this.router)
     this.capacity = new Capacity(parts)
@@ -116,6 +117,15 @@ export class PublishPort {
     )
       this.#admit(from, message, id)
     else this.#accept(from, message, id)
+  }
+
+  /** As `publish`, for a message that its protocol has found to be allowed and for nobody. It is counted, and gets its receipt. */
+  discard(from: Peer, message: Message, id: number): void {
+    if (from.allowance !== undefined && !from.allowance.admits(message))
+      return this.#overLimit(from, message, id, tooFast)
+    from.session!.published++
+    this.#delivery.countPublished(message, 0, this.#parts.ledger.copies)
+    this.receipts.accept(from, message, id, 'memory', 0, Reason.noMatchingSubscribers)
   }
 
   /**

@@ -137,6 +137,7 @@ export class Receipts {
     session.published++
     session.refused++
     if (session.tenant) session.tenant.refused++
+    from.refused?.(refusal, problem)
   }
 
   #answer(from: Peer, qos: QoS, id: number, reason: number, why: string): void {

@@ -34,6 +34,11 @@ export class LinkedQueue<T> {
     return link
   }
 
+  /** Removes the oldest item, which must exist. */
+  shift(): void {
+    this.remove(this.#first!)
+  }
+
   /** Call it only once for a link. */
   remove(link: Link<T>): void {
     const { previous, next } = link

@@ -1,0 +1,104 @@
+// Finds the topic for a message that a client publishes to an exchange.
+import type { Peer } from '../../connections/peer.ts'
+import { type Route, topicOfRoute } from '../../message/amqp/names.ts'
+import { Message } from '../../message/message.ts'
+import type { Topic } from '../../message/topic.ts'
+import type { AmqpContext } from '../api.ts'
+import { AmqpError } from '../wire/errors.ts'
+import type { Exchange } from './exchanges.ts'
+
+type Publisher = Peer & { readonly virtualHost: string }
+
+/** Where the messages of one publisher go. It remembers the last route, which usually repeats. */
+export class PublishTarget {
+  /** Set by `select`, with the prefix of the tenant. */
+  topic!: Topic
+  /** Set by `select`: the route names the default exchange and no queue. */
+  lacksQueue = false
+  readonly #peer: Publisher
+  readonly #context: AmqpContext
+  #route: Route | undefined = undefined
+  #version = 0
+  /** Undefined: the default exchange. */
+  #exchange: Exchange | undefined = undefined
+  /** `topic` without the prefix. */
+  #name = ''
+
+  constructor(peer: Publisher, context: AmqpContext) {
+    this.#peer = peer
+    this.#context = context
+  }
+
+  get hasAlternate(): boolean {
+    return this.#exchange?.alternate !== undefined
+  }
+
+  /** @throws AmqpError 403 or 404 */
+  select(route: Route): void {
+    const { exchanges, queues } = this.#context
+    if (route.exchange === '') {
+      const name = queues.topicOf(this.#peer, route.routingKey)
+      this.lacksQueue = name === undefined
+      this.#use(route, undefined, name ?? topicOfRoute('', route.routingKey))
+    } else if (route !== this.#route || exchanges.version !== this.#version) {
+      const exchange = exchanges.find(this.#peer, route.exchange)
+      if (exchange === undefined || exchange.isInternal) throw this.#refusal(route, exchange)
+      this.lacksQueue = false
+      this.#version = exchanges.version
+      this.#use(route, exchange, topicOfRoute(route.exchange, route.routingKey))
+    }
+  }
+
+  /**
+   * @param sent has `topic`
+   * @returns `sent`, or its copy for the first alternate exchange that routes it; undefined: nobody would get it
+   */
+  routable(sent: Message): Message | undefined {
+    const { exchanges } = this.#context
+    let exchange = this.#exchange
+    if (exchange === undefined) return this.lacksQueue ? undefined : sent
+    if (exchanges.isRoutable(sent)) return sent
+    const { routingKey } = this.#route!
+    const visited = [exchange.name]
+    while (exchange?.alternate !== undefined && !visited.includes(exchange.alternate)) {
+      const name: string = exchange.alternate
+      visited.push(name)
+      if (name === '') {
+        const topic = this.#context.queues.topicOf(this.#peer, routingKey)
+        return topic === undefined ? undefined : this.#redirected(sent, topic)
+      }
+      exchange = exchanges.find(this.#peer, name)
+      const copy = exchange && this.#redirected(sent, topicOfRoute(name, routingKey))
+      if (copy && exchanges.isRoutable(copy)) return copy
+    }
+    return undefined
+  }
+
+  #use(route: Route, exchange: Exchange | undefined, name: string): void {
+    if (name !== this.#name) this.topic = this.#topicNamed(name)
+    this.#name = name
+    this.#route = route
+    this.#exchange = exchange
+  }
+
+  #topicNamed(name: string): Topic {
+    return this.#context.broker.parts.topics.named((this.#peer.topicPrefix?.text ?? '') + name)
+  }
+
+  #redirected(sent: Message, name: string): Message {
+    const { qos, source, payloadStart: start, payloadEnd: end, properties, expiresAtMs, publisher } = sent
+    const copy = new Message(this.#topicNamed(name), qos, false, source, start, end, properties, expiresAtMs, publisher)
+    copy.origin = { ...sent.origin, firstExchange: this.#route!.exchange }
+    return copy
+  }
+
+  /** A client that may not publish there does not learn whether the exchange exists. */
+  #refusal({ exchange: name, routingKey }: Route, exchange: Exchange | undefined): AmqpError {
+    const named = `exchange '${name}' in vhost '${this.#peer.virtualHost}'`
+    const topic = this.#topicNamed(topicOfRoute(name, routingKey))
+    if (!this.#peer.session!.mayPublish(topic))
+      return new AmqpError('accessRefused', `no rule allows publishing to ${topic.shown}`)
+    if (exchange === undefined) return new AmqpError('notFound', `no ${named}`)
+    return new AmqpError('accessRefused', `cannot publish to internal ${named}`)
+  }
+}

@@ -1,0 +1,169 @@
+import { copyBytes } from '../../message/bytes.ts'
+import type { Refusal } from '../../message/reason.ts'
+import type { MessageProblem } from '../../sessions/ledger.ts'
+import type { AmqpContext } from '../api.ts'
+import type { AmqpChannel } from '../channel.ts'
+import type { PublishRoute } from '../incoming-message.ts'
+import { MessageTemplate } from '../model/messages.ts'
+import { PublishTarget } from '../model/targets.ts'
+import { AmqpError } from '../wire/errors.ts'
+import { methods } from '../wire/methods.ts'
+import { ChannelConfirms } from './channel-confirms.ts'
+import type { ReceiptTaker } from './confirms.ts'
+import { Transaction } from './transaction.ts'
+
+const noRoute = { replyCode: 312, replyText: 'NO_ROUTE' }
+
+/**
+ * The messages that a client publishes on one channel.
+ *
+ *   publish ─▶ checked ─┬─ in a transaction: kept until the commit ─┬─▶ PublishPort ─▶ return ─▶ receipt ─▶ confirm or commit-ok
+ *                       └─ blocked: kept until there is space ──────┘
+ */
+export class ChannelPublisher implements ReceiptTaker {
+  readonly #channel: AmqpChannel
+  readonly #context: AmqpContext
+  readonly #target: PublishTarget
+  #confirms: ChannelConfirms | undefined = undefined
+  #transaction: Transaction | undefined = undefined
+  /** Messages whose receipts have not come yet. */
+  #outstanding = 0
+  /** `PublishPort.publish` is running. A confirm must wait for the return of its message. */
+  #isPublishing = false
+  // The properties of the last message, which the next one usually shares.
+  #properties: Uint8Array | undefined = undefined
+  #template: MessageTemplate | undefined = undefined
+
+  constructor(channel: AmqpChannel, context: AmqpContext) {
+    this.#channel = channel
+    this.#context = context
+    this.#target = new PublishTarget(channel.peer, context)
+  }
+
+  /** The body is `source[start, end)`. @throws AmqpError */
+  publish(route: PublishRoute, properties: Uint8Array, source: Uint8Array, start: number, end: number): void {
+    if (route.immediate) throw new AmqpError('notImplemented', 'immediate=true')
+    const template = this.#templateOf(properties)
+    if (this.#transaction !== undefined) return this.#addToTransaction(route, template, copyBytes(source, start, end))
+    if (this.#context.blocked.isActive && this.#waitsForSpace(route, template, source, start, end)) return
+    this.#send(route, template, source, start, end)
+  }
+
+  /** @throws AmqpError */
+  selectConfirms(): void {
+    if (this.#transaction !== undefined)
+      throw new AmqpError('preconditionFailed', 'cannot switch from tx to confirm mode')
+    this.#confirms ??= new ChannelConfirms(this.#channel, this.#context.broker.parts.clock, this.#outstanding)
+  }
+
+  /** @throws AmqpError */
+  selectTransactions(): void {
+    if (this.#confirms !== undefined) throw new AmqpError('preconditionFailed', 'cannot switch from confirm to tx mode')
+    if (this.#transaction !== undefined) return
+    this.#transaction = new Transaction(this.#channel, this.#context, this.#outstanding)
+    this.#channel.consumers.beginTransaction()
+  }
+
+  /** @throws AmqpError unless the channel has selected transactions */
+  get transaction(): Transaction {
+    if (this.#transaction === undefined) throw new AmqpError('preconditionFailed', 'channel is not transactional')
+    return this.#transaction
+  }
+
+  receipt(why: string | undefined): void {
+    this.#outstanding--
+    if (!this.#channel.isOpen) return
+    this.#confirms?.add(why === undefined, this.#outstanding === 0 && !this.#isPublishing)
+    this.#transaction?.receipt(why)
+  }
+
+  refused({ message, facts }: Refusal, problem: MessageProblem): void {
+    const why = `a message for ${this.#target.topic.shown} is refused: ${message}`
+    const text = facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`
+    const hasAnswer = this.#confirms !== undefined || this.#transaction !== undefined
+    if (problem === 'not-authorized') this.#fail(new AmqpError('accessRefused', text))
+    // Without confirms, only the end of the channel can tell the client that a persistent message is not stored.
+    else if (!hasAnswer && this.#template?.isPersistent === true) this.#fail(new AmqpError('preconditionFailed', text))
+  }
+
+  /** The channel is about to send its last frame. */
+  closed(): void {
+    this.#confirms?.flush()
+    this.#transaction?.closed()
+  }
+
+  #templateOf(properties: Uint8Array): MessageTemplate {
+    // The queue for direct replies changes with its consumer.
+    if (properties !== this.#properties || this.#template!.asksDirectReply) {
+      const { peer, consumers } = this.#channel
+      this.#template = new MessageTemplate(properties, peer, this.#context.broker.parts.limits, consumers.replyQueue)
+      this.#properties = properties
+    }
+    return this.#template!
+  }
+
+  #addToTransaction(route: PublishRoute, template: MessageTemplate, body: Uint8Array): void {
+    const send = (): void => this.#guarded(route, template, body)
+    this.#target.select(route)
+    // A denial at the commit would come after the earlier messages of the transaction.
+    if (!this.#channel.peer.session!.mayPublish(this.#target.topic)) send()
+    else this.transaction.add(body.length + this.#properties!.length, send)
+  }
+
+  /** Received bytes never change, so the body needs no copy. */
+  #waitsForSpace(
+    route: PublishRoute,
+    template: MessageTemplate,
+    source: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    const body = source.subarray(start, end)
+    return this.#context.blocked.hold(this.#channel.peer, () => this.#guarded(route, template, body))
+  }
+
+  /** `#send` for a message that was kept. Its exchange may be gone. */
+  #guarded(route: PublishRoute, template: MessageTemplate, body: Uint8Array): void {
+    try {
+      if (this.#channel.isOpen) this.#send(route, template, body, 0, body.length)
+    } catch (error) {
+      if (!(error instanceof AmqpError)) throw error
+      this.#fail(error)
+    }
+  }
+
+  #send(route: PublishRoute, template: MessageTemplate, source: Uint8Array, start: number, end: number): void {
+    const { peer } = this.#channel
+    const { publishing, parts } = this.#context.broker
+    const target = this.#target
+    target.select(route)
+    const qos = this.#needsQos1(route, template) ? 1 : 0
+    const sent = template.message(peer, target.topic, qos, source, start, end, parts.now())
+    // The port denies a message that the client may not publish, before an alternate exchange or a return reveals anything.
+    const isExamined =
+      (route.mandatory || target.lacksQueue || target.hasAlternate) && peer.session!.mayPublish(sent.topic)
+    const routable = isExamined ? target.routable(sent) : sent
+    const id = peer.confirms.publishing(this, qos === 1)
+    this.#outstanding += qos
+    this.#isPublishing = true
+    if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
+    else publishing.publish(peer, routable ?? sent, id)
+    this.#isPublishing = false
+    if (routable === undefined && route.mandatory)
+      this.#channel.sendContent(methods.basicReturn, { ...route, ...noRoute }, sent.origin.amqpProperties!, sent)
+  }
+
+  /**
+   * With QoS 0, one full queue does not keep a message from the other queues of its exchange. A message for one queue has no such
+   * need, and with QoS 1 it also waits for a queue that moves or whose node is away.
+   */
+  #needsQos1({ exchange, mandatory }: PublishRoute, { isPersistent }: MessageTemplate): boolean {
+    return (
+      isPersistent || mandatory || exchange === '' || this.#confirms !== undefined || this.#transaction !== undefined
+    )
+  }
+
+  #fail(error: AmqpError): void {
+    this.#channel.fail(error, methods.basicPublish)
+  }
+}
