@@ -2,7 +2,6 @@ import type { Broker } from '../../broker/broker.ts'
 import type { Peer } from '../../connections/peer.ts'
 import { type ClientDefinition, declarationOf, isExclusive, isTemporary } from '../../destinations/definition.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { purgeWaiting } from '../../destinations/queue/purge.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { MqttError } from '../../message/reason.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
@@ -112,7 +111,8 @@ export class QueueHost {
     const { destination } = hosted
     if (!(destination instanceof WorkQueue))
       return reply(refused('notImplemented', `queue.purge is not supported by the stream ${subject}`))
-    const counts = { messages: purgeWaiting(destination), consumers: hosted.attachments.consumers }
+    destination.enforceLimits()
+    const counts = { messages: destination.purgeWaiting(), consumers: hosted.attachments.consumers }
     hosted.checkFull()
     this.#whenChanged(hosted, () => reply({ counts }))
   }
@@ -150,6 +150,7 @@ function refused(name: QueueRefusal['name'], why: string): QueueReply {
 }
 
 function countsOf({ destination, attachments }: HostedDestination): QueueCounts {
-  const inFlight = destination instanceof WorkQueue ? destination.dispatcher.inFlight : 0
-  return { messages: destination.messages - inFlight, consumers: attachments.consumers }
+  const queue = destination instanceof WorkQueue ? destination : undefined
+  queue?.enforceLimits()
+  return { messages: queue?.ready ?? destination.messages, consumers: attachments.consumers }
 }

@@ -82,7 +82,7 @@ export class QueueExpiry {
     const { dispatcher, definition } = this.#queue
     const hasDeadlines = definition.messageTtlMs !== undefined || this.#nextOwnMs !== Infinity
     if (hasDeadlines && definition.declared !== undefined && !dispatcher.members.all.some(({ ready }) => ready))
-      for (const { priority, log } of dispatcher.lanes) this.#offered[priority] = this.#queue.endOf(log)
+      for (const { priority, log } of dispatcher.lanes) this.#offered[priority] = log.end
     this.#steps = stepsPerRun
     if (this.#checksOldest) this.#checksOldest = !this.#removeOldest()
     // The search waits, so that messages which expire in their order also leave in it.

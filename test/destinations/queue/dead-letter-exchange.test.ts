@@ -133,24 +133,31 @@ test.each([
   ['a', 0],
   ['a', Infinity],
   ['b', 0],
-])('after a power cut at any moment, each letter arrives once on node %s, with a tail of %d', { tags: ['slow'] }, (node, offsets) => {
-  for (let steps = 0; steps < 8; steps++) {
-    const destinations = new Map([
-      ['$queue/q', declared({ node: 'a', messageTtlMs: 1000, ...to('dead') })],
-      ['$queue/dead', declared({ node })],
-    ])
-    const cluster = new TestCluster([...new Set(['a', node])], { joinsAll: true, destinations })
-    cluster.run(3000)
-    const source = queueOf(cluster.machine('a').broker, 'q')
-    Object.assign(source.tailLimit, { offsets })
-    cluster.publish(cluster.client('a', 'publisher'), '$queue/q', numbers(0, 5))
-    while (source.messages === 5) cluster.time.step()
-    for (let step = 0; step < steps; step++) cluster.time.step()
-    cluster.crash('a', 'power')
-    cluster.restart('a')
-    cluster.run(5000)
-    const letters = contents(cluster.machine(node).broker, 'dead')
-    expect(letters.map(({ text }) => text), `after ${steps} steps`).toEqual(numbers(0, 5))
-    expect(letters[0]!.deaths).toEqual(['q expired 1'])
-  }
-})
+])(
+  'after a power cut at any moment, each letter arrives once on node %s, with a tail of %d',
+  { tags: ['slow'] },
+  (node, offsets) => {
+    for (let steps = 0; steps < 8; steps++) {
+      const destinations = new Map([
+        ['$queue/q', declared({ node: 'a', messageTtlMs: 1000, ...to('dead') })],
+        ['$queue/dead', declared({ node })],
+      ])
+      const cluster = new TestCluster([...new Set(['a', node])], { joinsAll: true, destinations })
+      cluster.run(3000)
+      const source = queueOf(cluster.machine('a').broker, 'q')
+      Object.assign(source.tailLimit, { offsets })
+      cluster.publish(cluster.client('a', 'publisher'), '$queue/q', numbers(0, 5))
+      while (source.messages === 5) cluster.time.step()
+      for (let step = 0; step < steps; step++) cluster.time.step()
+      cluster.crash('a', 'power')
+      cluster.restart('a')
+      cluster.run(5000)
+      const letters = contents(cluster.machine(node).broker, 'dead')
+      expect(
+        letters.map(({ text }) => text),
+        `after ${steps} steps`,
+      ).toEqual(numbers(0, 5))
+      expect(letters[0]!.deaths).toEqual(['q expired 1'])
+    }
+  },
+)

@@ -68,7 +68,7 @@ test.each([
   ['the queue', { messageTtlMs: 0 }, {}],
   ['the message', {}, lasting(0)],
 ])('with a TTL of 0 for %s, only a consumer that waits gets a message, after the sync', (_, settings, properties) => {
-  const cluster = new DestinationCluster('a').configure(queue, declared(settings), 200)
+  const cluster = new DestinationCluster('a').configure(queue, declared(settings))
   const { broker, process } = cluster.machine('a')
   const publish = (texts: string[]): void => {
     process.enter(() => texts.map((text) => send(broker, queue, text, properties)))
@@ -88,11 +88,11 @@ test.each(['restart', 'move'])('the TTL goes on over a %s, also for packed messa
   const cluster = new DestinationCluster(what === 'move' ? 'ab' : 'a')
   cluster.configure(queue, declared({ messageTtlMs: 20_000 })).withSmallTail(queue)
   const [host] = cluster.hostsOf(queue) as [string]
-  const startMs = cluster.time.nowMs
+  const startMs = cluster.time.now()
   cluster.send('a', numbers(0, 9))
   if (what === 'restart') cluster.powerCycle(host)
   else cluster.drain(host)
-  cluster.run(startMs + 19_900 - cluster.time.nowMs)
+  cluster.run(startMs + 19_900 - cluster.time.now())
   expect([cluster.hostsOf(queue).includes(host), cluster.destination(queue).messages]).toEqual([what === 'restart', 9])
   cluster.run(400)
   expect(cluster.destination(queue).messages).toBe(0)

@@ -6,7 +6,7 @@ import type { Message } from '../../../src/message/message.ts'
 import { noOrigin } from '../../../src/message/origin.ts'
 import { DestinationCluster, queue } from '../destination-cluster.ts'
 import { numbers } from '../kit.ts'
-import { attach, contents, declared, QueueBroker, queueOf, send } from './declared.ts'
+import { attach, contents, declared, QueueBroker, queueOf, send, to } from './declared.ts'
 
 test.each([
   ['reject', 3, 0, 'abc', 'abc'],
@@ -16,11 +16,14 @@ test.each([
   ['drop-oldest', 3, 0, 'abcdefg', 'efg'],
   ['drop-oldest', 3, 2, 'abcdefg', 'abefg'],
   ['drop-oldest', 0, 2, 'abcdefg', 'ab'],
-] as const)('%s at %d messages, with a prefetch of %d, accepts "%s" and keeps "%s"', (overflow, max, prefetch, ...rest) => {
-  const server = new QueueBroker({ q: { overflow, maxMessages: max } })
-  if (prefetch > 0) server.attach('q', prefetch)
-  expect([server.send('q', 'abcdefg'), server.texts('q')]).toEqual(rest)
-})
+] as const)(
+  '%s at %d messages, with a prefetch of %d, accepts "%s" and keeps "%s"',
+  (overflow, max, prefetch, ...rest) => {
+    const server = new QueueBroker({ q: { overflow, maxMessages: max } })
+    if (prefetch > 0) server.attach('q', prefetch)
+    expect([server.send('q', 'abcdefg'), server.texts('q')]).toEqual(rest)
+  },
+)
 
 test('a consumer with room loses nothing of a burst that takes several runs', () => {
   const server = new QueueBroker({ q: { overflow: 'drop-oldest', maxMessages: 1 } })
@@ -31,7 +34,7 @@ test('a consumer with room loses nothing of a burst that takes several runs', ()
 
 test('a consumer that comes before the sync does not get what exceeds the limit', () => {
   const cluster = new DestinationCluster('a')
-  cluster.configure(queue, declared({ overflow: 'drop-oldest', maxMessages: 2 }), 200)
+  cluster.configure(queue, declared({ overflow: 'drop-oldest', maxMessages: 2 }))
   const { broker, process } = cluster.machine('a')
   let consumer!: ReturnType<typeof attach>
   process.enter(() => {
@@ -40,6 +43,16 @@ test('a consumer that comes before the sync does not get what exceeds the limit'
   })
   cluster.run(200)
   expect(consumer.texts).toEqual(['d', 'e'])
+})
+
+test('a rejected message does not count for the limit', () => {
+  const server = new QueueBroker({ q: { overflow: 'dead-letter', maxMessages: 1, ...to('dead') }, dead: {} })
+  const consumer = server.attach('q', 1)
+  server.send('q', 'ab')
+  consumer.attachment.cancel()
+  consumer.settle(Outcome.rejected)
+  expect(server.attach('q').texts).toEqual(['b'])
+  expect(server.contents('dead').map(({ deaths }) => deaths)).toEqual([['q rejected 1']])
 })
 
 test.each([2, Infinity])('a purge spares the messages in flight, with a tail of %d', (offsets) => {
@@ -68,7 +81,7 @@ test.each([
 
 test('priorities and properties of both protocols are kept in segments, and over a restart', () => {
   const cluster = new DestinationCluster('a')
-  cluster.configure(queue, declared({ priorities: true, maxPriority: 10 }), 200).withSmallTail(queue)
+  cluster.configure(queue, declared({ priorities: true, maxPriority: 10 })).withSmallTail(queue)
   const { broker, process } = cluster.machine('a')
   const sent = ['9a', '10a', '9a', '9a', '9b', '9a', '0a']
   process.enter(() => {
@@ -78,7 +91,9 @@ test('priorities and properties of both protocols are kept in segments, and over
   cluster.powerCycle('a')
   const restored = contents(cluster.machine('a').broker, 'q')
   expect(restored.map(({ text }) => text).join(' ')).toBe('10a 9a 9a 9a 9b 9a mqtt 0a')
-  expect(restored.map(({ properties }) => properties.type?.toString() ?? 'mqtt')).toEqual(restored.map(({ text }) => text))
+  expect(restored.map(({ properties }) => properties.type?.toString() ?? 'mqtt')).toEqual(
+    restored.map(({ text }) => text),
+  )
 })
 
 test('a segment has equal properties once', () => {
