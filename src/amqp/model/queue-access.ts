@@ -47,7 +47,12 @@ export function authorizeDeadLetters(parts: BrokerParts, peer: Peer, target: Dea
     if (denied === undefined) return then(undefined)
     parts.audit.refused(peer, 'publish', topic, denied.message)
     parts.refusals.message(peer, topic, denied, 'not-authorized')
-    then(new AmqpError('accessRefused', `access to the dead-letter exchange refused: no permission to publish to ${topic}`))
+    then(
+      new AmqpError(
+        'accessRefused',
+        `access to the dead-letter exchange refused: no permission to publish to ${topic}`,
+      ),
+    )
   })
 }
 
@@ -57,7 +62,7 @@ function filterOfExchange(exchange: string): string {
 }
 
 /** @param shown a topic or a filter, without the tenant */
-function publishDenial(
+export function publishDenial(
   { hooks, hookRunner }: BrokerParts,
   peer: Peer,
   shown: string,

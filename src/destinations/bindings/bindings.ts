@@ -22,7 +22,7 @@ export interface BindingChange {
   readonly isRemoval: boolean
 }
 
-const outcomes = ['done', 'elsewhere', 'locked', 'partitioned', 'refused'] as const
+const outcomes = ['done', 'elsewhere', 'locked', 'refused'] as const
 
 export interface BindingResult {
   /** `elsewhere`: this node does not have the queue, or the queue is moving. */
@@ -126,7 +126,7 @@ export class Bindings {
     const { bindings, state } = hosted
     if (state.definition.kind === 'buffer' || (state.definition.declared?.isExclusive && from !== channel.self))
       return answer({ outcome: 'locked' })
-    if (state.definition.partitions !== undefined && !isRemoval) return answer({ outcome: 'partitioned' })
+    if (state.definition.partitions !== undefined && !isRemoval) return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
     if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
     // Messages that other nodes have accepted for the binding must arrive before it ends.

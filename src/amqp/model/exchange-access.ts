@@ -1,0 +1,60 @@
+// The permissions that exchanges and bindings need.
+import { notAllowed } from '../../access/authorization/authorization.ts'
+import type { BrokerParts } from '../../broker/parts.ts'
+import type { Peer } from '../../connections/peer.ts'
+import {
+  authorizeFilters,
+  countRefusedFilter,
+  type FilterToCheck,
+  reservedFilter,
+} from '../../destinations/consumers/subscribe-checks.ts'
+import { mqttExchange, topicOfRoute } from '../../message/amqp/names.ts'
+import { parseFilter } from '../../message/topic.ts'
+import { AmqpError } from '../wire/errors.ts'
+import { publishDenial } from './queue-access.ts'
+
+type Decided = (denied: AmqpError | undefined) => void
+
+/** A key of `amq.topic` could give these filters, which do not subscribe to ordinary topics. */
+const notBindable = /^\$(?:share|queue|stream|godwit-partition)(?:\/|$)/
+
+/** A binding subscribes in the name of its creator. @param filters without the prefix of the tenant */
+export function authorizeBinding(parts: BrokerParts, peer: Peer, filters: readonly string[], then: Decided): void {
+  const checks = filters.map((filter) => checkOf(peer, filter))
+  authorizeFilters(parts, peer, checks, () => {
+    const refused = checks.find(({ denied }) => denied !== undefined)
+    if (refused === undefined) return then(undefined)
+    const { filter } = refused.entry
+    countRefusedFilter(parts, peer, filter, refused.denied)
+    then(new AmqpError('accessRefused', `the binding is refused: no permission to subscribe to ${filter}`))
+  })
+}
+
+/** For a change of an exchange, which needs the permission to publish or to subscribe to its topics. */
+export function authorizeExchange(
+  parts: BrokerParts,
+  peer: Peer,
+  { name, subject }: { readonly name: string; readonly subject: string },
+  then: Decided,
+): void {
+  const topic = topicOfRoute(name, '')
+  const reading = checkOf(peer, name === mqttExchange ? '#' : `${topic}/#`)
+  const { filter } = reading.entry
+  authorizeFilters(parts, peer, [reading], () => {
+    if (reading.denied === undefined) return then(undefined)
+    publishDenial(parts, peer, topic, (denied) => {
+      if (denied === undefined) return then(undefined)
+      countRefusedFilter(parts, peer, filter, reading.denied)
+      const why = `access to ${subject} refused: no permission to publish or subscribe to ${filter}`
+      then(new AmqpError('accessRefused', why))
+    })
+  })
+}
+
+/** As the filter that creates a queue, it takes disk space, so an `acl_file` must have a line for it. */
+function checkOf({ topicPrefix, session }: Peer, filter: string): FilterToCheck {
+  const entry = { filter, qos: 1 } as const
+  if (notBindable.test(filter)) return { entry, parsed: undefined, denied: reservedFilter }
+  const denied = session!.rights?.mayConsume(filter, undefined) === false ? notAllowed.subscribe : undefined
+  return { entry, parsed: parseFilter((topicPrefix?.text ?? '') + filter), denied }
+}

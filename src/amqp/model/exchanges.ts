@@ -1,0 +1,309 @@
+import type { Broker } from '../../broker/broker.ts'
+import { json, writing } from '../../cluster-port/wire/fields.ts'
+import type { Peer } from '../../connections/peer.ts'
+import {
+  encodeArguments,
+  type ExchangeBinding,
+  exchangeTypes,
+  filterOf,
+  headerMatches,
+} from '../../destinations/bindings/binding.ts'
+import { bindingCall, type BindingResult, type Bindings } from '../../destinations/bindings/bindings.ts'
+import { type Exchange, linkKey } from '../../destinations/bindings/exchange-table.ts'
+import { HostedDestination } from '../../destinations/hosted-destination.ts'
+import type { FieldTable } from '../../message/amqp/field-table.ts'
+import type { Message } from '../../message/message.ts'
+import { whyFull } from '../../store/port.ts'
+import { AmqpError, type Answer } from '../wire/errors.ts'
+import { authorizeBinding, authorizeExchange } from './exchange-access.ts'
+import { lockedText } from './queue-host.ts'
+import type { Queues } from './queues.ts'
+
+export type { Exchange }
+
+export interface ExchangeDeclaration extends Omit<Exchange, 'type' | 'alternate'> {
+  readonly type: string
+  readonly arguments: FieldTable
+}
+
+export interface BindRequest {
+  readonly exchange: string
+  /** The name of a queue, or of another exchange. */
+  readonly destination: string
+  readonly routingKey: string
+  readonly arguments: FieldTable
+}
+
+type ExchangePeer = Peer & { readonly virtualHost?: string }
+type Done = Answer<undefined>
+
+const callMs = 10_000
+/** Keys of this size are in the tables of all nodes. */
+const maxArgumentChars = (4096 * 4) / 3
+const onDefault = new AmqpError('accessRefused', 'operation not permitted on the default exchange')
+
+/** Exchanges and bindings as a client sees them. */
+export class Exchanges {
+  readonly #broker: Broker
+  readonly #queues: Queues
+  readonly #bindings: Bindings
+  /** The last `version` that is known to be durable, and in effect on all reachable nodes. */
+  #confirmedVersion = -1
+
+  constructor(broker: Broker, queues: Queues) {
+    this.#broker = broker
+    this.#queues = queues
+    this.#bindings = broker.destinations.bindings
+  }
+
+  /** Grows with each change of an exchange. */
+  get version(): number {
+    return this.#bindings.exchanges.version
+  }
+
+  find(peer: Pick<Peer, 'topicPrefix'>, name: string): Exchange | undefined {
+    return this.#bindings.exchanges.find(prefixOf(peer), name)
+  }
+
+  /** Whether a queue, a stream or a subscriber on any node would take the message. */
+  isRoutable(message: Message): boolean {
+    const { tree, destinations, parts } = this.#broker
+    const { index } = this.#bindings
+    const { topic } = message
+    const { deliveries, groups } = tree.match(topic)
+    for (const { subscriber } of deliveries) {
+      const bindings = subscriber instanceof HostedDestination ? subscriber.bindings : undefined
+      if (bindings?.isTesting !== true || bindings.takes(message)) return true
+    }
+    if (groups.length > 0 || parts.partitionRoutes.targetsOf(message) !== undefined) return true
+    // The bindings of a temporary queue are still known when it has ended with its node.
+    for (const address of index.addressesFor(message)) if (destinations.directory.has(address)) return true
+    return parts.cluster.forwarding.isSubscribed(topic, (node) => index.mayExplain(node, topic))
+  }
+
+  /** A passive declaration. */
+  inspect(peer: ExchangePeer, name: string, answer: Done): void {
+    answer(name === '' ? onDefault : this.find(peer, name) ? undefined : missing(peer, name))
+  }
+
+  /** Repeating a declaration changes nothing, and needs no permission. */
+  declare(peer: ExchangePeer, declaration: ExchangeDeclaration, answer: Done): void {
+    const { name } = declaration
+    const subject = subjectOf(peer, name)
+    const wanted = exchangeOf(declaration, subject)
+    if (wanted instanceof AmqpError) return answer(wanted)
+    const declare = (): void => {
+      const known = this.find(peer, name)
+      const why = known ? undefined : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
+      if (why !== undefined) return answer(cannot(`declare ${subject}`, why))
+      // Another node may have declared it at the same time.
+      this.#whenEffective((error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
+    }
+    if (this.find(peer, name)) declare()
+    else if (name.startsWith('amq.'))
+      answer(new AmqpError('accessRefused', `exchange name '${name}' contains reserved prefix 'amq.*'`))
+    else authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, declare))
+  }
+
+  /** An exchange that does not exist is no error. */
+  delete(peer: ExchangePeer, name: string, ifUnused: boolean, answer: Done): void {
+    const subject = subjectOf(peer, name)
+    if (name === '') return answer(onDefault)
+    if (name.startsWith('amq.'))
+      return answer(new AmqpError('accessRefused', `deletion of system ${subject} not allowed`))
+    const remove = (): void => {
+      this.#broker.destinations.declared.deleteEnded()
+      if (ifUnused && this.#isUsed(prefixOf(peer), name))
+        return answer(new AmqpError('preconditionFailed', `${subject} in use`))
+      this.#bindings.deleteExchange(prefixOf(peer), name)
+      this.#whenEffective(answer)
+    }
+    authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, remove))
+  }
+
+  bindQueue(peer: ExchangePeer, request: BindRequest, answer: Done): void {
+    this.#changeQueue(peer, request, false, answer)
+  }
+
+  /** A binding, exchange or queue that does not exist is no error. */
+  unbindQueue(peer: ExchangePeer, request: BindRequest, answer: Done): void {
+    this.#changeQueue(peer, request, true, answer)
+  }
+
+  bindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
+    const { exchanges } = this.#bindings
+    const { destination } = request
+    this.#permittedLink(peer, request, false, answer, (binding) => {
+      if (!this.find(peer, destination)) return answer(missing(peer, destination))
+      const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(peer), destination)
+      const why = this.#whyFull() ?? exchanges.link(prefixOf(peer), { ...binding, destination, destinationDeclaredMs })
+      if (why === undefined) this.#whenEffective(answer)
+      else answer(cannot(`bind ${subjectOf(peer, destination)}`, why))
+    })
+  }
+
+  unbindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
+    const prefix = prefixOf(peer)
+    this.#permittedLink(peer, request, true, answer, (binding) => {
+      const key = linkKey(prefix, { ...binding, destination: request.destination })
+      if (this.#bindings.index.from(prefix, binding.exchange).has(key)) {
+        this.#bindings.exchanges.remove(key)
+        this.#bindings.unbound(prefix, binding.exchange)
+      }
+      this.#whenEffective(answer)
+    })
+  }
+
+  #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
+    const { calls } = this.#bindings
+    const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
+    const ended: Answer<BindingResult> = (result) => {
+      if (result instanceof AmqpError) return answer(result)
+      const error = errorOf(result, `${isRemoval ? 'unbind' : 'bind'} ${subject}`, subject)
+      answer(error ?? (isRemoval || this.find(peer, request.exchange) ? undefined : missing(peer, request.exchange)))
+    }
+    this.#permittedBinding(peer, request, isRemoval, answer, (binding) =>
+      this.#queues.findPermitted(peer, request.destination, 'use', (found) => {
+        if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
+        const change = { address: found.address, binding, isRemoval }
+        const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
+          calls.callJson(node, callMs, bindingCall, { change }, (result) =>
+            done(result?.outcome === 'elsewhere' ? undefined : result),
+          )
+        this.#queues.onNodeOf(found.address, calls.channel, attempt, ended)
+      }),
+    )
+  }
+
+  /** A link also changes what the exchange at its end gets. So it needs the permission for that one, too. */
+  #permittedLink(
+    peer: ExchangePeer,
+    request: BindRequest,
+    isRemoval: boolean,
+    answer: Done,
+    then: (binding: ExchangeBinding) => void,
+  ): void {
+    const name = request.destination
+    if (name === '') return answer(onDefault)
+    const check = (): void => this.#permittedBinding(peer, request, isRemoval, answer, then)
+    const target = { name, subject: subjectOf(peer, name) }
+    authorizeExchange(this.#broker.parts, peer, target, unlessDenied(answer, check))
+  }
+
+  /** Calls `then` if the client may read all that the binding brings, and otherwise answers. */
+  #permittedBinding(
+    peer: ExchangePeer,
+    request: BindRequest,
+    isRemoval: boolean,
+    answer: Done,
+    then: (binding: ExchangeBinding) => void,
+  ): void {
+    const { exchanges, index } = this.#bindings
+    const { exchange, routingKey } = request
+    if (exchange === '') return answer(onDefault)
+    // An ended queue may have been the last one of an auto-delete exchange.
+    this.#broker.destinations.declared.deleteEnded()
+    const type = this.find(peer, exchange)?.type
+    if (type === undefined) return answer(isRemoval ? undefined : missing(peer, exchange))
+    const declaredMs = exchanges.declaredMsOf(prefixOf(peer), exchange)
+    const encoded = encodeArguments(request.arguments)
+    const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(peer) }
+    const fault = isRemoval ? undefined : argumentFault(binding, request.arguments)
+    if (fault !== undefined) return answer(new AmqpError('preconditionFailed', fault))
+    const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
+    authorizeBinding(this.#broker.parts, peer, filters, unlessDenied(answer, () => then(binding)))
+  }
+
+  #isUsed(prefix: string, name: string): boolean {
+    const { directory } = this.#broker.destinations
+    for (const { address } of this.#bindings.index.from(prefix, name).values())
+      if (address === undefined || directory.has(address)) return true
+    return false
+  }
+
+  #whyFull(): string | undefined {
+    const { store } = this.#broker.parts
+    return store.full ? whyFull(store) : undefined
+  }
+
+  /** Answers when the exchanges and links that this node knows are durable here, and in effect on the reachable nodes. */
+  #whenEffective(answer: Done): void {
+    const { version } = this
+    const { calls } = this.#bindings
+    if (version <= this.#confirmedVersion) return answer(undefined)
+    // Rows are sent at once, so they arrive before this call.
+    calls.tellAll(callMs, writing(json(bindingCall.request), {}), () =>
+      calls.callJson(calls.channel.self, callMs, bindingCall, {}, (result) => {
+        const why = result === undefined ? 'the disk does not answer' : result.why
+        if (why !== undefined) return answer(new AmqpError('resourceError', `the change may not be stored: ${why}`))
+        this.#confirmedVersion = Math.max(this.#confirmedVersion, version)
+        answer(undefined)
+      }),
+    )
+  }
+}
+
+function prefixOf({ topicPrefix }: Pick<Peer, 'topicPrefix'>): string {
+  return topicPrefix?.text ?? ''
+}
+
+function ownerOf({ session }: Peer): string {
+  return session!.owner
+}
+
+function subjectOf({ virtualHost = '/' }: ExchangePeer, name: string): string {
+  return `exchange '${name}' in vhost '${virtualHost}'`
+}
+
+function missing(peer: ExchangePeer, name: string): AmqpError {
+  return new AmqpError('notFound', `no ${subjectOf(peer, name)}`)
+}
+
+function cannot(action: string, why: string): AmqpError {
+  return new AmqpError('preconditionFailed', `cannot ${action}: ${why}`)
+}
+
+function unlessDenied(answer: Done, then: () => void): (denied: AmqpError | undefined) => void {
+  return (denied) => (denied ? answer(denied) : then())
+}
+
+function errorOf({ outcome, why = '' }: BindingResult, action: string, subject: string): AmqpError | undefined {
+  if (outcome === 'done') return undefined
+  if (outcome === 'locked') return new AmqpError('resourceLocked', lockedText(subject))
+  return cannot(action, why)
+}
+
+/** Unknown arguments are ignored. */
+function exchangeOf(declaration: ExchangeDeclaration, subject: string): Exchange | AmqpError {
+  const { name, isDurable, isAutoDelete, isInternal } = declaration
+  const type = exchangeTypes.find((one) => one === declaration.type)
+  const alternate = declaration.arguments.get('alternate-exchange')
+  if (type === undefined) return new AmqpError('preconditionFailed', `unknown exchange type '${declaration.type}'`)
+  if (name === '') return onDefault
+  if (alternate !== undefined && (typeof alternate !== 'string' || Buffer.byteLength(alternate) > 255))
+    return new AmqpError('preconditionFailed', `invalid arg 'alternate-exchange' for ${subject}: it is not a name`)
+  return { name, type, isDurable, isAutoDelete, isInternal, alternate }
+}
+
+const comparedFields = [
+  ['type', 'type'],
+  ['isDurable', 'durable'],
+  ['isAutoDelete', 'auto_delete'],
+  ['isInternal', 'internal'],
+  ['alternate', 'alternate-exchange'],
+] as const
+
+function difference(wanted: Exchange, known: Exchange, subject: string): AmqpError | undefined {
+  const [field, name] = comparedFields.find(([one]) => wanted[one] !== known[one]) ?? []
+  if (field === undefined) return undefined
+  const [received, current] = [wanted[field], known[field]].map((value) => (value === undefined ? 'none' : `'${value}'`))
+  const why = `inequivalent arg '${name}' for ${subject}: received ${received} but current is ${current}`
+  return new AmqpError('preconditionFailed', why)
+}
+
+function argumentFault(binding: ExchangeBinding, table: FieldTable): string | undefined {
+  const match = binding.type === 'headers' ? table.get('x-match') : undefined
+  if (match !== undefined && !headerMatches.some((one) => one === match))
+    return 'Invalid x-match field value; expected all, any, all-with-x, or any-with-x'
+  return binding.arguments.length > maxArgumentChars ? 'the arguments of a binding have at most 4095 bytes' : undefined
+}
