@@ -257,6 +257,21 @@ export class Output {
     }
   }
 
+  /** For another protocol, which encodes its messages in place: the position of `bytes` in `page`, which the caller fills at once. */
+  reserve(bytes: number): number {
+    return this.#reserve(bytes)
+  }
+
+  /** The page of the last `reserve`. */
+  get page(): Uint8Array {
+    return this.#page!
+  }
+
+  /** Sends bytes that never change. Many are not copied. */
+  append(source: Uint8Array, start: number, end: number): void {
+    this.#append(source, start, end)
+  }
+
   /** Sends an encoded packet. */
   frame(bytes: Uint8Array): void {
     this.traffic.othersOut++

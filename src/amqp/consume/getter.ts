@@ -1,0 +1,113 @@
+import type { Outcome, Ticket } from '../../destinations/consumer.ts'
+import type { FeedLink } from '../../destinations/consumers/feed.ts'
+import type { ConsumerResult } from '../../destinations/consumers/peer-feeds.ts'
+import { routeOf } from '../../message/amqp/names.ts'
+import type { Message } from '../../message/message.ts'
+import type { FoundQueue } from '../model/queues.ts'
+import { AmqpError, type Answer } from '../wire/errors.ts'
+import { methods } from '../wire/methods.ts'
+import type { Receiver } from './deliveries.ts'
+import { Subscription, type SubscriptionContext } from './subscription.ts'
+
+/** A request waits so long for a queue that moves, or whose node does not answer. */
+const timeoutMs = 15_000
+const retryMs = 50
+
+interface GetRequest {
+  readonly noAck: boolean
+  /** Gets whether there was a message. */
+  readonly answer: Answer<boolean>
+}
+
+/** Serves the `basic.get` of a channel for one queue. It stays attached between requests, and is no consumer of the queue. */
+export class Getter extends Subscription implements Receiver {
+  readonly ready = true
+  /** A node of an earlier release takes it for a consumer, and must send it nothing. */
+  readonly prefetch = 0
+  readonly #name: string
+  #isOpened = false
+  #request: GetRequest | undefined = undefined
+
+  /** @param name as the client has sent it */
+  constructor(context: SubscriptionContext, queue: FoundQueue, name: string) {
+    super(context, queue)
+    this.#name = name
+  }
+
+  get isUsable(): boolean {
+    return !this.isClosed
+  }
+
+  /** Sends `basic.get-ok` if there is a message. Only one request can be open. */
+  get(noAck: boolean, answer: Answer<boolean>): void {
+    const { wheel, now } = this.broker.parts
+    const timer = wheel.at(now() + timeoutMs, () => this.#finish(this.#unreachable()))
+    const request: GetRequest = {
+      noAck,
+      answer(result) {
+        timer.discard()
+        answer(result)
+      },
+    }
+    this.#request = request
+    if (this.#isOpened) return this.#pull(request)
+    this.#isOpened = true
+    // `open` may answer before it has returned the feed.
+    this.open(this.#name, { pulls: true }, (refusal) => {
+      if (refusal) this.#finish(refusal)
+      else this.broker.parts.clock.endOfTurn(() => this.#pull(request))
+    })
+  }
+
+  ended(): void {
+    this.close()
+  }
+
+  override close(): void {
+    super.close()
+    this.#finish(this.notFound(this.#name))
+  }
+
+  settle(link: FeedLink, ticket: Ticket, outcome: Outcome, confirmed?: () => void): void {
+    link.settle(ticket, outcome, confirmed)
+  }
+
+  protected deliver(message: Message, properties: Uint8Array, ticket: Ticket, link: FeedLink): ConsumerResult {
+    const { channel, deliveries } = this.context
+    // A message for a socket that has ended returns with the channel.
+    const isSettled = this.#request?.noAck === true && !channel.peer.ended
+    const fields = {
+      ...routeOf(message),
+      deliveryTag: isSettled ? deliveries.nextTag() : deliveries.add(ticket, link, this),
+      redelivered: ticket.isRedelivered === true,
+      messageCount: ticket.remaining ?? 0,
+    }
+    channel.peer.output.traffic.messagesOut++
+    channel.sendContent(methods.basicGetOk, fields, properties, message.keep())
+    this.#finish(true)
+    return isSettled ? 'settled' : 'unsettled'
+  }
+
+  #pull(request: GetRequest): void {
+    if (this.#request !== request) return
+    const { wheel, clock, now } = this.broker.parts
+    this.feed?.pull((result) => {
+      if (this.#request !== request) return
+      if (result === 'empty') this.#finish(false)
+      else if (result === 'unreachable') wheel.at(now() + retryMs, () => this.#pull(request))
+      // The client cannot get the message that was offered.
+      else clock.endOfTurn(() => this.#pull(request))
+    })
+  }
+
+  #finish(result: boolean | AmqpError): void {
+    const request = this.#request
+    this.#request = undefined
+    request?.answer(result)
+  }
+
+  #unreachable(): AmqpError {
+    const queue = `queue '${this.#name}' in vhost '${this.context.channel.peer.virtualHost}'`
+    return new AmqpError('notFound', `the node of ${queue} is down, or its release has no basic.get`)
+  }
+}
