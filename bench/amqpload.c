@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <time.h>
+#include <unistd.h>
 
 #define METHOD(class, method) ((class) << 16 | (method))
 #define FAIL(...) (fprintf(stderr, __VA_ARGS__), fputc('\n', stderr), exit(1))
@@ -333,7 +334,9 @@ int main(int count, char **words) {
   while (confirmed < sent || received < sent) serve(end_ns);
   double took_ns = now_ns - start_ns, cpu_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID) - start_cpu_ns;
 
-  // A message whose acknowledgement had no effect returns to its queue when the channel closes.
+  // A message whose acknowledgement had no effect returns to its queue when the channel closes. A quorum queue of RabbitMQ
+  // also returns messages if the channel closes immediately after their acknowledgements.
+  sleep(1);
   for (int at = 0; at < queues; at++) close_channel(&consumers[at]);
   for (int at = 0; at < queues; at++)
     if (declare(&producers[at], type) != 0) FAIL("%s still has messages", producers[at].queue);
