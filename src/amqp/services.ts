@@ -5,5 +5,5 @@ import { publishService } from './publish/service.ts'
 import { queueService } from './queue-methods.ts'
 
 export function createServices(context: AmqpContext): readonly AmqpService[] {
-  return [publishService(context), consumeService(context), queueService(context), exchangeService(context)]
+  return [publishService(context), consumeService(), queueService(context), exchangeService(context)]
 }

@@ -408,7 +408,8 @@ export class Destinations {
     const { store } = this.#parts
     const confirm = (): void => attached(offset, id, warning)
     // Consumers must be able to empty a full disk, and to read during an outage of the replica.
-    if (store.full) this.clock.endOfTurn(confirm)
+    // An AMQP consumer creates nothing that would have to be stored.
+    if (store.full || request.isAmqp === true) this.clock.endOfTurn(confirm)
     else this.whenEffective(hosted, unlessOutage(store, confirm, confirm))
     const left = (): void => this.declared.consumerLeft(hosted, request.node)
     return hosted.attachments.add(consumer, attachment, request.pulls ? undefined : left)

@@ -29,7 +29,7 @@ export interface ConsumerOptions {
 /** One `basic.consume`. */
 export class AmqpConsumer extends Subscription implements Receiver {
   readonly options: ConsumerOptions
-  /** The limit of this consumer alone. Call `prefetchChanged` after a change. */
+  /** The limit of this consumer alone. Change it with `setPrefetch`. */
   ownPrefetch: number
   readonly #window: ChannelWindow
   readonly #feeds: PeerFeeds
@@ -68,7 +68,9 @@ export class AmqpConsumer extends Subscription implements Receiver {
     this.feed?.wake()
   }
 
-  prefetchChanged(): void {
+  /** Also call it after a change of the channel's prefetch. */
+  setPrefetch(prefetch: number): void {
+    this.ownPrefetch = prefetch
     this.feed?.prefetchChanged()
     this.feed?.wake()
   }

@@ -87,13 +87,13 @@ export class Queues {
       return answer(new AmqpError('accessRefused', `queue name '${name}' contains reserved prefix 'amq.*'`))
     if (name !== '' && !isDestinationName(encodeName(name)))
       return answer(new AmqpError('preconditionFailed', 'the name of a queue has at most 249 bytes'))
-    this.#declare(peer, name || generatedPrefix + this.#randomText(), declaration, answer)
+    this.#declare(peer, name || generatedPrefix + this.randomText(), declaration, answer)
   }
 
   /** Creates the temporary queue for the direct replies to one channel. `discard` deletes it. */
   declareForReplies(peer: QueuePeer, answer: Answer<QueueStatus>): void {
     const declaration = { name: '', isDurable: false, isExclusive: true, isAutoDelete: false, arguments: emptyTable }
-    this.#declare(peer, `${directReplyName}.${this.#randomText()}`, declaration, answer)
+    this.#declare(peer, `${directReplyName}.${this.randomText()}`, declaration, answer)
   }
 
   /** Deletes a temporary queue of the peer, if it still exists. */
@@ -298,7 +298,7 @@ export class Queues {
   }
 
   /** The random part cannot be guessed, and the number makes it unique on this node. */
-  #randomText(): string {
+  randomText(): string {
     return Buffer.from(this.#broker.parts.host.random.bytes(15)).toString('base64url') + (++this.#names).toString(36)
   }
 }

@@ -2,11 +2,10 @@ import type { AttachRequest } from '../../destinations/consumer.ts'
 import { AmqpReader } from '../../message/amqp/bytes.ts'
 import { EncodedField, type FieldValue } from '../../message/amqp/field-table.ts'
 import { AmqpError } from '../wire/errors.ts'
+import { secondsOfAge } from './queue-arguments.ts'
 
 export const streamOffsetName = 'x-stream-offset'
 
-const daySeconds = 86_400
-const unitSeconds = { Y: 365 * daySeconds, M: 30 * daySeconds, D: daySeconds, h: 3600, m: 60, s: 1 } as const
 const timestampTag = 'T'.charCodeAt(0)
 
 /** Where a consumer with this `x-stream-offset` begins. @throws AmqpError 406 */
@@ -17,11 +16,8 @@ export function streamStartOf(value: FieldValue | undefined, wallMs: number): Pi
   if (typeof value === 'number' && Number.isSafeInteger(value) && value >= 0) return { start: { offset: value } }
   if (value instanceof EncodedField && value.bytes[0] === timestampTag)
     return { start: { atMs: new AmqpReader(value.bytes, 1).u64() * 1000 } }
-  const interval = typeof value === 'string' ? /^(\d{1,9})([YMDhms])$/.exec(value) : null
-  if (interval !== null) {
-    const agoMs = Number(interval[1]) * unitSeconds[interval[2] as keyof typeof unitSeconds] * 1000
-    return { start: { atMs: Math.max(0, Math.floor(wallMs - agoMs)) } }
-  }
+  const seconds = typeof value === 'string' ? secondsOfAge(value) : undefined
+  if (seconds !== undefined) return { start: { atMs: Math.max(0, Math.floor(wallMs - seconds * 1000)) } }
   const rule = 'first, last, next, an offset, a timestamp, or an interval such as 30m'
   throw new AmqpError('preconditionFailed', `invalid arg '${streamOffsetName}': it must be ${rule}`)
 }
