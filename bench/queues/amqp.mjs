@@ -1,9 +1,9 @@
 // AMQP 0-9-1 client for a quorum queue of RabbitMQ. See wire.mjs for the interface.
 import { join, payloadBytes, u16, u32, Wire } from './wire.mjs'
 
-const frames = { method: 1, header: 2, body: 3 }
+export const frames = { method: 1, header: 2, body: 3 }
 /** The class id and the method id, with 16 bits each. */
-const methods = {
+export const methods = {
   startOk: 0x0a000b,
   tuneOk: 0x0a001f,
   open: 0x0a0028,
@@ -21,10 +21,10 @@ const methods = {
 }
 const failures = [methods.close, methods.closeChannel, methods.nack]
 const frameEnd = Buffer.from([0xce])
-const short = (text) => join([text.length], text)
-const long = (text) => join(u32(text.length), text)
-const frame = (type, channel, body) => join([type], u16(channel), long(body), frameEnd)
-const method = (channel, name, ...fields) => frame(frames.method, channel, join(u32(methods[name]), ...fields))
+export const short = (text) => join([text.length], text)
+export const long = (text) => join(u32(text.length), text)
+export const frame = (type, channel, body) => join([type], u16(channel), long(body), frameEnd)
+export const method = (channel, name, ...fields) => frame(frames.method, channel, join(u32(methods[name]), ...fields))
 
 export async function create({ port, name }) {
   const wire = await connect(port, {})
@@ -85,10 +85,15 @@ async function connect(port, { ack, body }) {
     else if (id !== methods.deliver) wire.answer()
     return end + 1
   })
+  await handshake(wire)
+  return wire
+}
+
+/** Logs in, and opens channel 1. */
+export async function handshake(wire) {
   await wire.ask(join('AMQP', [0, 0, 9, 1]))
   await wire.ask(method(0, 'startOk', long(''), short('PLAIN'), long('\0guest\0guest'), short('en_US')))
   wire.write(method(0, 'tuneOk', u16(1), u32(131_072), u16(0)))
   await wire.ask(method(0, 'open', short('/'), short(''), [0]))
   await wire.ask(method(1, 'openChannel', short('')))
-  return wire
 }
