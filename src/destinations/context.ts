@@ -19,6 +19,7 @@ export interface DestinationParts
     Pick<
       BrokerServices,
       | 'clock'
+      | 'wheel'
       | 'stored'
       | 'topics'
       | 'limits'

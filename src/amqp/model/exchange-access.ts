@@ -2,13 +2,13 @@
 import { notAllowed } from '../../access/authorization/authorization.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import type { Peer } from '../../connections/peer.ts'
+import { filterOf } from '../../destinations/bindings/binding.ts'
 import {
   authorizeFilters,
   countRefusedFilter,
   type FilterToCheck,
   reservedFilter,
 } from '../../destinations/consumers/subscribe-checks.ts'
-import { mqttExchange, topicOfRoute } from '../../message/amqp/names.ts'
 import { parseFilter } from '../../message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
 import { publishDenial } from './queue-access.ts'
@@ -37,12 +37,11 @@ export function authorizeExchange(
   { name, subject }: { readonly name: string; readonly subject: string },
   then: Decided,
 ): void {
-  const topic = topicOfRoute(name, '')
-  const reading = checkOf(peer, name === mqttExchange ? '#' : `${topic}/#`)
-  const { filter } = reading.entry
+  const filter = filterOf({ exchange: name, type: 'fanout', routingKey: '' })
+  const reading = checkOf(peer, filter)
   authorizeFilters(parts, peer, [reading], () => {
     if (reading.denied === undefined) return then(undefined)
-    publishDenial(parts, peer, topic, (denied) => {
+    publishDenial(parts, peer, filter, (denied) => {
       if (denied === undefined) return then(undefined)
       countRefusedFilter(parts, peer, filter, reading.denied)
       const why = `access to ${subject} refused: no permission to publish or subscribe to ${filter}`

@@ -47,8 +47,8 @@ export class Exchanges {
   readonly #broker: Broker
   readonly #queues: Queues
   readonly #bindings: Bindings
-  /** The last `version` that is known to be durable, and in effect on all reachable nodes. */
-  #confirmedVersion = -1
+  /** Changes of this node that are not durable yet, or not in effect on all reachable nodes. */
+  #unconfirmed = 0
 
   constructor(broker: Broker, queues: Queues) {
     this.#broker = broker
@@ -93,11 +93,12 @@ export class Exchanges {
     const wanted = exchangeOf(declaration, subject)
     if (wanted instanceof AmqpError) return answer(wanted)
     const declare = (): void => {
+      const { version } = this
       const known = this.find(peer, name)
       const why = known ? undefined : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
       if (why !== undefined) return answer(cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
-      this.#whenEffective((error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
+      this.#confirm(version, (error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
     }
     if (this.find(peer, name)) declare()
     else if (name.startsWith('amq.'))
@@ -115,8 +116,9 @@ export class Exchanges {
       this.#broker.destinations.declared.deleteEnded()
       if (ifUnused && this.#isUsed(prefixOf(peer), name))
         return answer(new AmqpError('preconditionFailed', `${subject} in use`))
+      const { version } = this
       this.#bindings.deleteExchange(prefixOf(peer), name)
-      this.#whenEffective(answer)
+      this.#confirm(version, answer)
     }
     authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, remove))
   }
@@ -135,9 +137,10 @@ export class Exchanges {
     const { destination } = request
     this.#permittedLink(peer, request, false, answer, (binding) => {
       if (!this.find(peer, destination)) return answer(missing(peer, destination))
+      const { version } = this
       const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(peer), destination)
       const why = this.#whyFull() ?? exchanges.link(prefixOf(peer), { ...binding, destination, destinationDeclaredMs })
-      if (why === undefined) this.#whenEffective(answer)
+      if (why === undefined) this.#confirm(version, answer)
       else answer(cannot(`bind ${subjectOf(peer, destination)}`, why))
     })
   }
@@ -145,12 +148,13 @@ export class Exchanges {
   unbindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
     const prefix = prefixOf(peer)
     this.#permittedLink(peer, request, true, answer, (binding) => {
+      const { version } = this
       const key = linkKey(prefix, { ...binding, destination: request.destination })
       if (this.#bindings.index.from(prefix, binding.exchange).has(key)) {
         this.#bindings.exchanges.remove(key)
         this.#bindings.unbound(prefix, binding.exchange)
       }
-      this.#whenEffective(answer)
+      this.#confirm(version, answer)
     })
   }
 
@@ -226,18 +230,18 @@ export class Exchanges {
     return store.full ? whyFull(store) : undefined
   }
 
-  /** Answers when the exchanges and links that this node knows are durable here, and in effect on the reachable nodes. */
-  #whenEffective(answer: Done): void {
-    const { version } = this
+  /** Answers when the changes since a version are durable, and in effect on the reachable nodes. A repetition waits only for earlier changes. */
+  #confirm(versionBefore: number, answer: Done): void {
     const { calls } = this.#bindings
-    if (version <= this.#confirmedVersion) return answer(undefined)
+    const count = this.version === versionBefore ? 0 : 1
+    if (this.#unconfirmed + count === 0) return answer(undefined)
+    this.#unconfirmed += count
     // Rows are sent at once, so they arrive before this call.
     calls.tellAll(callMs, writing(json(bindingCall.request), {}), () =>
       calls.callJson(calls.channel.self, callMs, bindingCall, {}, (result) => {
         const why = result === undefined ? 'the disk does not answer' : result.why
-        if (why !== undefined) return answer(new AmqpError('resourceError', `the change may not be stored: ${why}`))
-        this.#confirmedVersion = Math.max(this.#confirmedVersion, version)
-        answer(undefined)
+        this.#unconfirmed -= count
+        answer(why === undefined ? undefined : new AmqpError('resourceError', `the change may not be stored: ${why}`))
       }),
     )
   }

@@ -1,6 +1,7 @@
 import { notAllowed } from '../../access/authorization/authorization.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { type ClientFacts, clientInfo, type Peer } from '../../connections/peer.ts'
+import { exchangePrefix } from '../../message/amqp/names.ts'
 import { originalOf } from '../../message/dead-letter-topic.ts'
 import { isAboutEvents } from '../../message/event-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
@@ -140,9 +141,9 @@ export function consumeDenial(group: string | undefined): MqttError {
   return group === undefined ? notAllowed.consume : notAllowed.consumeInGroup
 }
 
-/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters, certificates and events. */
+/** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters, certificates, events and exchanges. */
 function isReservedFilter(filter: string, hasTenant: boolean): boolean {
-  if (hasTenant) return filter.startsWith('$') && !hasOriginal(filter) && !isAboutEvents(filter)
+  if (hasTenant) return filter.startsWith('$') && !filter.startsWith(exchangePrefix) && !hasOriginal(filter) && !isAboutEvents(filter)
   return isTenantTopic(filter) || isPropertyEntry(filter)
 }
 
