@@ -1,7 +1,8 @@
 // What the admin API shows of queues and messages of AMQP clients, and what it keeps of their declarations.
-import type { DestinationItem, SourceSummary } from '../../api/destinations.ts'
+import type { DestinationItem, SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import { shownAddress } from '../../destinations/address.ts'
-import { type ClientDefinition, type Definition, queueDefaults, streamDefaults, unlimited } from '../../destinations/definition.ts'
+import { decodeArguments, type ExchangeBinding } from '../../destinations/bindings/binding.ts'
+import { type ClientDefinition, declarationOf, type Definition, isTemporary, queueDefaults, streamDefaults, unlimited } from '../../destinations/definition.ts'
 import { decodeContentProperties } from '../../message/amqp/content-properties.ts'
 import { decodeTable, EncodedField, type FieldTable, type FieldValue, isFieldArray, isFieldTable } from '../../message/amqp/field-table.ts'
 import { decodeName, routeOf } from '../../message/amqp/names.ts'
@@ -9,8 +10,9 @@ import type { Message } from '../../message/message.ts'
 import { malformed } from '../http/problem.ts'
 
 export function declarationField(address: string, definition: Definition): Pick<SourceSummary, 'amqp'> {
-  if (definition.kind === 'buffer' || definition.declared === undefined) return {}
-  const { type, isDurable, isExclusive, isAutoDelete, arguments: encoded } = definition.declared
+  const declared = declarationOf(definition)
+  if (declared === undefined) return {}
+  const { type, isDurable, isExclusive, isAutoDelete, arguments: encoded } = declared
   return {
     amqp: {
       name: decodeName(shownAddress(address).slice(address.indexOf('/') + 1)),
@@ -18,15 +20,19 @@ export function declarationField(address: string, definition: Definition): Pick<
       durable: isDurable,
       exclusive: isExclusive,
       autoDelete: isAutoDelete,
-      arguments: shownTable(decodeTable(Buffer.from(encoded, 'base64'))),
+      arguments: shownTable(decodeArguments(encoded)),
     },
   }
 }
 
 /** Applications make such a queue for each connection or process, so its name soon means nothing. */
 export function isShortLived(definition: Definition): boolean {
-  const declared = definition.kind === 'buffer' ? undefined : definition.declared
-  return declared !== undefined && (declared.isExclusive || (!declared.isDurable && declared.isAutoDelete))
+  const declared = declarationOf(definition)
+  return isTemporary(definition) || (declared?.isAutoDelete === true && !declared.isDurable)
+}
+
+export function shownBinding({ exchange, routingKey, arguments: encoded }: ExchangeBinding): NonNullable<SourceDetails['bindings']>[number] {
+  return { exchange, routingKey, arguments: shownTable(decodeArguments(encoded)) }
 }
 
 export function amqpField(message: Message, withProperties: boolean | undefined): Pick<DestinationItem, 'amqp'> {
@@ -42,7 +48,7 @@ export function amqpField(message: Message, withProperties: boolean | undefined)
   return { amqp: { ...routeOf(message), properties } }
 }
 
-export function shownTable(table: FieldTable): Record<string, unknown> {
+function shownTable(table: FieldTable): Record<string, unknown> {
   return Object.fromEntries(Array.from(table, ([name, value]) => [name, shownValue(value)]))
 }
 
@@ -73,7 +79,7 @@ export function changedDefinition(wanted: ClientDefinition, present: Definition 
   const { declared } = present
   if (wanted.partitions !== undefined)
     throw malformed(`${wanted.bindings ? 'filter' : 'partitions'}: what an AMQP client has declared can have neither partitions nor a list of filters`)
-  if (declared.isExclusive && wanted.node !== undefined) throw malformed('node: a temporary queue stays on the node of its connection')
+  if (isTemporary(present) && wanted.node !== undefined) throw malformed('node: a temporary queue stays on the node of its connection')
   if (present.kind === 'stream' || wanted.kind === 'stream') return { ...wanted, declared }
   const { maxPriority, messageTtlMs, deadLetterExchange } = present
   return { ...wanted, declared, maxPriority, messageTtlMs, deadLetterExchange }

@@ -27,7 +27,7 @@ export function summaryOf(hosted: HostedDestination, node: string): SourceSummar
     ...(life.is('retired') && { isEarlierPart: true }),
     ...filtersOf(definition),
     ...declarationField(address, definition),
-    ...(hosted.bindings.length > 0 && { bindingCount: hosted.bindings.length }),
+    ...(hosted.bindings.size > 0 && { bindingCount: hosted.bindings.size }),
     messages,
     bytes,
     received: receivedBy(hosted),
@@ -60,7 +60,7 @@ export function detailsOf(hosted: HostedDestination, node: string): SourceDetail
       nextOffset: destination.log.end,
     }),
     settings: settingsOf(state.definition as ClientDefinition),
-    ...(hosted.bindings.length > 0 && { bindings: hosted.bindings.slice(0, maxBindings).map(shownBinding) }),
+    ...(hosted.bindings.size > 0 && { bindings: [...hosted.bindings].slice(0, maxBindings).map(shownBinding) }),
     clients: members.slice(0, maxConsumers).map(({ request, inFlight, window }) => ({
       client: clientIdOf(request.client),
       node: request.node || node,
