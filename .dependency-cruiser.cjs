@@ -64,6 +64,13 @@ module.exports = {
       to: { path: path('kafka'), pathNot: kafkaFormats, dependencyTypesNot: ['type-only'] },
     },
     {
+      name: 'amqp-stays-unloaded',
+      comment: 'Only an AMQP listener loads this code',
+      severity: 'error',
+      from: { path: '^src/', pathNot: path('amqp') },
+      to: { path: path('amqp'), dependencyTypesNot: ['type-only', 'dynamic-import'] },
+    },
+    {
       name: 'dashboard-uses-the-admin-api',
       comment: 'The dashboard runs in a browser. It uses only the contract of the admin API',
       severity: 'error',

@@ -14,6 +14,7 @@ const heavy = new Map([
   ['x509', '/node_modules/@peculiar/x509/'],
   ['cluster', '/dist/command/node-cluster-'],
   ['admin routes', '/dist/command/admin-routes-index-'],
+  ['amqp', '/dist/command/amqp-'],
 ])
 
 /** Starts and stops a broker. @returns which of the `heavy` modules it has loaded */
@@ -35,6 +36,9 @@ describe('a broker loads', () => {
 
   test('ws with a WebSocket listener', async () =>
     expect(await loaded(['--listen', 'ws://127.0.0.1:0/mqtt'])).toEqual(['ws']))
+
+  test('amqp with an AMQP listener', async () =>
+    expect(await loaded([...tcp, '--listen', 'amqp://127.0.0.1:0'])).toEqual(['amqp']))
 
   for (const [what, more, names] of [
     ['no large module with client certificates', '', []],
