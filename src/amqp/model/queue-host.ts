@@ -6,7 +6,14 @@ import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { MqttError } from '../../message/reason.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
 import { differenceOf } from './queue-arguments.ts'
-import type { DeclareRequest, DeleteRequest, QueueCounts, QueueRefusal, QueueReply, QueueRequest } from './queue-call.ts'
+import type {
+  DeclareRequest,
+  DeleteRequest,
+  QueueCounts,
+  QueueRefusal,
+  QueueReply,
+  QueueRequest,
+} from './queue-call.ts'
 
 type Reply = (reply: QueueReply) => void
 
@@ -51,8 +58,7 @@ export class QueueHost {
 
   #compare(hosted: HostedDestination, { definition, subject }: DeclareRequest, reply: Reply): void {
     const current = hosted.state.definition as ClientDefinition
-    if (isExclusive(definition) !== isExclusive(current))
-      return reply(refused('resourceLocked', lockedText(subject)))
+    if (isExclusive(definition) !== isExclusive(current)) return reply(refused('resourceLocked', lockedText(subject)))
     const why = differenceOf(definition, current, subject)
     if (why !== undefined) return reply(refused('preconditionFailed', why))
     hosted.markUsed()

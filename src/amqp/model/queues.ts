@@ -155,21 +155,22 @@ export class Queues {
    */
   onNodeOf<Result>(address: string, channel: Channel, attempt: Attempt<Result>, answer: Answer<Result>): void {
     const subject = `queue '${decodeName(shownAddress(address).replace(/^\$\w+\//, ''))}'`
-    const startMs = this.#broker.parts.now()
+    const { cluster, now } = this.#broker.parts
+    const startMs = now()
     const next = (): void => {
       if (!this.#exists(address)) return answer(new AmqpError('notFound', `no ${subject}`))
       const node = this.#nodeOf(address)
       const member = channel.members().find((one) => one.node === node)
-      const isReachable = node === channel.self || member?.isReachable === true
+      const isServed = node === channel.self || (member?.isReachable === true && member.hasFeature)
+      // The stand-in of a failed node has no listeners, and gives its queues away.
+      const isMoving = isServed || (member?.isReachable === true && cluster.nodes.isDraining(member.node))
       const again = (): void => {
-        const limitMs = isReachable ? waitMs.moving : waitMs.unreachable
-        const why = isReachable ? 'is moving to another node' : `is on node '${node}', which is down or inaccessible`
-        if (this.#repeats(startMs + limitMs, next)) return
+        if (this.#repeats(startMs + (isMoving ? waitMs.moving : waitMs.unreachable), next)) return
+        const lack = member?.isReachable ? 'has no AMQP listener' : 'is down or inaccessible'
+        const why = isMoving ? 'is moving to another node' : `is on node '${node}', which ${lack}`
         answer(new AmqpError('notFound', `${subject} ${node === undefined ? 'has not been created yet' : why}`))
       }
-      if (member?.isReachable && !member.hasFeature)
-        answer(new AmqpError('preconditionFailed', `${subject} is on node '${node}', which has no AMQP listener`))
-      else if (isReachable) attempt(node!, (result) => (result === undefined ? again() : answer(result)))
+      if (isServed) attempt(node!, (result) => (result === undefined ? again() : answer(result)))
       else again()
     }
     next()
