@@ -1,0 +1,282 @@
+// Random operations, among them wrong ones, whose results do not depend on timing. For that, each queue has its own channel for
+// deliveries, and at most one consumer that gets messages, and a queue with a length limit has its own queue for dead letters.
+import { methods } from '../../../src/amqp/wire/methods.ts'
+import { encodeContentProperties } from '../../../src/message/amqp/content-properties.ts'
+import { encodeTable, type FieldTable, type FieldValue, timestampField } from '../../../src/message/amqp/field-table.ts'
+import { SeededRandom } from '../../support/random.ts'
+import { type Operation, operation, type Received } from './session.ts'
+
+export const tableOf = (fields: Readonly<Record<string, FieldValue>>): FieldTable => new Map(Object.entries(fields))
+
+const types = ['direct', 'fanout', 'topic', 'topic', 'headers']
+const predeclared = ['amq.direct', 'amq.fanout', 'amq.topic', 'amq.topic', 'amq.headers']
+const words = ['a', 'a', 'a', 'b', 'b', 'c']
+const oddWords = ['', '+', 'a/b', '$a', 'é', 'a b', '~', 'a*', '#', '*']
+const headerValues: readonly FieldValue[] = ['one', 'one', 'two', 1, true]
+const typedHeaders = { none: null, list: [1.5, 'é', [false]], map: tableOf({ at: timestampField(7) }), big: 2n ** 60n }
+
+/** What is known about the channel that takes the deliveries of a queue. */
+class Worker {
+  tags: number[] = []
+  consumers: string[] = []
+}
+
+export class Operations {
+  readonly queues: readonly string[]
+  readonly exchanges: readonly string[]
+  readonly #random: SeededRandom
+  readonly #prefix: string
+  /** The usual declaration of each queue and exchange. */
+  readonly #declarations = new Map<string, Operation>()
+  readonly #bindings: Operation[] = []
+  readonly #workers = new Map<string, Worker>()
+  /** Operations that come before the next random one. */
+  readonly #planned: Operation[] = []
+  #count = 0
+
+  /** @param prefix begins the name of each queue and exchange */
+  constructor(seed: number, prefix: string) {
+    this.#random = new SeededRandom(seed)
+    this.#prefix = prefix
+    this.queues = ['q', 'q.1', 'q@é/+', 'dead'].map((name) => prefix + name)
+    this.exchanges = ['x', 'x.1', 'x/#'].map((name) => prefix + name)
+    for (const name of this.exchanges) this.#declarations.set(name, this.#declareExchange(name))
+    for (const name of this.queues) this.#declarations.set(name, this.#declareQueue(name))
+    this.#planned.push(...this.#declarations.values(), ...Array.from({ length: 6 }, () => this.#bind()))
+    this.#planned.push(operation('a/confirms', methods.confirmSelect, {}), operation('a/tx', methods.txSelect, {}))
+  }
+
+  next(): Operation {
+    if (this.#planned.length > 0) return this.#planned.shift()!
+    const kind = this.#random.below(20)
+    return kind < 8 ? this.#publish() : kind < 16 ? this.#work() : kind < 19 ? this.#manage() : this.#mistake()
+  }
+
+  /** Takes what both brokers have answered to an operation. */
+  learn(done: Operation, received: readonly Received[]): void {
+    const worker = this.#worker(done.channel)
+    const { deliveryTag, multiple } = done.fields
+    if (typeof deliveryTag === 'number')
+      worker.tags = worker.tags.filter((tag) => (multiple ? deliveryTag > 0 && tag > deliveryTag : tag !== deliveryTag))
+    if (done.method === methods.basicRecover) worker.tags = []
+    for (const { channel, method, fields } of received) {
+      const its = this.#worker(channel)
+      if (method === methods.basicDeliver || method === methods.basicGetOk) its.tags.push(fields.deliveryTag as number)
+      else if (method === methods.basicConsumeOk) its.consumers.push(fields.consumerTag as string)
+      else if (method === methods.basicCancel || method === methods.basicCancelOk)
+        its.consumers = its.consumers.filter((tag) => tag !== fields.consumerTag)
+      else if (method === methods.channelClose || method === methods.channelCloseOk) this.#closed(channel)
+      else if (method === methods.connectionClose && channel.startsWith('a/'))
+        for (const name of ['a/confirms', 'a/tx', ...this.#workers.keys()]) this.#closed(name)
+      // Most operations should find their queue or exchange.
+      const missing = fields.replyCode === 404 && /'(.*?)'/.exec(fields.replyText as string)?.[1]
+      if (missing && this.#declarations.has(missing)) this.#planned.push(this.#declarations.get(missing)!)
+    }
+  }
+
+  #worker(channel: string): Worker {
+    if (!this.#workers.has(channel)) this.#workers.set(channel, new Worker())
+    return this.#workers.get(channel)!
+  }
+
+  #closed(channel: string): void {
+    this.#workers.delete(channel)
+    if (channel === 'a/confirms') this.#planned.push(operation(channel, methods.confirmSelect, {}))
+    if (channel === 'a/tx') this.#planned.push(operation(channel, methods.txSelect, {}))
+  }
+
+  #declareExchange(exchange: string): Operation {
+    const random = this.#random
+    return operation('a/admin', methods.exchangeDeclare, {
+      exchange,
+      type: random.pick(types),
+      durable: random.once(2),
+      autoDelete: random.once(6),
+      internal: random.once(15),
+      arguments: tableOf(random.once(4) ? { 'alternate-exchange': random.pick(this.exchanges) } : {}),
+    })
+  }
+
+  #declareQueue(queue: string): Operation {
+    const random = this.#random
+    const given: Record<string, FieldValue> = {}
+    const deadLetters = this.queues.at(-1)!
+    if (queue === this.queues[0] && !random.once(4)) {
+      if (random.once(4)) given['x-max-length-bytes'] = random.below(20)
+      else given['x-max-length'] = random.below(4)
+      if (random.once(2)) given['x-overflow'] = random.pick(['drop-head', 'reject-publish'])
+      if (random.once(2)) Object.assign(given, { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': deadLetters })
+    } else if (queue !== deadLetters) {
+      if (random.once(3)) given['x-max-priority'] = 1 + random.below(9)
+      if (!random.once(3)) given['x-dead-letter-exchange'] = random.once(4) ? '' : this.#exchange()
+      if ('x-dead-letter-exchange' in given && random.once(2))
+        given['x-dead-letter-routing-key'] = this.#key(given['x-dead-letter-exchange'] as string)
+    }
+    if (random.once(5)) given['x-single-active-consumer'] = true
+    if (random.once(5)) given['x-queue-type'] = 'classic'
+    const flags = { durable: random.once(2), exclusive: random.once(5), autoDelete: random.once(6) }
+    return operation('a/admin', methods.queueDeclare, { queue, ...flags, arguments: tableOf(given) })
+  }
+
+  #exchange(): string {
+    return this.#random.pick(this.#random.once(4) ? predeclared : this.exchanges)
+  }
+
+  #key(exchange: string, wildcards: readonly string[] = []): string {
+    const random = this.#random
+    if (exchange === '') return random.pick(this.queues.slice(0, -1))
+    const word = (): string => random.pick(random.once(8) ? oddWords : [...words, ...wildcards])
+    return Array.from({ length: random.pick([0, 1, 1, 1, 1, 2, 2, 3]) }, word).join('.')
+  }
+
+  #headers(): Record<string, FieldValue> {
+    const names = ['h', 'i', 'x-j'].filter(() => this.#random.once(2))
+    return Object.fromEntries(names.map((name) => [name, this.#random.pick(headerValues)]))
+  }
+
+  #bind(): Operation {
+    const random = this.#random
+    const exchange = this.#exchange()
+    const matching = { ...this.#headers(), 'x-match': random.pick(['all', 'any', 'all-with-x', 'any-with-x']) }
+    const given = random.pick([{}, this.#headers(), matching, matching])
+    const fields = { routingKey: this.#key(exchange, ['*', '*', '#', '#', '#']), arguments: tableOf(given) }
+    const binding = random.once(4)
+      ? operation('a/admin', methods.exchangeBind, { ...fields, source: exchange, destination: random.pick(this.exchanges) })
+      : operation('a/admin', methods.queueBind, { ...fields, exchange, queue: random.pick(this.queues.slice(0, -1)) })
+    this.#bindings.push(binding)
+    return binding
+  }
+
+  #publish(extra: object = {}): Operation {
+    const random = this.#random
+    const channel = random.pick(['a/plain', 'b/plain', 'a/confirms', 'a/confirms', 'a/tx'])
+    const end = random.once(4) ? methods.txRollback : methods.txCommit
+    if (channel === 'a/tx' && random.once(2)) this.#planned.push(operation(channel, end, {}))
+    const exchange = random.once(3) ? '' : this.#exchange()
+    const properties = encodeContentProperties({
+      deliveryMode: random.pick([undefined, 1, 2]),
+      priority: random.once(2) ? random.below(12) : undefined,
+      headers: random.once(4) ? undefined : encodeTable(tableOf({ ...this.#headers(), ...(random.once(8) && typedHeaders) })),
+      ...(random.once(8) && { correlationId: Buffer.of(0, 255), replyTo: Buffer.from('r'), type: Buffer.from('t') }),
+      ...(random.once(8) && { expiration: Buffer.from('3600000'), contentType: Buffer.from('text/plain') }),
+      ...extra,
+    })
+    const fields = { exchange, routingKey: this.#key(exchange), mandatory: random.once(2) }
+    return { ...operation(channel, methods.basicPublish, fields), content: { properties, body: `m${++this.#count}` } }
+  }
+
+  #work(): Operation {
+    const random = this.#random
+    const queue = random.pick(this.queues)
+    const channel = `a/${queue}`
+    const { tags, consumers } = this.#worker(channel)
+    const consumerTag = `c${++this.#count}`
+    if (tags.length > 0 && random.once(2)) {
+      const fields = { deliveryTag: random.pick(tags), multiple: random.once(3), requeue: random.once(2) }
+      const { deliveryTag, multiple, requeue } = fields
+      return random.pick([
+        operation(channel, methods.basicAck, { deliveryTag: multiple && requeue ? 0 : deliveryTag, multiple }),
+        operation(channel, methods.basicNack, fields),
+        operation(channel, methods.basicNack, fields),
+        operation(channel, methods.basicReject, { deliveryTag, requeue }),
+      ])
+    }
+    if (random.once(6))
+      return random.pick([
+        operation(channel, methods.channelClose, { replyCode: 200 }),
+        operation(channel, methods.basicRecover, { requeue: true }),
+        operation(channel, methods.basicQos, { prefetchCount: random.below(4), global: true }),
+        operation(channel, methods.txSelect, {}),
+      ])
+    if (random.once(8)) return operation(channel, random.once(3) ? methods.txRollback : methods.txCommit, {})
+    if (random.once(2)) return operation(channel, methods.basicGet, { queue, noAck: random.once(6) })
+    if (consumers.length > 0) {
+      const given = this.#declarations.get(queue)!.fields.arguments as FieldTable
+      const exclusive = !given.has('x-single-active-consumer')
+      if (random.once(exclusive ? 6 : 2)) return operation(channel, methods.basicConsume, { queue, consumerTag, exclusive })
+      return operation(channel, methods.basicCancel, { consumerTag: random.pick(consumers) })
+    }
+    const flags = { noAck: random.once(8), exclusive: random.once(8) }
+    this.#planned.push(operation(channel, methods.basicConsume, { queue, consumerTag, ...flags }))
+    return operation(channel, methods.basicQos, { prefetchCount: random.below(4) })
+  }
+
+  #manage(): Operation {
+    const random = this.#random
+    const channel = random.once(4) ? 'b/admin' : 'a/admin'
+    const [queue, exchange] = [random.pick(this.queues), random.pick(this.exchanges)]
+    const [binding, noWait] = [random.pick(this.#bindings), random.once(5)]
+    if (random.once(3)) return { ...this.#bind(), channel }
+    const unbind = binding.method === methods.queueBind ? methods.queueUnbind : methods.exchangeUnbind
+    return random.pick([
+      { ...binding, channel },
+      { ...binding, channel, method: unbind },
+      { ...binding, channel, method: unbind },
+      this.#declarations.get(queue)!,
+      this.#declarations.get(exchange)!,
+      operation(channel, methods.queueDeclare, { queue, passive: true, noWait }),
+      operation(channel, methods.exchangeDeclare, { exchange, passive: true, noWait }),
+      operation(channel, methods.queuePurge, { queue, noWait }),
+      operation(channel, methods.queueDelete, { queue, ifUnused: random.once(2), ifEmpty: random.once(2), noWait }),
+      operation(channel, methods.exchangeDelete, { exchange, ifUnused: random.once(2), noWait }),
+    ])
+  }
+
+  #mistake(): Operation {
+    const random = this.#random
+    const channel = 'b/admin'
+    const [queue, exchange] = [random.pick(this.queues), random.pick(this.exchanges)]
+    const missing = `${this.#prefix}missing`
+    const wrongArguments = random.pick<Record<string, FieldValue>>([
+      { 'x-max-length': -1 },
+      { 'x-max-length': 'many' },
+      { 'x-max-length-bytes': -1 },
+      { 'x-message-ttl': -1 },
+      { 'x-message-ttl': '1000' },
+      { 'x-expires': 0 },
+      { 'x-max-priority': 256 },
+      { 'x-overflow': 'other' },
+      { 'x-queue-type': 'other' },
+      { 'x-queue-type': 'quorum' },
+      { 'x-queue-type': 'stream' },
+      { 'x-dead-letter-exchange': 1 },
+      { 'x-dead-letter-routing-key': 'key' },
+      { 'x-single-active-consumer': 'yes' },
+    ])
+    const other = random.once(2) ? this.#declareQueue(queue) : this.#declareExchange(exchange)
+    // The other declaration succeeds if the name is free, and is then undone, so that the usual one stays true.
+    const undo = other.method === methods.queueDeclare ? methods.queueDelete : methods.exchangeDelete
+    if (random.once(4)) {
+      const usual = this.#declarations.get((other.fields.queue ?? other.fields.exchange) as string)!
+      if (random.once(4)) this.#planned.push(operation('a/admin', undo, { queue, exchange }), usual)
+      this.#planned.unshift(other)
+      return usual
+    }
+    if (random.once(8))
+      return this.#publish(random.pick([{ expiration: Buffer.from('soon') }, { userId: Buffer.from('other') }]))
+    const wrongMatch = tableOf({ 'x-match': 'some' })
+    return random.pick([
+      operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
+      operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
+      operation(channel, methods.queueDeclare, { queue: 'amq.mine' }),
+      operation(channel, random.pick([methods.queueDelete, methods.queuePurge]), { queue: missing }),
+      operation(channel, methods.exchangeDeclare, { exchange: random.pick(['', 'amq.mine', 'amq.topic']), type: 'direct' }),
+      operation(channel, methods.exchangeDeclare, { exchange: missing, type: 'other' }),
+      operation(channel, methods.exchangeDelete, { exchange: random.pick(['', 'amq.topic', missing]) }),
+      operation(channel, methods.queueBind, { queue, exchange: random.pick(['', missing]) }),
+      operation(channel, methods.queueBind, { queue: missing, exchange }),
+      operation(channel, methods.queueBind, { queue, exchange: 'amq.headers', arguments: wrongMatch }),
+      operation(channel, methods.queueUnbind, { queue: random.pick([queue, missing]), exchange: random.pick(['', missing]) }),
+      operation(channel, methods.exchangeBind, { source: exchange, destination: random.pick(['', missing]) }),
+      operation(channel, methods.exchangeUnbind, { source: random.pick(['', missing]), destination: exchange }),
+      operation(channel, random.pick([methods.basicGet, methods.basicConsume]), { queue: missing }),
+      operation(channel, methods.basicCancel, { consumerTag: 'unknown' }),
+      operation(channel, methods.basicQos, { prefetchSize: 1 }),
+      operation(channel, methods.basicRecover, { requeue: false }),
+      operation(`a/${queue}`, methods.basicAck, { deliveryTag: 1000, multiple: random.once(2) }),
+      operation('a/confirms', methods.txSelect, {}),
+      operation('a/tx', methods.confirmSelect, {}),
+      operation('a/admin', methods.basicQos, { prefetchSize: 1 }),
+    ])
+  }
+}
