@@ -37,9 +37,9 @@ export class ChannelConsumers {
   #earlierPrefetches: (readonly [AmqpConsumer, number])[] = []
   #replyTag: string | undefined = undefined
 
-  constructor(channel: AmqpChannel, { broker, queues, exchanges }: AmqpContext) {
+  constructor(channel: AmqpChannel, { broker, queues }: AmqpContext) {
     this.#channel = channel
-    this.#context = { broker, queues, exchanges, channel, deliveries: this.#deliveries }
+    this.#context = { broker, queues, channel, deliveries: this.#deliveries }
   }
 
   /**

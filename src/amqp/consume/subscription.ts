@@ -18,7 +18,7 @@ import { contentHeadBytes, frameOverheadBytes } from '../wire/frames.ts'
 import type { ChannelDeliveries } from './deliveries.ts'
 
 /** What the subscriptions of one channel share. */
-export interface SubscriptionContext extends AmqpContext {
+export interface SubscriptionContext extends Pick<AmqpContext, 'broker' | 'queues'> {
   readonly channel: AmqpChannel
   readonly deliveries: ChannelDeliveries
 }
