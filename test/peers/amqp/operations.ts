@@ -1,5 +1,6 @@
 // Random operations, among them wrong ones, whose results do not depend on timing. For that, each queue has its own channel for
 // deliveries, and at most one consumer that gets messages, and a queue with a length limit has its own queue for dead letters.
+import type { Method } from '../../../src/amqp/wire/method.ts'
 import { methods } from '../../../src/amqp/wire/methods.ts'
 import { encodeContentProperties } from '../../../src/message/amqp/content-properties.ts'
 import { encodeTable, type FieldTable, type FieldValue, timestampField } from '../../../src/message/amqp/field-table.ts'
@@ -245,7 +246,7 @@ export class Operations {
     ])
     const other = random.once(2) ? this.#declareQueue(queue) : this.#declareExchange(exchange)
     // The other declaration succeeds if the name is free, and is then undone, so that the usual one stays true.
-    const undo = other.method === methods.queueDeclare ? methods.queueDelete : methods.exchangeDelete
+    const undo: Method = other.method === methods.queueDeclare ? methods.queueDelete : methods.exchangeDelete
     if (random.once(4)) {
       const usual = this.#declarations.get((other.fields.queue ?? other.fields.exchange) as string)!
       if (random.once(4)) this.#planned.push(operation('a/admin', undo, { queue, exchange }), usual)
