@@ -94,7 +94,8 @@ export class ChannelConsumers {
     const known = this.#getters.get(name)
     if (known?.isUsable) return ask(known)
     this.#find(name, (found) => {
-      if (found.kind === 'stream') throw new AmqpError('notImplemented', `basic.get not supported by stream queues: '${name}' needs a consumer`)
+      if (found.kind === 'stream')
+        throw new AmqpError('notImplemented', `basic.get not supported by stream queues: '${name}' needs a consumer`)
       for (const [oldName, old] of this.#getters) {
         if (this.#getters.size < maxGetters) break
         old.close()
@@ -142,7 +143,8 @@ export class ChannelConsumers {
   #find(name: string, then: (queue: FoundQueue) => void): void {
     const { queues, channel } = this.#context
     const found = queues.find(channel.peer, name)
-    if (found instanceof AmqpError) channel.ask((answer) => queues.findPermitted(channel.peer, name, 'subscribe', answer), then)
+    if (found instanceof AmqpError)
+      channel.ask((answer) => queues.findPermitted(channel.peer, name, 'subscribe', answer), then)
     else then(found)
   }
 
@@ -151,10 +153,17 @@ export class ChannelConsumers {
     const options = queue.kind === 'stream' ? this.#streamOptions(name, fields) : { isExclusive: fields.exclusive }
     const ended = (): void => {
       this.cancel(tag)
-      if (channel.peer.capabilities.has('consumer_cancel_notify')) channel.send(methods.basicCancel, { consumerTag: tag, noWait: true })
+      if (channel.peer.capabilities.has('consumer_cancel_notify'))
+        channel.send(methods.basicCancel, { consumerTag: tag, noWait: true })
     }
     const { noAck } = fields
-    const consumer = new AmqpConsumer(this.#context, queue, { tag, noAck, prefetch: this.#prefetch, window: this.#window, ended })
+    const consumer = new AmqpConsumer(this.#context, queue, {
+      tag,
+      noAck,
+      prefetch: this.#prefetch,
+      window: this.#window,
+      ended,
+    })
     this.#consumers.set(tag, consumer)
     channel.ask<undefined>(
       (answer) => consumer.open(name, options, answer),
@@ -166,7 +175,8 @@ export class ChannelConsumers {
   }
 
   #streamOptions(name: string, fields: Consume): SubscriptionOptions {
-    if (fields.noAck) throw new AmqpError('notImplemented', `automatic acknowledgement not supported by stream queues: '${name}'`)
+    if (fields.noAck)
+      throw new AmqpError('notImplemented', `automatic acknowledgement not supported by stream queues: '${name}'`)
     if (Math.min(this.#prefetch, this.#window.prefetch) === unlimited)
       throw new AmqpError('preconditionFailed', `consumer prefetch count is not set for stream queue '${name}'`)
     return streamStartOf(fields.arguments.get(streamOffsetName), this.#context.broker.parts.clock.wall())

@@ -58,7 +58,8 @@ export class AmqpConsumer extends Subscription implements Receiver {
     const window = this.#window
     if (!this.#isStarted || this.isClosed || window.isPaused || peer.ended || peer.output.congested) return false
     // The queue applies the prefetch too, but does not know what the client has from before a move or failover.
-    if (!this.options.noAck && (this.#unsettled >= this.ownPrefetch || window.unsettled >= window.prefetch)) return false
+    if (!this.options.noAck && (this.#unsettled >= this.ownPrefetch || window.unsettled >= window.prefetch))
+      return false
     return this.#neededBytes === 0 || this.admitsLarge(this.#neededBytes)
   }
 
@@ -81,7 +82,9 @@ export class AmqpConsumer extends Subscription implements Receiver {
 
   admitsLarge(bytes: number): boolean {
     const feeds = this.#feeds
-    feeds.account ??= new MemoryAccount(this.broker.parts.sessions.messageMemory, feeds.peer.session!.owner, () => feeds.wake())
+    feeds.account ??= new MemoryAccount(this.broker.parts.sessions.messageMemory, feeds.peer.session!.owner, () =>
+      feeds.wake(),
+    )
     const hasSpace = feeds.account.admits(bytes)
     if (!hasSpace) this.#neededBytes = bytes
     return hasSpace

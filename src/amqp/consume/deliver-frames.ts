@@ -6,7 +6,14 @@ import type { Message } from '../../message/message.ts'
 import type { Topic } from '../../message/topic.ts'
 import type { Output } from '../../mqtt/output.ts'
 import { largeMessageBytes } from '../../sessions/message-memory.ts'
-import { basicClassId, contentHeadBytes, frameEnd, frameHeadBytes, frameOverheadBytes, FrameType } from '../wire/frames.ts'
+import {
+  basicClassId,
+  contentHeadBytes,
+  frameEnd,
+  frameHeadBytes,
+  frameOverheadBytes,
+  FrameType,
+} from '../wire/frames.ts'
 import { methods } from '../wire/methods.ts'
 
 /** The delivery tag and the bit `redelivered`. */

@@ -24,8 +24,12 @@ export function consumeService(): AmqpService {
       // Some clients answer the broker's `basic.cancel`.
       handler(methods.basicCancelOk, () => {}),
       handler(methods.basicGet, ({ queue, noAck }, { consumers }) => consumers.get(queue, noAck)),
-      handler(methods.basicNack, ({ deliveryTag, multiple, requeue }, { consumers }) => consumers.nack(deliveryTag, multiple, requeue)),
-      handler(methods.basicReject, ({ deliveryTag, requeue }, { consumers }) => consumers.nack(deliveryTag, false, requeue)),
+      handler(methods.basicNack, ({ deliveryTag, multiple, requeue }, { consumers }) =>
+        consumers.nack(deliveryTag, multiple, requeue),
+      ),
+      handler(methods.basicReject, ({ deliveryTag, requeue }, { consumers }) =>
+        consumers.nack(deliveryTag, false, requeue),
+      ),
       handler(methods.basicRecoverAsync, recover),
       handler(methods.basicRecover, (fields, channel) => {
         recover(fields, channel)

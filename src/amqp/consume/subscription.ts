@@ -73,7 +73,8 @@ export abstract class Subscription implements ProtocolConsumer {
     if (this.queue.kind === 'stream') properties = withHeader(properties, streamOffsetName, ticket.offset)
     else if (ticket.failures) properties = withHeader(properties, 'x-delivery-count', ticket.failures)
     // A content header cannot be divided.
-    if (frameOverheadBytes + contentHeadBytes + properties.length > this.context.channel.peer.frameMax) return 'too-large'
+    if (frameOverheadBytes + contentHeadBytes + properties.length > this.context.channel.peer.frameMax)
+      return 'too-large'
     return this.deliver(message, properties, ticket, link)
   }
 

@@ -9,7 +9,10 @@ export const streamOffsetName = 'x-stream-offset'
 const timestampTag = 'T'.charCodeAt(0)
 
 /** Where a consumer with this `x-stream-offset` begins. @throws AmqpError 406 */
-export function streamStartOf(value: FieldValue | undefined, wallMs: number): Pick<AttachRequest, 'start' | 'includesLast'> {
+export function streamStartOf(
+  value: FieldValue | undefined,
+  wallMs: number,
+): Pick<AttachRequest, 'start' | 'includesLast'> {
   if (value === undefined || value === 'next') return { start: 'latest' }
   if (value === 'first') return { start: 'earliest' }
   if (value === 'last') return { start: 'latest', includesLast: true }
