@@ -42,7 +42,7 @@ class Run<Site extends TestCluster> {
     // Small tails make segments within a short run.
     for (const { isUp, broker } of site.machines.values())
       if (isUp) for (const { destination } of broker.destinations.hosted.values()) Object.assign(destination.tailLimit, { offsets: 8 })
-    this.clients.work(1 + random.below(8), random.pick([10, 10, 50, 400]))
+    this.clients.work(2 + random.below(10), random.pick([10, 30, 60, 200]))
   }
 
   finish(repair?: () => void): number {
@@ -61,7 +61,7 @@ export function simulateCrashes(seed: number, print?: Print): number {
   const { site, random } = run
   run.clients.declare()
   for (let crashes = 0; crashes < 8; crashes++) {
-    for (let count = 1 + random.below(4); count > 0; count--) run.work()
+    for (let count = 1 + random.below(8); count > 0; count--) run.work()
     const how = random.pick(['kill', 'power'] as const)
     run.log(how)
     site.crash('a', how)
