@@ -23,6 +23,8 @@ export class AmqpLoad {
   readonly history = new AmqpHistory()
   /** From now on, nothing is published, and no client crashes. A client connects again only if the broker tells it to. */
   isEnding = false
+  /** Calls back when the guarantees cover a binding that the broker has just confirmed. */
+  whenKnown = (then: () => void): void => then()
   readonly #dial: Dial
   readonly #random: SeededRandom
   readonly #log: (line: string) => void
@@ -77,7 +79,10 @@ export class AmqpLoad {
         this.#isDeclared = true
         if (this.isEnding || this.#lateRoutes.length >= mostRoutes || !this.#oneIn(5)) return
         const [bind, route] = lateBinding(`key.${this.#keys++}`)
-        connection.ask([bind], () => this.#lateRoutes.push(route))
+        this.#log(`${name}: binds ${route.routingKey}`)
+        connection.ask([bind], () => {
+ this.#log(`${name}: has bound ${route.routingKey}`)
+ this.whenKnown(() => this.#lateRoutes.push(route)) })
       },
     }
   }
@@ -92,7 +97,7 @@ export class AmqpLoad {
         if (isMultiple ? one > tag : one !== tag) continue
         publication.isConfirmed = isAccepted
         open.delete(one)
-        this.#log(`${name}: ${isAccepted ? 'ack' : 'nack'} of ${publication.number} (${publication.route.name})`)
+        this.#log(`${name}: ${isAccepted ? 'ack' : 'nack'} of ${publication.number} (${publication.route.exchange} ${publication.route.routingKey})`)
       }
     }
     return {

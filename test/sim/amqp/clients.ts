@@ -14,10 +14,15 @@ export class SimulatedAmqpClients {
   readonly load: AmqpLoad
   readonly #cluster: TestCluster
   readonly #sockets = new Map<TransportEvents, readonly [Machine, Process]>()
+  /** Bindings that were made while a node was unreachable. By the guarantees, that node stores nothing for them until it knows them. */
+  readonly #unknown: (() => void)[] = []
+  #links = ''
+  #wholeSinceMs = 0
 
   constructor(cluster: TestCluster, log: (line: string) => void) {
     this.#cluster = cluster
     this.load = new AmqpLoad((events) => this.#dial(events), cluster.random.fork(11), log)
+    this.load.whenKnown = (then) => (this.#isSteady() ? then() : void this.#unknown.push(then))
   }
 
   declare(): void {
@@ -56,7 +61,20 @@ export class SimulatedAmqpClients {
   #step(): void {
     for (const [events, [machine, process]] of this.#sockets)
       if (machine.process !== process && this.#sockets.delete(events)) events.closed()
+    if (this.#isSteady()) for (const then of this.#unknown.splice(0)) then()
     this.load.step()
+  }
+
+  /** Whether all nodes have been linked for a while. */
+  #isSteady(): boolean {
+    const cluster = this.#cluster
+    const machines = [...cluster.machines.values()]
+    if (machines.length === 1) return true
+    const isWhole = !cluster.isCut && machines.every((one) => one.isUp && one.ready && [...one.cluster.reachable()].length === machines.length - 1)
+    const links = machines.flatMap((a) => machines.map((b) => cluster.flaps(a.name, b.name))).join()
+    if (!isWhole || links !== this.#links) this.#wholeSinceMs = cluster.time.now()
+    this.#links = links
+    return cluster.time.now() - this.#wholeSinceMs > 500
   }
 
   #dial(events: TransportEvents): Transport | undefined {
