@@ -1,0 +1,75 @@
+import { expect, test } from 'vitest'
+import { methods } from '../../../src/amqp/wire/methods.ts'
+import { tableOf, type TestChannel } from '../support/client.ts'
+import { confirming, denyPublishing, start, startOnDisk, textsIn } from './support.ts'
+
+const mandatory = { mandatory: true, headers: { n: 1 } }
+
+function exchange(channel: TestChannel, name: string, alternate?: string): void {
+  const args = tableOf(alternate === undefined ? {} : { 'alternate-exchange': alternate })
+  channel.call(methods.exchangeDeclare, { exchange: name, type: 'direct', arguments: args })
+}
+
+test.each(['', 'amq.direct', 'amq.topic'])('an unroutable message to "%s" returns before its confirm', (to) => {
+  const { client, broker } = start()
+  const channel = confirming(client)
+  channel.publish(to, 'a.b', 'back', mandatory)
+  channel.publish(to, 'a.b', 'dropped')
+  channel.waitForConfirms()
+  expect(channel.received.slice(2, 4).map(({ method }) => method.name)).toEqual(['basic.return', 'basic.ack'])
+  const returned = { replyCode: 312, replyText: 'NO_ROUTE', exchange: to, routingKey: 'a.b', text: 'back' }
+  expect(channel.returns).toMatchObject([{ ...returned, headers: tableOf({ n: 1 }) }])
+  expect([channel.acks, broker.ledger.unmatched, broker.ledger.refused]).toEqual([[1, 2], 2, 0])
+  broker.checkInvariants()
+})
+
+test('a message for a queue on another node, or for an MQTT subscriber, does not return', () => {
+  const { cluster, client, look } = startOnDisk(['a', 'b'])
+  look.call(methods.queueBind, { queue: 'q', exchange: 'amq.direct', routingKey: 'k' })
+  cluster.persistentSubscriber('a', 'device', 'a/b')
+  const channel = confirming(client)
+  channel.publish('', 'q', '1', mandatory)
+  channel.publish('amq.direct', 'k', '2', mandatory)
+  channel.publish('amq.topic', 'a.b', '3', mandatory)
+  channel.publish('amq.direct', 'other', '4', mandatory)
+  channel.waitForConfirms()
+  expect([channel.returns.map(({ text }) => text), textsIn(look, 'q')]).toEqual([['4'], ['1', '2']])
+})
+
+test.each([
+  ['a chain', { x: 'y', y: 'z', z: undefined }, 'z'],
+  ['the default exchange', { x: '' }, ''],
+  ['a cycle', { x: 'y', y: 'x' }, undefined],
+  ['a missing one', { x: 'y' }, undefined],
+])('alternate exchanges: %s', (_, alternates, routing) => {
+  const { client, look } = start()
+  for (const [name, alternate] of Object.entries(alternates)) exchange(look, name, alternate)
+  if (routing) look.call(methods.queueBind, { queue: 'q', exchange: routing, routingKey: 'q' })
+  const channel = confirming(client)
+  channel.publish('x', 'q', 'm', mandatory)
+  channel.waitForConfirms()
+  const expected = { exchange: 'x', routingKey: 'q', text: 'm', headers: tableOf({ n: 1 }) }
+  expect([look.get('q'), channel.returns[0]]).toMatchObject(
+    routing === undefined ? [undefined, expected] : [expected, undefined],
+  )
+})
+
+test('a routed message does not go to the alternate exchange', () => {
+  const { client, look } = start()
+  exchange(look, 'x', 'amq.fanout')
+  const { queue } = look.call(methods.queueDeclare, { exclusive: true })
+  look.call(methods.queueBind, { queue, exchange: 'amq.fanout' })
+  look.call(methods.queueBind, { queue: 'q', exchange: 'x', routingKey: 'bound' })
+  const channel = client.channel()
+  for (const key of ['bound', 'other']) channel.publish('x', key, key)
+  expect([textsIn(look, 'q'), textsIn(look, queue)]).toEqual([['bound'], ['other']])
+})
+
+test.each(['$amqp/x/#', '$queue/q'])('an alternate exchange does not bypass a rule that denies %s', (denied) => {
+  const { connect, look, broker } = start()
+  exchange(look, 'x', '')
+  denyPublishing(broker, denied)
+  const channel = connect().channel()
+  channel.publish('x', 'q')
+  expect([channel.untilClosed().replyCode, textsIn(look, 'q')]).toEqual([403, []])
+})
