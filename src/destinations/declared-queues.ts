@@ -9,13 +9,18 @@ import { declarationOf, isExclusive } from './definition.ts'
 import type { HostContext, HostedDestination } from './hosted-destination.ts'
 import { openDestinationTables } from './tables.ts'
 
+interface QueueOwner {
+  readonly self: string
+  readonly hosted: ReadonlyMap<string, HostedDestination>
+  delete(address: string): void
+}
+
 const lockedQueue = new MqttError(Reason.notAuthorized, 'godwit', 'the queue is exclusive to another connection')
 
 export class DeclaredQueues {
   readonly #parts: DestinationParts
   readonly #context: HostContext
-  readonly #hosted: ReadonlyMap<string, HostedDestination>
-  readonly #remove: (address: string) => void
+  readonly #destinations: QueueOwner
   readonly #deleteSoon: () => void
   /** The queues to delete at the end of the turn: a connection can close while a message is being recorded. */
   readonly #ended = new Set<HostedDestination>()
@@ -24,16 +29,10 @@ export class DeclaredQueues {
   #inMemory: HostContext['destinations'] | undefined = undefined
   #isLinkEnding = false
 
-  constructor(
-    parts: DestinationParts,
-    context: HostContext,
-    hosted: ReadonlyMap<string, HostedDestination>,
-    remove: (address: string) => void,
-  ) {
+  constructor(parts: DestinationParts, context: HostContext, destinations: QueueOwner) {
     this.#parts = parts
     this.#context = context
-    this.#hosted = hosted
-    this.#remove = remove
+    this.#destinations = destinations
     // Tasks do not run after a stop, so the connections that a shutdown closes delete nothing.
     this.#deleteSoon = context.destinations.tasks.create(() => this.deleteEnded())
   }
@@ -51,10 +50,9 @@ export class DeclaredQueues {
     return { ...this.#context, destinations: this.#inMemory, space }
   }
 
-  /** Before a consumer of any protocol is attached. @throws MqttError */
-  checkAccess({ creator, state }: HostedDestination, { client, owner, node }: AttachRequest, self: string): void {
-    if (!isExclusive(state.definition)) return
-    if (node !== self || client !== creator?.session?.clientId || owner !== state.owner) throw lockedQueue
+  /** Before a consumer is attached. The AMQP listener has checked which of its connections that is. @throws MqttError */
+  checkAccess({ state }: HostedDestination, { isAmqp, node }: AttachRequest): void {
+    if (isExclusive(state.definition) && (isAmqp !== true || node !== this.#destinations.self)) throw lockedQueue
   }
 
   /** A new temporary queue lasts as long as this connection. */
@@ -79,12 +77,13 @@ export class DeclaredQueues {
     if (hosted.creator !== undefined) this.#temporary.get(hosted.creator)?.delete(hosted)
   }
 
-  /** A consumer has unsubscribed or disconnected. One that has lost its link, or that a drain has closed, comes back. */
+  /** A consumer has unsubscribed or disconnected. One that has lost its link comes back, and so may one that a drain has closed. */
   consumerLeft(hosted: HostedDestination, node: string): void {
     const { cluster } = this.#parts
-    if (declarationOf(hosted.state.definition)?.isAutoDelete !== true || hosted.attachments.consumers > 0) return
-    if (this.#isLinkEnding || cluster.draining || cluster.nodes.isDraining(node)) return
-    this.end(hosted)
+    const declared = declarationOf(hosted.state.definition)
+    if (declared?.isAutoDelete !== true || hosted.attachments.consumers > 0 || this.#isLinkEnding) return
+    const isDrained = node === this.#destinations.self ? cluster.draining : cluster.nodes.isDraining(node)
+    if (!isDrained || !declared.isDurable) this.end(hosted)
   }
 
   /** @param detach closes the consumers of the other node */
@@ -102,13 +101,13 @@ export class DeclaredQueues {
     for (const hosted of this.#ended) {
       const { address } = hosted.destination
       this.#ended.delete(hosted)
-      if (this.#hosted.get(address) === hosted) this.#remove(address)
+      if (this.#destinations.hosted.get(address) === hosted) this.#destinations.delete(address)
     }
   }
 
   /** Call it at a start. A queue whose move is decided belongs to the other node, and stays. */
   deleteTransient(): void {
-    for (const [address, { state, life }] of this.#hosted)
-      if (declarationOf(state.definition)?.isDurable === false && life.is('settled')) this.#remove(address)
+    for (const [address, { state, life }] of this.#destinations.hosted)
+      if (declarationOf(state.definition)?.isDurable === false && life.is('settled')) this.#destinations.delete(address)
   }
 }

@@ -161,7 +161,7 @@ export class Destinations {
       space,
       clientDestinations: this.clientLimits.quota,
     }
-    this.declared = new DeclaredQueues(parts, this.#context, this.hosted, (address) => this.delete(address))
+    this.declared = new DeclaredQueues(parts, this.#context, this)
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
     const outputNodes = (this.outputNodes = new OutputNodes(
@@ -213,6 +213,8 @@ export class Destinations {
   #followDefinition(address: string): void {
     const hosted = this.hosted.get(address)
     const definition = this.configured.get(address)
+    // The configured queue must be stored, so it is created anew.
+    if (definition !== undefined && hosted?.isTemporary) return void this.delete(address)
     if (definition !== undefined) return hosted?.update({ definition, ...this.partitions.originOf(address) })
     if (hosted?.state.origin === 'configuration' && outputOfAddress(address) === undefined) {
       hosted.update({ origin: 'api' })
@@ -387,7 +389,7 @@ export class Destinations {
     const { address } = request
     const warning = this.#check(request)
     const known = this.hosted.get(address)
-    if (known) this.declared.checkAccess(known, request, this.self)
+    if (known) this.declared.checkAccess(known, request)
     // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
     const isCopied = known?.destination instanceof MessageStream && this.directory.isCopied(address)
     if (isCopied || this.isMoving(address)) {

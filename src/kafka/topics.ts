@@ -80,7 +80,8 @@ export class KafkaTopics {
 
   /** A topic is listed while a node has one of its partitions. */
   #index(address: string): void {
-    if (!address.startsWith(streamPrefix)) return
+    // Kafka's clients cannot use the escaped names that AMQP's clients can give.
+    if (!address.startsWith(streamPrefix) || address.includes('~')) return
     const base = baseAddress(address)
     const partitions = this.#partitions.get(base) ?? new Set<string>()
     const wasListed = partitions.size > 0

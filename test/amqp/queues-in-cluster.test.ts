@@ -1,5 +1,8 @@
 import { expect, test } from 'vitest'
 import { methods } from '../../src/amqp/wire/methods.ts'
+import { ChannelKind } from '../../src/cluster-port/channel.ts'
+import { channelKey } from '../../src/cluster/gossip/keys.ts'
+import { queueDefaults } from '../../src/destinations/definition.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { Deployment } from '../sim/replica/deployment.ts'
 import { amqpOf, connectTo, type TestChannel } from './support/client.ts'
@@ -66,6 +69,7 @@ test('a temporary queue and a repeated declaration write nothing on any node', (
     b.publish('', queue, 'remote')
     a.publish('', queue, 'local', { properties: { deliveryMode: 2 } })
     for (const channel of [a, b]) channel.waitForConfirms()
+    cluster.run(10)
     expect([a.get(queue)?.text, a.get(queue)?.text]).toEqual(['local', 'remote'])
   }
   a.client.close()
@@ -120,6 +124,7 @@ test('a temporary queue that nobody reads has bounded memory, and stops neither 
   expect(channel.nacks).toEqual([])
   expect(passive(channel, 'stuck').messageCount).toBeLessThan(100)
   channel.client.close()
+  cluster.run(10)
   expect(cluster.machine('a').broker.sessions.queueQuotas.size.used).toBe(0)
 })
 
@@ -163,13 +168,49 @@ test('an auto-delete queue outlasts a lost link and a drain, and ends with its c
   cluster.breakLinks('a', 'b')
   cluster.run(3000)
   const isDrained = drain(cluster, 'a')
-  while (!isDrained()) (expect(declare(b, 'q', {}, { autoDelete: true }).queue).toBe('q'), cluster.run(5))
+  while (!isDrained()) {
+    expect(declare(b, 'q', {}, { autoDelete: true }).queue).toBe('q')
+    cluster.run(5)
+  }
   send(b, 'q', 'm')
   expect(b.waitForDeliveries(1)[0]!.text).toBe('m')
   const left = (): string[] => ['a', 'b', 'c'].flatMap((node) => addressesAt(cluster, node))
   expect(left()).toEqual(['$queue/q'])
   b.call(methods.basicCancel, { consumerTag: 't' })
   cluster.until(() => left().length === 0)
+})
+
+test.each(['drain', 'crash'] as const)(
+  'after a %s of the node of their consumer, only durable auto-delete queues stay',
+  (how) => {
+    const cluster = start(['a', 'b'])
+    const [a, b] = [channelAt(cluster, 'a'), channelAt(cluster, 'b')]
+    for (const queue of ['durable', 'transient', 'never-read'])
+      declare(a, queue, {}, { autoDelete: true, durable: queue === 'durable' })
+    for (const queue of ['durable', 'transient']) b.call(methods.basicConsume, { queue })
+    if (how === 'drain') drain(cluster, 'b')
+    else cluster.crash('b')
+    cluster.run(how === 'drain' ? 2000 : 65_000)
+    expect(addressesAt(cluster, 'a')).toEqual(['$queue/durable', '$queue/never-read'])
+  },
+)
+
+test('a queue in a new configuration replaces a temporary one with its name', () => {
+  const cluster = start(['a'])
+  const { destinations } = cluster.machine('a').broker
+  declare(channelAt(cluster, 'a'), 'q', {}, exclusive)
+  destinations.configure(new Map([['$queue/q', queueDefaults]]))
+  expect(destinations.hosted.get('$queue/q')).toMatchObject({ isTemporary: false, state: { origin: 'configuration' } })
+})
+
+test('a drain gives no declared queue to a node of an earlier release', () => {
+  const cluster = start(['a', 'b'])
+  cluster.node('b').gossip.own.set(channelKey(ChannelKind.temporaryQueues, ''), 0)
+  declare(channelAt(cluster, 'a'), 'q')
+  cluster.machine('a').broker.destinations.declare('$queue/plain', queueDefaults, 'api')
+  drain(cluster, 'a')
+  cluster.run(3000)
+  expect([addressesAt(cluster, 'a'), addressesAt(cluster, 'b')]).toEqual([['$queue/q'], ['$queue/plain']])
 })
 
 test('a request waits for a restart of the node of its queue, and names a node that stays away', () => {
@@ -195,7 +236,7 @@ test('a node without the listener is named, and quorum queues without a replica 
   expect(refusalOf(channel.client, methods.queueDeclare, declaring('jobs'))).toMatch(/has no AMQP listener/)
 })
 
-test('a durable queue survives a failover', { tags: ['slow'] }, () => {
+test('a durable queue survives a failover', () => {
   const site = new Deployment(['a', 'b', 'c'], { withBroker: amqpOf, joinsAll: true, destinations: new Map() })
   for (const machine of site.machines.values()) machine.start()
   site.until(() => site.ready.length === 3)

@@ -86,7 +86,7 @@ test.each<[Arguments, object, string]>([
 })
 
 test.each(['celery@host.celery.pidbox', 'a:1', 'a/b #+', 'grüße', '~41', '@'.repeat(249)])(
-  'the name %s works',
+  'a name with special characters works (%#)',
   (name) => {
     const channel = startAmqp().connect().channel()
     declare(channel, name)

@@ -42,6 +42,7 @@ const callMs = 10_000
 const retryMs = 100
 /** How long a request waits: for a move, and for a node that is down or a majority, which covers a restart. */
 const waitMs = { moving: 60_000, unreachable: 15_000 } as const
+const replyCounts: QueueCounts = { messages: 0, consumers: 1 }
 const noCounts: QueueCounts = { messages: 0, consumers: 0 }
 
 /** Queues and streams as a client sees them, on whichever node they are. */
@@ -106,13 +107,12 @@ export class Queues {
 
   /** A passive declaration. Servers use it to ask whether the client of a direct reply is still there. */
   inspect(peer: QueuePeer, name: string, answer: Answer<QueueStatus>): void {
-    if (name === directReplyName) return answer({ name, messages: 0, consumers: 1 })
+    if (name === directReplyName) return answer({ name, ...replyCounts })
     this.findPermitted(peer, name, 'use', (found) => {
-      const isReplyQueue = name.startsWith(`${directReplyName}.`) && this.#existing(peer, name) !== undefined
-      if (isReplyQueue && (!(found instanceof AmqpError) || found.replyCode === 405))
-        answer({ name, messages: 0, consumers: 1 })
-      else if (found instanceof AmqpError) answer(found)
-      else this.#askPartitions(found, 'inspect', subjectOf(peer, name), named(name, answer))
+      if (!(found instanceof AmqpError))
+        this.#askPartitions(found, 'inspect', subjectOf(peer, name), named(name, answer))
+      else if (found.replyCode === 405 && name.startsWith(`${directReplyName}.`)) answer({ name, ...replyCounts })
+      else answer(found)
     })
   }
 
@@ -209,9 +209,12 @@ export class Queues {
       const { address } = request
       if (found && this.#isLocked(peer, address)) return answer(locked(peer, name))
       if (found)
-        return this.#ask(request, (result) =>
-          result instanceof AmqpError && result.replyCode === 404 && !this.#exists(address) ? next() : answer(result),
-        )
+        return this.#ask(request, (result) => {
+          if (!(result instanceof AmqpError) && destinations.partitions.countOf(address) > 1)
+            this.#askPartitions(found, 'inspect', subject, answer)
+          else if (result instanceof AmqpError && result.replyCode === 404 && !this.#exists(address)) next()
+          else answer(result)
+        })
       const node = isTemporary(definition) ? destinations.self : (destinations.holderOf(address) ?? destinations.self)
       const replied = (reply: QueueReply | undefined): void => {
         const result = resultOf(reply)

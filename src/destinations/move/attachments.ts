@@ -2,6 +2,8 @@ import { type Attachment, type Consumer, Detached } from '../consumer.ts'
 
 /** The attachments of a destination, so that a move can end all of them at once. */
 export class OpenAttachments {
+  /** Since the destination came to this process. */
+  hadConsumer = false
   readonly #open = new Map<Attachment, Consumer>()
   /** Those that get messages: they have not unsubscribed, and do not ask for single ones. */
   readonly #consumers = new Set<Attachment>()
@@ -33,6 +35,7 @@ export class OpenAttachments {
     }
     this.#open.set(attachment, consumer)
     if (left !== undefined) this.#consumers.add(attachment)
+    this.hadConsumer ||= left !== undefined
     return attachment
   }
 

@@ -34,7 +34,10 @@ export class Directory {
   constructor(channel: Channel, open: OpenChannel, full: FullQueues) {
     this.#channel = channel
     this.#full = full
-    this.temporary = new TemporaryQueues(open, () => this.version++)
+    this.temporary = new TemporaryQueues(open, (address) => {
+      this.version++
+      this.changed(address)
+    })
     this.#shares = open(ChannelKind.bufferShares, {
       frame() {},
       announced: (node, key, value) => {

@@ -9,13 +9,14 @@ export class TemporaryQueues {
   readonly #channel: Channel
   /** The announced values by address and node, including this node. */
   readonly #values = new Map<string, Map<string, number>>()
-  readonly #changed: () => void
+  readonly #changed: (address: string) => void
 
-  constructor(open: OpenChannel, changed: () => void) {
+  constructor(open: OpenChannel, changed: (address: string) => void) {
     this.#changed = changed
     this.#channel = open(ChannelKind.temporaryQueues, {
       frame() {},
-      unlinked: changed,
+      linked: (node) => this.#linkChanged(node),
+      unlinked: (node) => this.#linkChanged(node),
       announced: (node, address, value) => this.#record(node, address, value),
     })
   }
@@ -42,8 +43,12 @@ export class TemporaryQueues {
     return this.#channel.nodes().includes(node)
   }
 
+  #linkChanged(node: string): void {
+    for (const [address, byNode] of this.#values) if (byNode.has(node)) this.#changed(address)
+  }
+
   #record(node: string, address: string, value: number): void {
     recordAnnouncement(this.#values, address, node, value)
-    this.#changed()
+    this.#changed(address)
   }
 }
