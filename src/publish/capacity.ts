@@ -64,7 +64,9 @@ export class Capacity {
     const { tree, store, cluster, limits, warnings, fullQueues, retained } = this.#parts
     if (fullQueues.any) this.#parts.publisherOrigins.setOrigin(message, publisher)
     const queue =
-      fullQueues.any && message.qos > 0 ? (fullQueues.matching(message.topic, message.origin, ignoresShares) ?? fullQueues.boundTo(message)) : undefined
+      fullQueues.any && message.qos > 0
+        ? (fullQueues.matching(message.topic, message.origin, ignoresShares) ?? fullQueues.boundTo(message))
+        : undefined
     if (queue !== undefined) return noCapacity(`${queue} is full`, remedies.destinationFull)
     if (message.bytes > fullQueues.smallBytes && message.qos > 0 && !ignoresShares) {
       this.#parts.publisherOrigins.setOrigin(message, publisher)

@@ -33,17 +33,18 @@ test('each answer comes when all nodes apply the change', () => {
 
 test('exchanges and bindings are durable before their answer, and repetitions write nothing', () => {
   const { cluster, on, brokerOf } = start('a')
-  const declare = (): Topology =>
-    on('a').exchange('x', 'headers').exchange('y', 'fanout').queue('q').link('y', 'x').bind('q', 'x', '', { a: 1, b: 2 })
-  declare()
+  const declare = (amqp: Topology): Topology =>
+    amqp.exchange('x', 'headers').exchange('y', 'fanout').link('y', 'x').bind('q', 'x', '', { a: 1, b: 2 })
+  declare(on('a').queue('q'))
   cluster.crash('a', 'power')
   cluster.restart('a')
   cluster.run(3000)
   const a = on('a')
   expect([2, 3].map((b) => a.publish('y', 'k', `${b}`, { a: 1, b }))).toEqual(['ack', 'return'])
+  cluster.run(6000)
   const { store } = brokerOf('a').parts
   const before = store.next
-  declare().bind('q', 'x', '', { b: 2, a: 1 })
+  declare(a).bind('q', 'x', '', { b: 2, a: 1 })
   expect(store.next).toBe(before)
   expect(a.take('q')).toEqual(['2'])
 })
@@ -58,6 +59,7 @@ test('the bindings of a temporary queue are on no disk, and end with its node', 
   a.bind('q', 'x', '#.a')
   expect(positions()).toEqual(before)
   expect(b.publish('x', 'a')).toBe('ack')
+  cluster.run(100)
   expect(a.take('q')).toEqual(['a'])
   cluster.crash('a')
   cluster.run(15_000)
@@ -145,4 +147,16 @@ test('a further binding writes as much as the first, however many the queue has'
     return store.next - before
   })
   expect(sizes.at(-1)).toBeLessThan(2 * sizes[0]!)
+})
+
+test('a start that deletes a transient queue keeps an auto-delete exchange that a temporary queue uses', () => {
+  const { cluster, on } = start()
+  const [a, b] = [on('a').exchange('x', 'fanout', true), on('b')]
+  a.channel.call(methods.queueDeclare, { queue: 'transient' })
+  b.channel.call(methods.queueDeclare, { queue: 'temporary', exclusive: true })
+  b.bind('transient', 'x').bind('temporary', 'x')
+  cluster.powerCycle('a')
+  expect(b.hasExchange('x')).toBe(true)
+  b.unbind('temporary', 'x')
+  expect(on('c').hasExchange('x')).toBe(false)
 })

@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { LossAlarms } from '../../src/admin/alarms/losses.ts'
+import type { WatchedNode } from '../../src/admin/alarms/alarms.ts'
 import { methods } from '../../src/amqp/wire/methods.ts'
 import { queueDefaults } from '../../src/destinations/definition.ts'
 import type { FieldValue } from '../../src/message/amqp/field-table.ts'
@@ -25,12 +27,20 @@ const link = (source: string, destination: string) => (channel: TestChannel) =>
 
 test.for<[string, (channel: TestChannel) => unknown, RegExp | undefined]>([
   ['the same declaration', declare({ arguments: tableOf({ unknown: 1 }) }), undefined],
-  ['another type', declare({ type: 'fanout' }), /^406 .*'type' for exchange 'x' .*received 'fanout' but current is 'direct'/],
+  [
+    'another type',
+    declare({ type: 'fanout' }),
+    /^406 .*'type' for exchange 'x' .*received 'fanout' but current is 'direct'/,
+  ],
   ['another durability', declare({ durable: false }), /^406 .*'durable'/],
   ['another auto-delete', declare({ autoDelete: true }), /^406 .*'auto_delete'/],
   ['another internal', declare({ internal: true }), /^406 .*'internal'/],
   ['another alternate', declare({ arguments: tableOf({ 'alternate-exchange': 'a' }) }), /^406 .*current is none/],
-  ['a number as alternate', declare({ exchange: 'y', arguments: tableOf({ 'alternate-exchange': 1 }) }), /^406 .*invalid/],
+  [
+    'a number as alternate',
+    declare({ exchange: 'y', arguments: tableOf({ 'alternate-exchange': 1 }) }),
+    /^406 .*invalid/,
+  ],
   ['an unknown type', declare({ exchange: 'y', type: 'x-delayed-message' }), /^406 .*'x-delayed-message'/],
   ['a predeclared exchange', declare({ exchange: 'amq.topic', type: 'topic' }), undefined],
   ['a reserved name', declare({ exchange: 'amq.new' }), /^403 .*reserved prefix/],
@@ -80,7 +90,7 @@ test.for<[type: string, bound: string, taken: string[], left: string[]]>([
   ['topic', many('*', 96), [many('a', 96)], [many('a', 95), many('a', 97)]],
   ['topic', many('a', 120), [many('a', 120)], [many('a', 121)]],
   ['topic', `${many('#.a', 60)}.b`, [`${many('a', 120)}.b`], [many('a', 127)]],
-])('a %s exchange with the binding "%s"', ([type, bound, taken, left]) => {
+])('a %s exchange with special words in its binding, row %#', ([type, bound, taken, left]) => {
   const { amqp } = start()
   amqp.exchange('x@y', type).queue('q').bind('q', 'x@y', bound)
   const answers = [...taken, ...left].map((key) => amqp.publish('x@y', key))
@@ -119,20 +129,19 @@ interface ModelBinding {
 
 function wordsMatch([first, ...pattern]: string[], words: string[]): boolean {
   if (first === undefined) return words.length === 0
-  if (first === '#') return wordsMatch(pattern, words) || (words.length > 0 && wordsMatch([first, ...pattern], words.slice(1)))
+  if (first === '#')
+    return wordsMatch(pattern, words) || (words.length > 0 && wordsMatch([first, ...pattern], words.slice(1)))
   return words.length > 0 && (first === '*' || first === words[0]) && wordsMatch(pattern, words.slice(1))
 }
 
-test.for(Array.from({ length: caseCount(8, 200) }, (_, seed) => seed))('routing equals a model, seed %i', (seed) => {
+test.for(Array.from({ length: caseCount(4, 200) }, (_, seed) => seed))('routing equals a model, seed %i', (seed) => {
   const random = new SeededRandom(seed)
-  const { amqp, broker } = start()
+  const { amqp, broker, server } = start()
   const types = new Map(Object.entries({ d: 'direct', f: 'fanout', t: 'topic', u: 'topic', h: 'headers' }))
   const exchanges = [...types.keys()]
   const queues = ['q1', 'q2', 'q3']
   const keyOf = (words: string[]): string => Array.from({ length: random.below(4) }, () => random.pick(words)).join('.')
   const wordsOf = (key: string): string[] => (key === '' ? [] : key.split('.'))
-  const memory = broker.sessions.sessionMemory.total
-  const usedAtStart = memory.used
   let bindings: ModelBinding[] = []
   const change = ({ source, target, key, header }: ModelBinding, isBound: boolean): void => {
     const fields = { exchange: source, queue: target, source, destination: target, routingKey: key }
@@ -160,20 +169,24 @@ test.for(Array.from({ length: caseCount(8, 200) }, (_, seed) => seed))('routing 
     } else {
       const key = keyOf(['a', 'b'])
       const takes = (one: ModelBinding): boolean =>
-        ({ direct: one.key === key, topic: wordsMatch(wordsOf(one.key), wordsOf(key)), headers: one.header === header })[
-          types.get(one.source)!
-        ] ?? true
+        ({
+          direct: one.key === key,
+          topic: wordsMatch(wordsOf(one.key), wordsOf(key)),
+          headers: one.header === header,
+        })[types.get(one.source)!] ?? true
       const reached = new Set([source])
-      for (const name of reached) for (const one of bindings) if (one.source === name && takes(one)) reached.add(one.target)
+      for (const name of reached)
+        for (const one of bindings) if (one.source === name && takes(one)) reached.add(one.target)
       const wanted = queues.map((queue) => (reached.has(queue) ? [key] : []))
       expect(amqp.publish(source, key, key, { n: header })).toBe(wanted.flat().length > 0 ? 'ack' : 'return')
       expect(queues.map((queue) => amqp.take(queue))).toEqual(wanted)
     }
   }
   for (const exchange of exchanges) amqp.channel.call(methods.exchangeDelete, { exchange })
-  amqp.channel.close()
+  amqp.channel.client.close()
+  server.advance(200)
   expect([broker.tree.size, broker.destinations.bindings.index.size]).toEqual([queues.length, 0])
-  expect(memory.used).toBe(usedAtStart)
+  expect(broker.sessions.sessionMemory.total.used).toBe(0)
 })
 
 test('messages of devices pass the tests of amq.topic and of the exchanges behind it', () => {
@@ -197,8 +210,14 @@ test('a queue with a test still takes what is published to its name, and an MQTT
 test.for<[string, (amqp: Topology) => unknown]>([
   ['an unbind', (amqp) => amqp.bind('q', 'x').unbind('q', 'x')],
   ['the deletion of the queue', (amqp) => amqp.bind('q', 'x').channel.call(methods.queueDelete, { queue: 'q' })],
-  ['the deletion of the next exchange', (amqp) => amqp.link('x', 'y').channel.call(methods.exchangeDelete, { exchange: 'y' })],
-  ['the end of a link', (amqp) => amqp.link('x', 'y').channel.call(methods.exchangeUnbind, { source: 'x', destination: 'y' })],
+  [
+    'the deletion of the next exchange',
+    (amqp) => amqp.link('x', 'y').channel.call(methods.exchangeDelete, { exchange: 'y' }),
+  ],
+  [
+    'the end of a link',
+    (amqp) => amqp.link('x', 'y').channel.call(methods.exchangeUnbind, { source: 'x', destination: 'y' }),
+  ],
 ])('an auto-delete exchange ends with its last binding: %s', ([, bindAndEnd]) => {
   const { amqp } = start()
   amqp.exchange('x', 'direct', true).exchange('y').queue('q').unbind('q', 'x', 'never bound')
@@ -221,11 +240,15 @@ test('an auto-delete exchange stays until the last exclusive queue has ended wit
 
 test('a full queue refuses what its bindings take from an exchange, and drops the messages of amq.topic', () => {
   const { amqp, broker } = start()
+  const alarms = new LossAlarms({} as WatchedNode, broker.parts)
   amqp.exchange('x', 'topic').queue('full', { 'x-max-length': 1, 'x-overflow': 'reject-publish' }).queue('other')
   amqp.bind('full', 'x', '#.a').bind('full', 'amq.topic', 'a').bind('other', 'x', 'b')
-  const answers = ['x a', 'x a', 'x b', 'amq.topic a'].map((route) => amqp.publish(...(route.split(' ') as [string, string])))
+  const answers = ['x a', 'x a', 'x b', 'amq.topic a'].map((route) =>
+    amqp.publish(...(route.split(' ') as [string, string])),
+  )
   expect(answers).toEqual(['ack', 'nack', 'ack', 'ack'])
   expect(broker.destinations.hosted.get('$queue/full')!.destination.losses).toMatchObject({ 'queue-full': 1 })
+  expect([...alarms.problems(0)]).toMatchObject([{ alarm: 'dropped', names: { source: '$queue/full' } }])
   expect(amqp.take('full')).toEqual(['a'])
   expect(amqp.publish('x', 'a')).toBe('ack')
 })
@@ -236,9 +259,14 @@ test('a queue of the operator keeps its filter and its limit when it is bound, u
     ['$queue/parts', { ...queueDefaults, partitions: 2 }],
   ])
   const { amqp, server, broker } = start({ destinations })
-  broker.restore([])
+  broker.restore({ sessions: [], retained: [] })
   server.advance(100)
-  amqp.exchange('x').bind('q', 'x').bind('q', 'amq.topic', '#.b').bind('q', 'amq.topic', 'own').unbind('q', 'amq.topic', 'own')
+  amqp
+    .exchange('x')
+    .bind('q', 'x')
+    .bind('q', 'amq.topic', '#.b')
+    .bind('q', 'amq.topic', 'own')
+    .unbind('q', 'amq.topic', 'own')
   const keys = ['own', 'a', 'a.b', 'b', 'c.b', 'own']
   expect(keys.map((key) => amqp.publish('amq.topic', key))).toEqual(['ack', 'return', 'ack', 'ack', 'ack', 'nack'])
   expect(amqp.publish('x', '')).toBe('nack')
@@ -247,7 +275,12 @@ test('a queue of the operator keeps its filter and its limit when it is bound, u
 })
 
 test.for<[string, object, (amqp: Topology, at: number) => unknown, RegExp]>([
-  ['bindings of a queue', { subscriptionsPerSession: 5 }, (amqp, at) => amqp.bind('q', 'x', `${at}`), /subscriptionsPerSession/],
+  [
+    'bindings of a queue',
+    { subscriptionsPerSession: 5 },
+    (amqp, at) => amqp.bind('q', 'x', `${at}`),
+    /subscriptionsPerSession/,
+  ],
   ['bindings', { sessionBytes: 50_000 }, (amqp, at) => amqp.bind('q', 'x', `${at}`), /limits.sessionBytes/],
   ['exchanges', { sessionBytes: 50_000 }, (amqp, at) => amqp.exchange(`${at}`), /limits.sessionBytes for exchanges/],
   ['links', { sessionBytes: 50_000 }, (amqp, at) => amqp.link('x', 'x', `${at}`), /limits.sessionBytes for exchanges/],

@@ -9,6 +9,8 @@ import { format } from '../../src/platform/files/store-format.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
 import { ownerOf } from '../../src/store/quotas.ts'
 import { tableNames, tableNumbers } from '../../src/store/tables/names.ts'
+import { Topology } from '../amqp/support/bindings.ts'
+import { amqpOf, connectTo } from '../amqp/support/client.ts'
 import { Godwit } from '../cli/godwit.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { send, shown, sleeping } from '../commands/stored/kit.ts'
@@ -66,7 +68,12 @@ test('the stores of the current format have a row in each table from format 7 on
 
 function makePartition(to: string): void {
   const { attach } = new SimulatedOutputs([output])
-  const cluster = new TestCluster(['a', 'b', 'c'], { keeps: sizes, joinsAll: true, logIns: true, withBroker: attach })
+  const cluster = new TestCluster(['a', 'b', 'c'], {
+    keeps: sizes,
+    joinsAll: true,
+    logIns: true,
+    withBroker: withAmqp(attach),
+  })
   cluster.run(5000)
   const sensor = cluster.client('a', 'sensor', ann)
   sensor.publish('site/name', 'retained', 1, { retain: true })
@@ -85,6 +92,11 @@ function makePartition(to: string): void {
   logInsOf(broker).create({ scope: 'admin', person })
   const command = send(broker, [sleeping('pump'), sleeping('valve')], { expectsAnswer: true, expiresSeconds: 86_400 })
   broker.commands.answered({ command, index: 0 }, Buffer.from('done'))
+  topologyOn(cluster)
+    .exchange('logs', 'topic')
+    .link('amq.fanout', 'logs')
+    .queue('errors')
+    .bind('errors', 'logs', '#.error')
   const ended = cluster.client('c', 'ended', ann)
   cluster.subscribe(ended, 'site/#')
   ended.disconnect()
@@ -115,7 +127,7 @@ function makePartition(to: string): void {
 
 function expectPartition(golden: string): void {
   const outputs = new SimulatedOutputs([output])
-  const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker: outputs.attach })
+  const cluster = machinesOf(nodeFolders(golden), { logIns: true, withBroker: withAmqp(outputs.attach) })
   startAll(cluster)
   cluster.run(20_000)
   expect(outputs.table('far').rows).toMatchObject([{ text: 'QoS 0', user: 'ann' }])
@@ -144,6 +156,8 @@ function expectPartition(golden: string): void {
       ? []
       : [['devices/%c/set', Buffer.from('off'), 'answered - succeeded', 'waiting offline open', Buffer.from('done')]],
   )
+  const answers = ['a.error', 'a'].map((key) => topologyOn(cluster).publish('amq.fanout', key))
+  expect(answers).toEqual([/state-(7|8|9|10)\b/.test(golden) ? 'return' : 'ack', 'return'])
   expect(cluster.client('c', 'ended', ann).present).toBe(false)
   expect(read(cluster, 'pending')).toEqual(['0 kept'])
   define(cluster, 'b', 'deleted')
@@ -155,6 +169,17 @@ function expectPartition(golden: string): void {
   unfinished.publish('in/a', 'not released', 2, { dup: true })
   cluster.run(200)
   expect(received(cluster, 'a', 'inbox', ann)).toEqual(['not released'])
+}
+
+function withAmqp(attach: SimulatedOutputs['attach']): SimulatedOutputs['attach'] {
+  return (broker, ...rest) => {
+    amqpOf(broker)
+    return attach(broker, ...rest)
+  }
+}
+
+function topologyOn(cluster: TestCluster): Topology {
+  return new Topology(connectTo(cluster, 'a', { username: 'ann' }).channel())
 }
 
 function logInsOf({ parts }: Broker): DashboardLogIns {

@@ -95,7 +95,9 @@ export class Exchanges {
     const declare = (): void => {
       const { version } = this
       const known = this.find(peer, name)
-      const why = known ? undefined : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
+      const why = known
+        ? undefined
+        : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
       if (why !== undefined) return answer(cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
       this.#confirm(version, (error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
@@ -114,7 +116,7 @@ export class Exchanges {
       return answer(new AmqpError('accessRefused', `deletion of system ${subject} not allowed`))
     const remove = (): void => {
       this.#broker.destinations.declared.deleteEnded()
-      if (ifUnused && this.#isUsed(prefixOf(peer), name))
+      if (ifUnused && this.#bindings.isUsed(prefixOf(peer), name))
         return answer(new AmqpError('preconditionFailed', `${subject} in use`))
       const { version } = this
       this.#bindings.deleteExchange(prefixOf(peer), name)
@@ -159,22 +161,23 @@ export class Exchanges {
   }
 
   #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
-    const { calls } = this.#bindings
+    const { calls, exchanges } = this.#bindings
     const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
-    const ended: Answer<BindingResult> = (result) => {
-      if (result instanceof AmqpError) return answer(result)
-      const error = errorOf(result, `${isRemoval ? 'unbind' : 'bind'} ${subject}`, subject)
-      answer(error ?? (isRemoval || this.find(peer, request.exchange) ? undefined : missing(peer, request.exchange)))
-    }
     this.#permittedBinding(peer, request, isRemoval, answer, (binding) =>
-      this.#queues.findPermitted(peer, request.destination, 'use', (found) => {
+      this.#queues.findPermitted(peer, request.destination, isRemoval ? 'subscribe' : 'use', (found) => {
         if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
         const change = { address: found.address, binding, isRemoval }
         const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
           calls.callJson(node, callMs, bindingCall, { change }, (result) =>
             done(result?.outcome === 'elsewhere' ? undefined : result),
           )
-        this.#queues.onNodeOf(found.address, calls.channel, attempt, ended)
+        this.#queues.onNodeOf(found.address, calls.channel, attempt, (result) => {
+          if (result instanceof AmqpError) return answer(result)
+          if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
+          if (result.why !== undefined) return answer(cannot(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
+          const isTooLate = !isRemoval && exchanges.hasEnded(prefixOf(peer), binding.exchange, binding.declaredMs)
+          answer(isTooLate ? missing(peer, binding.exchange) : undefined)
+        })
       }),
     )
   }
@@ -215,14 +218,12 @@ export class Exchanges {
     const fault = isRemoval ? undefined : argumentFault(binding, request.arguments)
     if (fault !== undefined) return answer(new AmqpError('preconditionFailed', fault))
     const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
-    authorizeBinding(this.#broker.parts, peer, filters, unlessDenied(answer, () => then(binding)))
-  }
-
-  #isUsed(prefix: string, name: string): boolean {
-    const { directory } = this.#broker.destinations
-    for (const { address } of this.#bindings.index.from(prefix, name).values())
-      if (address === undefined || directory.has(address)) return true
-    return false
+    authorizeBinding(
+      this.#broker.parts,
+      peer,
+      filters,
+      unlessDenied(answer, () => then(binding)),
+    )
   }
 
   #whyFull(): string | undefined {
@@ -271,12 +272,6 @@ function unlessDenied(answer: Done, then: () => void): (denied: AmqpError | unde
   return (denied) => (denied ? answer(denied) : then())
 }
 
-function errorOf({ outcome, why = '' }: BindingResult, action: string, subject: string): AmqpError | undefined {
-  if (outcome === 'done') return undefined
-  if (outcome === 'locked') return new AmqpError('resourceLocked', lockedText(subject))
-  return cannot(action, why)
-}
-
 /** Unknown arguments are ignored. */
 function exchangeOf(declaration: ExchangeDeclaration, subject: string): Exchange | AmqpError {
   const { name, isDurable, isAutoDelete, isInternal } = declaration
@@ -300,7 +295,9 @@ const comparedFields = [
 function difference(wanted: Exchange, known: Exchange, subject: string): AmqpError | undefined {
   const [field, name] = comparedFields.find(([one]) => wanted[one] !== known[one]) ?? []
   if (field === undefined) return undefined
-  const [received, current] = [wanted[field], known[field]].map((value) => (value === undefined ? 'none' : `'${value}'`))
+  const [received, current] = [wanted[field], known[field]].map((value) =>
+    value === undefined ? 'none' : `'${value}'`,
+  )
   const why = `inequivalent arg '${name}' for ${subject}: received ${received} but current is ${current}`
   return new AmqpError('preconditionFailed', why)
 }

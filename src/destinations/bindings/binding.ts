@@ -58,7 +58,11 @@ export function bindingKey(binding: Pick<ExchangeBinding, 'exchange' | 'routingK
 }
 
 /** Matches at least the messages of the binding. It lacks the prefix of the tenant. */
-export function filterOf({ exchange, type, routingKey }: Pick<ExchangeBinding, 'exchange' | 'type' | 'routingKey'>): string {
+export function filterOf({
+  exchange,
+  type,
+  routingKey,
+}: Pick<ExchangeBinding, 'exchange' | 'type' | 'routingKey'>): string {
   if (type === 'direct' || (type === 'topic' && routingKey === '')) return topicOfRoute(exchange, routingKey)
   const words = type === 'topic' ? routingKey.split('.') : ['#']
   const end = filteredWords(words)
@@ -85,7 +89,7 @@ function wordsMatch(pattern: readonly string[], words: readonly string[]): boole
   let at = 0
   let afterHash = -1
   let hashEnd = 0
-  for (let word = 0; word < words.length; ) {
+  for (let word = 0; word < words.length;) {
     if (pattern[at] === '#') {
       afterHash = ++at
       hashEnd = word
@@ -106,7 +110,9 @@ function wordsMatch(pattern: readonly string[], words: readonly string[]): boole
 function headersTest(table: FieldTable): BindingTest {
   const given = table.get('x-match')
   const how = typeof given === 'string' ? given : 'all'
-  const wanted = [...table].filter(([name]) => name !== 'x-match' && (how.endsWith('-with-x') || !name.startsWith('x-')))
+  const wanted = [...table].filter(
+    ([name]) => name !== 'x-match' && (how.endsWith('-with-x') || !name.startsWith('x-')),
+  )
   const quantifier = how.startsWith('any') ? 'some' : 'every'
   return ({ headers }) =>
     wanted[quantifier](([name, value]) => headers.has(name) && (value === null || isSame(value, headers.get(name)!)))

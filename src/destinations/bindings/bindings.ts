@@ -1,4 +1,4 @@
-import { ChannelKind } from '../../cluster-port/channel.ts'
+import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { type JsonCall, NodeCalls, servingJson } from '../../cluster-port/node-calls.ts'
 import { boolean, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
 import type { Message } from '../../message/message.ts'
@@ -25,7 +25,7 @@ export interface BindingChange {
 const outcomes = ['done', 'elsewhere', 'locked', 'refused'] as const
 
 export interface BindingResult {
-  /** `elsewhere`: this node does not have the queue, or the queue is moving. */
+  /** `elsewhere`: this node does not have the queue, is moving it, or has not reached the other nodes yet. */
   readonly outcome: (typeof outcomes)[number]
   readonly why?: string | undefined
 }
@@ -37,6 +37,8 @@ export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined
   }),
   response: object<BindingResult>({ outcome: oneOf(...outcomes), why: optional(string) }),
 }
+
+type BoundDestinations = Pick<Destinations, 'hosted' | 'directory' | 'moves' | 'whenEffective'>
 
 /** What a node announces for each binding of its queues. */
 const announcement = tuple<[address: string, binding: ExchangeBinding]>(string, bindingShape)
@@ -51,24 +53,28 @@ export class Bindings {
   readonly calls: NodeCalls
   readonly context: BindingContext
   readonly #parts: DestinationParts
-  readonly #destinations: Pick<Destinations, 'hosted' | 'moves' | 'whenEffective'>
+  readonly #destinations: BoundDestinations
+  /** For the bindings of temporary queues. */
+  readonly #temporary: Channel
   /** The destinations of this node that have bindings, including those that are arriving. By address. */
   readonly #bound = new Map<string, HostedDestination>()
 
-  constructor(parts: DestinationParts, destinations: Pick<Destinations, 'hosted' | 'moves' | 'whenEffective'>) {
+  constructor(parts: DestinationParts, destinations: BoundDestinations) {
     this.#parts = parts
     this.#destinations = destinations
     this.index = new BindingIndex(parts.topics, parts.tree.hashKey)
     this.exchanges = new ExchangeTable(parts)
+    const announced = (node: string, key: string, value: number): void => {
+      const fields = announcedJson(announcement, key)
+      if (fields) this.#record(node, ...fields, value !== 0)
+    }
     this.calls = new NodeCalls(ChannelKind.bindings, parts, {
       called: servingJson(bindingCall, ({ change }, answer, from) =>
         change ? this.#change(change, from, answer) : this.#whenEffective(undefined, answer),
       ),
-      announced: (node, key, value) => {
-        const announced = announcedJson(announcement, key)
-        if (announced) this.#record(node, ...announced, value !== 0)
-      },
+      announced,
     })
+    this.#temporary = parts.cluster.channel(ChannelKind.temporaryBindings, { frame() {}, announced })
     const counts = parts.sessions.quotas.unlisted('bindings', () => Infinity)
     this.context = { parts, index: this.index, counts, changed: (...change) => this.#changedHere(...change) }
     this.exchanges.follow({
@@ -93,15 +99,17 @@ export class Bindings {
     for (const binding of bindings) if (!this.#hasEnded(prefix, binding)) hosted.bindings.add(binding)
   }
 
-  /** Whether a node can take a destination. One of 0.5.0 would lose its bindings. */
-  fits({ bindings }: HostedDestination, node: string): boolean {
-    return bindings.size === 0 || this.calls.channel.nodes().includes(node)
-  }
-
   deleteExchange(prefix: string, name: string): void {
     const sources = Array.from(this.index.into(prefix, name).values(), ({ binding }) => binding.exchange)
     this.exchanges.delete(prefix, name)
     for (const source of sources) this.unbound(prefix, source)
+  }
+
+  /** The bindings of a temporary queue are still known when it has ended with its node, and do not count. */
+  isUsed(prefix: string, name: string): boolean {
+    for (const { address } of this.index.from(prefix, name).values())
+      if (address === undefined || this.#destinations.directory.has(address)) return true
+    return false
   }
 
   /** Call it when this node has ended a binding of the exchange. */
@@ -109,24 +117,29 @@ export class Bindings {
     const exchange = this.exchanges.find(prefix, name)
     if (exchange?.isAutoDelete !== true) return
     const deleteIfUnused = (): void => {
-      const isUnused = this.exchanges.find(prefix, name) === exchange && this.index.from(prefix, name).size === 0
-      if (isUnused) this.deleteExchange(prefix, name)
+      if (this.exchanges.find(prefix, name) === exchange && !this.isUsed(prefix, name))
+        this.deleteExchange(prefix, name)
     }
-    deleteIfUnused()
-    // Another node may be ending the only other binding.
-    if (this.index.from(prefix, name).size > 0) this.calls.channel.whenKnown(deleteIfUnused)
+    // A node that is starting does not know the bindings of the others.
+    this.#parts.cluster.whenReady(() => {
+      deleteIfUnused()
+      // Another node may be ending the only other binding.
+      this.calls.channel.whenKnown(deleteIfUnused)
+    })
   }
 
   #change(change: BindingChange, from: string, answer: (result: BindingResult) => void, isFlushed = false): void {
     const { address, binding, isRemoval } = change
     const { channel } = this.calls
-    const { store } = this.#parts
+    const { store, cluster } = this.#parts
     const hosted = this.#destinations.hosted.get(address)
-    if (hosted === undefined || this.#destinations.moves.has(address)) return answer({ outcome: 'elsewhere' })
+    if (hosted === undefined || this.#destinations.moves.has(address) || !cluster.ready)
+      return answer({ outcome: 'elsewhere' })
     const { bindings, state } = hosted
     if (state.definition.kind === 'buffer' || (state.definition.declared?.isExclusive && from !== channel.self))
       return answer({ outcome: 'locked' })
-    if (state.definition.partitions !== undefined && !isRemoval) return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
+    if (state.definition.partitions !== undefined && !isRemoval)
+      return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
     if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
     // Messages that other nodes have accepted for the binding must arrive before it ends.
@@ -149,7 +162,7 @@ export class Bindings {
   }
 
   #changedHere(hosted: HostedDestination, binding: ExchangeBinding, isPresent: boolean): void {
-    const { channel } = this.calls
+    const channel = hosted.isTemporary ? this.#temporary : this.calls.channel
     const { address } = hosted.destination
     if (hosted.bindings.size > 0) this.#bound.set(address, hosted)
     else this.#bound.delete(address)
@@ -202,6 +215,8 @@ export class Bindings {
     const { fullQueues, topics } = this.#parts
     if (this.index.size === 0 || !isRefusable(message.topic)) return undefined
     for (const address of this.index.addressesFor(message)) {
+      // The stuck consumer of a temporary queue must not stop the other queues.
+      if (this.#bound.get(address)?.isTemporary) continue
       const full = fullQueues.matching(topics.named(topicOfAddress(address)), message.origin, true)
       if (full !== undefined) return full
     }

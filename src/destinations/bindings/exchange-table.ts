@@ -54,7 +54,8 @@ const rowShape = object<Row>({
     }),
   ),
   link: optional({
-    fault: (link) => bindingShape.fault(link) ?? object({ destination: string, destinationDeclaredMs: number }).fault(link),
+    fault: (link) =>
+      bindingShape.fault(link) ?? object({ destination: string, destinationDeclaredMs: number }).fault(link),
   }),
 })
 
@@ -67,7 +68,10 @@ const predeclaredTypes: readonly (readonly [string, ExchangeType])[] = [
   ['amq.match', 'headers'],
 ]
 const predeclared = new Map<string, Exchange>(
-  predeclaredTypes.map(([name, type]) => [name, { name, type, isDurable: true, isAutoDelete: false, isInternal: false }]),
+  predeclaredTypes.map(([name, type]) => [
+    name,
+    { name, type, isDurable: true, isAutoDelete: false, isInternal: false },
+  ]),
 )
 
 /** Each new link between nodes begins with all rows. */

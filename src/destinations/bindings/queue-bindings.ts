@@ -45,6 +45,8 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   readonly #filters = new Map<string, number>()
   /** How many of these needs have a test. */
   #tests = 0
+  /** The filters of `isOwn`, and the state that has them. */
+  #own: { readonly state: object; readonly filters: readonly string[] } | undefined = undefined
 
   constructor(hosted: HostedDestination, context: BindingContext) {
     this.#hosted = hosted
@@ -81,10 +83,12 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   /** Whether the destination gets the topic without a binding. */
   isOwn({ name }: Topic): boolean {
     const { destination, state } = this.#hosted
-    return (
-      publicFilters(destination.address, state.definition).some((filter) => topicMatches(filter, name)) ||
-      state.formerFilters?.some(({ filter }) => topicMatches(filter, name)) === true
-    )
+    if (this.#own?.state !== state) {
+      const former = state.formerFilters?.map(({ filter }) => filter) ?? []
+      this.#own = { state, filters: [...publicFilters(destination.address, state.definition), ...former] }
+    }
+    for (const filter of this.#own.filters) if (topicMatches(filter, name)) return true
+    return false
   }
 
   /** Why there is no space for one more binding, which counts as a subscription. */

@@ -143,7 +143,10 @@ export function consumeDenial(group: string | undefined): MqttError {
 
 /** Clients without a tenant cannot subscribe to topics of tenants. Of the topics with "$", tenants have only their dead letters, certificates, events and exchanges. */
 function isReservedFilter(filter: string, hasTenant: boolean): boolean {
-  if (hasTenant) return filter.startsWith('$') && !filter.startsWith(exchangePrefix) && !hasOriginal(filter) && !isAboutEvents(filter)
+  if (hasTenant)
+    return (
+      filter.startsWith('$') && !filter.startsWith(exchangePrefix) && !hasOriginal(filter) && !isAboutEvents(filter)
+    )
   return isTenantTopic(filter) || isPropertyEntry(filter)
 }
 

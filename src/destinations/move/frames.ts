@@ -161,7 +161,14 @@ export const moveFrame = json(
   both(
     object({ address: string, id: string }),
     byType<MoveStep>({
-      offer: object({ state, logs: number, bytes: number, needsDisk: boolean, isDrain: boolean, bindings: optional(array(bindingShape)) }),
+      offer: object({
+        state,
+        logs: number,
+        bytes: number,
+        needsDisk: boolean,
+        isDrain: boolean,
+        bindings: optional(array(bindingShape)),
+      }),
       cut: object({ marks: byKey(array(number)) }),
       batch: object({ log: number }),
       end: object({ ends: array(number), rows, periods: optional(array(arrivalPeriod)) }),
