@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import { freePort, main, Program, readListeners, root, temporary } from './program.ts'
 
-const portPattern = /\b(?:188[345]|8083|8883|9092|700[123]|18083)\b/g
+const portPattern = /\b(?:188[345]|8083|8883|9092|5672|700[123]|18083)\b/g
 
 /**
  * Follows a guide like a reader with several terminals, in an empty folder and on free ports. It runs each shell line, saves

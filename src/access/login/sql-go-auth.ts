@@ -20,7 +20,7 @@ const accesses = [
 
 /** The rights that `godwit init` gives to admins. */
 const everything = new RuleList('auth.sql.goAuth')
-for (const topic of ['#', '$queue/#', '$stream/#']) everything.add('allow', everyAction, topic)
+for (const topic of ['#', '$queue/#', '$stream/#', '$amqp/#']) everything.add('allow', everyAction, topic)
 for (const topic of ['$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#'])
   everything.add('allow', Act.subscribe | Act.receive | Act.shared, topic)
 

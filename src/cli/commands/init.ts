@@ -46,7 +46,7 @@ permissions:
   - effect: allow
     who: { groups: [admins] }
     actions: [publish, retain, will, subscribe, receive, shared]
-    topics: ['#', '$queue/#', '$stream/#']
+    topics: ['#', '$queue/#', '$stream/#', '$amqp/#']
   - effect: allow
     who: { groups: [admins] }
     actions: [subscribe, receive, shared]

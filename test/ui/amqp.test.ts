@@ -1,0 +1,30 @@
+import { join } from 'node:path'
+import { connect } from 'amqplib'
+import { onTestFinished, test } from 'vitest'
+import { freePort, startGodwit, temporary } from '../support/program.ts'
+import { Dashboard, shows, useBrowser } from './browser.ts'
+
+useBrowser()
+
+test('a declared queue shows its name, flags, bindings and consumers, and keeps them in a change', async () => {
+  const data = join(temporary(), 'data')
+  const url = `amqp://127.0.0.1:${await freePort()}`
+  await startGodwit(['--listen', 'tcp://127.0.0.1:0', '--listen', url, '--data', data])
+  const connection = await connect(url, { clientProperties: { connection_name: 'billing' } })
+  onTestFinished(() => connection.close())
+  const channel = await connection.createChannel()
+  const name = '<b>jobs</b>@host'
+  await channel.assertQueue(name, { messageTtl: 600_000 })
+  await channel.bindQueue(name, 'amq.topic', '<i>plant</i>.#')
+  await channel.consume(name, () => {})
+
+  const ui = await Dashboard.open(data)
+  await ui.follow('Queues')
+  await shows(ui.card('Queues'), '1 binding')
+  await ui.follow(name)
+  await ui.act(ui.main, 'Settings', 'were saved', { 'Most messages': '5' }, 'Save')
+  await ui.inspect('amqp-queue', `${name} (classic, durable)`)
+  await shows(ui.card('Summary'), '"x-message-ttl":600000')
+  await shows(ui.card('Bindings'), 'amq.topic <i>plant</i>.#')
+  await shows(ui.card('Consumers'), 'billing')
+})
