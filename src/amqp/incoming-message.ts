@@ -12,7 +12,7 @@ export type PublishRoute = FieldsOf<typeof methods.basicPublish>
 
 const noBytes: Uint8Array = Buffer.alloc(0)
 /** Larger properties are not kept for the next message, and count in the memory for input while the body arrives. */
-const maxKeptPropertiesBytes = 512
+export const maxKeptPropertiesBytes = 512
 
 /**
  * Joins the frames of the messages that a client publishes on one channel. The route and the properties stay the same objects while

@@ -1,10 +1,11 @@
 import { reservedAnswerTopic } from '../commands/delivery/command-message.ts'
 import type { Message } from '../message/message.ts'
 import { MqttError, Reason, assert, errorOf } from '../message/reason.ts'
+import type { Topic } from '../message/topic.ts'
 import type { Peer, PeerSession } from '../connections/peer.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import { type Lsn, whyFull } from '../store/port.ts'
-import { type Address, beginsWithDollar } from './admission/address.ts'
+import { type Address, beginsWithDollar, namedRecipient } from './admission/address.ts'
 import { Admission, withoutBrokerProperties, type AdmissionRules } from './admission/admission.ts'
 import { publishActions } from './admission/permission-checks.ts'
 import { Capacity } from './capacity.ts'
@@ -110,7 +111,7 @@ export class PublishPort {
     // The usual case, in which all that `Admission` checks is one cached permission.
     const { topic } = message
     if (
-      beginsWithDollar(topic, from.topicPrefix !== undefined) ||
+      (beginsWithDollar(topic, from.topicPrefix !== undefined) && !this.#isForKnownRecipient(from, topic)) ||
       hooks.authorizePublish !== undefined ||
       tree.mayBeSlow(topic) ||
       !mayPublish(from.session!, message)
@@ -161,6 +162,14 @@ export class PublishPort {
     const isRemoved = ingress === 'delayed' || ingress === 'output' || ingress === 'dead-letter-exchange'
     const isOnce = isRemoved || (ingress === 'bridge' && message.qos === 2)
     return router.inject(message, durability, isOnce ? 'record' : 'nobody')
+  }
+
+  /** Whether the topic is that of an exchange, or of a queue with a subscriber on this node, so that only the permission matters. */
+  #isForKnownRecipient(from: Peer, topic: Topic): boolean {
+    const { tree } = this.#parts
+    const recipient = namedRecipient(topic, from.topicPrefix !== undefined)
+    if (recipient !== 'queue') return recipient === 'exchange'
+    return !tree.mayBeSlow(topic) && tree.match(topic).deliveries.length > 0
   }
 
   #admit(from: Peer, message: Message, id: number): void {

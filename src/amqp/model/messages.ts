@@ -46,6 +46,11 @@ export class MessageTemplate {
     this.#origin = { ...noOrigin, amqpProperties: sent }
   }
 
+  /** The memory of the properties in both forms. */
+  get bytes(): number {
+    return this.#origin.amqpProperties!.length + (this.#mqttProperties?.length ?? 0)
+  }
+
   /** The message refers to `source[start, end)` without a copy. */
   message(from: Peer, topic: Topic, qos: QoS, source: Uint8Array, start: number, end: number, nowMs: number): Message {
     const expiresAtMs = this.#expirationMs === Infinity ? Infinity : nowMs + this.#expirationMs

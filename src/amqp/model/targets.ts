@@ -1,5 +1,6 @@
 // Finds the topic for a message that a client publishes to an exchange.
 import type { Peer } from '../../connections/peer.ts'
+import { addressOfTopic } from '../../destinations/address.ts'
 import { type Route, topicOfRoute } from '../../message/amqp/names.ts'
 import { Message } from '../../message/message.ts'
 import type { Topic } from '../../message/topic.ts'
@@ -23,6 +24,8 @@ export class PublishTarget {
   #exchange: Exchange | undefined = undefined
   /** `topic` without the prefix. */
   #name = ''
+  /** Of the queue that `topic` names. Undefined: it was not needed yet. */
+  #address: string | undefined = undefined
 
   constructor(peer: Publisher, context: AmqpContext) {
     this.#peer = peer
@@ -37,6 +40,7 @@ export class PublishTarget {
   select(route: Route): void {
     const { exchanges, queues } = this.#context
     if (route.exchange === '') {
+      if (route === this.#route && this.#hasQueueHere()) return
       const name = queues.topicOf(this.#peer, route.routingKey)
       this.lacksQueue = name === undefined
       this.#use(route, undefined, name ?? topicOfRoute('', route.routingKey))
@@ -74,8 +78,16 @@ export class PublishTarget {
     return undefined
   }
 
+  #hasQueueHere(): boolean {
+    if (this.lacksQueue) return false
+    return this.#context.broker.destinations.hosted.has((this.#address ??= addressOfTopic(this.topic.name) ?? ''))
+  }
+
   #use(route: Route, exchange: Exchange | undefined, name: string): void {
-    if (name !== this.#name) this.topic = this.#topicNamed(name)
+    if (name !== this.#name) {
+      this.topic = this.#topicNamed(name)
+      this.#address = undefined
+    }
     this.#name = name
     this.#route = route
     this.#exchange = exchange

@@ -3,7 +3,7 @@ import type { Refusal } from '../../message/reason.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
 import type { AmqpContext } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
-import type { PublishRoute } from '../incoming-message.ts'
+import { maxKeptPropertiesBytes, type PublishRoute } from '../incoming-message.ts'
 import { MessageTemplate } from '../model/messages.ts'
 import { PublishTarget } from '../model/targets.ts'
 import { AmqpError } from '../wire/errors.ts'
@@ -30,6 +30,8 @@ export class ChannelPublisher implements ReceiptTaker {
   #outstanding = 0
   /** `PublishPort.publish` is running. A confirm must wait for the return of its message. */
   #isPublishing = false
+  /** Of the latest message. */
+  #wasPersistent = false
   // The properties of the last message, which the next one usually shares.
   #properties: Uint8Array | undefined = undefined
   #template: MessageTemplate | undefined = undefined
@@ -83,7 +85,7 @@ export class ChannelPublisher implements ReceiptTaker {
     const hasAnswer = this.#confirms !== undefined || this.#transaction !== undefined
     if (problem === 'not-authorized') this.#fail(new AmqpError('accessRefused', text))
     // Without confirms, only the end of the channel can tell the client that a persistent message is not stored.
-    else if (!hasAnswer && this.#template?.isPersistent === true) this.#fail(new AmqpError('preconditionFailed', text))
+    else if (!hasAnswer && this.#wasPersistent) this.#fail(new AmqpError('preconditionFailed', text))
   }
 
   /** The channel is about to send its last frame. */
@@ -94,12 +96,12 @@ export class ChannelPublisher implements ReceiptTaker {
 
   #templateOf(properties: Uint8Array): MessageTemplate {
     // The queue for direct replies changes with its consumer.
-    if (properties !== this.#properties || this.#template!.asksDirectReply) {
-      const { peer, consumers } = this.#channel
-      this.#template = new MessageTemplate(properties, peer, this.#context.broker.parts.limits, consumers.replyQueue)
-      this.#properties = properties
-    }
-    return this.#template!
+    if (properties === this.#properties && !this.#template!.asksDirectReply) return this.#template!
+    const { peer, consumers } = this.#channel
+    const template = new MessageTemplate(properties, peer, this.#context.broker.parts.limits, consumers.replyQueue)
+    if (properties.length > maxKeptPropertiesBytes) return template
+    this.#properties = properties
+    return (this.#template = template)
   }
 
   #addToTransaction(route: PublishRoute, template: MessageTemplate, body: Uint8Array): void {
@@ -107,7 +109,7 @@ export class ChannelPublisher implements ReceiptTaker {
     this.#target.select(route)
     // A denial at the commit would come after the earlier messages of the transaction.
     if (!this.#channel.peer.session!.mayPublish(this.#target.topic)) send()
-    else this.transaction.add(body.length + this.#properties!.length, send)
+    else this.transaction.add(body.length + template.bytes, send)
   }
 
   /** Received bytes never change, so the body needs no copy. */
@@ -145,6 +147,7 @@ export class ChannelPublisher implements ReceiptTaker {
     const routable = isExamined ? target.routable(sent) : sent
     const id = peer.confirms.publishing(this, qos === 1)
     this.#outstanding += qos
+    this.#wasPersistent = template.isPersistent
     this.#isPublishing = true
     if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
     else publishing.publish(peer, routable ?? sent, id)

@@ -1,5 +1,6 @@
 import { partitionPrefix } from '../../destinations/address.ts'
 import { exchangePrefix } from '../../message/amqp/names.ts'
+import { sameBytes } from '../../message/bytes.ts'
 import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { isTenantTopic } from '../../message/tenant-name.ts'
@@ -62,6 +63,16 @@ const dollar = 0x24
 /** Whether a topic, as its client sends it, begins with "$". Others need no `parseAddress`, and are never reserved. */
 export function beginsWithDollar({ bytes, wire }: Topic, hasTenant: boolean): boolean {
   return (hasTenant ? wire : bytes)[0] === dollar
+}
+
+const exchangeBytes = Buffer.from(exchangePrefix)
+const queueBytes = Buffer.from('$queue/')
+
+/** What a topic, as its client sends it, names, if that is an exchange or a queue. Such topics need no `parseAddress` either. */
+export function namedRecipient({ bytes, wire }: Topic, hasTenant: boolean): 'exchange' | 'queue' | undefined {
+  const sent = hasTenant ? wire : bytes
+  if (sameBytes(queueBytes, sent, 0, queueBytes.length)) return 'queue'
+  return sameBytes(exchangeBytes, sent, 0, exchangeBytes.length) ? 'exchange' : undefined
 }
 
 /** Topics of the broker and of tenants, which a client may not publish to. For a tenant's client: all that begin with "$", except its queues, streams and exchanges. */

@@ -141,3 +141,9 @@ test.each([
   channel.waitForConfirms()
   expect([channel.acks, channel.nacks, server.nowMs > sinceMs]).toEqual([acks, nacks, over === 'slow'])
 })
+
+test('a client without a tenant cannot publish to the exchanges of one', () => {
+  const channel = start().client.channel()
+  channel.publish('amq.topic', '$tenant.north.$amqp.x')
+  expect(channel.untilClosed().replyCode).toBe(403)
+})

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { methods } from '../../../src/amqp/wire/methods.ts'
 import { tableOf, type TestChannel } from '../support/client.ts'
-import { confirming, denyPublishing, start, startOnDisk, textsIn } from './support.ts'
+import { confirming, declare, denyPublishing, start, startOnDisk, textsIn } from './support.ts'
 
 const mandatory = { mandatory: true, headers: { n: 1 } }
 
@@ -72,4 +72,18 @@ test.each(['$amqp/x/#', '$queue/q'])('an alternate exchange does not bypass a ru
   const channel = connect().channel()
   channel.publish('x', 'q')
   expect([channel.untilClosed().replyCode, textsIn(look, 'q')]).toEqual([403, []])
+})
+
+test('a publisher that repeats its route follows the life of the queue', () => {
+  const { client, look } = start()
+  const channel = confirming(client)
+  const publish = (text: string): void => [1, 2].forEach(() => channel.publish('', 'q', text, mandatory))
+  publish('before')
+  look.call(methods.queueDelete, { queue: 'q' })
+  publish('deleted')
+  declare(look, 'q')
+  publish('again')
+  channel.waitForConfirms()
+  expect(channel.returns.map(({ text }) => text)).toEqual(['deleted', 'deleted'])
+  expect([channel.nacks, textsIn(look, 'q')]).toEqual([[], ['again', 'again']])
 })
