@@ -108,6 +108,6 @@ export class Getter extends Subscription implements Receiver {
 
   #unreachable(): AmqpError {
     const queue = `queue '${this.#name}' in vhost '${this.context.channel.peer.virtualHost}'`
-    return new AmqpError('notFound', `the node of ${queue} is down, or its release has no basic.get`)
+    return new AmqpError('notFound', `the node of ${queue} is down or inaccessible`)
   }
 }

@@ -69,7 +69,7 @@ export abstract class Subscription implements ProtocolConsumer {
   }
 
   send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult {
-    let properties = propertiesOf(message, this.broker.parts.now())
+    let properties = message.origin.amqpProperties ?? propertiesOf(message, this.broker.parts.now())
     if (this.queue.kind === 'stream') properties = withHeader(properties, streamOffsetName, ticket.offset)
     else if (ticket.failures) properties = withHeader(properties, 'x-delivery-count', ticket.failures)
     // A content header cannot be divided.

@@ -14,11 +14,11 @@ const minGaps = 64
  */
 export class UnsettledDeliveries<Receiver> {
   size = 0
-  #tags: number[] = []
+  readonly #tags: number[] = []
   /** Undefined: a gap. */
-  #tickets: (Ticket | undefined)[] = []
-  #links: (FeedLink | undefined)[] = []
-  #receivers: (Receiver | undefined)[] = []
+  readonly #tickets: (Ticket | undefined)[] = []
+  readonly #links: (FeedLink | undefined)[] = []
+  readonly #receivers: (Receiver | undefined)[] = []
   #head = 0
 
   get oldestLink(): FeedLink | undefined {
@@ -78,12 +78,15 @@ export class UnsettledDeliveries<Receiver> {
   }
 
   #closeGaps(): void {
-    const tickets = this.#tickets
-    const isUsed = (_: unknown, at: number): boolean => tickets[at] !== undefined
-    this.#tags = this.#tags.filter(isUsed)
-    this.#tickets = tickets.filter(isUsed)
-    this.#links = this.#links.filter(isUsed)
-    this.#receivers = this.#receivers.filter(isUsed)
+    let end = 0
+    for (let at = this.#head; at < this.#tags.length; at++) {
+      if (this.#tickets[at] === undefined) continue
+      this.#tags[end] = this.#tags[at]!
+      this.#tickets[end] = this.#tickets[at]
+      this.#links[end] = this.#links[at]
+      this.#receivers[end++] = this.#receivers[at]
+    }
+    this.#tags.length = this.#tickets.length = this.#links.length = this.#receivers.length = end
     this.#head = 0
   }
 }

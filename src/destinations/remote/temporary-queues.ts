@@ -43,6 +43,11 @@ export class TemporaryQueues {
     return this.#channel.nodes().includes(node)
   }
 
+  /** Whether a node is reachable, and has 0.5.0. */
+  isOfEarlierRelease(node: string): boolean {
+    return this.#channel.members().some((one) => one.node === node && one.isReachable && !one.hasFeature)
+  }
+
   #linkChanged(node: string): void {
     for (const [address, byNode] of this.#values) if (byNode.has(node)) this.#changed(address)
   }

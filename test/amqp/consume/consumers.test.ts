@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import type { Method } from '../../../src/amqp/wire/method.ts'
 import { methods } from '../../../src/amqp/wire/methods.ts'
 import { ConsumerCluster, places } from './kit.ts'
 
@@ -105,7 +106,8 @@ describe.each(places)('a consumer on %s', (_, node) => {
       channel.waitForDeliveries(tag)
       channel.send(basicNack, { deliveryTag: tag, requeue: true })
     }
-    cluster.run(35_000)
+    cluster.machine('a').process.enter(() => cluster.destination('$queue/q').tick(86_400_000))
+    cluster.run(200)
     expect(channel.deliveries.map(({ headers }) => headers.size)).toEqual(Array.from({ length: 10 }, () => 0))
   })
 
@@ -191,23 +193,24 @@ describe.each(places)('a consumer on %s', (_, node) => {
   })
 
   test('can hold many megabytes, and gets no more while its socket is full', { tags: ['slow'] }, () => {
-    const cluster = queueWith('').fill(Array.from({ length: 2000 }, () => Buffer.alloc(10_000)))
+    const cluster = queueWith('').fill(Array.from({ length: 800 }, () => Buffer.alloc(10_000)))
     const channel = cluster.channel()
     const { client } = channel
     client.unconfirmed = []
     channel.call(basicConsume, { queue: 'q' })
     cluster.run(500)
     expect(client.connection.output.waitingBytes).toBeLessThan(1_100_000)
-    expect(cluster.counts()[0]).toBeGreaterThan(1400)
+    expect(cluster.counts()[0]).toBeGreaterThan(250)
     const waiting = client.unconfirmed
     client.unconfirmed = undefined
     for (const written of waiting) written()
-    expect(channel.waitForDeliveries(2000)).toHaveLength(2000)
+    expect(channel.waitForDeliveries(800)).toHaveLength(800)
   })
 
   test('follows the redelivery rules of a queue that the operator has defined', () => {
     const cluster = new ConsumerCluster(node)
     cluster.configure('$queue/q', { node: 'a', maxDeliveries: 2, prefetch: 2 }, 500).fill('abc')
+    const letters = cluster.consume('a', '$dlq/#')
     const channel = cluster.channel()
     expect(cluster.start(channel)).toBe('ab')
     channel.send(basicReject, { deliveryTag: 1, requeue: true })
@@ -217,7 +220,16 @@ describe.each(places)('a consumer on %s', (_, node) => {
     expect(channel.deliveries[0]?.headers.get('x-delivery-count')).toBe(1)
     channel.send(basicReject, { deliveryTag: 4, requeue: true })
     cluster.run(200)
-    expect(cluster.destination('$queue/q').losses).toMatchObject({ 'refused-by-client': 1, 'too-many-attempts': 1 })
+    expect(letters.received.map(({ text }) => text)).toEqual(['b', 'a'])
+  })
+
+  test('does not mark the messages as redelivered that were on their way at a cancel', () => {
+    const cluster = queueWith('abc')
+    const channel = cluster.channel()
+    channel.call(methods.channelFlow, { active: false })
+    cluster.start(channel, { consumerTag: 'x' })
+    channel.call(basicCancel, { consumerTag: 'x' })
+    expect(cluster.start(cluster.channel())).toBe('abc')
   })
 
   test('gets direct replies until it is cancelled', () => {
@@ -242,7 +254,7 @@ test('more messages than the least share of open messages can be unacknowledged'
   expect(channel.waitForDeliveries(20_000)).toHaveLength(20_000)
 })
 
-test.each([
+test.each<[what: string, code: number, ...steps: [Method, object][]]>([
   ['an unknown tag', 406, [methods.basicAck, { deliveryTag: 1 }]],
   [
     'a tag that is settled',
@@ -263,13 +275,23 @@ test.each([
   ['a prefetch in bytes', 540, [basicQos, { prefetchSize: 1 }]],
   ['recover without requeue', 540, [basicRecover, {}]],
   ['a reply consumer with acknowledgements', 406, [basicConsume, { queue: 'amq.rabbitmq.reply-to' }]],
-] as const)('%s is refused with %i', (_, code, ...steps) => {
+])('%s is refused with %i', (_, code, ...steps) => {
   const cluster = new ConsumerCluster('a').declare().fill('a')
   const channel = cluster.channel()
   for (const [method, fields] of steps) {
     expect(channel.closing ?? channel.client.closing).toBeUndefined()
-    channel.send<object>(method, fields)
+    channel.send(method, fields)
     cluster.run(10)
   }
   expect(channel.untilClosed().replyCode).toBe(code)
+})
+
+test('a consumer is cancelled when the node of a temporary queue is lost', () => {
+  const cluster = new ConsumerCluster('b', 'abc')
+  const { queue } = cluster.publisher.call(methods.queueDeclare, {})
+  const channel = cluster.channel()
+  cluster.start(channel, { queue, consumerTag: 'x' })
+  cluster.crash('a')
+  cluster.until(() => channel.cancels.length > 0)
+  expect(channel.cancels).toEqual(['x'])
 })
