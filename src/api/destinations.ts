@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { isDestinationName, destinationNameRule } from '../destinations/address.ts'
 import { parseStart, startRule } from '../destinations/stream/start.ts'
 import { int, partitionQuery, payloadFlag } from './fields.ts'
-import { bodyBytes, messageContent, shownContent } from './messages.ts'
+import { amqpPropertiesField, bodyBytes, messageContent, shownContent } from './messages.ts'
 import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -219,7 +219,7 @@ function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
     add: {
       ...change,
       summary: `Adds a message to a ${kind} without publishing it`,
-      body: messageContent.extend({ topic: z.string() }),
+      body: messageContent.extend({ topic: z.string(), ...amqpPropertiesField }),
       bodyBytes,
       answer: z.object({}),
     },

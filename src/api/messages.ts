@@ -30,6 +30,10 @@ export const messageFields = {
 export const messageContent = z.strictObject(messageFields)
 export type MessageContent = z.output<typeof messageContent>
 
+export const amqpPropertiesField = {
+  amqpProperties: z.base64().optional().describe('The properties of an AMQP message, as its content header has them.'),
+}
+
 /** The content of a message in answers. */
 export const shownContent = {
   payload: z.string().optional().describe('Only with `payload=true`.'),

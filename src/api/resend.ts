@@ -28,9 +28,9 @@ export async function resend(call: ApiCall, letter: FullLetter, to: LetterRecipi
   const message = { topic: topic!, qos: qos as QoS, payload: payload!, encoding, properties }
   if (to.isDestination) {
     const [kind, name] = to.name.slice(1).split('/') as [DestinationKind | 'output', string]
-    const { publisher, arrival } = letter
+    const { publisher, arrival, amqpProperties } = letter
     if (kind === 'output') await call(api.outputs.add, { ...message, ...publisher, name, ...(arrival && { arrival }) })
-    else await call(api[`${kind}s`].add, { ...message, name })
+    else await call(api[`${kind}s`].add, { ...message, name, ...(amqpProperties && { amqpProperties }) })
     return undefined
   }
   const { refused, stopped } = await call(api.sessionQueue.add, { id: to.name, tenant, messages: [message] })

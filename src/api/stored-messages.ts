@@ -4,7 +4,7 @@ import { destinationNameRule, isDestinationName } from '../destinations/address.
 import { isInYearRange, parseTime } from '../platform/text/parse-time.ts'
 import { int, plainFilter } from './fields.ts'
 import { letterReasons } from './letter-reasons.ts'
-import { shownContent, tenantName } from './messages.ts'
+import { amqpPropertiesField, shownContent, tenantName } from './messages.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -202,7 +202,7 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
     summary: 'A dead letter with its payload',
     scope: 'inspect',
     parameters: named,
-    answer: deadLetterItem.extend(shownContent).extend(decodedFields),
+    answer: deadLetterItem.extend(shownContent).extend(decodedFields).extend(amqpPropertiesField),
   },
   delete: {
     summary: 'Removes a dead letter',

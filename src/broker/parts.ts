@@ -2,7 +2,8 @@ import { OutputTurn } from '../mqtt/output-turn.ts'
 import { Pace } from '../util/pace.ts'
 import { Slab, type Message } from '../message/message.ts'
 import { TopicTable } from '../message/topic.ts'
-import { DeadLetters } from '../destinations/dead-letters.ts'
+import { isRoutable } from '../destinations/bindings/routable.ts'
+import { DeadLetters, type LetterExchanges } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from '../publish/delayed/delayed.ts'
 import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { PartitionRoutes } from '../destinations/partitions/routes.ts'
@@ -161,8 +162,13 @@ export function createParts(
     target: () => later.publishing.delayed,
   })
   const publish = (letter: Message): void => void later.publishing.submit('dead-letter', letter)
-  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish })
-  deadLetters.publishToExchange = (letter) => later.publishing.submit('dead-letter-exchange', letter)
+  const partitionRoutes = new PartitionRoutes(tree.hashKey)
+  const exchanges: LetterExchanges = {
+    alternateOf: (prefix, name) => later.destinations.bindings.exchanges.find(prefix, name)?.alternate,
+    isRoutable: (letter) => isRoutable({ tree, cluster, partitionRoutes }, later.destinations, letter),
+    publish: (letter) => later.publishing.submit('dead-letter-exchange', letter),
+  }
+  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish, exchanges })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   const permissions = new SessionPermissions(options.policySet ?? openToAll, identities)
@@ -222,7 +228,7 @@ export function createParts(
       { queues: sessions, stored, cluster, clock, log, topics, hashKey: tree.hashKey },
       later,
     ),
-    partitionRoutes: new PartitionRoutes(tree.hashKey),
+    partitionRoutes,
     tree,
     retained,
     topics,

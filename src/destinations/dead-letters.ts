@@ -65,6 +65,7 @@ export interface DeadLetter extends LetterCause {
   /** What a replay restores of such a message. Letters of earlier releases do not have it. */
   readonly birthNote?: string | undefined
   readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
+  readonly amqpProperties?: Uint8Array | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
 }
@@ -74,13 +75,21 @@ export interface LetterDetails {
   readonly owner: string
   /** The time from the loss to the expiry. Letters of earlier releases do not have it. */
   readonly seconds: number | undefined
-  /** The origin of the message, if an output has rejected it. Otherwise `noOrigin`. */
+  /** The origin of the message, if an output has rejected it. Otherwise only what an AMQP client has sent. */
   readonly origin: Origin
 }
 
 type OwnedLetter = readonly [letter: Message, owner: string]
 
+/** For the messages that queues send to their dead-letter exchanges. These are not kept in `DeadLetters`. */
+export interface LetterExchanges {
+  alternateOf(tenantPrefix: string, exchange: string): string | undefined
+  isRoutable(letter: Message): boolean
+  publish(letter: Message): Lsn | MqttError
+}
+
 export interface DeadLetterContext extends StoredContext {
+  readonly exchanges: LetterExchanges
   readonly publish: (letter: Message) => void
   readonly queues: Sessions
   readonly topics: TopicTable
@@ -121,8 +130,7 @@ export class DeadLetters extends StoredMessages {
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
   ownerOfDestination = (destination: string): string => destination
-  /** Publishes a message that a queue sends to its dead-letter exchange, and that is not kept here. */
-  publishToExchange!: (letter: Message) => Lsn | MqttError
+  readonly exchanges: LetterExchanges
   #policy: DeadLetterPolicy | undefined = undefined
   readonly #owned = new OwnedNumbers()
   readonly #counts = new LetterCounts()
@@ -143,6 +151,7 @@ export class DeadLetters extends StoredMessages {
     super(internalQueues.deadLetters.prefix, context)
     context.stored.onRestore(internalQueues.deadLetters.prefix, ([session]) => session && this.restore(session))
     this.#context = context
+    this.exchanges = context.exchanges
     const { quotas, limits } = context.queues
     this.countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
     this.bytesQuota = quotas.unlisted('limits.deadLetterBytes', () => limits.deadLetterBytes)
@@ -317,7 +326,8 @@ export class DeadLetters extends StoredMessages {
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
       ...(valueOf(names.worker) !== '' && { worker: valueOf(names.worker) }),
-      ...(origin !== noOrigin && { publisher: publisherFactsIn(origin), birthNote: birth }),
+      ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: birth }),
+      amqpProperties: origin.amqpProperties,
       ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
@@ -353,7 +363,8 @@ export class DeadLetters extends StoredMessages {
     const kept = userProperties.filter(([known]) => !ownNames.has(known))
     const properties = encodeMessageProperties({ ...others, userProperties: [...kept, ...added] }, noPropertyLimits)
     const topic = this.#topic(tenantPrefix, loss, shown)
-    return copyOf(message, topic, properties, this.#context.clock.now() + seconds * 1000).keep()
+    const letter = copyOf(message, topic, properties, this.#context.clock.now() + seconds * 1000)
+    return letter.withAmqpOriginOf(message).keep()
   }
 
   #topic(tenantPrefix: string, loss: string, shown: string): Topic {
@@ -372,7 +383,7 @@ export class DeadLetters extends StoredMessages {
     // The limit was lowered.
     while (this.size >= this.countQuota.limit) this.#drop(this.head)
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
-    letter.persistent = store.hasDisk && (!store.full || letter.origin !== noOrigin)
+    letter.persistent = store.hasDisk && (!store.full || isOfOutput(letter.origin))
     this.#append(letter, owner, seconds)
   }
 
@@ -455,6 +466,11 @@ function publishedLetter(letter: Message, owner: string, lost: Message): Message
   published.markKept()
   published.origin = originAbout(userOfOwner(owner) || shareUserOf(lost.origin))
   return published
+}
+
+/** Whether this is the origin of a letter whose message an output has rejected. */
+function isOfOutput(origin: Origin): boolean {
+  return origin.amqpProperties === undefined ? origin !== noOrigin : origin.firstArrival !== undefined
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

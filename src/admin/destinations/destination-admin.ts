@@ -13,7 +13,7 @@ import type { ClientDefinition } from '../../destinations/definition.ts'
 import type { PendingStream } from '../../destinations/creation/pending-streams.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { isKafkaTopic } from '../../destinations/kafka-topic.ts'
-import { addedMessage } from '../messages/messages.ts'
+import { addedMessage, amqpOrigin } from '../messages/messages.ts'
 import { selectPage } from '../pages.ts'
 import { AdminProblem, malformed, missing, parseField } from '../http/problem.ts'
 import { whyFull } from '../../store/port.ts'
@@ -23,6 +23,8 @@ import { encodeName } from '../../message/amqp/names.ts'
 import { totalOf } from './totals.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
 import type { AdminServices } from '../services.ts'
+
+type AddedMessage = MessageContent & { readonly topic: string; readonly amqpProperties?: string | undefined }
 
 export interface PartitionRequest {
   readonly path: { readonly name: string }
@@ -207,8 +209,9 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     const stored = parseField('filter', () => withTenantFilter(address, changed))
     // A Kafka topic or an AMQP queue stays with its creator, and in that user's shares.
     const isOfClient =
-      stored.declared !== undefined || (isKafkaTopic(destinations.partitions.definitionOf(address)) &&
-      destinations.partitions.originOf(address).origin === 'client')
+      stored.declared !== undefined ||
+      (isKafkaTopic(destinations.partitions.definitionOf(address)) &&
+        destinations.partitions.originOf(address).origin === 'client')
     const [count, wanted] = [this.countOf(name), definition.partitions ?? 1]
     if (wanted < count) throw malformed(`partitions: ${name} has ${count}, and the number cannot shrink`)
     if (this.services.cluster.alone || destinations.hosted.has(address))
@@ -236,7 +239,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   }
 
   /** Adds a message without publishing it. For a tenant, the topic is as its clients see it. */
-  add(name: string, { topic, ...content }: MessageContent & { readonly topic: string }): Promise<void> {
+  add(name: string, { topic, amqpProperties, ...content }: AddedMessage): Promise<void> {
     const { destinations } = this.services
     const hosted = this.#hosted(name)
     this.#refuseFullDisk()
@@ -244,6 +247,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
       throw new AdminProblem(409, 'full', `the ${this.kind} ${name} is full`)
     const tenant = topicPrefixOf(hosted.destination.address)?.tenant
     const message = addedMessage(this.services, topic, tenant, content)
+    if (amqpProperties !== undefined) message.origin = amqpOrigin(amqpProperties)
     return this.change(name, () => destinations.add(hosted, message))
   }
 

@@ -3,7 +3,10 @@ import type { MessageContent, ShownContent } from '../../api/messages.ts'
 import { isReserved } from '../../publish/admission/address.ts'
 import type { Clock } from '../../host.ts'
 import { isAboutDeadLetters } from '../../message/dead-letter-topic.ts'
+import { decodeContentProperties, encodeContentProperties } from '../../message/amqp/content-properties.ts'
+import { decodeTable } from '../../message/amqp/field-table.ts'
 import { Message } from '../../message/message.ts'
+import { noOrigin, type Origin } from '../../message/origin.ts'
 import { decodeMessageProperties, encodeMessageProperties } from '../../message/message-properties.ts'
 import { MqttError } from '../../message/reason.ts'
 import { isTenantTopic } from '../../message/tenant-name.ts'
@@ -92,6 +95,16 @@ export function addedMessage(
   if (message === undefined) throw new AdminProblem(409, 'expired', 'the message has expired')
   message.persistent = services.store.hasDisk
   return message
+}
+
+/** Leaves out the expiration, which is over or has no effect. @param text `Origin.amqpProperties` in base64 @throws AdminProblem */
+export function amqpOrigin(text: string): Origin {
+  return parseField('amqpProperties', () => {
+    const properties = decodeContentProperties(Buffer.from(text, 'base64'))
+    if (properties.headers !== undefined) decodeTable(properties.headers)
+    const amqpProperties = Uint8Array.from(encodeContentProperties({ ...properties, expiration: undefined }))
+    return { ...noOrigin, amqpProperties }
+  })
 }
 
 /** The expiry of a message for answers. */

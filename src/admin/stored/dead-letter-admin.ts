@@ -92,8 +92,9 @@ export class DeadLetterAdmin {
 
   #full(id: number, letter: DeadLetter): FullLetter {
     const { arrival, birthNote } = letter
+    const amqp = letter.amqpProperties && { amqpProperties: Buffer.from(letter.amqpProperties).toString('base64') }
     const named = arrival && birthNote !== undefined && { arrival: { ...arrival, birthNote } }
-    return { ...this.#item(id, letter), ...contentOf(letter.message), ...named } as FullLetter
+    return { ...this.#item(id, letter), ...contentOf(letter.message), ...named, ...amqp } as FullLetter
   }
 
   removeAll(selection: LetterSelection): Promise<Affected> {
@@ -130,7 +131,7 @@ export class DeadLetterAdmin {
   }
 
   #item(id: number, found = this.#letters.letter(id)): DeadLetterItem {
-    const { message, birthNote: _content, ...letter } = found ?? {}
+    const { message, birthNote: _content, amqpProperties: _headers, ...letter } = found ?? {}
     return { id, node: this.#node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
   }
 

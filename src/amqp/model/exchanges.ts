@@ -10,7 +10,7 @@ import {
 } from '../../destinations/bindings/binding.ts'
 import { bindingCall, type BindingResult, type Bindings } from '../../destinations/bindings/bindings.ts'
 import { type Exchange, linkKey } from '../../destinations/bindings/exchange-table.ts'
-import { HostedDestination } from '../../destinations/hosted-destination.ts'
+import { isRoutable } from '../../destinations/bindings/routable.ts'
 import type { FieldTable } from '../../message/amqp/field-table.ts'
 import type { Message } from '../../message/message.ts'
 import { whyFull } from '../../store/port.ts'
@@ -67,18 +67,7 @@ export class Exchanges {
 
   /** Whether a queue, a stream or a subscriber on any node would take the message. */
   isRoutable(message: Message): boolean {
-    const { tree, destinations, parts } = this.#broker
-    const { index } = this.#bindings
-    const { topic } = message
-    const { deliveries, groups } = tree.match(topic)
-    for (const { subscriber } of deliveries) {
-      const bindings = subscriber instanceof HostedDestination ? subscriber.bindings : undefined
-      if (bindings?.isTesting !== true || bindings.takes(message)) return true
-    }
-    if (groups.length > 0 || parts.partitionRoutes.targetsOf(message) !== undefined) return true
-    // The bindings of a temporary queue are still known when it has ended with its node.
-    for (const address of index.addressesFor(message)) if (destinations.directory.has(address)) return true
-    return parts.cluster.forwarding.isSubscribed(topic, (node) => index.mayExplain(node, topic))
+    return isRoutable(this.#broker.parts, this.#broker.destinations, message)
   }
 
   /** A passive declaration. */

@@ -15,6 +15,8 @@ const reasons: Partial<Record<MessageLoss, Death['reason']>> = {
   'queue-full': 'maxlen',
   'too-many-attempts': 'delivery_limit',
 }
+const unroutable = 'no queue takes the message'
+const inCycle = 'the message would go round in a cycle'
 
 /**
  * Publishes a message that a queue gives up. Not while the record of a message is being written.
@@ -29,25 +31,37 @@ export function publishToExchange(
 ): string | undefined {
   const reason = reasons[loss]
   if (reason === undefined) return 'it gets no message that the consumers could not get'
-  const name = topicOfRoute(exchange, routingKey ?? routeOf(message).routingKey)
-  if (exchange === mqttExchange && name.startsWith('$')) return 'a routing key for amq.topic cannot begin with "$"'
-  const topic = orRefusal(() => topics.named((topicPrefixOf(address)?.text ?? '') + name))
-  if (topic instanceof MqttError) return topic.message
-
   const shown = shownAddress(address)
   const queue = decodeName(shown.slice(shown.indexOf('/') + 1))
   const death = { queue, reason, unixSeconds: Math.floor(clock.wall() / 1000) }
   const { properties, cycle } = recordDeath(message, death, clock.now())
   const skipped = cycle.map((one) => `$queue/${encodeName(one)}${address.slice(shown.length)}`)
-  if (skipped.includes(addressOfTopic(topic.name) ?? '')) return 'the message would go round in a cycle'
-
-  // Routing may read from the store, which overwrites the payload. With QoS 0, a full queue would drop the letter without a refusal.
+  const origin = { ...noOrigin, amqpProperties: properties, hasDeaths: true, partitioned: skipped }
+  const key = routingKey ?? routeOf(message).routingKey
+  const prefix = topicPrefixOf(address)?.text ?? ''
+  // Routing may read from the store, which overwrites the payload.
   const { source, payloadStart, payloadEnd } = message.keep()
-  const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
-  letter.origin = { ...noOrigin, amqpProperties: properties, hasDeaths: true, partitioned: skipped }
-  const { ledger } = queues
-  const copiesBefore = ledger.copies + ledger.copiesElsewhere
-  const refusal = deadLetters.publishToExchange(letter)
-  if (refusal instanceof MqttError) return refusal.message
-  return ledger.copies + ledger.copiesElsewhere > copiesBefore ? undefined : 'no queue takes the message'
+
+  const { exchanges } = deadLetters
+  const chain = new Set([exchange])
+  for (const next of chain) {
+    const name = topicOfRoute(next, key)
+    if (next === mqttExchange && name.startsWith('$')) return 'a routing key for amq.topic cannot begin with "$"'
+    const topic = orRefusal(() => topics.named(prefix + name))
+    if (topic instanceof MqttError) return topic.message
+    if (skipped.includes(addressOfTopic(topic.name) ?? '')) return inCycle
+    // With QoS 0, a full queue would drop the letter without a refusal.
+    const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
+    letter.origin = next === exchange ? origin : { ...origin, firstExchange: exchange }
+    if (next === '' || exchanges.isRoutable(letter)) {
+      const { ledger } = queues
+      const copiesBefore = ledger.copies + ledger.copiesElsewhere
+      const refusal = exchanges.publish(letter)
+      if (refusal instanceof MqttError) return refusal.message
+      if (ledger.copies + ledger.copiesElsewhere > copiesBefore) return undefined
+      return skipped.length > 0 ? inCycle : unroutable
+    }
+    chain.add(exchanges.alternateOf(prefix, next) ?? next)
+  }
+  return unroutable
 }

@@ -1,0 +1,22 @@
+import type { BrokerServices } from '../../broker-services.ts'
+import type { Message } from '../../message/message.ts'
+import type { Destinations } from '../destinations.ts'
+import { HostedDestination } from '../hosted-destination.ts'
+import type { PartitionRoutes } from '../partitions/routes.ts'
+
+type RoutableParts = Pick<BrokerServices, 'tree' | 'cluster'> & { readonly partitionRoutes: PartitionRoutes }
+
+/** Whether a queue, a stream or a subscriber on any node would take the message. */
+export function isRoutable(parts: RoutableParts, destinations: Destinations, message: Message): boolean {
+  const { index } = destinations.bindings
+  const { topic } = message
+  const { deliveries, groups } = parts.tree.match(topic)
+  for (const { subscriber } of deliveries) {
+    const bindings = subscriber instanceof HostedDestination ? subscriber.bindings : undefined
+    if (bindings?.isTesting !== true || bindings.takes(message)) return true
+  }
+  if (groups.length > 0 || parts.partitionRoutes.targetsOf(message) !== undefined) return true
+  // The bindings of a temporary queue are still known when it has ended with its node.
+  for (const address of index.addressesFor(message)) if (destinations.directory.has(address)) return true
+  return parts.cluster.forwarding.isSubscribed(topic, (node) => index.mayExplain(node, topic))
+}
