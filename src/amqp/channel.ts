@@ -122,6 +122,7 @@ export class AmqpChannel {
       this.#incoming.begin(source, start + 4, end)
     } else if (id === ackId && end - start === ackBytes) {
       this.#method = methods.basicAck
+      this.peer.session!.acks!++
       this.consumers.ack(u32At(source, start + 4) * 2 ** 32 + u32At(source, start + 8), (source[end - 1]! & 1) === 1)
     } else this.#serve(source, start, end)
   }

@@ -229,6 +229,20 @@ test('deliveries that fill the output do not stop the input', () => {
   expect(channel.waitForDeliveries(30)).toHaveLength(30)
 })
 
+test('a slow consumer is not stalled while it acknowledges', () => {
+  const { server, client, channel } = start({ limits: { stallSeconds: 2 } })
+  channel.call(methods.basicConsume, { queue: 'q' })
+  client.unconfirmed = []
+  for (let count = 0; count < 5; count++) channel.publish('', 'q')
+  for (const { deliveryTag } of channel.waitForDeliveries(5)) {
+    server.advance(1000)
+    channel.ack(deliveryTag)
+  }
+  expect(client.closed).toBe(false)
+  server.advance(4000)
+  expect(client.closed).toBe(true)
+})
+
 test('a client that does not read its answers is no longer read', () => {
   const { server, client } = start({ limits: { unsentBytes: 10_000 } })
   client.unconfirmed = []

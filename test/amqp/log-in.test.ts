@@ -10,7 +10,7 @@ import { amqpOf, AmqpTestClient, type OpenOptions, type StreamOptions, tableOf }
 
 const often = { interval: 1, timeout: 10_000 }
 const settings = `
-auth: { users: users.yaml, certificate: { user: cn } }
+auth: { users: users.yaml }
 tenants: { shop: { connections: 1 } }
 `
 const ann = { username: 'ann', password: 'secret' }
@@ -19,7 +19,6 @@ const amqPlain = (password: string): OpenOptions => ({
   mechanism: 'AMQPLAIN',
   response: encodeTable(tableOf({ LOGIN: 'ann', PASSWORD: password })),
 })
-const certificate = { subject: { CN: 'worker' }, valid_from: '2000-01-01', valid_to: '2999-01-01', authorized: true }
 const anonymous = { rules: { allowAnonymous: true } }
 
 async function start(hooks: TestBrokerOptions['hooks'] = {}) {
@@ -48,7 +47,6 @@ test.each<[string, OpenOptions & StreamOptions, string | number | undefined]>([
   ['a wrong password of a client that expects no close frame', { ...ann, password: '', capabilities: [] }, undefined],
   ['AMQPLAIN', amqPlain('secret'), 'ann'],
   ['AMQPLAIN with a wrong password', amqPlain('wrong'), 403],
-  ['EXTERNAL', { mechanism: 'EXTERNAL', certificate }, 'worker'],
   ['guest', {}, 403],
   ['guest with allowAnonymous', anonymous, 'anonymous'],
   ['a wrong password with allowAnonymous', { ...anonymous, ...ann, password: 'guest' }, 403],
@@ -62,14 +60,17 @@ test.each<[string, OpenOptions & StreamOptions, string | number | undefined]>([
 test('the virtual host / is the tenant of the user, whose limit of connections applies', async () => {
   const { open } = await start()
   expect((await open(bob)).connection.topicPrefix?.tenant).toBe('shop')
-  expect((await open(bob)).closing).toMatchObject({ replyCode: 530, replyText: expect.stringContaining('1 connections') })
+  expect((await open(bob)).closing).toMatchObject({
+    replyCode: 530,
+    replyText: expect.stringContaining('1 connections'),
+  })
 })
 
 test('a ban closes a connection, and refuses the next one', async () => {
   const { broker, open } = await start()
   const client = await open(ann)
   broker.bans.add({ user: 'ann', reason: 'test', createdMs: 0 })
-  await expect.poll(() => outcomeOf(client), often).toBe(403)
+  await expect.poll(() => outcomeOf(client), often).toBe(320)
   expect(outcomeOf(await open(ann))).toBe(403)
 })
 

@@ -119,7 +119,9 @@ function runChannel(channel: TestChannel, random: SeededRandom, outcomes: Set<st
     methodFrame(number, methods.exchangeDeclare, { exchange: 'x', type: 'topic', passive: random.once(2) }),
   ].filter(() => random.once(2))
   for (let left = 1 + random.below(8); left > 0; left--) {
-    const method = random.once(3) ? methods.basicPublish : random.pick(random.once(30) ? Object.values(methods) : served)
+    const method = random.once(3)
+      ? methods.basicPublish
+      : random.pick(random.once(30) ? Object.values(methods) : served)
     frames.push(methodFrame<unknown>(number, method, method.read(reader) as object))
     if (method === methods.basicPublish) frames.push(Buffer.concat(randomContent(number, reader)))
   }

@@ -76,8 +76,11 @@ export async function command(args: readonly string[], screen: Screen): Promise<
   }
   if (grow) screen.result(`corpus    ${grown.length} scripts more\n`)
   const amqp = fuzzAmqp(Math.ceil(frames / 10), seed)
-  screen.result(`amqp      ${amqp.frames} frames, ${amqp.outcomes.size} kinds of answers, ${amqp.fault ?? 'no fault'}\n`)
-  if (!outcome.found) return amqp.fault !== undefined || slowest.ms > mostMs || outcome.rssGrowthBytes > mostGrowthBytes ? 1 : 0
+  screen.result(
+    `amqp      ${amqp.frames} frames, ${amqp.outcomes.size} kinds of answers, ${amqp.fault ?? 'no fault'}\n`,
+  )
+  if (!outcome.found)
+    return amqp.fault !== undefined || slowest.ms > mostMs || outcome.rssGrowthBytes > mostGrowthBytes ? 1 : 0
   screen.result(`\n${describe(outcome.found)}\nkept as ${keep(describe(outcome.found), outcome.found.script)}\n`)
   return 1
 }

@@ -25,6 +25,8 @@ export class TransientSession extends SessionRights implements PeerSession {
   published = 0
   refused = 0
   copies = 0
+  /** Acknowledgements from the client, which show that it still reads. */
+  acks = 0
   readonly #parts: TransientParts
 
   constructor(

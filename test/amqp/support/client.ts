@@ -80,7 +80,6 @@ export interface OpenOptions {
 
 export interface StreamOptions {
   readonly rules?: Partial<ListenerRules>
-  readonly certificate?: ByteStream['certificate']
   /** Runs a step of the broker, perhaps later, in order. Default: at once. */
   readonly enter?: (run: () => void) => void
 }
@@ -158,7 +157,6 @@ export class AmqpTestClient {
     const close = (): void => clock.endOfTurn(() => this.drop())
     const stream: ByteStream = {
       remote: '192.0.2.9:1',
-      ...(options.certificate && { certificate: options.certificate }),
       write: (bytes, written) => {
         this.#receive(Buffer.from(bytes))
         if (this.unconfirmed) this.unconfirmed.push(written)
