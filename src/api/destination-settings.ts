@@ -188,7 +188,7 @@ function schemasOf(queue: typeof queueShape, stream: typeof streamShape) {
 export const definitionSchemas = schemasOf(queueShape, streamShape)
 
 function withoutLimits<Shape extends ReturnType<typeof commonShape>>(shape: Shape): Shape {
-  const open = (field: Shape['ackSeconds' | 'maxDeliveries']) =>
+  const open = (field: z.ZodDefault<z.ZodType<number>>) =>
     field.unwrap().default(unlimited).meta({
       default: field.def.defaultValue,
       description: `${field.description} What an AMQP client has declared has no limit by default.`,

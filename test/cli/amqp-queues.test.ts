@@ -1,15 +1,15 @@
 import { join } from 'node:path'
 import { connect } from 'amqplib'
 import { expect, onTestFinished, test } from 'vitest'
-import { createBroker } from '../../src/index.ts'
-import { temporaryFolder } from '../support/broker.ts'
+import { freePort, startGodwit, temporary } from '../support/program.ts'
 import { godwit } from './godwit.ts'
 
-test('queues takes the names that AMQP clients use, and prints names and keys as text', async () => {
-  const data = join(temporaryFolder(), 'data')
-  const broker = await createBroker({ listeners: [{ url: 'amqp://127.0.0.1:0' }], data, admin: { listen: '127.0.0.1:0' } })
-  const connection = await connect(broker.listeners[0]!.url)
-  onTestFinished(() => connection.close().then(() => broker.close()))
+test('queues takes the names that AMQP clients use, and prints names and keys as text', { tags: ['slow'] }, async () => {
+  const data = join(temporary(), 'data')
+  const url = `amqp://127.0.0.1:${await freePort()}`
+  await startGodwit(['--listen', 'tcp://127.0.0.1:0', '--listen', url, '--data', data])
+  const connection = await connect(url)
+  onTestFinished(() => connection.close())
   const channel = await connection.createConfirmChannel()
   const names = ['celery@host.pidbox', 'a/b \u001b[2J']
   for (const name of names) {
