@@ -19,17 +19,47 @@ const write = (...topics: string[]): Rule => allow(['publish'], ...topics)
 const deleteX: Action = ({ channel }) => channel.call(methods.exchangeDelete, { exchange: 'x' })
 
 test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
-  ['a consumer declares an exchange', (amqp) => amqp.exchange('new'), [read('$amqp/new/#')], [read('$amqp/new/a', '#')]],
+  [
+    'a consumer declares an exchange',
+    (amqp) => amqp.exchange('new'),
+    [read('$amqp/new/#')],
+    [read('$amqp/new/a', '#')],
+  ],
   ['a producer declares an exchange', (amqp) => amqp.exchange('new'), [write('$amqp/new/#')], [write('$amqp/new')]],
   ['deleting an exchange', deleteX, [write('$amqp/x/#')], [write('$amqp/x/a/#')]],
-  ['a binding reads its filter', (amqp) => amqp.bind('q', 'x', 'a.*'), [read('$queue/q', '$amqp/x/a/+')], [read('$queue/q', '$amqp/x/a/b')]],
+  [
+    'a binding reads its filter',
+    (amqp) => amqp.bind('q', 'x', 'a.*'),
+    [read('$queue/q', '$amqp/x/a/+')],
+    [read('$queue/q', '$amqp/x/a/b')],
+  ],
   ['a binding uses its queue', (amqp) => amqp.bind('q', 'x'), [write('$queue/q'), read('$amqp/#')], [read('$amqp/#')]],
-  ['an unbind needs to read the queue', (amqp) => amqp.unbind('q', 'x'), [read('$queue/q', '$amqp/#')], [write('$queue/q'), read('$amqp/#')]],
-  ['an inner # reads all topics', (amqp) => amqp.bind('q', 'amq.topic', '#.a'), [read('$queue/q', '#')], [read('$queue/q', '+/a')]],
-  ['a binding reads through links', (amqp) => amqp.bind('q', 'fed'), [read('$queue/q', '$amqp/#', 'secret/#')], [read('$queue/q', '$amqp/#')]],
+  [
+    'an unbind needs to read the queue',
+    (amqp) => amqp.unbind('q', 'x'),
+    [read('$queue/q', '$amqp/#')],
+    [write('$queue/q'), read('$amqp/#')],
+  ],
+  [
+    'an inner # reads all topics',
+    (amqp) => amqp.bind('q', 'amq.topic', '#.a'),
+    [read('$queue/q', '#')],
+    [read('$queue/q', '+/a')],
+  ],
+  [
+    'a binding reads through links',
+    (amqp) => amqp.bind('q', 'fed'),
+    [read('$queue/q', '$amqp/#', 'secret/#')],
+    [read('$queue/q', '$amqp/#')],
+  ],
   ['a link reads its source', (amqp) => amqp.link('amq.topic', 'x', 'a'), [read('$amqp/#', 'a')], [read('$amqp/#')]],
   ['a link reads through links', (amqp) => amqp.link('fed', 'x'), [read('$amqp/#', 'secret/#')], [read('$amqp/#')]],
-  ['a link changes its destination', (amqp) => amqp.link('x', 'fed'), [read('$amqp/x/#'), write('$amqp/fed/#')], [read('$amqp/x/#')]],
+  [
+    'a link changes its destination',
+    (amqp) => amqp.link('x', 'fed'),
+    [read('$amqp/x/#'), write('$amqp/fed/#')],
+    [read('$amqp/x/#')],
+  ],
 ])('%s', ([, action, allowing, denying]) => {
   const { server, connect } = startAmqp()
   const open = (): Topology => new Topology(connect().channel())
@@ -45,7 +75,8 @@ test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
 test('the hook is asked about each filter of a binding', () => {
   const asked: string[] = []
   let denied = ''
-  const authorizeSubscribe = (_: unknown, { filter }: { filter: string }): boolean => asked.push(filter) > 0 && filter !== denied
+  const authorizeSubscribe = (_: unknown, { filter }: { filter: string }): boolean =>
+    asked.push(filter) > 0 && filter !== denied
   const amqp = new Topology(startAmqp({ hooks: { authorizeSubscribe } }).connect().channel())
   amqp.queue('q').exchange('x').link('amq.topic', 'x', 'a.*')
   denied = 'a/+'

@@ -66,7 +66,7 @@ test('the bindings of a temporary queue are on no disk, and end with its node', 
   expect(b.publish('x', 'a')).toBe('return')
 })
 
-test('confirmed messages reach a bound queue whose node was down, also if a client unbinds it at once', () => {
+test.for(['a', 'b'])('confirmed messages reach a queue whose node was down, also if %s unbinds it at once', (node) => {
   const { cluster, on } = start()
   on('a').exchange('x', 'topic').queue('q').bind('q', 'x', '#.b')
   cluster.crash('a', 'power')
@@ -75,7 +75,7 @@ test('confirmed messages reach a bound queue whose node was down, also if a clie
   const b = on('b')
   expect(['1.b', '2.c', '3.b'].map((key) => b.publish('x', key))).toEqual(['ack', 'return', 'ack'])
   cluster.restart('a')
-  b.unbind('q', 'x', '#.b')
+  on(node).unbind('q', 'x', '#.b')
   expect(b.take('q')).toEqual(['1.b', '3.b'])
 })
 
