@@ -243,7 +243,7 @@ export class AmqpTestClient {
     for (let source = frames.next(maxBytes); source; source = frames.next(maxBytes)) {
       const payload = source.subarray(frames.payloadStart, frames.payloadEnd)
       if (frames.type === FrameType.heartbeat) this.heartbeats++
-      else this.#channels.get(frames.channel)!.receive(frames.type, payload)
+      else (this.#channels.get(frames.channel) ?? this.#add(frames.channel)).receive(frames.type, payload)
     }
   }
 }
@@ -394,7 +394,7 @@ export class TestChannel {
   }
 
   #confirm(list: number[], { deliveryTag, multiple }: FieldsOf<Methods['basicAck']>): void {
-    assert(this.#unconfirmed.has(deliveryTag), 'a message is confirmed once')
+    assert(!this.#isConfirming || this.#unconfirmed.has(deliveryTag), 'a message is confirmed once')
     for (const number of multiple ? this.#unconfirmed : [deliveryTag]) {
       if (number > deliveryTag) return
       this.#unconfirmed.delete(number)
