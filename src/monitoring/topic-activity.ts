@@ -1,4 +1,6 @@
 import type { Clock } from '../host.ts'
+import { exchangePrefix } from '../message/amqp/names.ts'
+import { isForServerNamedQueue } from '../message/amqp/server-names.ts'
 import type { Message } from '../message/message.ts'
 import { OrderedItems } from '../retain/ordered.ts'
 import { followedPayloadBytes, FollowedTopic, type SeenValue, seenValue, valueBytes } from './topic-values.ts'
@@ -88,8 +90,9 @@ export class TopicActivity {
     return followed
   }
 
-  /** For a message that is published on this node. */
+  /** For a message that is published on this node. The traffic between AMQP clients would displace the topics of devices. */
   record(message: Message): void {
+    if (message.topic.shown.startsWith(exchangePrefix) || isForServerNamedQueue(message.topic)) return
     const { name } = message.topic
     const atMs = this.#clock.wall()
     const topic = this.#byName.get(name) ?? this.#add(name)

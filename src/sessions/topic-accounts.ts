@@ -1,3 +1,4 @@
+import { isForServerNamedQueue } from '../message/amqp/server-names.ts'
 import type { Topic, TopicAccount } from '../message/topic.ts'
 import { type LossCounts, lossCounts } from './losses.ts'
 import { asBuffer, copyBytes } from '../message/bytes.ts'
@@ -55,9 +56,11 @@ export class TopicAccounts {
     yield this.#others
   }
 
-  #find({ bytes, hiddenBytes }: Topic): PrefixAccount {
+  #find(topic: Topic): PrefixAccount {
+    const { bytes, hiddenBytes } = topic
     const first = levelEnd(bytes, hiddenBytes)
-    const twoLevels = first < bytes.length ? this.#open(bytes, levelEnd(bytes, first + 1), 1) : undefined
+    const hasSecond = first < bytes.length && !isForServerNamedQueue(topic)
+    const twoLevels = hasSecond ? this.#open(bytes, levelEnd(bytes, first + 1), 1) : undefined
     return twoLevels ?? this.#open(bytes, first, 0) ?? this.#others
   }
 

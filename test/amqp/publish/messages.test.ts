@@ -139,3 +139,14 @@ test('a transient message for one queue waits while the node of the queue is dow
   cluster.run(5000)
   expect(textsIn(channel, 'q')).toEqual(['m'])
 })
+
+test('exchanges and server-named queues stay out of the list of topics, and the latter share one account', () => {
+  const { look, broker } = start()
+  const { activity, ledger } = broker.parts
+  activity.watch(0)
+  look.publish('', look.call(methods.queueDeclare, { exclusive: true }).queue)
+  look.publish('amq.direct', 'k')
+  look.publish('amq.topic', 'device')
+  expect([activity.ordered.size, activity.ordered.find('device')?.messages]).toEqual([1, 1])
+  expect([...ledger.topics].map(({ filter }) => filter)).toEqual(['$queue/#', '$amqp/amq.direct/#', 'device/#', '#'])
+})
