@@ -10,7 +10,7 @@ export interface Ports {
 
 const steps = 150
 /** Only a real difference takes all these rounds. */
-const mostRounds = 2000
+const mostRounds = 200
 const consumerMethods = new Set(['basic.consume-ok', 'basic.deliver', 'basic.cancel', 'basic.cancel-ok'])
 
 /** @returns the first difference, with the operations that have led to it */

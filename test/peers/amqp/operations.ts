@@ -1,5 +1,6 @@
 // Random operations, among them wrong ones, whose results do not depend on timing. For that, each queue has its own channel for
 // deliveries, and at most one consumer that gets messages, and a queue with a length limit has its own queue for dead letters.
+// The operations also avoid the intended differences, which differences.ts lists.
 import type { Method } from '../../../src/amqp/wire/method.ts'
 import { methods } from '../../../src/amqp/wire/methods.ts'
 import { encodeContentProperties } from '../../../src/message/amqp/content-properties.ts'
@@ -33,12 +34,18 @@ export class Operations {
   readonly #workers = new Map<string, Worker>()
   /** Operations that come before the next random one. */
   readonly #planned: Operation[] = []
+  /** So many of the first exchanges have an alternate exchange. They have no bindings with other exchanges. */
+  readonly #alternates: number
+  /** The first queue refuses messages when it is full. It gets them only from the default exchange, with confirms. */
+  readonly #rejects: boolean
   #count = 0
 
   /** @param prefix begins the name of each queue and exchange */
   constructor(seed: number, prefix: string) {
     this.#random = new SeededRandom(seed)
     this.#prefix = prefix
+    this.#alternates = this.#random.pick([0, 0, 1, 2])
+    this.#rejects = this.#random.once(4)
     this.queues = ['q', 'q.1', 'q@é/+', 'dead'].map((name) => prefix + name)
     this.exchanges = ['x', 'x.1', 'x/#'].map((name) => prefix + name)
     for (const name of this.exchanges) this.#declarations.set(name, this.#declareExchange(name))
@@ -50,7 +57,7 @@ export class Operations {
   next(): Operation {
     if (this.#planned.length > 0) return this.#planned.shift()!
     const kind = this.#random.below(20)
-    return kind < 8 ? this.#publish() : kind < 16 ? this.#work() : kind < 19 ? this.#manage() : this.#mistake()
+    return kind < 8 ? this.#publishAny() : kind < 16 ? this.#work() : kind < 19 ? this.#manage() : this.#mistake()
   }
 
   /** Takes what both brokers have answered to an operation. */
@@ -94,7 +101,7 @@ export class Operations {
       durable: random.once(2),
       autoDelete: random.once(6),
       internal: random.once(15),
-      arguments: tableOf(random.once(4) ? { 'alternate-exchange': random.pick(this.exchanges) } : {}),
+      arguments: tableOf(this.#hasAlternate(exchange) ? { 'alternate-exchange': random.pick(this.exchanges) } : {}),
     })
   }
 
@@ -103,10 +110,10 @@ export class Operations {
     const given: Record<string, FieldValue> = {}
     const deadLetters = this.queues.at(-1)!
     if (queue === this.queues[0] && !random.once(4)) {
-      if (random.once(4)) given['x-max-length-bytes'] = random.below(20)
-      else given['x-max-length'] = random.below(4)
-      if (random.once(2)) given['x-overflow'] = random.pick(['drop-head', 'reject-publish'])
-      if (random.once(2)) Object.assign(given, { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': deadLetters })
+      given['x-max-length'] = random.below(4) + (this.#rejects ? 1 : 0)
+      if (this.#rejects || random.once(2)) given['x-overflow'] = this.#rejects ? 'reject-publish' : 'drop-head'
+      if (random.once(2))
+        Object.assign(given, { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': deadLetters })
     } else if (queue !== deadLetters) {
       if (random.once(3)) given['x-max-priority'] = 1 + random.below(9)
       if (!random.once(3)) given['x-dead-letter-exchange'] = random.once(4) ? '' : this.#exchange()
@@ -119,13 +126,22 @@ export class Operations {
     return operation('a/admin', methods.queueDeclare, { queue, ...flags, arguments: tableOf(given) })
   }
 
+  #hasAlternate(exchange: string): boolean {
+    return this.exchanges.slice(0, this.#alternates).includes(exchange)
+  }
+
+  /** A queue that any message may reach. */
+  #target(): string {
+    return this.#random.pick(this.queues.slice(this.#rejects ? 1 : 0, -1))
+  }
+
   #exchange(): string {
     return this.#random.pick(this.#random.once(4) ? predeclared : this.exchanges)
   }
 
   #key(exchange: string, wildcards: readonly string[] = []): string {
     const random = this.#random
-    if (exchange === '') return random.pick(this.queues.slice(0, -1))
+    if (exchange === '') return this.#target()
     const word = (): string => random.pick(random.once(8) ? oddWords : [...words, ...wildcards])
     return Array.from({ length: random.pick([0, 1, 1, 1, 1, 2, 2, 3]) }, word).join('.')
   }
@@ -141,23 +157,40 @@ export class Operations {
     const matching = { ...this.#headers(), 'x-match': random.pick(['all', 'any', 'all-with-x', 'any-with-x']) }
     const given = random.pick([{}, this.#headers(), matching, matching])
     const fields = { routingKey: this.#key(exchange, ['*', '*', '#', '#', '#']), arguments: tableOf(given) }
-    const binding = random.once(4)
-      ? operation('a/admin', methods.exchangeBind, { ...fields, source: exchange, destination: random.pick(this.exchanges) })
-      : operation('a/admin', methods.queueBind, { ...fields, exchange, queue: random.pick(this.queues.slice(0, -1)) })
+    const binding = !this.#hasAlternate(exchange) && random.once(4)
+      ? operation('a/admin', methods.exchangeBind, {
+          ...fields,
+          source: exchange,
+          destination: random.pick(this.exchanges.slice(this.#alternates)),
+        })
+      : operation('a/admin', methods.queueBind, { ...fields, exchange, queue: this.#target() })
     this.#bindings.push(binding)
     return binding
   }
 
-  #publish(extra: object = {}): Operation {
+  #publishAny(): Operation {
     const random = this.#random
+    if (random.once(6)) {
+      const { fields, ...rest } = this.#publish('a/confirms')
+      return { ...rest, fields: { ...fields, exchange: '', routingKey: this.queues[0] } }
+    }
     const channel = random.pick(['a/plain', 'b/plain', 'a/confirms', 'a/confirms', 'a/tx'])
-    const end = random.once(4) ? methods.txRollback : methods.txCommit
-    if (channel === 'a/tx' && random.once(2)) this.#planned.push(operation(channel, end, {}))
+    if (channel === 'a/tx') {
+      const more = Array.from({ length: random.below(4) }, () => this.#publish(channel))
+      this.#planned.push(...more, operation(channel, random.once(4) ? methods.txRollback : methods.txCommit, {}))
+    }
+    return this.#publish(channel)
+  }
+
+  #publish(channel: string, extra: object = {}): Operation {
+    const random = this.#random
     const exchange = random.once(3) ? '' : this.#exchange()
     const properties = encodeContentProperties({
       deliveryMode: random.pick([undefined, 1, 2]),
       priority: random.once(2) ? random.below(12) : undefined,
-      headers: random.once(4) ? undefined : encodeTable(tableOf({ ...this.#headers(), ...(random.once(8) && typedHeaders) })),
+      headers: random.once(4)
+        ? undefined
+        : encodeTable(tableOf({ ...this.#headers(), ...(random.once(8) && typedHeaders) })),
       ...(random.once(8) && { correlationId: Buffer.of(0, 255), replyTo: Buffer.from('r'), type: Buffer.from('t') }),
       ...(random.once(8) && { expiration: Buffer.from('3600000'), contentType: Buffer.from('text/plain') }),
       ...extra,
@@ -171,35 +204,38 @@ export class Operations {
     const queue = random.pick(this.queues)
     const channel = `a/${queue}`
     const { tags, consumers } = this.#worker(channel)
-    const consumerTag = `c${++this.#count}`
+    const given = this.#declarations.get(queue)!.fields.arguments as FieldTable
+    const isLimited = given.has('x-max-length')
+    const mayRequeue = !isLimited || consumers.length === 0
     if (tags.length > 0 && random.once(2)) {
-      const fields = { deliveryTag: random.pick(tags), multiple: random.once(3), requeue: random.once(2) }
-      const { deliveryTag, multiple, requeue } = fields
+      const [deliveryTag, multiple, requeue] = [random.pick(tags), random.once(3), mayRequeue && random.once(2)]
       return random.pick([
         operation(channel, methods.basicAck, { deliveryTag: multiple && requeue ? 0 : deliveryTag, multiple }),
-        operation(channel, methods.basicNack, fields),
-        operation(channel, methods.basicNack, fields),
+        operation(channel, methods.basicNack, { deliveryTag, multiple, requeue }),
+        operation(channel, methods.basicNack, { deliveryTag, multiple, requeue }),
         operation(channel, methods.basicReject, { deliveryTag, requeue }),
       ])
     }
-    if (random.once(6))
-      return random.pick([
-        operation(channel, methods.channelClose, { replyCode: 200 }),
-        operation(channel, methods.basicRecover, { requeue: true }),
-        operation(channel, methods.basicQos, { prefetchCount: random.below(4), global: true }),
-        operation(channel, methods.txSelect, {}),
-      ])
+    if (random.once(20)) return operation(channel, methods.channelClose, { replyCode: 200 })
+    if (mayRequeue && random.once(20)) return operation(channel, methods.basicRecover, { requeue: true })
+    if (!isLimited && random.once(20)) return operation(channel, methods.txSelect, {})
     if (random.once(8)) return operation(channel, random.once(3) ? methods.txRollback : methods.txCommit, {})
     if (random.once(2)) return operation(channel, methods.basicGet, { queue, noAck: random.once(6) })
-    if (consumers.length > 0) {
-      const given = this.#declarations.get(queue)!.fields.arguments as FieldTable
-      const exclusive = !given.has('x-single-active-consumer')
-      if (random.once(exclusive ? 6 : 2)) return operation(channel, methods.basicConsume, { queue, consumerTag, exclusive })
-      return operation(channel, methods.basicCancel, { consumerTag: random.pick(consumers) })
+    return this.#changeConsumers(channel, queue, given.has('x-single-active-consumer'))
+  }
+
+  #changeConsumers(channel: string, queue: string, isSingleActive: boolean): Operation {
+    const random = this.#random
+    const { consumers } = this.#worker(channel)
+    const consume = (exclusive: boolean): Operation =>
+      operation(channel, methods.basicConsume, { queue, consumerTag: `c${++this.#count}`, exclusive, noAck: random.once(8) })
+    const qos = (global: boolean): Operation => operation(channel, methods.basicQos, { prefetchCount: random.below(4), global })
+    if (consumers.length === 0) {
+      this.#planned.push(qos(false), ...(random.once(4) ? [qos(true)] : []), consume(!isSingleActive && random.once(8)))
+      return operation(channel, methods.basicQos, { global: true })
     }
-    const flags = { noAck: random.once(8), exclusive: random.once(8) }
-    this.#planned.push(operation(channel, methods.basicConsume, { queue, consumerTag, ...flags }))
-    return operation(channel, methods.basicQos, { prefetchCount: random.below(4) })
+    if (random.once(isSingleActive ? 2 : 6)) return consume(!isSingleActive)
+    return operation(channel, methods.basicCancel, { consumerTag: random.pick(consumers) })
   }
 
   #manage(): Operation {
@@ -254,20 +290,26 @@ export class Operations {
       return usual
     }
     if (random.once(8))
-      return this.#publish(random.pick([{ expiration: Buffer.from('soon') }, { userId: Buffer.from('other') }]))
+      return this.#publish('b/plain', random.pick([{ expiration: Buffer.from('soon') }, { userId: Buffer.from('other') }]))
     const wrongMatch = tableOf({ 'x-match': 'some' })
     return random.pick([
       operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
       operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
       operation(channel, methods.queueDeclare, { queue: 'amq.mine' }),
       operation(channel, random.pick([methods.queueDelete, methods.queuePurge]), { queue: missing }),
-      operation(channel, methods.exchangeDeclare, { exchange: random.pick(['', 'amq.mine', 'amq.topic']), type: 'direct' }),
+      operation(channel, methods.exchangeDeclare, {
+        exchange: random.pick(['', 'amq.mine', 'amq.topic']),
+        type: 'direct',
+      }),
       operation(channel, methods.exchangeDeclare, { exchange: missing, type: 'other' }),
       operation(channel, methods.exchangeDelete, { exchange: random.pick(['', 'amq.topic', missing]) }),
       operation(channel, methods.queueBind, { queue, exchange: random.pick(['', missing]) }),
       operation(channel, methods.queueBind, { queue: missing, exchange }),
       operation(channel, methods.queueBind, { queue, exchange: 'amq.headers', arguments: wrongMatch }),
-      operation(channel, methods.queueUnbind, { queue: random.pick([queue, missing]), exchange: random.pick(['', missing]) }),
+      operation(channel, methods.queueUnbind, {
+        queue: random.pick([queue, missing]),
+        exchange: random.pick(['', missing]),
+      }),
       operation(channel, methods.exchangeBind, { source: exchange, destination: random.pick(['', missing]) }),
       operation(channel, methods.exchangeUnbind, { source: random.pick(['', missing]), destination: exchange }),
       operation(channel, random.pick([methods.basicGet, methods.basicConsume]), { queue: missing }),
