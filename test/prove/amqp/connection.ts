@@ -121,7 +121,10 @@ export class AmqpTestConnection implements TransportEvents {
     const method = methodsById.get(reader.u32())
     if (method === methods.basicDeliver)
       this.#content = { fields: methods.basicDeliver.read(reader), properties: Buffer.alloc(0), left: 0, parts: [] }
-    else if (method === methods.basicAck || method === methods.basicNack) {
+    else if (method === methods.basicGetOk) {
+      this.#content = { fields: { ...methods.basicGetOk.read(reader), consumerTag: '' }, properties: Buffer.alloc(0), left: 0, parts: [] }
+      this.#waiting.shift()!()
+    } else if (method === methods.basicAck || method === methods.basicNack) {
       const { deliveryTag, multiple } = methods.basicAck.read(reader)
       this.#events.confirmed?.(deliveryTag, multiple, method === methods.basicAck)
     } else if (method === methods.channelClose || method === methods.connectionClose) {

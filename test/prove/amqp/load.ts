@@ -2,7 +2,7 @@ import { methods } from '../../../src/amqp/wire/methods.ts'
 import type { SeededRandom } from '../../support/random.ts'
 import { AmqpTestConnection, type Call, call, type ConnectionEvents, type Dial } from './connection.ts'
 import { AmqpHistory, type AmqpPublication, bodyOf, propertiesOf } from './history.ts'
-import { consumedQueues, declarations, fixedRoutes, lateBinding, rejectingQueue, type Route, temporaryQueue } from './topology.ts'
+import { consumedQueues, declarations, fixedRoutes, lateBinding, lateQueue, rejectingQueue, type Route, temporaryQueue } from './topology.ts'
 
 interface Client {
   readonly name: string
@@ -13,10 +13,11 @@ interface Client {
   isWaiting?(): boolean
 }
 
-/** With these codes the broker says that a correct client has broken the protocol, or contradicts an earlier declaration. */
-const wrongCodes = new Set([403, 405, 406, 501, 502, 503, 504, 505, 530, 540])
+/** A correct client is closed only because a node stops or cannot be reached, and its consumers are never cancelled. */
+const outage = /^(320|506) |^404 .*\bnode\b/
 const mostUnconfirmed = 50
 const mostRoutes = 200
+const mostLateQueues = 4
 
 /** AMQP publishers and consumers that crash and reconnect. They act only in `step`, so they also run in simulations. */
 export class AmqpLoad {
@@ -32,6 +33,7 @@ export class AmqpLoad {
   readonly #clients: Client[]
   #isDeclared = false
   #keys = 0
+  #lateQueues = 0
 
   constructor(dial: Dial, random: SeededRandom, log: (line: string) => void = () => {}) {
     this.#dial = dial
@@ -41,7 +43,7 @@ export class AmqpLoad {
     this.#clients = [
       this.#binder(),
       ...[false, false, true].map((isTransactional, at) => this.#publisher(`publisher ${at}`, isTransactional)),
-      ...queues.map((queue) => this.#consumer(queue)),
+      ...queues.map((queue, at) => this.#consumer(queue, at === 0)),
       { name: 'the listener', connect: () => this.#connect('the listener', temporaryQueue), act: () => {} },
     ]
   }
@@ -78,6 +80,7 @@ export class AmqpLoad {
       act: (connection) => {
         this.#isDeclared = true
         if (this.isEnding || this.#lateRoutes.length >= mostRoutes || !this.#oneIn(5)) return
+        if (this.#lateQueues < mostLateQueues && this.#oneIn(8)) return this.#addQueue(connection)
         const [bind, route] = lateBinding(`key.${this.#keys++}`)
         this.#log(`${name}: binds ${route.routingKey}`)
         connection.ask([bind], () => {
@@ -85,6 +88,19 @@ export class AmqpLoad {
  this.whenKnown(() => this.#lateRoutes.push(route)) })
       },
     }
+  }
+
+  #addQueue(connection: AmqpTestConnection): void {
+    const queue = `new.${this.#lateQueues}`
+    const [declare, route] = lateQueue(queue)
+    this.#log(`the declaring client: declares ${queue}`)
+    connection.ask([declare], () => {
+      this.#lateQueues++
+      this.whenKnown(() => {
+        this.#lateRoutes.push(route)
+        this.#clients.push(this.#consumer(queue, false))
+      })
+    })
   }
 
   #publisher(name: string, isTransactional: boolean): Client {
@@ -123,8 +139,9 @@ export class AmqpLoad {
     }
   }
 
-  #consumer(queue: string): Client {
-    const name = `the consumer of ${queue}`
+  /** @param isPolling it uses `basic.get` */
+  #consumer(queue: string, isPolling: boolean): Client {
+    const name = `the ${isPolling ? 'poller' : 'consumer'} of ${queue}`
     const held: { deliveryTag: number; properties: Buffer; body: Buffer }[] = []
     return {
       name,
@@ -132,7 +149,7 @@ export class AmqpLoad {
       connect: () => {
         held.length = 0
         const prefetch = call(methods.basicQos, { prefetchCount: this.#random.pick([0, 3, 50]) })
-        return this.#connect(name, [prefetch, call(methods.basicConsume, { queue })], { delivered: (one) => held.push(one) })
+        return this.#connect(name, isPolling ? [] : [prefetch, call(methods.basicConsume, { queue })], { delivered: (one) => held.push(one) })
       },
       act: (connection) => {
         if (!this.isEnding && !this.#oneIn(3)) return
@@ -143,6 +160,7 @@ export class AmqpLoad {
           if (requeue || queue === rejectingQueue) connection.tell(call(methods.basicReject, { deliveryTag, requeue }))
           else connection.tell(call(methods.basicAck, { deliveryTag }))
         }
+        if (isPolling && !this.isEnding) connection.ask([call(methods.basicGet, { queue })])
       },
     }
   }
@@ -150,7 +168,7 @@ export class AmqpLoad {
   #connect(name: string, setup: readonly Call[], events: Partial<ConnectionEvents> = {}): AmqpTestConnection {
     const ended = (code: number, text: string): void => {
       this.#log(`${name}: closed with ${code} ${text}`)
-      if (wrongCodes.has(code)) this.history.incident('misbehaved', `${name} is closed with ${code} ${text}`)
+      if (!outage.test(`${code} ${text}`)) this.history.incident('misbehaved', `${name} is closed with ${code} ${text}`)
     }
     return new AmqpTestConnection(this.#dial, setup, { ...events, ended })
   }

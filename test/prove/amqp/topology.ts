@@ -61,6 +61,11 @@ export function lateBinding(routingKey: string): [Call, Route] {
   return [bind('late', 'keys', routingKey), { name: 'a new binding', exchange: 'keys', routingKey, queues: ['late'] }]
 }
 
+/** A queue that is declared under load. */
+export function lateQueue(queue: string): [Call, Route] {
+  return [call(methods.queueDeclare, { queue, durable: true }), { name: 'a new queue', exchange: '', routingKey: queue, queues: [queue] }]
+}
+
 /** A queue that ends with its connection, and must not hold up the messages of the others. */
 export const temporaryQueue: readonly Call[] = [
   call(methods.queueDeclare, { exclusive: true }),

@@ -45,7 +45,7 @@ export class SimulatedAmqpClients {
     const { load } = this
     load.isEnding = true
     let [seen, quietMs] = [0, 0]
-    while (quietMs < 90_000 && load.waiting.length + load.history.findings.length > 0) {
+    while (quietMs < 90_000 && load.waiting.length + load.history.findings.filter(({ kind }) => kind === 'lost').length > 0) {
       repair()
       this.#step()
       this.#cluster.run(100)
@@ -54,7 +54,8 @@ export class SimulatedAmqpClients {
       seen = now
     }
     const problems = [...load.waiting.map((name) => `${name} gets no answer`), ...load.history.findings.map(({ what }) => what)]
-    assert(problems.length === 0, `${problems.length} problems: ${problems.slice(0, 5).join('; ')}`)
+    const kinds = new Map(problems.toReversed().map((text) => [text.replace(/\d+/, ''), text]))
+    assert(problems.length === 0, `${problems.length} problems: ${[...kinds.values()].join('; ')}`)
     return load.history.confirmed
   }
 

@@ -47,6 +47,8 @@ class Run<Site extends TestCluster> {
 
   finish(repair?: () => void): number {
     const confirmed = this.clients.finish(repair)
+    // Repeated messages may still be on their way.
+    this.clients.work(40, 200)
     this.clients.load.end()
     this.site.run(10_000)
     const temporary = [...this.site.machines.values()].flatMap(({ broker }) => [...broker.destinations.hosted.keys()].filter((address) => address.includes('amq.gen')))
@@ -93,7 +95,9 @@ export function simulateCluster(seed: number, print?: Print): number {
     else run.clients.work(30, 100)
     faults.repair()
   }
-  return run.finish()
+  const confirmed = run.finish()
+  site.audit()
+  return confirmed
 }
 
 /** Three nodes with a replica lose their disks, and stay away until another node has taken over their queues. */
@@ -106,18 +110,25 @@ export function simulateFailovers(seed: number, print?: Print): number {
   site.until(() => site.ready.length === names.length)
   site.run(4000)
   run.clients.declare()
+  site.database.faultProbability = random.pick([0, 0, 0.02])
   for (let round = 0; round < 3; round++) {
     for (let count = 0; count < 4; count++) run.work()
     const name = random.pick(names)
-    const how = random.pick(['destroy', 'destroy', 'kill', 'power'] as const)
+    const how = random.pick(['destroy', 'destroy', 'kill', 'power', 'isolate'] as const)
     log(`${how} ${name}`)
     if (how === 'destroy') site.destroy(name)
-    else site.crash(name, how, how === 'power')
+    else if (how === 'isolate') {
+ site.database.cut.add(name)
+ site.partition([name], names.filter((other) => other !== name))
+ } else site.crash(name, how, how === 'power')
     run.clients.work(20, random.pick([100, 2500, 2500]))
     log('restart')
+    site.database.cut.clear()
+    site.heal()
     restart()
     run.clients.work(10, 1000)
     restart()
   }
+  site.database.faultProbability = 0
   return run.finish(restart)
 }
