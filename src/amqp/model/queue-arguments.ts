@@ -1,5 +1,4 @@
 // From the flags and arguments of a declaration to the definition of a queue or stream, and their comparison with an existing one.
-import { isDeepStrictEqual } from 'node:util'
 import {
   type ClientDefinition,
   type Declaration,
@@ -175,8 +174,7 @@ export function differenceOf(wanted: ClientDefinition, current: ClientDefinition
   for (const [key, { effect }] of Object.entries(rules)) {
     const value = given.get(key)
     if (key === 'x-queue-type') continue
-    if (own !== undefined && !isDeepStrictEqual(value, own.get(key)))
-      return differs(key, shown(value), shown(own.get(key)))
+    if (own !== undefined && value !== own.get(key)) return differs(key, shown(value), shown(own.get(key)))
     if (own === undefined && value !== undefined && effect(wanted) !== effect(current))
       return differs(key, shown(value), 'different in the definition of the operator')
   }
