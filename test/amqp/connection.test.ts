@@ -112,7 +112,7 @@ test.each<[number, string, ...Uint8Array[]]>([
   const other = connect().channel()
   client.write(Buffer.concat(frames))
   server.runTurns()
-  expect(client.closing).toMatchObject({ replyCode, replyText: expect.stringContaining(why) })
+  expect(client.closing).toMatchObject({ replyCode, replyText: expect.stringContaining(why) as string })
   expect([client.closed, input.bytes, other.get('q')]).toEqual([true, 0, undefined])
 })
 
@@ -144,7 +144,11 @@ test.each(['payloadBytes', 'packetBytes'])('a message above %s closes its channe
   const { client, channel, input } = start({ limits: { [key]: 1000 } })
   client.write(Buffer.concat([publish(), header(1001)]))
   client.write(content(Buffer.alloc(1001)).subarray(headerBytes))
-  expect(channel.untilClosed()).toMatchObject({ replyCode: 406, replyText: expect.stringContaining(key), methodId: 40 })
+  expect(channel.untilClosed()).toMatchObject({
+    replyCode: 406,
+    replyText: expect.stringContaining(key) as string,
+    methodId: 40,
+  })
   expect([input.bytes, client.channel(1).get('q')]).toEqual([0, undefined])
 })
 

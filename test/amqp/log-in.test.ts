@@ -62,7 +62,7 @@ test('the virtual host / is the tenant of the user, whose limit of connections a
   expect((await open(bob)).connection.topicPrefix?.tenant).toBe('shop')
   expect((await open(bob)).closing).toMatchObject({
     replyCode: 530,
-    replyText: expect.stringContaining('1 connections'),
+    replyText: expect.stringContaining('1 connections') as string,
   })
 })
 

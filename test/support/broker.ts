@@ -60,7 +60,7 @@ export interface TestBrokerOptions {
   readonly data?: string
   /** For every listener. */
   readonly listener?: Partial<Pick<Listener, 'host' | 'anyPath' | 'proxy' | 'origins'>>
-  readonly config?: Partial<Omit<Config, 'listeners' | 'data' | 'limits' | 'logLevel'>>
+  readonly config?: Partial<Omit<Config, 'data' | 'limits' | 'logLevel'>>
   /** Makes the listeners accept anonymous clients even though authentication is configured. */
   readonly allowAnonymous?: boolean
   /** Replaces the threads that compute password hashes. */
