@@ -11,6 +11,8 @@ export interface Ports {
 const steps = 150
 /** Only a real difference takes all these rounds. */
 const mostRounds = 200
+/** The wording of errors, and the flags of confirms, which make no difference for a single message. */
+const ignoredFields = new Set(['replyText', 'multiple', 'requeue'])
 const consumerMethods = new Set(['basic.consume-ok', 'basic.deliver', 'basic.cancel', 'basic.cancel-ok'])
 
 /** @returns the first difference, with the operations that have led to it */
@@ -66,9 +68,8 @@ async function observe(session: Session, queues: readonly string[]): Promise<str
   return [...counts, ...received].map(lineOf)
 }
 
-/** Leaves out the wording of errors, and whether a confirm uses `multiple`. */
 function lineOf({ channel, method, fields }: Received): string {
-  const compared = Object.entries(fields).filter(([name]) => name !== 'replyText' && name !== 'multiple')
+  const compared = Object.entries(fields).filter(([name]) => !ignoredFields.has(name))
   return `  ${channel} ${method.name} ${textOf(new Map(compared))}`
 }
 

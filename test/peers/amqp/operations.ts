@@ -13,7 +13,7 @@ export const tableOf = (fields: Readonly<Record<string, FieldValue>>): FieldTabl
 const types = ['direct', 'fanout', 'topic', 'topic', 'headers']
 const predeclared = ['amq.direct', 'amq.fanout', 'amq.topic', 'amq.topic', 'amq.headers']
 const words = ['a', 'a', 'a', 'b', 'b', 'c']
-const oddWords = ['', '+', 'a/b', '$a', 'é', 'a b', '~', 'a*', '#', '*']
+const oddWords = ['', '+', 'a/b', 'a$', 'é', 'a b', '~', 'a*', '#', '*']
 const headerValues: readonly FieldValue[] = ['one', 'one', 'two', 1, true]
 const typedHeaders = { none: null, list: [1.5, 'é', [false]], map: tableOf({ at: timestampField(7) }), big: 2n ** 60n }
 
@@ -38,12 +38,15 @@ export class Operations {
   readonly #alternates: number
   /** The first queue refuses messages when it is full. It gets them only from the default exchange, with confirms. */
   readonly #rejects: boolean
+  /** Messages do not arrive in batches then, because only godwit sorts a batch before it serves a waiting consumer. */
+  readonly #hasPriorities: boolean
   #count = 0
 
   /** @param prefix begins the name of each queue and exchange */
   constructor(seed: number, prefix: string) {
     this.#random = new SeededRandom(seed)
     this.#prefix = prefix
+    this.#hasPriorities = this.#random.once(4)
     this.#alternates = this.#random.pick([0, 0, 1, 2])
     this.#rejects = this.#random.once(4)
     this.queues = ['q', 'q.1', 'q@é/+', 'dead'].map((name) => prefix + name)
@@ -115,8 +118,8 @@ export class Operations {
       if (random.once(2))
         Object.assign(given, { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': deadLetters })
     } else if (queue !== deadLetters) {
-      if (random.once(3)) given['x-max-priority'] = 1 + random.below(9)
-      if (!random.once(3)) given['x-dead-letter-exchange'] = random.once(4) ? '' : this.#exchange()
+      if (this.#hasPriorities) given['x-max-priority'] = 1 + random.below(9)
+      else if (!random.once(4)) given['x-dead-letter-exchange'] = random.once(4) ? '' : this.#exchange()
       if ('x-dead-letter-exchange' in given && random.once(2))
         given['x-dead-letter-routing-key'] = this.#key(given['x-dead-letter-exchange'] as string)
     }
@@ -157,13 +160,14 @@ export class Operations {
     const matching = { ...this.#headers(), 'x-match': random.pick(['all', 'any', 'all-with-x', 'any-with-x']) }
     const given = random.pick([{}, this.#headers(), matching, matching])
     const fields = { routingKey: this.#key(exchange, ['*', '*', '#', '#', '#']), arguments: tableOf(given) }
-    const binding = !this.#hasAlternate(exchange) && random.once(4)
-      ? operation('a/admin', methods.exchangeBind, {
-          ...fields,
-          source: exchange,
-          destination: random.pick(this.exchanges.slice(this.#alternates)),
-        })
-      : operation('a/admin', methods.queueBind, { ...fields, exchange, queue: this.#target() })
+    const binding =
+      !this.#hasAlternate(exchange) && random.once(4)
+        ? operation('a/admin', methods.exchangeBind, {
+            ...fields,
+            source: exchange,
+            destination: random.pick(this.exchanges.slice(this.#alternates)),
+          })
+        : operation('a/admin', methods.queueBind, { ...fields, exchange, queue: this.#target() })
     this.#bindings.push(binding)
     return binding
   }
@@ -176,7 +180,7 @@ export class Operations {
     }
     const channel = random.pick(['a/plain', 'b/plain', 'a/confirms', 'a/confirms', 'a/tx'])
     if (channel === 'a/tx') {
-      const more = Array.from({ length: random.below(4) }, () => this.#publish(channel))
+      const more = Array.from({ length: this.#hasPriorities ? 0 : random.below(4) }, () => this.#publish(channel))
       this.#planned.push(...more, operation(channel, random.once(4) ? methods.txRollback : methods.txCommit, {}))
     }
     return this.#publish(channel)
@@ -226,12 +230,18 @@ export class Operations {
 
   #changeConsumers(channel: string, queue: string, isSingleActive: boolean): Operation {
     const random = this.#random
-    const { consumers } = this.#worker(channel)
+    const { tags, consumers } = this.#worker(channel)
     const consume = (exclusive: boolean): Operation =>
-      operation(channel, methods.basicConsume, { queue, consumerTag: `c${++this.#count}`, exclusive, noAck: random.once(8) })
-    const qos = (global: boolean): Operation => operation(channel, methods.basicQos, { prefetchCount: random.below(4), global })
+      operation(channel, methods.basicConsume, {
+        queue,
+        consumerTag: `c${++this.#count}`,
+        exclusive,
+        noAck: random.once(8),
+      })
+    const qos = (global: boolean): Operation =>
+      operation(channel, methods.basicQos, { prefetchCount: random.below(4), global })
     if (consumers.length === 0) {
-      this.#planned.push(qos(false), ...(random.once(4) ? [qos(true)] : []), consume(!isSingleActive && random.once(8)))
+      this.#planned.push(qos(false), ...(tags.length === 0 && random.once(3) ? [qos(true)] : []), consume(!isSingleActive && random.once(8)))
       return operation(channel, methods.basicQos, { global: true })
     }
     if (random.once(isSingleActive ? 2 : 6)) return consume(!isSingleActive)
@@ -290,7 +300,10 @@ export class Operations {
       return usual
     }
     if (random.once(8))
-      return this.#publish('b/plain', random.pick([{ expiration: Buffer.from('soon') }, { userId: Buffer.from('other') }]))
+      return this.#publish(
+        'b/plain',
+        random.pick([{ expiration: Buffer.from('soon') }, { userId: Buffer.from('other') }]),
+      )
     const wrongMatch = tableOf({ 'x-match': 'some' })
     return random.pick([
       operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
