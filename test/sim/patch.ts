@@ -32,14 +32,15 @@ export function searchFailure(rule: RegExp, seeds: number, run: (seed: number) =
   return last
 }
 
-/** Makes all simulated disks report each sync of a file as complete without doing it. */
-export function skipSyncs(): () => void {
+/** Makes all simulated disks report each sync of a file as complete without doing it. @param folder only for its files */
+export function skipSyncs(folder = ''): () => void {
   return patch(
     SimDisk.prototype,
     'open',
     (open) =>
       function (this: SimDisk, name, create) {
         const file = open.call(this, name, create)
+        if (!name.startsWith(folder)) return file
         // An empty read ends later, as a sync does.
         file.sync = (done) => file.read(Buffer.alloc(0), 0, () => done(undefined))
         return file

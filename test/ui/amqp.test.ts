@@ -19,7 +19,7 @@ test('a declared queue shows its name, flags, bindings and consumers, and keeps 
   await channel.consume(name, () => {})
 
   const ui = await Dashboard.open(data)
-  await ui.follow('Queues')
+  await ui.follow('Queues and streams')
   await shows(ui.card('Queues'), '1 binding')
   await ui.follow(name)
   await ui.act(ui.main, 'Settings', 'were saved', { 'Most messages': '5' }, 'Save')

@@ -13,8 +13,8 @@ interface Client {
   isWaiting?(): boolean
 }
 
-/** A correct client is closed only because a node stops or cannot be reached, and its consumers are never cancelled. */
-const outage = /^(320|506) |^404 .*\bnode\b/
+/** A correct client is closed only because a node stops, or a node or the replica cannot be reached, and its consumers are never cancelled. */
+const outage = /^(320|506) |^404 .*\bnode\b|^406 .*the replica is not reachable/
 const mostUnconfirmed = 50
 const mostRoutes = 200
 const mostLateQueues = 4

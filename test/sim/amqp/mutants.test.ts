@@ -8,7 +8,7 @@ import { simulateCluster, simulateCrashes, simulateFailovers } from './simulatio
 const forgetBindings = (method: 'restore' | 'adopt') => () => patch(Bindings.prototype, method, () => () => {})
 
 test.each([
-  ['the disk does not sync', /is lost/, simulateCrashes, skipSyncs],
+  ['the log is not synced', /default exchange, is lost/, simulateCrashes, () => skipSyncs('log/')],
   ['a start forgets the bindings', /binding.* is lost/, simulateCrashes, forgetBindings('restore')],
   ['a move forgets the bindings', /binding.* is lost/, simulateCluster, forgetBindings('adopt')],
   ['a takeover forgets the bindings', /binding.* is lost/, simulateFailovers, forgetBindings('adopt')],
