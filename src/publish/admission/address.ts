@@ -71,7 +71,8 @@ const queueBytes = Buffer.from('$queue/')
 /** What a topic, as its client sends it, names, if that is an exchange or a queue. Such topics need no `parseAddress` either. */
 export function namedRecipient({ bytes, wire }: Topic, hasTenant: boolean): 'exchange' | 'queue' | undefined {
   const sent = hasTenant ? wire : bytes
-  if (sameBytes(queueBytes, sent, 0, queueBytes.length)) return 'queue'
+  // `$queue/$extend` is a request, and names no queue.
+  if (sameBytes(queueBytes, sent, 0, queueBytes.length)) return sent[queueBytes.length] === dollar ? undefined : 'queue'
   return sameBytes(exchangeBytes, sent, 0, exchangeBytes.length) ? 'exchange' : undefined
 }
 
