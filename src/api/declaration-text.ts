@@ -1,7 +1,13 @@
 import type { SourceSummary } from './destinations.ts'
 
 /** Such as `jobs@host (classic, durable)`. The name is user text. */
-export function declarationText({ name, type, durable, exclusive, autoDelete }: NonNullable<SourceSummary['amqp']>): string {
+export function declarationText({
+  name,
+  type,
+  durable,
+  exclusive,
+  autoDelete,
+}: NonNullable<SourceSummary['amqp']>): string {
   const flags = [type, durable && 'durable', exclusive && 'exclusive', autoDelete && 'auto-delete']
   return `${name} (${flags.filter(Boolean).join(', ')})`
 }

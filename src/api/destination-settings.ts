@@ -168,20 +168,20 @@ const error: z.core.$ZodErrorMap = ({ code }) =>
   code === 'invalid_type' ? 'must be a map with settings such as filter, or {}' : undefined
 
 function schemasOf(queue: typeof queueShape, stream: typeof streamShape) {
- return {
-  queue: z
-    .strictObject(queue, { error })
-    .refine(({ priorities, lastValue }) => !(priorities && lastValue), {
-      path: ['lastValue'],
-      error: 'is not possible together with priorities',
-    })
-    .transform((settings): ClientDefinition => ({ kind: 'queue', ...withBindings(settings) })),
-  stream: z.strictObject(stream, { error }).transform(({ maxAge, ...settings }): ClientDefinition => ({
-    kind: 'stream',
-    ...withBindings(settings),
-    maxAgeSeconds: maxAge,
-  })),
-}
+  return {
+    queue: z
+      .strictObject(queue, { error })
+      .refine(({ priorities, lastValue }) => !(priorities && lastValue), {
+        path: ['lastValue'],
+        error: 'is not possible together with priorities',
+      })
+      .transform((settings): ClientDefinition => ({ kind: 'queue', ...withBindings(settings) })),
+    stream: z.strictObject(stream, { error }).transform(({ maxAge, ...settings }): ClientDefinition => ({
+      kind: 'stream',
+      ...withBindings(settings),
+      maxAgeSeconds: maxAge,
+    })),
+  }
 }
 
 /** Reads settings. */
@@ -189,10 +189,13 @@ export const definitionSchemas = schemasOf(queueShape, streamShape)
 
 function withoutLimits<Shape extends ReturnType<typeof commonShape>>(shape: Shape): Shape {
   const open = (field: z.ZodDefault<z.ZodType<number>>) =>
-    field.unwrap().default(unlimited).meta({
-      default: field.def.defaultValue,
-      description: `${field.description} What an AMQP client has declared has no limit by default.`,
-    })
+    field
+      .unwrap()
+      .default(unlimited)
+      .meta({
+        default: field.def.defaultValue,
+        description: `${field.description} What an AMQP client has declared has no limit by default.`,
+      })
   return { ...shape, ackSeconds: open(shape.ackSeconds), maxDeliveries: open(shape.maxDeliveries) }
 }
 

@@ -33,7 +33,10 @@ export class Broker {
   /** @returns milliseconds until it listened. @throws BrokerError */
   async start(): Promise<number> {
     const [program, ...words] = this.#command
-    const listen = [`tcp://127.0.0.1:${this.port}`, `amqp://127.0.0.1:${this.amqpPort}`].flatMap((url) => ['--listen', url])
+    const listen = [`tcp://127.0.0.1:${this.port}`, `amqp://127.0.0.1:${this.amqpPort}`].flatMap((url) => [
+      '--listen',
+      url,
+    ])
     const args = [...words, 'start', ...listen, '--data', this.#folder, '--config', this.#config]
     const startedMs = performance.now()
     const child = spawn(program!, args, { stdio: ['ignore', 'pipe', 'pipe'] })

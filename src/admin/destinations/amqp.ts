@@ -2,9 +2,24 @@
 import type { DestinationItem, SourceDetails, SourceSummary } from '../../api/destinations.ts'
 import { shownAddress } from '../../destinations/address.ts'
 import { decodeArguments, type ExchangeBinding } from '../../destinations/bindings/binding.ts'
-import { type ClientDefinition, declarationOf, type Definition, isTemporary, queueDefaults, streamDefaults, unlimited } from '../../destinations/definition.ts'
+import {
+  type ClientDefinition,
+  declarationOf,
+  type Definition,
+  isTemporary,
+  queueDefaults,
+  streamDefaults,
+  unlimited,
+} from '../../destinations/definition.ts'
 import { decodeContentProperties } from '../../message/amqp/content-properties.ts'
-import { decodeTable, EncodedField, type FieldTable, type FieldValue, isFieldArray, isFieldTable } from '../../message/amqp/field-table.ts'
+import {
+  decodeTable,
+  EncodedField,
+  type FieldTable,
+  type FieldValue,
+  isFieldArray,
+  isFieldTable,
+} from '../../message/amqp/field-table.ts'
 import { decodeName, routeOf } from '../../message/amqp/names.ts'
 import type { Message } from '../../message/message.ts'
 import { malformed } from '../http/problem.ts'
@@ -31,7 +46,11 @@ export function isShortLived(definition: Definition): boolean {
   return isTemporary(definition) || (declared?.isAutoDelete === true && !declared.isDurable)
 }
 
-export function shownBinding({ exchange, routingKey, arguments: encoded }: ExchangeBinding): NonNullable<SourceDetails['bindings']>[number] {
+export function shownBinding({
+  exchange,
+  routingKey,
+  arguments: encoded,
+}: ExchangeBinding): NonNullable<SourceDetails['bindings']>[number] {
   return { exchange, routingKey, arguments: shownTable(decodeArguments(encoded)) }
 }
 
@@ -63,7 +82,9 @@ function shownValue(value: FieldValue): unknown {
 /** A timestamp as Unix seconds, and a decimal as a number. */
 function shownEncoded({ bytes }: EncodedField): number {
   const field = Buffer.from(bytes)
-  return field.toString('latin1', 0, 1) === 'T' ? Number(field.readBigUInt64BE(1)) : field.readInt32BE(2) / 10 ** field[1]!
+  return field.toString('latin1', 0, 1) === 'T'
+    ? Number(field.readBigUInt64BE(1))
+    : field.readInt32BE(2) / 10 ** field[1]!
 }
 
 /**
@@ -73,13 +94,17 @@ function shownEncoded({ bytes }: EncodedField): number {
 export function changedDefinition(wanted: ClientDefinition, present: Definition | undefined): ClientDefinition {
   if (present === undefined || present.kind === 'buffer' || present.declared === undefined) {
     const defaults = wanted.kind === 'queue' ? queueDefaults : streamDefaults
-    const valueOf = (key: 'ackSeconds' | 'maxDeliveries'): number => (wanted[key] === unlimited ? defaults : wanted)[key]
+    const valueOf = (key: 'ackSeconds' | 'maxDeliveries'): number =>
+      (wanted[key] === unlimited ? defaults : wanted)[key]
     return { ...wanted, ackSeconds: valueOf('ackSeconds'), maxDeliveries: valueOf('maxDeliveries') }
   }
   const { declared } = present
   if (wanted.partitions !== undefined)
-    throw malformed(`${wanted.bindings ? 'filter' : 'partitions'}: what an AMQP client has declared can have neither partitions nor a list of filters`)
-  if (isTemporary(present) && wanted.node !== undefined) throw malformed('node: a temporary queue stays on the node of its connection')
+    throw malformed(
+      `${wanted.bindings ? 'filter' : 'partitions'}: what an AMQP client has declared can have neither partitions nor a list of filters`,
+    )
+  if (isTemporary(present) && wanted.node !== undefined)
+    throw malformed('node: a temporary queue stays on the node of its connection')
   if (present.kind === 'stream' || wanted.kind === 'stream') return { ...wanted, declared }
   const { maxPriority, messageTtlMs, deadLetterExchange } = present
   return { ...wanted, declared, maxPriority, messageTtlMs, deadLetterExchange }

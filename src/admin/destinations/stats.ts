@@ -107,7 +107,15 @@ export function withPartition<Summary extends SourceSummary>(
   const { destination } = hosted
   const partition = partitionOf(all, destination.address)
   if (partition === undefined) return summary
-  const { name: _, origin: _origin, filter: _filter, filters: _filters, amqp: _amqp, bindingCount: _bindingCount, ...counts } = summaryOf(hosted, summary.node)
+  const {
+    name: _,
+    origin: _origin,
+    filter: _filter,
+    filters: _filters,
+    amqp: _amqp,
+    bindingCount: _bindingCount,
+    ...counts
+  } = summaryOf(hosted, summary.node)
   const lag =
     destination instanceof MessageStream
       ? groupsOf(destination).reduce((most, one) => Math.max(most, groupSummaryOf(destination, one).lag), 0)

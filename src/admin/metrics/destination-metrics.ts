@@ -74,7 +74,9 @@ export const destinationMetrics: readonly Metric<DestinationStats>[] = [
       help,
       ({ destinations, temporary }) => [
         ...destinations.map(([address, summary, partition]) => [address, summary[field], partition] as const),
-        ...(define === gauge && temporary.length > 0 ? [[temporaryLabel, sum(temporary, (one) => one[field])] as const] : []),
+        ...(define === gauge && temporary.length > 0
+          ? [[temporaryLabel, sum(temporary, (one) => one[field])] as const]
+          : []),
       ],
       'source',
     ),

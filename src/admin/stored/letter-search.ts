@@ -3,6 +3,7 @@ import type { Page, PageRequest, SortKey } from '../../api/pages.ts'
 import type { DeadLetterItem, LetterFilters } from '../../api/stored-messages.ts'
 import { bufferAddress } from '../../destinations/address.ts'
 import { sourceOfRecipient } from '../../destinations/letter-counts.ts'
+import { encodeName } from '../../message/amqp/names.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { topicMatches } from '../../message/topic.ts'
 import { pageBytes, textBytes } from '../pages.ts'
@@ -25,7 +26,7 @@ export function matchesFilters(letter: SearchedLetter, filters: LetterFilters, a
     (reason === undefined || reason === letter.reason) &&
     (client === undefined || client === letter.client) &&
     (tenant === undefined || tenant === letter.tenant) &&
-    (queue === undefined || source === `$queue/${named(queue)}`) &&
+    (queue === undefined || source === `$queue/${named(queue)}` || (queue.includes('@') && source === `$queue/${named(encodeName(queue))}`)) &&
     (stream === undefined || source === `$stream/${named(stream)}`) &&
     (output === undefined || source === bufferAddress(output)) &&
     (filter === undefined || topicMatches(filter, prefix + letter.topic!)) &&

@@ -1,6 +1,8 @@
 import { type Command, Option } from 'commander'
 import { type FullLetter, recipientOf, resend } from '../../api/resend.ts'
 import type { DeadLetterItem } from '../../api/stored-messages.ts'
+import { isDestinationName } from '../../destinations/address.ts'
+import { encodeName } from '../../message/amqp/names.ts'
 import { api } from '../../api/index.ts'
 import { letterReasons } from '../../api/letter-reasons.ts'
 import { type BulkFlags, bulkFlags, changeSelected, checkSelection } from '../support/admin/bulk.ts'
@@ -137,7 +139,9 @@ function filterFlags(command: Command): Command {
 function filtersOf(flags: LetterFilterFlags) {
   const { queue, stream, output, topic: filter, reason, client, tenant, since, until } = flags
   const times = { since, until, olderSeconds: flags.olderThan, newerSeconds: flags.newerThan }
-  return { queue, stream, output, filter, reason, client, tenant, ...times }
+  // AMQP clients can use any name.
+  const name = queue === undefined || isDestinationName(queue) ? queue : encodeName(queue)
+  return { queue: name, stream, output, filter, reason, client, tenant, ...times }
 }
 
 /** @throws CliError unless the letters are selected in exactly one way */

@@ -129,7 +129,10 @@ function Summary({ kind, amqp, ...destination }: SourceSummary & { kind: Destina
     Node: destination.node,
     Filter: <Code text={filtersText(destination.filters ?? [destination.filter])} />,
     'Defined by': origins[destination.origin],
-    ...(amqp && { AMQP: <Code text={declarationText(amqp)} />, Arguments: <Code text={JSON.stringify(amqp.arguments)} /> }),
+    ...(amqp && {
+      AMQP: <Code text={declarationText(amqp)} />,
+      Arguments: <Code text={JSON.stringify(amqp.arguments)} />,
+    }),
     Messages: atLeast(destination.messages, lacksMessages(destination)),
     Size: bytes(destination.bytes),
     Received: destination.received,

@@ -10,9 +10,18 @@ import { atLeast, bytes, lacksMessages, many, visible, filtersText } from '../fo
 import { linkTo } from '../router.ts'
 
 const destinationColumns = (kind: DestinationKind): Column<SourceSummary>[] => [
-  { head: 'Name', cell: ({ name, amqp }) => <a href={linkTo(kind, { name })}>{visible(name.replace(/^[^@]+/, (own) => amqp?.name ?? own))}</a> },
+  {
+    head: 'Name',
+    cell: ({ name, amqp }) => (
+      <a href={linkTo(kind, { name })}>{visible(name.replace(/^[^@]+/, (own) => amqp?.name ?? own))}</a>
+    ),
+  },
   { head: 'State', cell: (row) => <Badge state={row.state} /> },
-  { head: 'Filter', cell: (row) => row.bindingCount ? many(row.bindingCount, 'binding') : <Code text={filtersText(row.filters ?? [row.filter])} /> },
+  {
+    head: 'Filter',
+    cell: (row) =>
+      row.bindingCount ? many(row.bindingCount, 'binding') : <Code text={filtersText(row.filters ?? [row.filter])} />,
+  },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Consumers', cell: (row) => row.consumers, right: true },
   { head: 'In flight', cell: (row) => row.inFlight, right: true, wide: true },

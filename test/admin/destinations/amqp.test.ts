@@ -24,13 +24,19 @@ function start() {
     for (let turns = 0; turns < 1000 && !isDone; turns++) cluster.run(await Promise.resolve(10))
     return request
   }
-  const hosted = () => [...cluster.machines.values()].flatMap(({ broker }) => broker.destinations.hosted.get(`$queue/${name}`) ?? [])[0]!
+  const hosted = () =>
+    [...cluster.machines.values()].flatMap(({ broker }) => broker.destinations.hosted.get(`$queue/${name}`) ?? [])[0]!
   return { call: operator.call, cluster, channel, settled, hosted }
 }
 
 test('shows a declared queue with its bindings and consumers, under both of its names', async () => {
   const { call, channel } = start()
-  channel.call(methods.queueBind, { queue, exchange: 'amq.headers', routingKey: '<b>', arguments: tableOf({ kind: 7 }) })
+  channel.call(methods.queueBind, {
+    queue,
+    exchange: 'amq.headers',
+    routingKey: '<b>',
+    arguments: tableOf({ kind: 7 }),
+  })
   channel.call(methods.basicQos, { prefetchCount: 4 })
   channel.call(methods.basicConsume, { queue })
   const amqp = { name: queue, type: 'classic', durable: true, exclusive: false, autoDelete: false, arguments: declared }
@@ -55,7 +61,10 @@ test('a change of the settings keeps the declaration and the bindings, and adds 
   expect(hosted().bindings.size).toBe(1)
   channel.call(methods.queueDeclare, { queue, durable: true, arguments: tableOf(declared) })
   await expect(settled(call(api.queues.set, { name, partitions: 2 }))).rejects.toThrow('partitions: ')
-  expect((await settled(call(api.queues.set, { name: 'other' }))).settings).toMatchObject({ ackSeconds: 30, maxDeliveries: 5 })
+  expect((await settled(call(api.queues.set, { name: 'other' }))).settings).toMatchObject({
+    ackSeconds: 30,
+    maxDeliveries: 5,
+  })
 })
 
 test('peek shows the route of a message, and its properties only with the payload', async () => {

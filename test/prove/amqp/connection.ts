@@ -45,7 +45,8 @@ export class AmqpTestConnection implements TransportEvents {
   /** For each method that the broker will answer: what follows then. */
   readonly #waiting: (() => void)[] = []
   #input: Buffer = Buffer.alloc(0)
-  #content: { fields: FieldsOf<typeof methods.basicDeliver>; properties: Buffer; left: number; parts: Buffer[] } | undefined
+  #content:
+    { fields: FieldsOf<typeof methods.basicDeliver>; properties: Buffer; left: number; parts: Buffer[] } | undefined
 
   /** @param setup is sent in order when the channel is open, each after the answer to the one before */
   constructor(dial: Dial, setup: readonly Call[], events: ConnectionEvents) {
@@ -122,7 +123,12 @@ export class AmqpTestConnection implements TransportEvents {
     if (method === methods.basicDeliver)
       this.#content = { fields: methods.basicDeliver.read(reader), properties: Buffer.alloc(0), left: 0, parts: [] }
     else if (method === methods.basicGetOk) {
-      this.#content = { fields: { ...methods.basicGetOk.read(reader), consumerTag: '' }, properties: Buffer.alloc(0), left: 0, parts: [] }
+      this.#content = {
+        fields: { ...methods.basicGetOk.read(reader), consumerTag: '' },
+        properties: Buffer.alloc(0),
+        left: 0,
+        parts: [],
+      }
       this.#waiting.shift()!()
     } else if (method === methods.basicAck || method === methods.basicNack) {
       const { deliveryTag, multiple } = methods.basicAck.read(reader)

@@ -17,7 +17,12 @@ export function bodyOf({ number, bytes }: AmqpPublication): Buffer {
 }
 
 export function propertiesOf({ number }: AmqpPublication): Buffer {
-  return encodeContentProperties({ deliveryMode: 2, priority: number % 3, messageId: Buffer.from(String(number)), headers: encodeTable(headers) })
+  return encodeContentProperties({
+    deliveryMode: 2,
+    priority: number % 3,
+    messageId: Buffer.from(String(number)),
+    headers: encodeTable(headers),
+  })
 }
 
 /** Compares what AMQP consumers get with what was confirmed. A message may come more than once. */
@@ -33,13 +38,22 @@ export class AmqpHistory {
     const lost = this.publications.flatMap(({ number, route, isConfirmed, seenIn }) =>
       route.queues
         .filter((queue) => isConfirmed && !seenIn.has(queue))
-        .map((queue): Finding => ({ kind: 'lost', what: `AMQP message ${number}, through ${route.name}, is lost for the queue ${queue}` })),
+        .map((queue): Finding => ({
+          kind: 'lost',
+          what: `AMQP message ${number}, through ${route.name}, is lost for the queue ${queue}`,
+        })),
     )
     return [...this.#incidents, ...lost]
   }
 
   publication(route: Route, bytes: number): AmqpPublication {
-    const publication = { number: this.publications.length, route, bytes, isConfirmed: false, seenIn: new Set<string>() }
+    const publication = {
+      number: this.publications.length,
+      route,
+      bytes,
+      isConfirmed: false,
+      seenIn: new Set<string>(),
+    }
     this.publications.push(publication)
     return publication
   }

@@ -2,7 +2,16 @@ import { methods } from '../../../src/amqp/wire/methods.ts'
 import type { SeededRandom } from '../../support/random.ts'
 import { AmqpTestConnection, type Call, call, type ConnectionEvents, type Dial } from './connection.ts'
 import { AmqpHistory, type AmqpPublication, bodyOf, propertiesOf } from './history.ts'
-import { consumedQueues, declarations, fixedRoutes, lateBinding, lateQueue, rejectingQueue, type Route, temporaryQueue } from './topology.ts'
+import {
+  consumedQueues,
+  declarations,
+  fixedRoutes,
+  lateBinding,
+  lateQueue,
+  rejectingQueue,
+  type Route,
+  temporaryQueue,
+} from './topology.ts'
 
 interface Client {
   readonly name: string
@@ -84,8 +93,9 @@ export class AmqpLoad {
         const [bind, route] = lateBinding(`key.${this.#keys++}`)
         this.#log(`${name}: binds ${route.routingKey}`)
         connection.ask([bind], () => {
- this.#log(`${name}: has bound ${route.routingKey}`)
- this.whenKnown(() => this.#lateRoutes.push(route)) })
+          this.#log(`${name}: has bound ${route.routingKey}`)
+          this.whenKnown(() => this.#lateRoutes.push(route))
+        })
       },
     }
   }
@@ -113,7 +123,9 @@ export class AmqpLoad {
         if (isMultiple ? one > tag : one !== tag) continue
         publication.isConfirmed = isAccepted
         open.delete(one)
-        this.#log(`${name}: ${isAccepted ? 'ack' : 'nack'} of ${publication.number} (${publication.route.exchange} ${publication.route.routingKey})`)
+        this.#log(
+          `${name}: ${isAccepted ? 'ack' : 'nack'} of ${publication.number} (${publication.route.exchange} ${publication.route.routingKey})`,
+        )
       }
     }
     return {
@@ -122,7 +134,9 @@ export class AmqpLoad {
       connect: () => {
         open.clear()
         lastTag = 0
-        return this.#connect(name, [isTransactional ? call(methods.txSelect) : call(methods.confirmSelect)], { confirmed })
+        return this.#connect(name, [isTransactional ? call(methods.txSelect) : call(methods.confirmSelect)], {
+          confirmed,
+        })
       },
       act: (connection) => {
         if (this.isEnding || open.size >= mostUnconfirmed) return
@@ -134,7 +148,8 @@ export class AmqpLoad {
           open.set(++lastTag, publication)
           connection.publish(exchange, routingKey, propertiesOf(publication), bodyOf(publication))
         }
-        if (isTransactional && open.size > 0) connection.ask([call(methods.txCommit)], () => confirmed(lastTag, true, true))
+        if (isTransactional && open.size > 0)
+          connection.ask([call(methods.txCommit)], () => confirmed(lastTag, true, true))
       },
     }
   }
@@ -149,7 +164,9 @@ export class AmqpLoad {
       connect: () => {
         held.length = 0
         const prefetch = call(methods.basicQos, { prefetchCount: this.#random.pick([0, 3, 50]) })
-        return this.#connect(name, isPolling ? [] : [prefetch, call(methods.basicConsume, { queue })], { delivered: (one) => held.push(one) })
+        return this.#connect(name, isPolling ? [] : [prefetch, call(methods.basicConsume, { queue })], {
+          delivered: (one) => held.push(one),
+        })
       },
       act: (connection) => {
         if (!this.isEnding && !this.#oneIn(3)) return

@@ -34,7 +34,8 @@ export class AmqpClients {
       const left = load.waiting.length + load.history.findings.length
       if (left < fewest) [fewest, lastMs] = [left, performance.now()]
     }
-    if (fewest > 0) for (const name of load.waiting) load.history.incident('misbehaved', `${name} gets no answer by AMQP`)
+    if (fewest > 0)
+      for (const name of load.waiting) load.history.incident('misbehaved', `${name} gets no answer by AMQP`)
     this.end()
   }
 

@@ -13,7 +13,17 @@ export interface Route {
 
 /** Its consumer rejects each message. */
 export const rejectingQueue = 'work'
-export const consumedQueues = ['jobs@host', 'all', 'created', 'matched', 'devices', rejectingQueue, 'rejected', 'due', 'late']
+export const consumedQueues = [
+  'jobs@host',
+  'all',
+  'created',
+  'matched',
+  'devices',
+  rejectingQueue,
+  'rejected',
+  'due',
+  'late',
+]
 
 export const fixedRoutes: readonly Route[] = [
   { name: 'the default exchange', exchange: '', routingKey: 'jobs@host', queues: ['jobs@host'] },
@@ -63,7 +73,10 @@ export function lateBinding(routingKey: string): [Call, Route] {
 
 /** A queue that is declared under load. */
 export function lateQueue(queue: string): [Call, Route] {
-  return [call(methods.queueDeclare, { queue, durable: true }), { name: 'a new queue', exchange: '', routingKey: queue, queues: [queue] }]
+  return [
+    call(methods.queueDeclare, { queue, durable: true }),
+    { name: 'a new queue', exchange: '', routingKey: queue, queues: [queue] },
+  ]
 }
 
 /** A queue that ends with its connection, and must not hold up the messages of the others. */

@@ -45,7 +45,10 @@ export class SimulatedAmqpClients {
     const { load } = this
     load.isEnding = true
     let [seen, quietMs] = [0, 0]
-    while (quietMs < 90_000 && load.waiting.length + load.history.findings.filter(({ kind }) => kind === 'lost').length > 0) {
+    while (
+      quietMs < 90_000 &&
+      load.waiting.length + load.history.findings.filter(({ kind }) => kind === 'lost').length > 0
+    ) {
       repair()
       this.#step()
       this.#cluster.run(100)
@@ -53,7 +56,10 @@ export class SimulatedAmqpClients {
       quietMs = now > seen ? 0 : quietMs + 100
       seen = now
     }
-    const problems = [...load.waiting.map((name) => `${name} gets no answer`), ...load.history.findings.map(({ what }) => what)]
+    const problems = [
+      ...load.waiting.map((name) => `${name} gets no answer`),
+      ...load.history.findings.map(({ what }) => what),
+    ]
     const kinds = new Map(problems.toReversed().map((text) => [text.replace(/\d+/, ''), text]))
     assert(problems.length === 0, `${problems.length} problems: ${[...kinds.values()].join('; ')}`)
     return load.history.confirmed
@@ -71,7 +77,9 @@ export class SimulatedAmqpClients {
     const cluster = this.#cluster
     const machines = [...cluster.machines.values()]
     if (machines.length === 1) return true
-    const isWhole = !cluster.isCut && machines.every((one) => one.isUp && one.ready && [...one.cluster.reachable()].length === machines.length - 1)
+    const isWhole =
+      !cluster.isCut &&
+      machines.every((one) => one.isUp && one.ready && [...one.cluster.reachable()].length === machines.length - 1)
     const links = machines.flatMap((a) => machines.map((b) => cluster.flaps(a.name, b.name))).join()
     if (!isWhole || links !== this.#links) this.#wholeSinceMs = cluster.time.now()
     this.#links = links
@@ -104,7 +112,11 @@ export class SimulatedAmqpClients {
       end: close,
       destroy: close,
     }
-    const peer: StreamEvents = amqpOf(broker).accept(stream, { name: 'amqp', scheme: 'amqp', rules: defaultListenerRules })
+    const peer: StreamEvents = amqpOf(broker).accept(stream, {
+      name: 'amqp',
+      scheme: 'amqp',
+      rules: defaultListenerRules,
+    })
     this.#sockets.set(events, [machine, process])
     return {
       write: (bytes) => up.send(cluster.latencyMs(), () => process.enter(() => isOpen && peer.data(bytes))),

@@ -12,7 +12,20 @@ test.each([
   ['a start forgets the bindings', /binding.* is lost/, simulateCrashes, forgetBindings('restore')],
   ['a move forgets the bindings', /binding.* is lost/, simulateCluster, forgetBindings('adopt')],
   ['a takeover forgets the bindings', /binding.* is lost/, simulateFailovers, forgetBindings('adopt')],
-  ['a dead letter is not published', /rejection, is lost/, simulateCrashes, () => patch(WorkQueue.prototype, 'discarded', () => function (this: WorkQueue, open) { this.acknowledged(open) })],
+  [
+    'a dead letter is not published',
+    /rejection, is lost/,
+    simulateCrashes,
+    () =>
+      patch(
+        WorkQueue.prototype,
+        'discarded',
+        () =>
+          function (this: WorkQueue, open) {
+            this.acknowledged(open)
+          },
+      ),
+  ],
 ] as const)('finds an inserted bug: %s', { tags: ['full'], timeout: 300_000 }, (_name, finding, simulate, insert) => {
   onTestFinished(insert())
   expect(searchFailure(finding, 10, (seed) => simulate(seed))).toMatch(finding)

@@ -28,7 +28,8 @@ class Run<Site extends TestCluster> {
       keeps: { segmentBytes: 16_384, checkpointBytes: random.pick([4096, 65_536]), cacheBytes: 8192, reserveBytes: 0 },
       networkConditions: { latencyMs: [1, 5], syncMs: [1, random.pick([2, 20])], spikeProbability: 0.01 },
       logged: ({ level, message, fields }, { name }) => {
-        if (level === 'error' && 'err' in fields && !message.startsWith('the replica is not reachable')) this.#errors.push(`${name}: ${message}: ${String(fields.err)}`)
+        if (level === 'error' && 'err' in fields && !message.startsWith('the replica is not reachable'))
+          this.#errors.push(`${name}: ${message}: ${String(fields.err)}`)
         if (level !== 'debug') print?.(`  ${name}: ${message} ${JSON.stringify(fields)}`)
       },
     })
@@ -41,7 +42,9 @@ class Run<Site extends TestCluster> {
     const { random, site } = this
     // Small tails make segments within a short run.
     for (const { isUp, broker } of site.machines.values())
-      if (isUp) for (const { destination } of broker.destinations.hosted.values()) Object.assign(destination.tailLimit, { offsets: 8 })
+      if (isUp)
+        for (const { destination } of broker.destinations.hosted.values())
+          Object.assign(destination.tailLimit, { offsets: 8 })
     this.clients.work(2 + random.below(10), random.pick([10, 30, 60, 200]))
   }
 
@@ -51,7 +54,9 @@ class Run<Site extends TestCluster> {
     this.clients.work(40, 200)
     this.clients.load.end()
     this.site.run(10_000)
-    const temporary = [...this.site.machines.values()].flatMap(({ broker }) => [...broker.destinations.hosted.keys()].filter((address) => address.includes('amq.gen')))
+    const temporary = [...this.site.machines.values()].flatMap(({ broker }) =>
+      [...broker.destinations.hosted.keys()].filter((address) => address.includes('amq.gen')),
+    )
     assert.deepEqual({ errors: this.#errors, temporary }, { errors: [], temporary: [] })
     return confirmed
   }
@@ -118,9 +123,12 @@ export function simulateFailovers(seed: number, print?: Print): number {
     log(`${how} ${name}`)
     if (how === 'destroy') site.destroy(name)
     else if (how === 'isolate') {
- site.database.cut.add(name)
- site.partition([name], names.filter((other) => other !== name))
- } else site.crash(name, how, how === 'power')
+      site.database.cut.add(name)
+      site.partition(
+        [name],
+        names.filter((other) => other !== name),
+      )
+    } else site.crash(name, how, how === 'power')
     run.clients.work(20, random.pick([100, 2500, 2500]))
     log('restart')
     site.database.cut.clear()

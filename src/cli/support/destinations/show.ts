@@ -36,7 +36,13 @@ const countColumns: readonly Column<Partial<Pick<SourceSummary, 'messages' | 'by
 
 const columns: readonly Column<SourceSummary>[] = [
   'name',
-  shortened('FILTER', ({ filter, filters, bindingCount }) => [filters ? JSON.stringify(filters) : filter, bindingCount && plural(bindingCount, 'binding')].filter(Boolean).join(' and ') || undefined),
+  shortened(
+    'FILTER',
+    ({ filter, filters, bindingCount }) =>
+      [filters ? JSON.stringify(filters) : filter, bindingCount && plural(bindingCount, 'binding')]
+        .filter(Boolean)
+        .join(' and ') || undefined,
+  ),
   ...countColumns,
   'state',
   'origin',
@@ -98,7 +104,12 @@ export function listCommand(kind: DestinationKind, io: Io): Command {
         return rowsText<PartitionRow & { name: string }>(rows, ['name', ...partitionColumns], how, io)
       }
       const plain = (all: readonly SourceSummary[], how: ShowFlags): string =>
-        rowsText(all, isForScreen(how, io) && all.some(({ amqp }) => amqp) ? [...columns, amqpColumn] : columns, how, io)
+        rowsText(
+          all,
+          isForScreen(how, io) && all.some(({ amqp }) => amqp) ? [...columns, amqpColumn] : columns,
+          how,
+          io,
+        )
       return showList(api[`${kind}s`].list, {}, flags.partitions ? text : plain, flags, io, (rows) =>
         noteUncounted(rows, io),
       )
@@ -138,7 +149,16 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
       const query = { name, payload, partition: flags.partition, ...(kind === 'stream' && { from, last }) }
       const text = (items: readonly DestinationItem[], how: ShowFlags): string =>
-        rowsText(items, [...(items[0]?.partition === undefined ? [] : ['partition' as const]), ...shown, ...(isForScreen(how, io) && items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : [])], how, io)
+        rowsText(
+          items,
+          [
+            ...(items[0]?.partition === undefined ? [] : ['partition' as const]),
+            ...shown,
+            ...(isForScreen(how, io) && items.some(({ amqp }) => amqp?.properties) ? [amqpProperties] : []),
+          ],
+          how,
+          io,
+        )
       return showList(api[`${kind}s`].peek, query, text, { ...flags, ...(limit !== undefined && { limit }) }, io)
     })
 }
@@ -178,11 +198,19 @@ function tableText(table: object = {}): string | undefined {
   return Object.keys(table).length === 0 ? undefined : JSON.stringify(table)
 }
 
-function detailsText({ amqp, bindings, settings, clients, partitions, unavailable = [], ...stats }: SourceDetails, io: Io): string {
-  const shown = Object.entries({ ...stats, ...(amqp && { amqp: declarationText(amqp), arguments: tableText(amqp.arguments) }) }).filter(
-    ([name]) => !['schemaVersion', 'filter', 'filters', 'partitionCount', 'earlierParts'].includes(name),
-  )
-  const given = Object.entries({ ...settings, ackSeconds: settings.ackSeconds ?? 'none', maxDeliveries: settings.maxDeliveries ?? 'none' }).flatMap(([name, value]) =>
+function detailsText(
+  { amqp, bindings, settings, clients, partitions, unavailable = [], ...stats }: SourceDetails,
+  io: Io,
+): string {
+  const shown = Object.entries({
+    ...stats,
+    ...(amqp && { amqp: declarationText(amqp), arguments: tableText(amqp.arguments) }),
+  }).filter(([name]) => !['schemaVersion', 'filter', 'filters', 'partitionCount', 'earlierParts'].includes(name))
+  const given = Object.entries({
+    ...settings,
+    ackSeconds: settings.ackSeconds ?? 'none',
+    maxDeliveries: settings.maxDeliveries ?? 'none',
+  }).flatMap(([name, value]) =>
     [value].flat().map((one): [string, unknown] => [name, typeof one === 'object' ? JSON.stringify(one) : one]),
   )
   const parts = [shown, given].map((rows) => rowsText(rows, pairColumns(), { headers: false }, io))
