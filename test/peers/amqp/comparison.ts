@@ -10,7 +10,7 @@ export interface Ports {
 
 const steps = 150
 /** Only a real difference takes all these rounds. */
-const mostRounds = 200
+export const mostRounds = 200
 /** The wording of errors, and the flags of confirms, which make no difference for a single message. */
 const ignoredFields = new Set(['replyText', 'multiple', 'requeue'])
 const consumerMethods = new Set(['basic.consume-ok', 'basic.deliver', 'basic.cancel', 'basic.cancel-ok'])
@@ -35,11 +35,13 @@ export async function compare(ports: Ports, seed: number): Promise<string | unde
         return [...history, 'godwit:', ...ours, 'RabbitMQ:', ...theirs, ...texts].join('\n')
       history.push(...theirs.slice(queues.length))
       operations.learn(next, received[1]!)
-      queues = queues.filter((_, at) => !theirs[at]!.includes('replyCode: 404'))
+      const deleted = queues.filter((_, at) => theirs[at]!.includes('replyCode: 404'))
+      for (const name of deleted) operations.deleted(name)
+      queues = queues.filter((name) => !deleted.includes(name))
     }
     return undefined
   } finally {
-    await Promise.all(sessions.map((session) => cleanUp(session, operations)))
+    await Promise.all(sessions.map((session) => session.end(operations.queues, operations.exchanges)))
   }
 }
 
@@ -76,10 +78,4 @@ function lineOf({ channel, method, fields }: Received): string {
 function describe({ channel, method, fields, content }: Operation): string {
   const given = textOf(new Map(Object.entries(fields).filter(([, value]) => value !== false)))
   return `${channel} ${method.name} ${given}${content ? ` ${content.body} ${textOf(content.properties)}` : ''}`
-}
-
-async function cleanUp(session: Session, { queues, exchanges }: Operations): Promise<void> {
-  for (const queue of queues) await session.ask(operation('a/end', methods.queueDelete, { queue }))
-  for (const exchange of exchanges) await session.ask(operation('a/end', methods.exchangeDelete, { exchange }))
-  session.close()
 }

@@ -13,7 +13,7 @@ export const tableOf = (fields: Readonly<Record<string, FieldValue>>): FieldTabl
 const types = ['direct', 'fanout', 'topic', 'topic', 'headers']
 const predeclared = ['amq.direct', 'amq.fanout', 'amq.topic', 'amq.topic', 'amq.headers']
 const words = ['a', 'a', 'a', 'b', 'b', 'c']
-const oddWords = ['', '+', 'a/b', 'a$', 'é', 'a b', '~', 'a*', '#', '*']
+const oddWords = ['', '+', 'a/b', 'a$', 'é', 'a b', 'a~', 'a*', '#', '*']
 const headerValues: readonly FieldValue[] = ['one', 'one', 'two', 1, true]
 const typedHeaders = { none: null, list: [1.5, 'é', [false]], map: tableOf({ at: timestampField(7) }), big: 2n ** 60n }
 
@@ -21,6 +21,9 @@ const typedHeaders = { none: null, list: [1.5, 'é', [false]], map: tableOf({ at
 class Worker {
   tags: number[] = []
   consumers: string[] = []
+  isTransactional = false
+  /** The consumers of the unsettled deliveries. RabbitMQ settles those of one consumer after those of another. */
+  readonly sources = new Set<unknown>()
 }
 
 export class Operations {
@@ -70,8 +73,11 @@ export class Operations {
     if (typeof deliveryTag === 'number')
       worker.tags = worker.tags.filter((tag) => (multiple ? deliveryTag > 0 && tag > deliveryTag : tag !== deliveryTag))
     if (done.method === methods.basicRecover) worker.tags = []
+    if (worker.tags.length === 0 && !worker.isTransactional) worker.sources.clear()
     for (const { channel, method, fields } of received) {
       const its = this.#worker(channel)
+      if (method === methods.txSelectOk) its.isTransactional = true
+      if (fields.redelivered !== undefined) its.sources.add(fields.consumerTag)
       if (method === methods.basicDeliver || method === methods.basicGetOk) its.tags.push(fields.deliveryTag as number)
       else if (method === methods.basicConsumeOk) its.consumers.push(fields.consumerTag as string)
       else if (method === methods.basicCancel || method === methods.basicCancelOk)
@@ -83,6 +89,13 @@ export class Operations {
       const missing = fields.replyCode === 404 && /'(.*?)'/.exec(fields.replyText as string)?.[1]
       if (missing && this.#declarations.has(missing)) this.#planned.push(this.#declarations.get(missing)!)
     }
+  }
+
+  /** A queue of RabbitMQ can crash when it gets a rejection for an earlier queue of the same name. */
+  deleted(queue: string): void {
+    const channel = `a/${queue}`
+    const ack = operation(channel, methods.basicAck, { multiple: true })
+    this.#planned.unshift(ack, operation(channel, methods.channelClose, { replyCode: 200 }))
   }
 
   #worker(channel: string): Worker {
@@ -207,23 +220,26 @@ export class Operations {
     const random = this.#random
     const queue = random.pick(this.queues)
     const channel = `a/${queue}`
-    const { tags, consumers } = this.#worker(channel)
+    const { tags, consumers, sources, isTransactional } = this.#worker(channel)
     const given = this.#declarations.get(queue)!.fields.arguments as FieldTable
     const isLimited = given.has('x-max-length')
     const mayRequeue = !isLimited || consumers.length === 0
+    const end = operation(channel, random.once(3) ? methods.txRollback : methods.txCommit, {})
     if (tags.length > 0 && random.once(2)) {
+      if (isTransactional) this.#planned.push(end)
       const [deliveryTag, multiple, requeue] = [random.pick(tags), random.once(3), mayRequeue && random.once(2)]
       return random.pick([
         operation(channel, methods.basicAck, { deliveryTag: multiple && requeue ? 0 : deliveryTag, multiple }),
-        operation(channel, methods.basicNack, { deliveryTag, multiple, requeue }),
-        operation(channel, methods.basicNack, { deliveryTag, multiple, requeue }),
+        operation(channel, methods.basicNack, { deliveryTag, multiple: multiple && sources.size === 1, requeue }),
+        operation(channel, methods.basicNack, { deliveryTag, multiple: multiple && sources.size === 1, requeue }),
         operation(channel, methods.basicReject, { deliveryTag, requeue }),
       ])
     }
     if (random.once(20)) return operation(channel, methods.channelClose, { replyCode: 200 })
-    if (mayRequeue && random.once(20)) return operation(channel, methods.basicRecover, { requeue: true })
+    if (mayRequeue && sources.size <= 1 && random.once(20))
+      return operation(channel, methods.basicRecover, { requeue: true })
     if (!isLimited && random.once(20)) return operation(channel, methods.txSelect, {})
-    if (random.once(8)) return operation(channel, random.once(3) ? methods.txRollback : methods.txCommit, {})
+    if (random.once(30)) return end
     if (random.once(2)) return operation(channel, methods.basicGet, { queue, noAck: random.once(6) })
     return this.#changeConsumers(channel, queue, given.has('x-single-active-consumer'))
   }
@@ -241,7 +257,11 @@ export class Operations {
     const qos = (global: boolean): Operation =>
       operation(channel, methods.basicQos, { prefetchCount: random.below(4), global })
     if (consumers.length === 0) {
-      this.#planned.push(qos(false), ...(tags.length === 0 && random.once(3) ? [qos(true)] : []), consume(!isSingleActive && random.once(8)))
+      this.#planned.push(
+        qos(false),
+        ...(tags.length === 0 && random.once(3) ? [qos(true)] : []),
+        consume(!isSingleActive && random.once(8)),
+      )
       return operation(channel, methods.basicQos, { global: true })
     }
     if (random.once(isSingleActive ? 2 : 6)) return consume(!isSingleActive)

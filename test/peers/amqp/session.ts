@@ -60,7 +60,7 @@ export class Session {
   async run({ channel: name, method, fields, content }: Operation): Promise<void> {
     const channel = await this.#channel(name)
     if (!unanswered.has(method) && fields.noWait !== true) {
-      this.received.push(await channel.call(method, fields))
+      await channel.call(method, fields, true)
       if (method === methods.channelClose) channel.isOpen = false
       return
     }
@@ -74,7 +74,10 @@ export class Session {
     return (await this.#channel(channel)).call(method, fields)
   }
 
-  close(): void {
+  /** Deletes the queues and exchanges, and closes the connections. */
+  async end(queues: readonly string[], exchanges: readonly string[]): Promise<void> {
+    for (const queue of queues) await this.ask(operation('a/end', methods.queueDelete, { queue }))
+    for (const exchange of exchanges) await this.ask(operation('a/end', methods.exchangeDelete, { exchange }))
     for (const connection of this.#connections.values()) connection.socket.destroy()
   }
 
@@ -142,6 +145,8 @@ class Connection {
 
 class Channel {
   isOpen = true
+  /** The answer is recorded when it arrives, so that it precedes later deliveries. */
+  #recordsAnswer = false
   #answered: ((answer: Received) => void) | undefined
   #content: { method: Method; fields: Fields; body: string; leftBytes: number } | undefined
 
@@ -156,7 +161,8 @@ class Channel {
     this.connection.socket.write(Buffer.concat([methodFrame(this.number, method, fields), ...rest]))
   }
 
-  call(method: Method, fields: Fields): Promise<Received> {
+  call(method: Method, fields: Fields, isRecorded = false): Promise<Received> {
+    this.#recordsAnswer = isRecorded
     if (!this.isOpen) return Promise.resolve({ channel: this.name, method: methods.channelClose, fields: {} })
     this.send(method, fields)
     return this.answer()
@@ -207,6 +213,7 @@ class Channel {
   #pass(method: Method, fields: Fields): void {
     const received = { channel: this.name, method, fields }
     if (unasked.has(method) || !this.#answered) return this.connection.record(received)
+    if (this.#recordsAnswer) this.connection.record(received)
     this.#answered(received)
     this.#answered = undefined
   }
