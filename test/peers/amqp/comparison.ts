@@ -13,7 +13,7 @@ const steps = 150
 export const mostRounds = 200
 /** The wording of errors, and the flags of confirms, which make no difference for a single message. */
 const ignoredFields = new Set(['replyText', 'multiple', 'requeue'])
-const consumerMethods = new Set(['basic.consume-ok', 'basic.deliver', 'basic.cancel', 'basic.cancel-ok'])
+const consumerMethods = new Set(['basic.consume-ok', 'basic.deliver', 'basic.cancel-ok'])
 
 /** @returns the first difference, with the operations that have led to it */
 export async function compare(ports: Ports, seed: number): Promise<string | undefined> {
@@ -65,7 +65,8 @@ async function observe(session: Session, queues: readonly string[]): Promise<str
   )
   if (queues.length === 0) await session.ask(operation('a/count', methods.basicQos, {}))
   // The order is defined only within a channel, and not between deliveries and other answers.
-  const streamOf = ({ channel, method }: Received): string => `${channel} ${consumerMethods.has(method.name)}`
+  const streamOf = ({ channel, method, fields }: Received): string =>
+    `${channel} ${method === methods.basicCancel ? textOf(fields) : consumerMethods.has(method.name)}`
   const received = session.received.toSorted((a, b) => streamOf(a).localeCompare(streamOf(b)))
   return [...counts, ...received].map(lineOf)
 }

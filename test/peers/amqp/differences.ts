@@ -139,6 +139,21 @@ export const differences: readonly Difference[] = [
     '0 ready',
   ),
   row(
+    '* of amq.topic matches the empty key',
+    [queue(), bind('amq.topic', '*'), publish('a', 'amq.topic', '')],
+    '1 ready',
+    '0 ready',
+  ),
+  row(
+    'another connection cannot unbind an exclusive queue',
+    [
+      operation(channel, methods.queueDeclare, { queue: 'seen', exclusive: true }),
+      operation('b/1', methods.queueUnbind, { queue: 'seen', exchange: 'amq.direct' }),
+    ],
+    '405, 0 ready',
+    '0 ready',
+  ),
+  row(
     'a new prefetch reaches existing consumers',
     [queue(), publish('a'), publish('b'), qos(1), consume(), qos(2)],
     'a, b, 0 ready',

@@ -11,7 +11,7 @@ import { type Operation, operation, type Received } from './session.ts'
 export const tableOf = (fields: Readonly<Record<string, FieldValue>>): FieldTable => new Map(Object.entries(fields))
 
 const types = ['direct', 'fanout', 'topic', 'topic', 'headers']
-const predeclared = ['amq.direct', 'amq.fanout', 'amq.topic', 'amq.topic', 'amq.headers']
+const predeclared = ['amq.direct', 'amq.fanout', 'amq.headers']
 const words = ['a', 'a', 'a', 'b', 'b', 'c']
 const oddWords = ['', '+', 'a/b', 'a$', 'é', 'a b', 'a~', 'a*', '#', '*']
 const headerValues: readonly FieldValue[] = ['one', 'one', 'two', 1, true]
@@ -43,12 +43,15 @@ export class Operations {
   readonly #rejects: boolean
   /** Messages do not arrive in batches then, because only godwit sorts a batch before it serves a waiting consumer. */
   readonly #hasPriorities: boolean
+  /** Otherwise keys can be empty, which a topic of MQTT cannot. */
+  readonly #usesMqttTopics: boolean
   #count = 0
 
   /** @param prefix begins the name of each queue and exchange */
   constructor(seed: number, prefix: string) {
     this.#random = new SeededRandom(seed)
     this.#prefix = prefix
+    this.#usesMqttTopics = this.#random.once(2)
     this.#hasPriorities = this.#random.once(4)
     this.#alternates = this.#random.pick([0, 0, 1, 2])
     this.#rejects = this.#random.once(4)
@@ -139,7 +142,11 @@ export class Operations {
     if (random.once(5)) given['x-single-active-consumer'] = true
     if (random.once(5)) given['x-queue-type'] = 'classic'
     const flags = { durable: random.once(2), exclusive: random.once(5), autoDelete: random.once(6) }
-    return operation('a/admin', methods.queueDeclare, { queue, ...flags, arguments: tableOf(given) })
+    return operation(flags.exclusive || random.once(3) ? 'a/admin' : 'b/admin', methods.queueDeclare, {
+      queue,
+      ...flags,
+      arguments: tableOf(given),
+    })
   }
 
   #hasAlternate(exchange: string): boolean {
@@ -152,14 +159,16 @@ export class Operations {
   }
 
   #exchange(): string {
-    return this.#random.pick(this.#random.once(4) ? predeclared : this.exchanges)
+    if (this.#usesMqttTopics && this.#random.once(4)) return 'amq.topic'
+    return this.#random.pick(this.#random.once(5) ? predeclared : this.exchanges)
   }
 
   #key(exchange: string, wildcards: readonly string[] = []): string {
     const random = this.#random
     if (exchange === '') return this.#target()
     const word = (): string => random.pick(random.once(8) ? oddWords : [...words, ...wildcards])
-    return Array.from({ length: random.pick([0, 1, 1, 1, 1, 2, 2, 3]) }, word).join('.')
+    const key = Array.from({ length: random.pick([0, 1, 1, 1, 1, 2, 2, 3]) }, word).join('.')
+    return key === '' && this.#usesMqttTopics ? 'a' : key
   }
 
   #headers(): Record<string, FieldValue> {
@@ -277,8 +286,8 @@ export class Operations {
     const unbind = binding.method === methods.queueBind ? methods.queueUnbind : methods.exchangeUnbind
     return random.pick([
       { ...binding, channel },
-      { ...binding, channel, method: unbind },
-      { ...binding, channel, method: unbind },
+      { ...binding, method: unbind },
+      { ...binding, method: unbind },
       this.#declarations.get(queue)!,
       this.#declarations.get(exchange)!,
       operation(channel, methods.queueDeclare, { queue, passive: true, noWait }),
@@ -340,7 +349,7 @@ export class Operations {
       operation(channel, methods.queueBind, { queue: missing, exchange }),
       operation(channel, methods.queueBind, { queue, exchange: 'amq.headers', arguments: wrongMatch }),
       operation(channel, methods.queueUnbind, {
-        queue: random.pick([queue, missing]),
+        queue: missing,
         exchange: random.pick(['', missing]),
       }),
       operation(channel, methods.exchangeBind, { source: exchange, destination: random.pick(['', missing]) }),
