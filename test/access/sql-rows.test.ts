@@ -106,7 +106,7 @@ test.each([
   })
   expect(textsOf(rules)).toEqual(
     isSuperuser
-      ? [`allow ${all}: # $queue/# $stream/#`, expect.stringContaining('$SYS/#')]
+      ? [`allow ${all}: # $queue/# $stream/# $amqp/#`, expect.stringContaining('$SYS/#')]
       : [
           'allow receive: in/#',
           'allow publish retain will: out/%c',

@@ -1,4 +1,4 @@
-// @run full
+// @run slow
 import { expect, onTestFinished, test } from 'vitest'
 import { Bindings } from '../../../src/destinations/bindings/bindings.ts'
 import { WorkQueue } from '../../../src/destinations/queue/work-queue.ts'
@@ -26,7 +26,7 @@ test.each([
           },
       ),
   ],
-] as const)('finds an inserted bug: %s', { tags: ['full'], timeout: 300_000 }, (_name, finding, simulate, insert) => {
+] as const)('finds an inserted bug: %s', { timeout: 300_000 }, (_name, finding, simulate, insert) => {
   onTestFinished(insert())
   expect(searchFailure(finding, 10, (seed) => simulate(seed))).toMatch(finding)
 })
