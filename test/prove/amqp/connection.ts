@@ -33,6 +33,7 @@ export interface ConnectionEvents {
 }
 
 const frameTypes = { method: 1, header: 2, body: 3 }
+const ignore = (): void => {}
 const frameEnd = 0xce
 const frameMax = 4096
 const capabilities = new Map([['consumer_cancel_notify', true]])
@@ -48,23 +49,20 @@ export class AmqpTestConnection implements TransportEvents {
   #content:
     { fields: FieldsOf<typeof methods.basicDeliver>; properties: Buffer; left: number; parts: Buffer[] } | undefined
 
-  /** @param setup is sent in order when the channel is open, each after the answer to the one before */
+  /** @param setup the first methods of the channel */
   constructor(dial: Dial, setup: readonly Call[], events: ConnectionEvents) {
     this.#events = events
     this.#transport = dial(this)
     this.isClosed = this.#transport === undefined
     const clientProperties = new Map([['capabilities', capabilities]])
     const response = Buffer.from('\0guest\0guest')
-    const open = (): void => {
-      this.#method(0, call(methods.connectionTuneOk, { channelMax: 1, frameMax }))
-      this.#method(0, call(methods.connectionOpen, { virtualHost: '/' }))
-    }
-    this.#waiting.push(
-      () => this.#method(0, call(methods.connectionStartOk, { clientProperties, mechanism: 'PLAIN', response })),
-      open,
-      () => this.ask([call(methods.channelOpen), ...setup]),
-    )
+    // A broker may live only for a fraction of a second, so the handshake does not wait for its three answers.
+    this.#waiting.push(ignore, ignore, ignore)
     this.#transport?.write(Buffer.from('AMQP\0\0\x09\x01', 'latin1'))
+    this.#method(0, call(methods.connectionStartOk, { clientProperties, mechanism: 'PLAIN', response }))
+    this.#method(0, call(methods.connectionTuneOk, { channelMax: 1, frameMax }))
+    this.#method(0, call(methods.connectionOpen, { virtualHost: '/' }))
+    for (const method of [call(methods.channelOpen), ...setup]) this.ask(method)
   }
 
   /** Whether it is open, and all its methods are answered. */
@@ -72,10 +70,9 @@ export class AmqpTestConnection implements TransportEvents {
     return !this.isClosed && this.#waiting.length === 0
   }
 
-  ask([first, ...rest]: readonly Call[], then = (): void => {}): void {
-    if (first === undefined) return then()
-    this.#waiting.push(() => this.ask(rest, then))
-    this.tell(first)
+  ask(method: Call, then = ignore): void {
+    this.#waiting.push(then)
+    this.tell(method)
   }
 
   /** Sends a method that has no answer. */

@@ -92,7 +92,7 @@ export class AmqpLoad {
         if (this.#lateQueues < mostLateQueues && this.#oneIn(8)) return this.#addQueue(connection)
         const [bind, route] = lateBinding(`key.${this.#keys++}`)
         this.#log(`${name}: binds ${route.routingKey}`)
-        connection.ask([bind], () => {
+        connection.ask(bind, () => {
           this.#log(`${name}: has bound ${route.routingKey}`)
           this.whenKnown(() => this.#lateRoutes.push(route))
         })
@@ -104,7 +104,7 @@ export class AmqpLoad {
     const queue = `new.${this.#lateQueues}`
     const [declare, route] = lateQueue(queue)
     this.#log(`the declaring client: declares ${queue}`)
-    connection.ask([declare], () => {
+    connection.ask(declare, () => {
       this.#lateQueues++
       this.whenKnown(() => {
         this.#lateRoutes.push(route)
@@ -149,7 +149,7 @@ export class AmqpLoad {
           connection.publish(exchange, routingKey, propertiesOf(publication), bodyOf(publication))
         }
         if (isTransactional && open.size > 0)
-          connection.ask([call(methods.txCommit)], () => confirmed(lastTag, true, true))
+          connection.ask(call(methods.txCommit), () => confirmed(lastTag, true, true))
       },
     }
   }
@@ -177,7 +177,7 @@ export class AmqpLoad {
           if (requeue || queue === rejectingQueue) connection.tell(call(methods.basicReject, { deliveryTag, requeue }))
           else connection.tell(call(methods.basicAck, { deliveryTag }))
         }
-        if (isPolling && !this.isEnding) connection.ask([call(methods.basicGet, { queue })])
+        if (isPolling && !this.isEnding) connection.ask(call(methods.basicGet, { queue }))
       },
     }
   }
