@@ -13,9 +13,8 @@ export async function startWithAmqp(flags: readonly string[] = []): Promise<(sch
   return (scheme) => new URL(new RegExp(`${scheme}://[\\d.:]+`).exec(program.out.text)![0])
 }
 
-/** Starts RabbitMQ on loopback, unless TEST_RABBITMQ_PORT names one that runs there. @returns its port */
+/** Starts RabbitMQ on loopback. @returns its port */
 export async function startRabbitmq(): Promise<number> {
-  if (process.env.TEST_RABBITMQ_PORT) return Number(process.env.TEST_RABBITMQ_PORT)
   // The scripts of RabbitMQ cannot handle the space in the name that `temporary` gives.
   const folder = mkdtempSync(join(tmpdir(), 'godwit-rabbitmq-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))

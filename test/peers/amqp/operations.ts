@@ -208,9 +208,9 @@ export class Operations {
     return this.#publish(channel)
   }
 
-  #publish(channel: string, extra: object = {}): Operation {
+  #publish(channel: string, wrong?: object): Operation {
     const random = this.#random
-    const exchange = random.once(3) ? '' : this.#exchange()
+    const exchange = wrong || random.once(3) ? '' : this.#exchange()
     const properties = encodeContentProperties({
       deliveryMode: random.pick([undefined, 1, 2]),
       priority: random.once(2) ? random.below(12) : undefined,
@@ -219,7 +219,7 @@ export class Operations {
         : encodeTable(tableOf({ ...this.#headers(), ...(random.once(8) && typedHeaders) })),
       ...(random.once(8) && { correlationId: Buffer.of(0, 255), replyTo: Buffer.from('r'), type: Buffer.from('t') }),
       ...(random.once(8) && { expiration: Buffer.from('3600000'), contentType: Buffer.from('text/plain') }),
-      ...extra,
+      ...wrong,
     })
     const fields = { exchange, routingKey: this.#key(exchange), mandatory: random.once(2) }
     return { ...operation(channel, methods.basicPublish, fields), content: { properties, body: `m${++this.#count}` } }
