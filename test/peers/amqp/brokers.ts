@@ -32,6 +32,8 @@ export async function startRabbitmq(): Promise<number> {
     ERL_FLAGS: '-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}',
     // One scheduler without busy waiting leaves the CPU to other tests.
     RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none',
+    // Makes the script replace itself with the server.
+    RUNNING_UNDER_SYSTEMD: 'true',
     RABBITMQ_NODENAME: 'test@localhost',
     RABBITMQ_DIST_PORT: String(nodePort),
     RABBITMQ_MNESIA_BASE: join(folder, 'data'),

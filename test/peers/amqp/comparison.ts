@@ -10,7 +10,7 @@ export interface Ports {
 
 const steps = 150
 /** Only a real difference takes all these rounds. */
-export const mostRounds = 200
+export const mostRounds = 3000
 /** The wording of errors, and the flags of confirms, which make no difference for a single message. */
 const ignoredFields = new Set(['replyText', 'multiple', 'requeue'])
 const consumerMethods = new Set(['basic.consume-ok', 'basic.deliver', 'basic.cancel-ok'])
