@@ -333,7 +333,11 @@ export class Operations {
         'b/plain',
         random.pick([{ expiration: Buffer.from('soon') }, { userId: Buffer.from('other') }]),
       )
-    const wrongMatch = tableOf({ 'x-match': 'some' })
+    if (random.once(20)) {
+      const fields = { queue, exchange: 'amq.headers', arguments: tableOf({ 'x-match': 'some' }) }
+      this.#planned.push(operation('a/admin', methods.queueBind, fields))
+      return this.#declarations.get(queue)!
+    }
     return random.pick([
       operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
       operation(channel, methods.queueDeclare, { queue: missing, arguments: tableOf(wrongArguments) }),
@@ -347,7 +351,6 @@ export class Operations {
       operation(channel, methods.exchangeDelete, { exchange: random.pick(['', 'amq.topic', missing]) }),
       operation(channel, methods.queueBind, { queue, exchange: random.pick(['', missing]) }),
       operation(channel, methods.queueBind, { queue: missing, exchange }),
-      operation(channel, methods.queueBind, { queue, exchange: 'amq.headers', arguments: wrongMatch }),
       operation(channel, methods.queueUnbind, {
         queue: missing,
         exchange: random.pick(['', missing]),
