@@ -34,8 +34,9 @@ export const ChannelKind = {
   sharedBacklogs: 35,
   declaredQueues: 36,
   bindings: 37,
-  /** Its announcements are not stored. */
+  // The announcements of these two are not stored.
   temporaryQueues: 45,
+  temporaryBindings: 46,
 } as const
 export type ChannelKind = (typeof ChannelKind)[keyof typeof ChannelKind]
 

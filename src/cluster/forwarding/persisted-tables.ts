@@ -13,6 +13,8 @@ export interface KnownTable {
   get(key: string): number
 }
 
+const unstoredChannels: ReadonlySet<number> = new Set([ChannelKind.temporaryQueues, ChannelKind.temporaryBindings])
+
 /** Keys that `verify` compares in one call. */
 const keysPerTurn = 2000
 
@@ -151,7 +153,7 @@ export function persistentPart(key: string, value: number): number {
     case KeyKind.filter:
       return value & SubscriberKind.persistent ? value : 0
     case KeyKind.channel:
-      return channelKindOf(key) === ChannelKind.temporaryQueues ? 0 : value
+      return unstoredChannels.has(channelKindOf(key)) ? 0 : value
     case KeyKind.persistentGroup:
     case KeyKind.relay:
     // Every node has this key, so nodes without sessions are stored as well.

@@ -3,7 +3,7 @@ import type { ClientDefinition, Redelivery, Strategy } from '../definition.ts'
 import type { MessageLog } from '../log/message-log.ts'
 import type { LogEntry } from '../log/tail.ts'
 import type { DiscardReason, LastFailure } from './failure.ts'
-import type { OpenMessage } from './lane.ts'
+import type { Lane, OpenMessage } from './lane.ts'
 
 /** What differs between a queue, a consumer group and a single reader. */
 export interface DispatchPolicy {
@@ -19,6 +19,8 @@ export interface DispatchPolicy {
   endOf(log: MessageLog): number
   /** The message as consumers get it. */
   present(entry: LogEntry, failures: number): Message
+  /** Default: by the expiry of the message. */
+  isExpired?(lane: Lane, entry: LogEntry, nowMs: number): boolean
   acknowledged(open: OpenMessage): void
   discarded(open: OpenMessage, message: Message, why: DiscardReason, last: LastFailure | undefined): void
   /** Calls `then` when all acknowledgements so far are durable. */
