@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { type Channel, type ChannelListener, noChannel } from '../../../src/cluster-port/channel.ts'
+import { type Channel, ChannelKind, type ChannelListener, noChannel } from '../../../src/cluster-port/channel.ts'
 import type { ShareStatus } from '../../../src/destinations/buffer/share-status.ts'
 import { FullQueues } from '../../../src/destinations/full-queues.ts'
 import { Directory } from '../../../src/destinations/remote/directory.ts'
@@ -15,9 +15,9 @@ function nodeOf(self: string) {
     announce: (key, value) => void list.push([key, value]),
   })
   const full = new FullQueues()
-  const listeners: ChannelListener[] = []
-  const open = (_kind: number, listener: ChannelListener): Channel => {
-    listeners.push(listener)
+  const listeners = new Map<number, ChannelListener>()
+  const open = (kind: number, listener: ChannelListener): Channel => {
+    listeners.set(kind, listener)
     return channelTo(announced.shares)
   }
   const directory = new Directory(channelTo(announced.queues), open, full)
@@ -26,7 +26,7 @@ function nodeOf(self: string) {
     const message = { topic: { name: 'a/b', bytes: Buffer.from('a/b') }, origin, bytes: 10_000 } as unknown as Message
     return full.exceedsShare(message)
   }
-  return { announced, directory, full, refuses, shares: listeners[0] }
+  return { announced, directory, full, refuses, shares: listeners.get(ChannelKind.bufferShares) }
 }
 
 const buffer = { address: '$output/db', filter: 'a/#' }
