@@ -1,8 +1,8 @@
 import { Outcome } from '../../destinations/consumer.ts'
 import { unlimited } from '../../destinations/definition.ts'
+import { directReplyName } from '../../message/amqp/server-names.ts'
 import type { AmqpContext } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
-import { directReplyTo } from '../model/messages.ts'
 import type { FoundQueue, QueueStatus } from '../model/queues.ts'
 import { streamOffsetName, streamStartOf } from '../model/stream-offset.ts'
 import { queueNameOf } from '../queue-methods.ts'
@@ -66,7 +66,7 @@ export class ChannelConsumers {
     const tag = fields.consumerTag || `amq.ctag-${this.#context.queues.randomText()}`
     if (this.#consumers.has(tag)) throw new AmqpError('notAllowed', `attempt to reuse consumer tag '${tag}'`)
     for (const [consumer, prefetch] of this.#earlierPrefetches.splice(0)) consumer.setPrefetch(prefetch)
-    if (fields.queue === directReplyTo) return this.#consumeReplies(tag, fields)
+    if (fields.queue === directReplyName) return this.#consumeReplies(tag, fields)
     const name = queueNameOf(this.#channel, fields.queue)
     this.#find(name, (queue) => this.#addConsumer(tag, name, queue, fields))
   }

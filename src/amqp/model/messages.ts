@@ -2,6 +2,7 @@
 import type { Peer } from '../../connections/peer.ts'
 import { decodeContentProperties, encodeContentProperties } from '../../message/amqp/content-properties.ts'
 import { DeliveryMode, mqttPropertiesOf } from '../../message/amqp/mqtt-properties.ts'
+import { directReplyName } from '../../message/amqp/server-names.ts'
 import { copyBytes } from '../../message/bytes.ts'
 import { Message } from '../../message/message.ts'
 import { noOrigin, type Origin } from '../../message/origin.ts'
@@ -11,9 +12,7 @@ import { AmqpError } from '../wire/errors.ts'
 
 export { amqpPropertiesOf as propertiesOf } from '../../message/amqp/mqtt-properties.ts'
 
-/** The name under which a channel consumes its direct replies, and asks for them. */
-export const directReplyTo = 'amq.rabbitmq.reply-to'
-const directReplyToBytes = Buffer.from(directReplyTo)
+const directReplyToBytes = Buffer.from(directReplyName)
 /** Ten years, as in RabbitMQ. */
 const maxExpirationMs = 315_360_000_000
 
@@ -28,7 +27,7 @@ export class MessageTemplate {
 
   /**
    * @param sent encoded properties in memory of their own
-   * @param replyQueue replaces `directReplyTo`
+   * @param replyQueue replaces `directReplyName`
    * @throws AmqpError 406, or AmqpSyntaxError
    */
   constructor(sent: Uint8Array, from: Pick<Peer, 'username'>, limits: PropertyLimits, replyQueue?: string) {
