@@ -108,6 +108,24 @@ export const differences: readonly Difference[] = [
     'a, 0 ready',
   ),
   row(
+    'a closing channel returns its messages before their auto-delete queue ends',
+    [
+      queue(),
+      operation(channel, methods.queueDeclare, {
+        queue: 'other',
+        autoDelete: true,
+        arguments: tableOf({ 'x-max-length': 0, 'x-dead-letter-exchange': 'amq.fanout' }),
+      }),
+      bind('amq.fanout'),
+      consume({ queue: 'other' }),
+      publish('a', '', 'other'),
+      'arrival',
+      operation(channel, methods.channelClose, { replyCode: 200 }),
+    ],
+    'a, 1 ready',
+    'a, 0 ready',
+  ),
+  row(
     'a transaction is routed at its commit',
     [queue(), transactions, publish('a', 'amq.fanout'), bind('amq.fanout'), commit],
     '1 ready',

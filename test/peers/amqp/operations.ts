@@ -141,7 +141,11 @@ export class Operations {
     }
     if (random.once(5)) given['x-single-active-consumer'] = true
     if (random.once(5)) given['x-queue-type'] = 'classic'
-    const flags = { durable: random.once(2), exclusive: random.once(5), autoDelete: random.once(6) }
+    const flags = {
+      durable: random.once(2),
+      exclusive: random.once(5),
+      autoDelete: random.once(6) && !('x-max-length' in given),
+    }
     return operation(flags.exclusive || random.once(3) ? 'a/admin' : 'b/admin', methods.queueDeclare, {
       queue,
       ...flags,
