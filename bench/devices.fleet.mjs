@@ -61,6 +61,8 @@ export async function withBroker(durability, settings, work) {
   const tuneAfterStart = await tuneAsCommand()
   const { loadConfig } = await import('../dist/config/config.js')
   const { startNode } = await import('../dist/node.js')
+  const { availableMemory } = await import('../dist/platform/process/memory.js')
+  const memory = availableMemory()
   const folder = temporaryFolder()
   const [port] = await freePorts(1)
   const listen = [`tcp://127.0.0.1:${port}`]
@@ -68,11 +70,11 @@ export async function withBroker(durability, settings, work) {
   const configOf = ({ devices, ...rest }) => {
     const groups = { ...devices?.groups, staff: { listed: false } }
     const text = JSON.stringify({ auth: { stored: true }, devices: { ...devices, groups }, ...rest })
-    return loadConfig({ flags, env: {}, readFile: () => text })
+    return loadConfig({ flags, env: {}, readFile: () => text, memory })
   }
   const node = await startNode(configOf(settings), { debug() {}, info() {}, warn() {}, error: console.error })
   try {
-    tuneAfterStart()
+    tuneAfterStart(configOf(settings))
     await addUsers(node, 1, () => ['bystander', 'staff'])
     const authorization = `Bearer ${readFileSync(path.join(folder, 'admin-token'), 'utf8').trim()}`
     await work({ node, port, authorization, reload: (next) => node.reload(configOf(next)) })
@@ -90,7 +92,7 @@ async function tuneAsCommand() {
   const { keepHeapHeadroom } = await import('../dist/platform/process/process.js')
   const { tuneForClients } = await import('../dist/platform/process/broker-runtime.js')
   keepHeapHeadroom()
-  return () => tuneForClients(false)
+  return (config) => tuneForClients(false, config.memory?.limitBytes)
 }
 
 /** @param userOf gives the name and the group for each number below `count` */

@@ -6,10 +6,11 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { attempt } from '../../util/attempt.ts'
 import { freeChunksEarly } from '../net/chunks.ts'
 import { releaseFreeMemory } from '../net/epoll/system-calls.ts'
-import { allowYoungGrowth, garbageCollector } from './process.ts'
+import { allowYoungGrowth, fitHeadroomTo, garbageCollector } from './process.ts'
 
 /** Call it when the stored state is read: until then, no client waits for the main thread. @returns stops its timer */
-export function tuneForClients(hasOutputs: boolean): () => void {
+export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0): () => void {
+  fitHeadroomTo(memoryLimitBytes)
   // Parsing the modules has left free memory in the allocator.
   releaseFreeMemory()
   // Helper threads free chunks too late for their memory to be reused.

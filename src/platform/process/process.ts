@@ -30,12 +30,12 @@ const minMemoryForMaglevBytes = 512 * 2 ** 20
 /**
  * Turns V8's compilers of machine code off or on. While modules are loaded, they compile code that never runs again,
  * which takes time and memory.
- * @param memoryLimitBytes Maglev runs only if this limit is known and has room for it
+ * @param limitBytes Maglev runs only if the memory limit is known and has room for it
  */
-export function useCompilers(isOn: boolean, memoryLimitBytes = 0): void {
+export function useCompilers(isOn: boolean, limitBytes = 0): void {
   if (compilerOption.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
   for (const name of compilers) setFlagsFromString(isOn ? `--${name}` : `--no-${name}`)
-  if (hasMaglev) setFlagsFromString(isOn && memoryLimitBytes >= minMemoryForMaglevBytes ? '--maglev' : '--no-maglev')
+  if (hasMaglev) setFlagsFromString(isOn && limitBytes >= minMemoryForMaglevBytes ? '--maglev' : '--no-maglev')
 }
 
 let youngGrowthUsers = 0
@@ -76,18 +76,32 @@ export function growYoungGeneration(): () => Promise<void> {
 
 const minHeadroomBytes = 32 * 1024 * 1024
 const standInHeadroomPercent = 20
+/** A large heap may double between two major collections if the memory limit is so many times its size. */
+const ampleMemoryFactor = 8
+
+let memoryLimitBytes = 0
 
 /**
  * Lets a small heap grow by 32 MiB before the next major collection. V8 allows 8 MiB, and counts received chunks against
- * that, so under load it would collect several times a second. Large heaps keep V8's own rule.
+ * that, so under load it would collect several times a second. Large heaps keep V8's own rule, unless `fitHeadroomTo` allows more.
  */
 export function keepHeapHeadroom(): void {
   setInterval(adjustHeadroom, 1000).unref()
 }
 
+/**
+ * V8 lets a large heap grow by as little as a tenth, and each major collection delays all clients. So one request of the admin API
+ * could cause such a delay, and a fleet that connects one every two seconds.
+ */
+export function fitHeadroomTo(limitBytes: number): void {
+  memoryLimitBytes = limitBytes
+  adjustHeadroom()
+}
+
 function adjustHeadroom(): void {
-  const percent = Math.round((100 * minHeadroomBytes) / heapBytes())
-  const ofLargeHeap = standIns > 0 ? standInHeadroomPercent : 0
+  const bytes = heapBytes()
+  const percent = Math.round((100 * minHeadroomBytes) / bytes)
+  const ofLargeHeap = standIns > 0 ? standInHeadroomPercent : bytes * ampleMemoryFactor <= memoryLimitBytes ? 100 : 0
   setFlagsFromString(`--heap-growing-percent=${percent < 50 ? ofLargeHeap : percent}`)
 }
 
