@@ -26,7 +26,9 @@ export function matchesFilters(letter: SearchedLetter, filters: LetterFilters, a
     (reason === undefined || reason === letter.reason) &&
     (client === undefined || client === letter.client) &&
     (tenant === undefined || tenant === letter.tenant) &&
-    (queue === undefined || source === `$queue/${named(queue)}` || (queue.includes('@') && source === `$queue/${named(encodeName(queue))}`)) &&
+    (queue === undefined ||
+      source === `$queue/${named(queue)}` ||
+      (queue.includes('@') && source === `$queue/${named(encodeName(queue))}`)) &&
     (stream === undefined || source === `$stream/${named(stream)}`) &&
     (output === undefined || source === bufferAddress(output)) &&
     (filter === undefined || topicMatches(filter, prefix + letter.topic!)) &&
