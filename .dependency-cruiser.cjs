@@ -26,6 +26,7 @@ const layers = [
   ['publish'],
   ['broker'],
   ['kafka', 'amqp'],
+  ['stomp'],
   ['cluster', 'outputs'],
   ['bridges'],
   ['api'],
@@ -65,10 +66,17 @@ module.exports = {
     },
     {
       name: 'amqp-stays-unloaded',
-      comment: 'Only an AMQP listener loads this code',
+      comment: 'Only an AMQP or STOMP listener loads this code',
       severity: 'error',
-      from: { path: '^src/', pathNot: path('amqp') },
-      to: { path: path('amqp'), dependencyTypesNot: ['type-only', 'dynamic-import'] },
+      from: { path: '^src/', pathNot: [path('amqp'), path('stomp')] },
+      to: { path: [path('amqp'), path('stomp')], dependencyTypesNot: ['type-only', 'dynamic-import'] },
+    },
+    {
+      name: 'stomp-uses-only-the-model',
+      comment: 'STOMP shares the queues and exchanges of AMQP, but none of its channels or frames',
+      severity: 'error',
+      from: { path: path('stomp') },
+      to: { path: path('amqp'), pathNot: '^src/amqp/(model/|wire/errors)' },
     },
     {
       name: 'dashboard-uses-the-admin-api',

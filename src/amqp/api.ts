@@ -1,18 +1,10 @@
-import type { Broker } from '../broker/broker.ts'
 import type { AmqpChannel } from './channel.ts'
 import type { AmqpConnection } from './connection.ts'
-import type { Exchanges } from './model/exchanges.ts'
-import type { Queues } from './model/queues.ts'
-import type { BlockedPublishers } from './publish/blocked-publishers.ts'
+import type { QueueModel } from './model/model.ts'
 import type { Method } from './wire/method.ts'
 
 /** What the handlers of methods use. */
-export interface AmqpContext {
-  readonly broker: Broker
-  readonly queues: Queues
-  readonly exchanges: Exchanges
-  readonly blocked: BlockedPublishers
-}
+export type AmqpContext = QueueModel
 
 /** Serves one method on an open channel. An `AmqpError` that it throws closes the channel or the connection. */
 export interface Handler {

@@ -8,11 +8,11 @@ import type { MessageProblem } from '../sessions/ledger.ts'
 import { AmqpChannel } from './channel.ts'
 import { closeReplyOf } from './close-reply.ts'
 import { Handshake, offeredTuning } from './handshake.ts'
-import { Heartbeats } from './heartbeats.ts'
-import { Confirms } from './publish/confirms.ts'
+import { Heartbeats } from './model/heartbeats.ts'
+import { Confirms } from './model/confirms.ts'
 import type { AmqpServer } from './server.ts'
 import { AmqpError } from './wire/errors.ts'
-import { AmqpFrames, FrameType, methodFrame } from './wire/frames.ts'
+import { AmqpFrames, FrameType, heartbeatFrame, methodFrame } from './wire/frames.ts'
 import type { Method } from './wire/method.ts'
 import { methodAt, methods } from './wire/methods.ts'
 
@@ -100,7 +100,7 @@ export class AmqpConnection extends StreamPeer {
     // The watchdog waits 1.5 times this long. RabbitMQ closes a silent connection after two to three intervals.
     this.keepAliveSeconds = 2 * seconds
     watchdogs.get(this)?.connectAccepted(now())
-    if (seconds > 0) this.#heartbeats = new Heartbeats(this.output, seconds, wheel, now())
+    if (seconds > 0) this.#heartbeats = new Heartbeats(this.output, heartbeatFrame, seconds, wheel, now())
   }
 
   /** Counts the memory of incomplete messages. */

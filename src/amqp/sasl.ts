@@ -1,15 +1,9 @@
 import { isValidUserName, parsePlain } from '../access/login/plain.ts'
-import { type PeerLogIn, requiresLogIn } from '../broker/connect/authentication.ts'
 import type { BrokerParts } from '../broker/parts.ts'
 import type { Peer } from '../connections/peer.ts'
 import { decodeTable } from '../message/amqp/field-table.ts'
+import { type Credentials, isAnonymous, noCredentials } from './model/credentials.ts'
 import { AmqpError } from './wire/errors.ts'
-
-type Credentials = Pick<PeerLogIn, 'username' | 'password'>
-
-const noCredentials: Credentials = { username: undefined, password: undefined }
-/** The user and the password that all client libraries send if the application has set none. */
-const libraryDefault = 'guest'
 
 export function mechanismsFor({ transport }: Peer): readonly string[] {
   return transport.certificate ? ['PLAIN', 'AMQPLAIN', 'EXTERNAL'] : ['PLAIN', 'AMQPLAIN']
@@ -34,10 +28,4 @@ function parseAmqPlain(response: Uint8Array): Credentials {
   if (typeof password !== 'string' && !(password instanceof Uint8Array))
     throw new AmqpError('syntaxError', 'AMQPLAIN has no PASSWORD')
   return { username, password: Buffer.from(password) }
-}
-
-/** An AMQP client cannot leave out its credentials. So where anonymous clients are allowed, the default stands for none. */
-function isAnonymous(peer: Peer, { username, password }: Credentials, { access, permissions }: BrokerParts): boolean {
-  if (username !== libraryDefault || !Buffer.from(libraryDefault).equals(password!)) return false
-  return peer.listener.allowAnonymous && requiresLogIn(access) && !permissions.hasUser(peer, username)
 }

@@ -2,21 +2,19 @@ import type { Broker } from '../broker/broker.ts'
 import { addressOf } from '../connections/peer.ts'
 import type { ProtocolListener, ProtocolServer } from '../connections/protocol-server.ts'
 import type { ByteStream } from '../host.ts'
-import { Reason } from '../message/reason.ts'
 import { LogThrottle } from '../util/log-throttle.ts'
 import type { AmqpContext, AmqpService, Handler } from './api.ts'
 import type { AmqpChannel } from './channel.ts'
 import { AmqpConnection } from './connection.ts'
-import { Exchanges } from './model/exchanges.ts'
-import { Queues } from './model/queues.ts'
-import { BlockedPublishers } from './publish/blocked-publishers.ts'
+import { AdmittedPeers } from './model/admitted-peers.ts'
+import type { BlockedPublishers } from './model/blocked-publishers.ts'
+import type { Exchanges } from './model/exchanges.ts'
+import { queueModelOf } from './model/model.ts'
+import type { Queues } from './model/queues.ts'
 import { createServices } from './services.ts'
 import { AmqpError } from './wire/errors.ts'
 import type { Method } from './wire/method.ts'
 import { methods } from './wire/methods.ts'
-
-/** A drain closes so many connections in each tick. */
-const drainedPerTick = 100
 
 /** Accepts AMQP clients, and knows the handlers of their methods. Build it before the broker is restored. */
 export class AmqpServer implements ProtocolServer, AmqpContext {
@@ -24,25 +22,21 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
   readonly queues: Queues
   readonly exchanges: Exchanges
   readonly blocked: BlockedPublishers
-  readonly #connections = new Set<AmqpConnection>()
+  readonly #connections: AdmittedPeers
   readonly #log: LogThrottle
   readonly #services: readonly AmqpService[]
   readonly #handlers: ReadonlyMap<Method, Handler>
 
   constructor(broker: Broker) {
     this.broker = broker
-    this.queues = new Queues(broker)
-    this.exchanges = new Exchanges(broker, this.queues)
-    this.blocked = new BlockedPublishers(broker)
+    const { queues, exchanges, blocked } = queueModelOf(broker)
+    this.queues = queues
+    this.exchanges = exchanges
+    this.blocked = blocked
+    this.#connections = new AdmittedPeers(broker, 'AMQP')
     this.#log = new LogThrottle(broker.parts.clock)
     this.#services = createServices(this)
     this.#handlers = new Map(this.#services.flatMap(({ handlers }) => handlers.map((each) => [each.method, each])))
-    // A client that stayed could get confirms for messages that the node no longer passes on.
-    broker.parts.cluster.onDrain({
-      left: () => this.#connections.size,
-      handOver: () => this.#closeForDrain(),
-      describe: () => [`${this.#connections.size} AMQP connections`],
-    })
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): AmqpConnection {
@@ -73,24 +67,10 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
 
   /** Called after the log-in. False: the connection is closed instead. */
   admits(peer: AmqpConnection): boolean {
-    if (this.broker.parts.cluster.draining) sendAway(peer)
-    else this.#connections.add(peer)
-    return peer.state !== 'closed'
+    return this.#connections.admits(peer)
   }
 
   closed(peer: AmqpConnection): void {
     if (this.#connections.delete(peer)) for (const service of this.#services) service.closed?.(peer)
   }
-
-  #closeForDrain(): void {
-    let left = drainedPerTick
-    for (const peer of this.#connections) {
-      if (left-- === 0) return
-      sendAway(peer)
-    }
-  }
-}
-
-function sendAway(peer: AmqpConnection): void {
-  peer.close(Reason.serverMoved, 'this node is being drained: connect to another one')
 }

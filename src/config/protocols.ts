@@ -25,6 +25,7 @@ export interface Protocol {
 
 const loadKafka = lazyModule(() => import('../kafka/server.ts'))
 const loadAmqp = lazyModule(() => import('../amqp/server.ts'))
+const loadStomp = lazyModule(() => import('../stomp/server.ts'))
 
 /** The protocols of clients by name. A further protocol needs a row here, and its server in a folder of its own. */
 export const protocols: Readonly<Record<string, Protocol>> = {
@@ -63,6 +64,19 @@ export const protocols: Readonly<Record<string, Protocol>> = {
     async load() {
       const { AmqpServer } = await loadAmqp()
       return (broker: Broker) => new AmqpServer(broker)
+    },
+  },
+  stomp: {
+    title: 'STOMP',
+    schemes: [
+      ['stomp', 'tcp', 61_613],
+      ['stomps', 'tls', 61_614],
+    ],
+    // It has the exchanges and queues of AMQP.
+    isOnAllNodes: true,
+    async load() {
+      const { StompServer } = await loadStomp()
+      return (broker: Broker) => new StompServer(broker)
     },
   },
 }

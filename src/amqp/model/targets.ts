@@ -4,9 +4,9 @@ import { addressOfTopic } from '../../destinations/address.ts'
 import { type Route, topicOfRoute } from '../../message/amqp/names.ts'
 import { Message } from '../../message/message.ts'
 import type { Topic } from '../../message/topic.ts'
-import type { AmqpContext } from '../api.ts'
 import { AmqpError } from '../wire/errors.ts'
 import type { Exchange } from './exchanges.ts'
+import type { QueueModel } from './model.ts'
 
 type Publisher = Peer & { readonly virtualHost: string }
 
@@ -17,7 +17,7 @@ export class PublishTarget {
   /** Set by `select`: the route names the default exchange and no queue. */
   lacksQueue = false
   readonly #peer: Publisher
-  readonly #context: AmqpContext
+  readonly #context: QueueModel
   #route: Route | undefined = undefined
   #version = 0
   /** Undefined: the default exchange. */
@@ -27,7 +27,7 @@ export class PublishTarget {
   /** Of the queue that `topic` names. Undefined: it was not needed yet. */
   #address: string | undefined = undefined
 
-  constructor(peer: Publisher, context: AmqpContext) {
+  constructor(peer: Publisher, context: QueueModel) {
     this.#peer = peer
     this.#context = context
   }

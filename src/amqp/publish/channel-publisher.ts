@@ -9,8 +9,8 @@ import { PublishTarget } from '../model/targets.ts'
 import { AmqpError } from '../wire/errors.ts'
 import { methods } from '../wire/methods.ts'
 import { ChannelConfirms } from './channel-confirms.ts'
-import type { ReceiptTaker } from './confirms.ts'
-import { Transaction } from './transaction.ts'
+import type { ReceiptTaker } from '../model/confirms.ts'
+import { Transaction } from '../model/transaction.ts'
 
 const noRoute = { replyCode: 312, replyText: 'NO_ROUTE' }
 
@@ -62,7 +62,7 @@ export class ChannelPublisher implements ReceiptTaker {
   selectTransactions(): void {
     if (this.#confirms !== undefined) throw new AmqpError('preconditionFailed', 'cannot switch from confirm to tx mode')
     if (this.#transaction !== undefined) return
-    this.#transaction = new Transaction(this.#channel, this.#context, this.#outstanding)
+    this.#transaction = new Transaction(this.#channel.peer, this.#context, this.#outstanding)
     this.#channel.consumers.beginTransaction()
   }
 

@@ -1,17 +1,18 @@
-import type { Output } from '../mqtt/output.ts'
-import type { Timed, TimingWheel } from '../sessions/wheel.ts'
-import { heartbeatFrame } from './wire/frames.ts'
+import type { Output } from '../../mqtt/output.ts'
+import type { Timed, TimingWheel } from '../../sessions/wheel.ts'
 
 /** Sends a heartbeat twice in each interval, also to a client that is held. */
 export class Heartbeats implements Timed {
   dueMs = Infinity
   tick = -1
   #output: Output | undefined
+  readonly #frame: Uint8Array
   readonly #everyMs: number
   readonly #wheel: TimingWheel
 
-  constructor(output: Output, intervalSeconds: number, wheel: TimingWheel, nowMs: number) {
+  constructor(output: Output, frame: Uint8Array, intervalSeconds: number, wheel: TimingWheel, nowMs: number) {
     this.#output = output
+    this.#frame = frame
     this.#everyMs = intervalSeconds * 500
     this.#wheel = wheel
     wheel.schedule(this, nowMs + this.#everyMs)
@@ -24,7 +25,7 @@ export class Heartbeats implements Timed {
 
   due(nowMs: number): void {
     if (this.#output === undefined) return
-    if (this.#output.waitingBytes === 0) this.#output.frame(heartbeatFrame)
+    if (this.#output.waitingBytes === 0) this.#output.frame(this.#frame)
     this.#wheel.schedule(this, nowMs + this.#everyMs)
   }
 }

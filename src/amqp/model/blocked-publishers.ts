@@ -1,13 +1,15 @@
 import type { Broker } from '../../broker/broker.ts'
-import { checkClient } from '../../connections/peer.ts'
+import { checkClient, type Peer } from '../../connections/peer.ts'
 import { whyFull } from '../../store/port.ts'
-import type { AmqpConnection } from '../connection.ts'
 
-/** The connections that have published while the disk or the memory is full. They get `connection.blocked`. */
+/** A protocol that can tell its client why messages wait has `blocked`. Undefined: they no longer do. */
+type Publisher = Peer & { blocked?(why: string | undefined): void }
+
+/** The connections that have published while the disk or the memory is full. Those of AMQP get `connection.blocked`. */
 export class BlockedPublishers {
   readonly #broker: Broker
   /** With what a held connection does first when it continues. */
-  readonly #blocked = new Map<AmqpConnection, (() => void) | undefined>()
+  readonly #blocked = new Map<Publisher, (() => void) | undefined>()
 
   constructor(broker: Broker) {
     this.#broker = broker
@@ -23,9 +25,9 @@ export class BlockedPublishers {
    * acknowledgements make space. Its messages are refused or slowed like those of other protocols.
    * @returns false: it is not held, and `resume` is not called
    */
-  hold(peer: AmqpConnection, resume: () => void): boolean {
+  hold(peer: Publisher, resume: () => void): boolean {
     const { parts, consuming } = this.#broker
-    peer.blocked(parts.store.full ? whyFull(parts.store) : 'the broker is short of memory')
+    peer.blocked?.(parts.store.full ? whyFull(parts.store) : 'the broker is short of memory')
     const { feeds, cancelled } = consuming.port.feedsOf(peer)
     const isHeld = feeds.size + cancelled.size === 0 && !peer.ended
     this.#blocked.set(peer, isHeld ? resume : undefined)
@@ -39,14 +41,14 @@ export class BlockedPublishers {
       // A client that has gone must not keep its memory and its exclusive queues.
       if (this.isActive && !peer.ended) continue
       this.#blocked.delete(peer)
-      peer.blocked(undefined)
+      peer.blocked?.(undefined)
       if (resume === undefined) continue
       checkClient(peer, resume)
       peer.release()
     }
   }
 
-  closed(peer: AmqpConnection): void {
+  closed(peer: Publisher): void {
     this.#blocked.delete(peer)
   }
 }

@@ -1,7 +1,8 @@
-import { checkClient } from '../../connections/peer.ts'
-import type { AmqpContext } from '../api.ts'
-import type { AmqpChannel } from '../channel.ts'
+import { checkClient, type Peer } from '../../connections/peer.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
+import type { QueueModel } from './model.ts'
+
+type Publisher = Peer & { countIncoming(bytes: number): void }
 
 /** The memory of a kept message in addition to its body and properties. */
 const overheadBytes = 512
@@ -9,12 +10,12 @@ const overheadBytes = 512
 const messagesPerStep = 1000
 
 /**
- * The uncommitted messages of a channel. They are published in order at the commit, but not atomically: as in RabbitMQ, a crash or a
+ * The uncommitted messages of an AMQP channel or a STOMP transaction. They are published in order at the commit, but not atomically: as in RabbitMQ, a crash or a
  * refusal can leave a part of them.
  */
 export class Transaction {
-  readonly #channel: AmqpChannel
-  readonly #context: AmqpContext
+  readonly #peer: Publisher
+  readonly #context: QueueModel
   /** Each one publishes a message. */
   #sends: (() => void)[] = []
   #bytes = 0
@@ -27,8 +28,8 @@ export class Transaction {
   #isInStep = false
 
   /** @param outstanding earlier messages whose receipts are still to come */
-  constructor(channel: AmqpChannel, context: AmqpContext, outstanding: number) {
-    this.#channel = channel
+  constructor(peer: Publisher, context: QueueModel, outstanding: number) {
+    this.#peer = peer
     this.#context = context
     this.#received = -outstanding
   }
@@ -43,19 +44,19 @@ export class Transaction {
       throw new AmqpError('preconditionFailed', `a transaction may have ${maxBytes} bytes at most: commit more often`)
     this.#sends.push(send)
     this.#bytes += bytes
-    this.#channel.peer.countIncoming(bytes)
+    this.#peer.countIncoming(bytes)
   }
 
   /** Answers when all messages are safe. */
   commit(answer: Answer<void>): void {
     const { blocked } = this.#context
     this.#answer = answer
-    const waits = this.#sends.length > 0 && blocked.isActive && blocked.hold(this.#channel.peer, this.#step)
+    const waits = this.#sends.length > 0 && blocked.isActive && blocked.hold(this.#peer, this.#step)
     if (!waits) this.#step()
   }
 
   rollback(): void {
-    this.#channel.peer.countIncoming(-this.#bytes)
+    this.#peer.countIncoming(-this.#bytes)
     this.#sends = []
     this.#received -= this.#sent
     this.#bytes = this.#sent = 0
@@ -74,7 +75,7 @@ export class Transaction {
   }
 
   readonly #step = (): void => {
-    const session = this.#channel.peer.session!
+    const session = this.#peer.session!
     const end = Math.min(this.#sends.length, this.#sent + messagesPerStep)
     if (this.#answer === undefined) return
     if (this.#refusal !== undefined)
@@ -92,7 +93,7 @@ export class Transaction {
   }
 
   #stepLater(): void {
-    this.#context.broker.parts.clock.endOfTurn(() => checkClient(this.#channel.peer, this.#step))
+    this.#context.broker.parts.clock.endOfTurn(() => checkClient(this.#peer, this.#step))
   }
 
   #finish(error: AmqpError | undefined): void {

@@ -1,0 +1,47 @@
+// Reads the headers of CONNECT.
+import { isValidUserName } from '../access/login/plain.ts'
+import { type Credentials, isAnonymous, noCredentials } from '../amqp/model/credentials.ts'
+import type { BrokerParts } from '../broker/parts.ts'
+import type { Peer } from '../connections/peer.ts'
+import { MqttError, Reason } from '../message/reason.ts'
+import { protocolError, type StompVersion } from './frames.ts'
+
+type Headers = ReadonlyMap<string, string>
+
+export const versions: readonly StompVersion[] = ['1.0', '1.1', '1.2']
+const minHeartbeatMs = 1000
+/** The longest keep alive of MQTT. */
+const maxHeartbeatMs = 65_535_000
+
+/** The highest version that both sides have. @throws MqttError */
+export function versionOf(headers: Headers): StompVersion {
+  const accepted = (headers.get('accept-version') ?? '1.0').split(',').map((text) => text.trim())
+  const version = versions.findLast((one) => accepted.includes(one))
+  if (version !== undefined) return version
+  throw new MqttError(Reason.unsupportedProtocolVersion, 'godwit', `accept-version has none of ${versions.join(', ')}`)
+}
+
+/** The agreed intervals. 0: that side sends no heartbeats. @throws MqttError */
+export function heartbeatsOf(headers: Headers): { readonly clientMs: number; readonly serverMs: number } {
+  const offer = /^ *(\d+) *, *(\d+) *$/.exec(headers.get('heart-beat') ?? '0,0')
+  if (offer === null) throw protocolError('heart-beat must be two numbers of milliseconds, such as 10000,10000')
+  const agreed = (ms: number): number => ms && Math.min(Math.max(ms, minHeartbeatMs), maxHeartbeatMs)
+  return { clientMs: agreed(Number(offer[1])), serverMs: agreed(Number(offer[2])) }
+}
+
+/** @throws MqttError */
+export function credentialsOf(peer: Peer, headers: Headers, parts: BrokerParts): Credentials {
+  // Some libraries send empty headers for missing credentials.
+  const username = headers.get('login') || undefined
+  const passcode = headers.get('passcode') || undefined
+  if (username !== undefined && !isValidUserName(username)) throw protocolError('login is not a valid user name')
+  const sent = { username, password: passcode === undefined ? undefined : Buffer.from(passcode) }
+  return passcode !== undefined && isAnonymous(peer, sent, parts) ? noCredentials : sent
+}
+
+/** The log-in decides the tenant. Most clients send the name of the server as `host`, so only that of another tenant is refused. */
+export function hostRefusal(peer: Peer, headers: Headers, { tenants }: BrokerParts): MqttError | undefined {
+  const host = headers.get('host')
+  if (host === undefined || host === peer.topicPrefix?.tenant || !tenants.has(host)) return undefined
+  return new MqttError(Reason.notAuthorized, 'godwit', `host names the tenant '${host}', which needs one of its users`)
+}

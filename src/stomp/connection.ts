@@ -1,0 +1,281 @@
+import { Heartbeats } from '../amqp/model/heartbeats.ts'
+import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
+import { shownClientId } from '../broker/connect/shown-client-id.ts'
+import { StreamPeer } from '../broker/stream-peer.ts'
+import { holdUntilAnswered } from '../connections/peer.ts'
+import type { ProtocolListener } from '../connections/protocol-server.ts'
+import type { ByteStream } from '../host.ts'
+import { cutText } from '../message/own-text.ts'
+import { MqttError, Reason, reasonName, type Refusal } from '../message/reason.ts'
+import type { QoS } from '../message/topic.ts'
+import { ClosedByBroker } from '../mqtt/closed-by-broker.ts'
+import type { MessageProblem } from '../sessions/ledger.ts'
+import { credentialsOf, heartbeatsOf, hostRefusal, versionOf, versions } from './connect.ts'
+import {
+  encodeFrame,
+  escapeHeader,
+  type FrameLimits,
+  protocolError,
+  type StompFrame,
+  StompFrames,
+  type StompVersion,
+} from './frames.ts'
+import { type Receipt, Receipts } from './receipts.ts'
+import { Sender } from './sender.ts'
+import type { StompServer } from './server.ts'
+import { Subscriptions } from './subscriptions.ts'
+
+const heartbeat = Buffer.from('\n')
+/** A client that does not read is served until its receipts have this size. */
+const maxUnreadAnswerBytes = 256 * 1024
+const maxErrorChars = 1000
+
+/** The server's side of one STOMP connection. A frame that fails is the last one that is handled. */
+export class StompConnection extends StreamPeer {
+  keepAliveSeconds = 0
+  /** Only error texts use it, because the log-in decides the tenant. */
+  virtualHost = '/'
+  /** The header `client-id` of CONNECT. */
+  sentClientId: string | undefined = undefined
+  readonly subscriptions: Subscriptions
+  protected readonly input: StompFrames
+  readonly #server: StompServer
+  readonly #sender: Sender
+  readonly #receipts = new Receipts((receipt) => this.#answer(receipt))
+  #limits: FrameLimits
+  #heartbeats: Heartbeats | undefined = undefined
+  #frame: StompFrame | undefined = undefined
+  /** Of the latest frame. */
+  #receipt: Receipt | undefined = undefined
+  /** Of DISCONNECT, or of the frame that has failed. */
+  #lastReceipt: Receipt | undefined = undefined
+  #failedReceiptId: string | undefined = undefined
+  #isInMessageFlow = false
+  #incomingBytes = 0
+  /** Of the receipts since the output has last drained. */
+  #answerBytes = 0
+
+  constructor(stream: ByteStream, listener: ProtocolListener, server: StompServer) {
+    super(stream, listener, server.model.broker)
+    const { turn, limits } = this.broker.parts
+    this.#server = server
+    this.input = new StompFrames(turn.input)
+    this.#limits = {
+      frameBytes: limits.packetBytesBeforeConnect,
+      frameKey: 'limits.packetBytesBeforeConnect',
+      bodyBytes: Infinity,
+    }
+    this.subscriptions = new Subscriptions(this, server.model)
+    this.#sender = new Sender(this, server.model)
+  }
+
+  get stompVersion(): StompVersion {
+    return this.input.version
+  }
+
+  override get inputBytes(): number {
+    return super.inputBytes + this.#incomingBytes
+  }
+
+  escape(text: string): string {
+    return escapeHeader(text, this.stompVersion)
+  }
+
+  send(command: string, headers: Iterable<readonly [string, string]>, body?: Uint8Array): void {
+    if (this.state !== 'closed' && !this.ended) this.output.frame(encodeFrame(this.stompVersion, command, headers, body))
+  }
+
+  /** Holds the connection until the answer has come. An error as the answer, or one that `then` throws, fails the frame. */
+  ask<Result>(ask: (answer: Answer<Result>) => void, then: (result: Result) => void): void {
+    const receipt = this.#receipt!
+    holdUntilAnswered<Result | AmqpError>(this, ask, (result) => {
+      if (this.state === 'closed') return
+      if (result instanceof AmqpError) return this.settle(receipt, result)
+      try {
+        then(result)
+      } catch (error) {
+        this.#refuse(receipt, error)
+      }
+    })
+  }
+
+  /** Answers a frame after all earlier ones. After an error, no further frame is handled. */
+  settle(receipt: Receipt, error?: Error): void {
+    if (error !== undefined) {
+      receipt.error ??= error
+      this.#endWith(receipt)
+    }
+    this.#receipts.done(receipt)
+  }
+
+  receipt(id: number, _qos: QoS, reason: number, why?: string): void {
+    this.#sender.confirms.receipt(id, reason, why)
+  }
+
+  refused(refusal: Refusal, problem: MessageProblem): void {
+    this.#sender.confirms.refused(refusal, problem)
+  }
+
+  /** Counts the memory of open transactions. */
+  countIncoming(bytes: number): void {
+    this.#incomingBytes += bytes
+    this.broker.parts.turn.input.bytes += bytes
+  }
+
+  override data(chunk: Uint8Array): void {
+    // Any byte counts as a heartbeat.
+    this.activeMs = this.broker.parts.now()
+    super.data(chunk)
+  }
+
+  override drained(): void {
+    this.#answerBytes = 0
+    super.drained()
+    if (this.state === 'connected') this.broker.consuming.port.feedsOf(this).wake()
+  }
+
+  /** Deliveries can keep the output full for hours, and must not hold back acknowledgements and messages of that client. */
+  protected override get hasUnreadAnswers(): boolean {
+    return this.#answerBytes >= maxUnreadAnswerBytes && super.hasUnreadAnswers
+  }
+
+  protected override get wasShortFrame(): boolean {
+    return this.#isInMessageFlow
+  }
+
+  protected override get isFull(): boolean {
+    return this.#receipts.isFull
+  }
+
+  protected nextFrame(): Buffer | undefined {
+    try {
+      this.#frame = this.input.next(this.#limits)
+    } catch (error) {
+      this.#refuse(this.#receipts.add(this.input.head?.headers.get('receipt')), error)
+    }
+    return this.#frame?.source
+  }
+
+  protected handle(): void {
+    const frame = this.#frame!
+    this.#frame = undefined
+    if (this.state !== 'connected') return this.#connect(frame)
+    const receipt = (this.#receipt = this.#receipts.add(frame.headers.get('receipt')))
+    this.#isInMessageFlow = frame.command === 'SEND' || frame.command === 'ACK'
+    try {
+      this.#serve(frame, receipt)
+    } catch (error) {
+      this.#refuse(receipt, error)
+    }
+  }
+
+  protected failing(error: Error): void {
+    const why = cutText(whyClosed(error), maxErrorChars)
+    const body = Buffer.from(why)
+    const headers = new Map([['message', why]])
+    if (this.#failedReceiptId !== undefined) headers.set('receipt-id', this.#failedReceiptId)
+    if (error instanceof MqttError && error.reason === Reason.unsupportedProtocolVersion)
+      headers.set('version', versions.join(','))
+    this.send('ERROR', headers.set('content-type', 'text/plain').set('content-length', String(body.length)), body)
+  }
+
+  protected override finished(): void {
+    const { connections, model } = this.#server
+    this.#heartbeats?.stop()
+    if (!connections.delete(this)) return
+    this.#sender.closed()
+    this.subscriptions.closed()
+    model.blocked.closed(this)
+    model.queues.closed(this)
+  }
+
+  #connect({ command, headers }: StompFrame): void {
+    if (command !== 'CONNECT' && command !== 'STOMP') throw protocolError('the first frame must be CONNECT or STOMP')
+    const { parts, version: release } = this.broker
+    const { limits, watchdogs, wheel, now, turn } = parts
+    const version = (this.input.version = versionOf(headers))
+    const { clientMs, serverMs } = heartbeatsOf(headers)
+    this.sentClientId = headers.get('client-id')
+    this.clientId = shownClientId(this.sentClientId ?? '', limits.clientIdBytes)
+    // The watchdog waits 1.5 times this long, because the timers of clients are not exact.
+    this.keepAliveSeconds = Math.ceil((2 * clientMs) / 1000)
+    this.logIn(credentialsOf(this, headers, parts), () => {
+      const refusal = hostRefusal(this, headers, parts)
+      if (refusal !== undefined) return this.fail(refusal)
+      if (!this.#server.connections.admits(this)) return
+      const frameBytes = Math.min(limits.packetBytes, Math.floor(turn.input.maxBytes))
+      const frameKey = frameBytes < limits.packetBytes ? 'memory.limitBytes' : 'limits.packetBytes'
+      this.#limits = { frameBytes, frameKey, bodyBytes: limits.payloadBytes }
+      this.virtualHost = this.topicPrefix?.tenant ?? '/'
+      watchdogs.get(this)?.connectAccepted(now())
+      if (serverMs > 0) this.#heartbeats = new Heartbeats(this.output, heartbeat, serverMs / 1000, wheel, now())
+      const session = this.#server.model.queues.randomText()
+      const fields = { version, session, server: `godwit/${release}`, 'heart-beat': `${serverMs},${clientMs}` }
+      this.send('CONNECTED', Object.entries(fields))
+    })
+  }
+
+  #serve(frame: StompFrame, receipt: Receipt): void {
+    switch (frame.command) {
+      case 'SEND':
+        return this.#sender.send(frame, receipt)
+      case 'ACK':
+      case 'NACK':
+        return this.#acknowledge(frame, receipt)
+      case 'SUBSCRIBE':
+        return this.subscriptions.subscribe(frame, () => this.settle(receipt))
+      case 'UNSUBSCRIBE':
+        return this.subscriptions.unsubscribe(frame, () => this.settle(receipt))
+      case 'BEGIN':
+        return this.#sender.begin(frame, receipt)
+      case 'COMMIT':
+        return this.#sender.commit(frame, receipt)
+      case 'ABORT':
+        return this.#sender.abort(frame, receipt)
+      case 'DISCONNECT':
+        this.#endWith(receipt)
+        return this.settle(receipt)
+      default:
+        throw protocolError(`'${cutText(frame.command, 40)}' is not a command for an open connection`)
+    }
+  }
+
+  #acknowledge(frame: StompFrame, receipt: Receipt): void {
+    const step = this.subscriptions.answer(frame)
+    this.session!.acks!++
+    if (frame.headers.has('transaction')) this.#sender.defer(frame, step)
+    else if (receipt.id !== undefined) return step(() => this.settle(receipt))
+    else step()
+    this.settle(receipt)
+  }
+
+  #refuse(receipt: Receipt, error: unknown): void {
+    if (!(error instanceof MqttError)) throw error
+    this.settle(receipt, error)
+  }
+
+  #endWith(receipt: Receipt): void {
+    if (this.#lastReceipt === undefined) this.hold()
+    this.#lastReceipt ??= receipt
+  }
+
+  #answer(receipt: Receipt): void {
+    const { id, error } = receipt
+    if (error !== undefined) {
+      this.#failedReceiptId = id
+      return this.fail(error)
+    }
+    if (id !== undefined) {
+      this.#answerBytes += id.length + 'RECEIPT\nreceipt-id:\n\n\0'.length
+      this.send('RECEIPT', [['receipt-id', id]])
+    }
+    if (receipt === this.#lastReceipt) this.finish(undefined)
+    else if (receipt !== this.#receipt || this.ended) this.continueLater()
+  }
+}
+
+function whyClosed(error: Error): string {
+  if (error instanceof MqttError) return error.peerMessage
+  if (!(error instanceof ClosedByBroker)) return 'the broker has failed: its log has the cause'
+  return error.why ?? reasonName(error.reason).replace(/[A-Z]/g, ' $&').toLowerCase()
+}
