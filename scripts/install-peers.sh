@@ -5,11 +5,11 @@
 # With the argument `replica`: those of test/postgres; with `ui`: those of test/ui; with `platforms`: those of test/platforms.
 set -euo pipefail
 
-packages=(influxdb iproute2 kcat librabbitmq-client-java mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika strace systemd)
+packages=(influxdb iproute2 kcat librabbitmq-client-java mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp strace systemd)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
 services=(influxdb mosquitto nats-server postgresql prometheus)
 programs=(influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
-module=paho.mqtt.client,confluent_kafka,kafka,pika,celery
+module=paho.mqtt.client,confluent_kafka,kafka,pika,celery,stomp
 if [ "${1:-}" = replica ]; then
   packages=(etcd-server mariadb-server patroni pgbouncer postgresql python3-confluent-kafka python3-etcd)
   services=(etcd mariadb patroni pgbouncer postgresql)

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import { freePort, main, Program, readListeners, root, temporary } from './program.ts'
 
-const portPattern = /\b(?:188[345]|8083|8883|9092|5672|700[123]|18083)\b/g
+const portPattern = /\b(?:188[345]|8083|8883|9092|5672|61613|700[123]|18083)\b/g
 
 /**
  * Follows a guide like a reader with several terminals, in an empty folder and on free ports. It runs each shell line, saves
@@ -33,6 +33,14 @@ export class OperatorGuide {
       else if (language === 'sh') for (const line of block.split(/(?<!\\)\n+/)) await this.type(line)
     }
     for (const [subscriber, printed] of this.#subscribers) await subscriber.out.until(printed)
+  }
+
+  /** Saves the block of the page whose first line is a comment with the name of the file. */
+  async save(page: string, file: string): Promise<void> {
+    const blocks = [...readFileSync(join(root, page), 'utf8').matchAll(/```\w+\n((?:\/\/|#) (\S+)\n[^]*?)```/g)]
+    const text = blocks.find(([, , name]) => name === file)?.[1]
+    if (text === undefined) throw new Error(`${page} has no file ${file}`)
+    writeFileSync(join(this.folder, file), await this.#withFreePorts(text))
   }
 
   async type(line: string): Promise<void> {

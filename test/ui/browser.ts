@@ -44,6 +44,18 @@ export function useBrowser(): void {
   afterAll(() => browser.close())
 }
 
+/** A page in a new browser profile. An uncaught error in it fails the test. */
+export async function newPage(): Promise<Page> {
+  const page = await browser.newPage()
+  const errors: string[] = []
+  page.on('pageerror', ({ message }) => errors.push(message))
+  onTestFinished(async () => {
+    await page.close()
+    expect(errors).toEqual([])
+  })
+  return page
+}
+
 /** The dashboard in a new browser profile. Errors in its console and requests to other servers fail the test. */
 export class Dashboard {
   /** Console errors that the test causes on purpose. */
