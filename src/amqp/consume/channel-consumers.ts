@@ -3,6 +3,7 @@ import { unlimited } from '../../destinations/definition.ts'
 import { directReplyName } from '../../message/amqp/server-names.ts'
 import type { AmqpContext } from '../api.ts'
 import type { AmqpChannel } from '../channel.ts'
+import type { FeedOptions } from '../model/queue-feed.ts'
 import type { FoundQueue, QueueStatus } from '../model/queues.ts'
 import { streamOffsetName, streamStartOf } from '../model/stream-offset.ts'
 import { queueNameOf } from '../queue-methods.ts'
@@ -12,7 +13,7 @@ import { methods } from '../wire/methods.ts'
 import { AmqpConsumer, ChannelWindow } from './consumer.ts'
 import { ChannelDeliveries } from './deliveries.ts'
 import { Getter } from './getter.ts'
-import type { SubscriptionContext, SubscriptionOptions } from './subscription.ts'
+import type { SubscriptionContext } from './subscription.ts'
 
 type Consume = FieldsOf<typeof methods.basicConsume>
 
@@ -185,7 +186,7 @@ export class ChannelConsumers {
     )
   }
 
-  #streamOptions(name: string, fields: Consume): SubscriptionOptions {
+  #streamOptions(name: string, fields: Consume): FeedOptions {
     if (fields.noAck)
       throw new AmqpError('notImplemented', `automatic acknowledgement not supported by stream queues: '${name}'`)
     if (Math.min(this.#prefetch, this.#window.prefetch) === unlimited)

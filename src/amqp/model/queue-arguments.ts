@@ -77,6 +77,18 @@ const rules: Readonly<Record<string, ArgumentRule>> = {
   'x-max-age': { ...age, kind: 'stream', effect: (one) => one.maxAgeSeconds },
 }
 
+/** The arguments with an effect among the headers of a protocol that has only text. `definitionOf` checks their values. */
+export function argumentsOfTexts(texts: ReadonlyMap<string, string>): FieldTable {
+  const table = new Map<string, FieldValue>()
+  for (const [key, { accepts }] of Object.entries(rules)) {
+    const text = texts.get(key)
+    if (text === undefined) continue
+    const typed = /^(?:true|false)$/i.test(text) ? text.toLowerCase() === 'true' : Number(text || NaN)
+    table.set(key, accepts(typed) ? typed : text)
+  }
+  return table
+}
+
 /** The length of an interval such as `7D`. Undefined: the text is none. */
 export function secondsOfAge(text: string): number | undefined {
   const match = /^(\d{1,10})([YMDhms])$/.exec(text)

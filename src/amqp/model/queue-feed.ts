@@ -1,0 +1,106 @@
+import type { Broker } from '../../broker/broker.ts'
+import type { Peer } from '../../connections/peer.ts'
+import type { Ticket } from '../../destinations/consumer.ts'
+import type { ConsumeRequest } from '../../destinations/consumers/consume-port.ts'
+import type { Feed, FeedLink } from '../../destinations/consumers/feed.ts'
+import type { ConsumerResult, PeerFeeds, ProtocolConsumer } from '../../destinations/consumers/peer-feeds.ts'
+import { unlimited } from '../../destinations/definition.ts'
+import type { Message } from '../../message/message.ts'
+import { type MqttError, Reason } from '../../message/reason.ts'
+import { largeMessageBytes, MemoryAccount } from '../../sessions/message-memory.ts'
+import { AmqpError, type Answer } from '../wire/errors.ts'
+import type { FoundQueue } from './queues.ts'
+
+export type FeedOptions = Pick<ConsumeRequest, 'start' | 'includesLast' | 'pulls' | 'isExclusive'>
+type FeedPeer = Peer & { readonly virtualHost: string }
+
+/** The last `ConsumeRequest.id` of each connection. */
+const lastIds = new WeakMap<object, number>()
+
+/** The feed of a client from one queue or stream, without the frames of its protocol. */
+export abstract class QueueFeed implements ProtocolConsumer {
+  abstract readonly ready: boolean
+  abstract readonly prefetch: number
+  protected readonly broker: Broker
+  protected readonly peer: FeedPeer
+  protected readonly queue: FoundQueue
+  protected readonly feeds: PeerFeeds
+  protected isClosed = false
+  #filter: string | undefined = undefined
+  /** The size of a large message that has found no space, if none was sent since; else 0. */
+  #neededBytes = 0
+
+  constructor(broker: Broker, peer: FeedPeer, queue: FoundQueue) {
+    this.broker = broker
+    this.peer = peer
+    this.queue = queue
+    this.feeds = broker.consuming.port.feedsOf(peer)
+  }
+
+  abstract ended(): void
+
+  abstract send(message: Message, ticket: Ticket, link: FeedLink): ConsumerResult
+
+  /** @param name of the queue, as the client has sent it */
+  open(name: string, options: FeedOptions, answer: Answer<undefined>): void {
+    const { peer } = this
+    const id = (lastIds.get(peer) ?? 0) + 1
+    lastIds.set(peer, id)
+    const request = { ...options, kind: this.queue.kind, name: this.queue.name, id, prefetch: unlimited, isAmqp: true }
+    this.#filter = this.broker.consuming.port.subscribe(peer, request, this, (refusal) => {
+      // It can be closed while a hook decides.
+      if (this.isClosed) this.close()
+      answer(refusal && this.#errorOf(name, refusal))
+    })
+  }
+
+  /** No further message comes. The client may still settle those that it has. */
+  close(): void {
+    this.isClosed = true
+    if (this.#filter !== undefined) this.broker.consuming.port.unsubscribe(this.peer, this.#filter)
+  }
+
+  protected get feed(): Feed | undefined {
+    return this.isClosed || this.#filter === undefined ? undefined : this.feeds.feeds.get(this.#filter)
+  }
+
+  /** Whether the connection can take the next message. */
+  protected get canSend(): boolean {
+    const { peer } = this
+    if (this.isClosed || peer.ended || peer.output.congested) return false
+    return this.#neededBytes === 0 || this.hasSpaceFor(this.#neededBytes)
+  }
+
+  /** For `admitsLarge`. */
+  protected hasSpaceFor(bytes: number): boolean {
+    const { feeds } = this
+    feeds.account ??= new MemoryAccount(this.broker.parts.sessions.messageMemory, feeds.peer.session!.owner, () =>
+      feeds.wake(),
+    )
+    const hasSpace = feeds.account.admits(bytes)
+    if (!hasSpace) this.#neededBytes = bytes
+    return hasSpace
+  }
+
+  /** Counts a large message until the socket has taken it. */
+  protected written(message: Message): void {
+    this.#neededBytes = 0
+    if (message.bytes >= largeMessageBytes) this.feeds.account?.hold(message, this.peer.output.lastWrite)
+  }
+
+  /** Call it when the client has settled a message. */
+  protected wakeFeeds(): void {
+    if (this.feeds.isAwaited && !this.peer.output.congested) this.feeds.wake()
+  }
+
+  protected notFound(name: string): AmqpError {
+    return new AmqpError('notFound', `no queue '${name}' in vhost '${this.peer.virtualHost}'`)
+  }
+
+  #errorOf(name: string, { reason, message }: MqttError): AmqpError {
+    const why = `cannot consume from queue '${name}' in vhost '${this.peer.virtualHost}': ${message}`
+    if (reason === Reason.notAuthorized) return new AmqpError('accessRefused', why)
+    const isMissing = reason === Reason.topicFilterInvalid && message.includes('does not exist')
+    return isMissing ? this.notFound(name) : new AmqpError('preconditionFailed', why)
+  }
+}

@@ -1,0 +1,76 @@
+// The queues that the headers of a frame describe.
+import type { QueueDeclaration } from '../amqp/model/queue-arguments.ts'
+import { argumentsOfTexts } from '../amqp/model/queue-arguments.ts'
+import type { FoundQueue, Queues } from '../amqp/model/queues.ts'
+import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
+import type { Peer } from '../connections/peer.ts'
+
+type Headers = ReadonlyMap<string, string>
+
+/** Finds a queue with any arguments, or declares it. The caller must still check the permission to publish or to subscribe. */
+export function ensureQueue(
+  queues: Queues,
+  peer: Peer,
+  name: string,
+  headers: Headers,
+  answer: Answer<FoundQueue>,
+  defaults = { isDurable: true, isAutoDelete: false },
+): void {
+  const found = queues.find(peer, name)
+  if (!(found instanceof AmqpError)) return answer(found)
+  const declaration: QueueDeclaration = {
+    name,
+    isDurable: flagOf(headers, 'durable') ?? defaults.isDurable,
+    isAutoDelete: flagOf(headers, 'auto-delete') ?? defaults.isAutoDelete,
+    isExclusive: flagOf(headers, 'exclusive') ?? false,
+    arguments: argumentsOfTexts(headers),
+  }
+  queues.declare(peer, declaration, (result) => {
+    // Another client may have declared it meanwhile, with other arguments.
+    const queue = queues.find(peer, name)
+    answer(result instanceof AmqpError && (queue instanceof AmqpError || result.replyCode !== 406) ? result : queue)
+  })
+}
+
+/** Python's clients send `True`. */
+export function flagOf(headers: Headers, name: string): boolean | undefined {
+  const text = headers.get(name)
+  return text === undefined ? undefined : text.toLowerCase() === 'true'
+}
+
+/** `durable`, or its earlier name in RabbitMQ. */
+export function asksDurable(headers: Headers): boolean {
+  return flagOf(headers, 'durable') ?? flagOf(headers, 'persistent') ?? false
+}
+
+/**
+ * The name of the queue for a subscription to a topic or an exchange. Undefined: it ends with the subscription, and needs none.
+ * RabbitMQ knows a durable subscription by its id and destination, and ActiveMQ by its name and the `client-id`.
+ * @throws AmqpError
+ */
+export function subscriptionQueueOf(
+  { username = '', clientName }: Pick<Peer, 'username'> & { readonly clientName: string | undefined },
+  headers: Headers,
+): string | undefined {
+  const given = headers.get('x-queue-name')
+  if (given) return given
+  const name = headers.get('activemq.subscriptionName')
+  if (name !== undefined) return durableName(username, name, ['client', needed(clientName, "'client-id' in CONNECT")])
+  if (!asksDurable(headers)) return undefined
+  const destination = needed(headers.get('destination'), "'destination'")
+  return durableName(username, needed(headers.get('id'), "'id'"), ['destination', destination])
+}
+
+function needed(value: string | undefined, header: string): string {
+  if (value) return value
+  throw new AmqpError('preconditionFailed', `a durable subscription needs the header ${header}`)
+}
+
+/** The user's name is complete, and what follows it has no further dots, so two users never get the same name. */
+function durableName(user: string, name: string, scope: readonly string[]): string {
+  // FNV-1a with 64 bits. Stored queues have these names, so it must not change.
+  let hash = 0xcbf29ce484222325n
+  for (const byte of Buffer.from(JSON.stringify([name, ...scope])))
+    hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n)
+  return `stomp.${user}.${name.slice(0, 40).replace(/[^\w-]/g, '_')}-${hash.toString(16)}`
+}

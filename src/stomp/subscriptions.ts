@@ -1,0 +1,274 @@
+import type { Exchanges } from '../amqp/model/exchanges.ts'
+import { argumentsOfTexts } from '../amqp/model/queue-arguments.ts'
+import type { FeedOptions } from '../amqp/model/queue-feed.ts'
+import type { FoundQueue, Queues } from '../amqp/model/queues.ts'
+import { streamOffsetName, streamStartOf } from '../amqp/model/stream-offset.ts'
+import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
+import type { Broker } from '../broker/broker.ts'
+import { Outcome } from '../destinations/consumer.ts'
+import { unlimited } from '../destinations/definition.ts'
+import { emptyTable, type FieldTable } from '../message/amqp/field-table.ts'
+import { mqttExchange } from '../message/amqp/names.ts'
+import { ackModes, type ConsumerOptions, StompConsumer, type Subscriber } from './consumer.ts'
+import { type Destination, parseDestination, temporaryPrefix } from './destinations.ts'
+import { asksDurable, ensureQueue, flagOf, subscriptionQueueOf } from './queue-headers.ts'
+
+type Headers = ReadonlyMap<string, string>
+type Done = Answer<undefined>
+
+interface Frame {
+  readonly command: string
+  readonly headers: Headers
+}
+
+interface SubscriptionContext {
+  readonly broker: Broker
+  readonly queues: Queues
+  readonly exchanges: Exchanges
+}
+
+/** A queue with the name that AMQP clients know. */
+interface Source {
+  readonly name: string
+  /** It exists only for one subscription. */
+  readonly isPrivate?: boolean
+}
+
+interface Subscription extends Source {
+  readonly consumer: StompConsumer
+}
+
+/** The subscriptions and temporary queues of one connection. Its methods throw or answer an `AmqpError`. */
+export class Subscriptions {
+  readonly #peer: Subscriber
+  readonly #context: SubscriptionContext
+  /** By their ids, or by their destinations if they have none. */
+  readonly #active = new Map<string, Subscription>()
+  /** By `idPrefix`. It includes closed ones whose messages the client may still settle. */
+  readonly #consumers = new Map<string, StompConsumer>()
+  /** The AMQP names of the temporary queues, by the names that the client has chosen. */
+  readonly #temporary = new Map<string, string>()
+  /** The number of active subscriptions, by the AMQP names of their queues. */
+  readonly #readers = new Map<string, number>()
+  /** Begins each message id, so that those of two connections differ. */
+  #token: string | undefined = undefined
+  #count = 0
+
+  constructor(peer: Subscriber, context: SubscriptionContext) {
+    this.#peer = peer
+    this.#context = context
+  }
+
+  subscribe({ headers }: Frame, done: Done): void {
+    const destination = parseDestination(headers.get('destination'))
+    const options = optionsOf(headers, destination)
+    const key = options.id ?? options.destination
+    const { queues, broker } = this.#context
+    const { kind, routingKey: name } = destination
+    const offset = headers.get(streamOffsetName)?.replace(/^offset=/, '')
+    const start = streamStartOf(offset && /^\d+$/.test(offset) ? Number(offset) : offset, broker.parts.clock.wall())
+    const open = (source: Source): void =>
+      this.#open(
+        source,
+        options,
+        start,
+        this.#then(done, () => done(undefined)),
+      )
+    // It replaces the subscription that a `reply-to` header has begun.
+    if (kind === 'temporary' && this.#active.get(options.destination)?.consumer.options.ack === 'auto')
+      this.#end(options.destination)
+    if (this.#active.has(key)) throw invalid(`the subscription id '${key}' is already in use on this connection`)
+    if (kind === 'exchange') this.#bind(destination, headers, this.#then(done, open))
+    else if (kind === 'temporary') this.#temporaryQueue(name, this.#then(done, open))
+    else if (kind !== 'queue') open({ name })
+    else
+      ensureQueue(
+        queues,
+        this.#peer,
+        name,
+        headers,
+        this.#then(done, () => open({ name })),
+      )
+  }
+
+  /** With the headers of a durable subscription, it also deletes its queue. That one need not be active. */
+  unsubscribe({ headers }: Frame, done: Done): void {
+    const key = headers.get('id') ?? headers.get('destination')
+    const active = key === undefined ? undefined : this.#active.get(key)
+    const removes = asksDurable(headers) || headers.has('activemq.subscriptionName')
+    if (active === undefined && !removes)
+      throw invalid(key === undefined ? "the header 'id' is missing" : `there is no subscription with the id '${key}'`)
+    if (active) this.#end(key!)
+    const isKept = !removes || (active !== undefined && (!active.consumer.options.isBound || active.isPrivate))
+    if (isKept) return done(undefined)
+    const name = active?.name ?? subscriptionQueueOf(this.#peer, headers)!
+    const conditions = { ifUnused: false, ifEmpty: false }
+    this.#context.queues.delete(
+      this.#peer,
+      name,
+      conditions,
+      this.#then(done, () => done(undefined)),
+    )
+  }
+
+  /** Checks an ACK or NACK. @returns the step that applies it, and calls `confirmed` when that is durable */
+  answer({ command, headers }: Frame): (confirmed?: () => void) => void {
+    const name = this.#peer.stompVersion === '1.2' ? 'id' : 'message-id'
+    const id = headers.get(name) ?? headers.get('message-id') ?? headers.get('id')
+    if (id === undefined) throw invalid(`${command} needs the header '${name}'`)
+    const tagStart = id.lastIndexOf('.') + 1
+    const consumer = this.#consumers.get(id.slice(0, tagStart))
+    const tag = Number(id.slice(tagStart) || NaN)
+    if (!Number.isInteger(tag) || (consumer === undefined && !id.startsWith(this.#token ?? '\0')))
+      throw invalid(`the header '${name}' of ${command} names no message of this connection: '${id}'`)
+    let outcome: Outcome = Outcome.acknowledged
+    if (command === 'NACK') outcome = flagOf(headers, 'requeue') === false ? Outcome.rejected : Outcome.requeued
+    return (confirmed) => {
+      if (consumer === undefined) return confirmed?.()
+      consumer.settle(tag, outcome, confirmed)
+      if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
+    }
+  }
+
+  /** Answers the AMQP name of `/temp-queue/NAME`. Unless the client has subscribed to it, this does so, with that text as the id. */
+  replyQueue(name: string, done: Answer<string>): void {
+    const id = temporaryPrefix + name
+    const subscribe = (source: Source): void => {
+      if (this.#readers.has(source.name) || this.#active.has(id)) return done(source.name)
+      const options = { id, destination: id, isBound: false, ack: 'auto', prefetch: unlimited } as const
+      this.#open(
+        source,
+        options,
+        {},
+        this.#then(done, () => done(source.name)),
+      )
+    }
+    this.#temporaryQueue(name, this.#then(done, subscribe))
+  }
+
+  /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
+  closed(): void {
+    for (const consumer of this.#consumers.values()) consumer.close()
+    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#peer.ended)
+    this.#consumers.clear()
+    this.#active.clear()
+  }
+
+  #open(source: Source, options: ConsumerOptions, start: FeedOptions, done: Done): void {
+    const { broker, queues } = this.#context
+    const { name } = source
+    const open = (queue: FoundQueue): void => {
+      this.#token ??= queues.randomText().slice(0, 12)
+      const consumer = new StompConsumer(broker, this.#peer, queue, `${this.#token}.${++this.#count}.`, options)
+      this.#active.set(options.id ?? options.destination, { ...source, consumer })
+      this.#consumers.set(consumer.idPrefix, consumer)
+      this.#readers.set(name, (this.#readers.get(name) ?? 0) + 1)
+      consumer.open(name, queue.kind === 'stream' ? start : {}, (refusal) => {
+        done(refusal)
+        if (refusal === undefined) consumer.start()
+      })
+    }
+    // A consumer checks the permissions by itself. Only a client that has them may learn that there is no such queue.
+    const found = queues.find(this.#peer, name)
+    if (found instanceof AmqpError) queues.findPermitted(this.#peer, name, 'subscribe', this.#then(done, open))
+    else open(found)
+  }
+
+  #end(key: string): void {
+    const { consumer, name, isPrivate } = this.#active.get(key)!
+    const readers = this.#readers.get(name)! - 1
+    if (readers === 0) this.#readers.delete(name)
+    else this.#readers.set(name, readers)
+    this.#active.delete(key)
+    consumer.close()
+    if (isPrivate) {
+      consumer.returnAll(false)
+      this.#context.queues.discard(this.#peer, name)
+    }
+    if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
+  }
+
+  /** Answers the queue that gets the messages of a topic or an exchange. */
+  #bind({ exchange, routingKey: key }: Destination, headers: Headers, answer: Answer<Source>): void {
+    const { queues, exchanges } = this.#context
+    const peer = this.#peer
+    const name = subscriptionQueueOf(peer, headers)
+    const isNew = name !== undefined && queues.topicOf(peer, name) === undefined
+    // ActiveMQ writes the wildcard for all further words as ">".
+    const routingKey = exchange === mqttExchange ? key.replace(/(?<=^|\.)>$/, '#') : key
+    const bind = (source: Source): void => {
+      const request = { exchange, routingKey, destination: source.name, arguments: emptyTable }
+      exchanges.bindQueue(peer, request, (refusal) => {
+        if (refusal && isNew) queues.delete(peer, name, { ifUnused: true, ifEmpty: true }, () => answer(refusal))
+        else if (refusal || !headers.has('activemq.subscriptionName')) answer(refusal ?? source)
+        // The name of such a subscription does not depend on its destination, which may have changed.
+        else exchanges.unbindOthers(peer, request, (error) => answer(error ?? source))
+      })
+    }
+    if (name === undefined)
+      return this.#declareOwn(
+        argumentsOfTexts(headers),
+        this.#then(answer, (own) => bind({ name: own, isPrivate: true })),
+      )
+    const isDurable = asksDurable(headers) || headers.has('activemq.subscriptionName')
+    const defaults = { isDurable, isAutoDelete: !isDurable }
+    ensureQueue(
+      queues,
+      peer,
+      name,
+      headers,
+      this.#then(answer, () => bind({ name })),
+      defaults,
+    )
+  }
+
+  #temporaryQueue(chosen: string, answer: Answer<Source>): void {
+    const known = this.#temporary.get(chosen)
+    if (known !== undefined) return answer({ name: known })
+    const declared = (name: string): void => {
+      this.#temporary.set(chosen, name)
+      answer({ name })
+    }
+    this.#declareOwn(emptyTable, this.#then(answer, declared))
+  }
+
+  #declareOwn(given: FieldTable, answer: Answer<string>): void {
+    const declaration = { name: '', isDurable: false, isExclusive: true, isAutoDelete: false, arguments: given }
+    this.#context.queues.declare(this.#peer, declaration, (result) =>
+      answer(result instanceof AmqpError ? result : result.name),
+    )
+  }
+
+  /** The next step of a request, which runs only after a success, and while the client is connected. */
+  #then<Result>(refuse: (error: AmqpError) => void, next: (result: Result) => void): Answer<Result> {
+    return (result) => {
+      if (result instanceof AmqpError) refuse(result)
+      else if (this.#peer.state === 'connected') next(result)
+      else refuse(new AmqpError('connectionForced', 'the connection has closed'))
+    }
+  }
+}
+
+function optionsOf(headers: Headers, { kind }: Destination): ConsumerOptions {
+  if (headers.get('selector')?.trim())
+    throw new AmqpError('notImplemented', "the header 'selector' is not supported: use a topic with wildcards")
+  // Ignoring it would take the messages that the client only wants to look at.
+  if (flagOf(headers, 'browser')) throw new AmqpError('notImplemented', "the header 'browser' is not supported")
+  const ack = ackModes.find((mode) => mode === (headers.get('ack') ?? 'auto'))
+  if (ack === undefined) throw invalid(`the header 'ack' must be one of ${ackModes.join(', ')}`)
+  const name = headers.has('prefetch-count') ? 'prefetch-count' : 'activemq.prefetchSize'
+  const count = headers.get(name) ?? '0'
+  if (!/^\d+$/.test(count)) throw invalid(`the header '${name}' must be a whole number of 0 or more`)
+  const prefetch = ack === 'auto' ? unlimited : Math.min(Number(count) || unlimited, unlimited)
+  return {
+    id: headers.get('id'),
+    destination: headers.get('destination')!,
+    isBound: kind === 'exchange',
+    ack,
+    prefetch,
+  }
+}
+
+function invalid(why: string): AmqpError {
+  return new AmqpError('preconditionFailed', why)
+}
