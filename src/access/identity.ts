@@ -81,7 +81,7 @@ export interface Credentials {
   readonly password: Uint8Array | undefined
   /** Address and port. */
   readonly remote: string
-  /** `tcp`, `tls`, `ws`, `wss`, `kafka`, `kafkas`, `amqp` or `amqps`. */
+  /** `tcp`, `tls`, `ws`, `wss`, `kafka`, `kafkas`, `amqp`, `amqps`, `stomp` or `stomps`. */
   readonly protocol: string
   readonly certificate?: PeerCertificate
   /** Absent: the password is checked at once. */

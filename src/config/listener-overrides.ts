@@ -31,7 +31,7 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
   const [first] = replaced
   if (first === undefined || refusal !== undefined) return { address, allowAnonymous: false, where: () => ({ source }) }
   const shared = Object.entries(first).filter(([key]) => agree(replaced, (one) => one[key as keyof typeof one]))
-  const { origins, socketMode, advertise, autoCreateTopics, ...settings }: Partial<RequestedListener> =
+  const { origins, stomp, socketMode, advertise, autoCreateTopics, ...settings }: Partial<RequestedListener> =
     Object.fromEntries(shared)
   const { keys = [] } = protocolOf(address)
   const encrypted = isSecure(address) ? replaced.find(({ tls }) => tls) : undefined
@@ -42,7 +42,7 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
     name: authNameOf(first),
     tls: encrypted?.tls,
     allowAnonymous: replaced.every((one) => one.allowAnonymous && !isWidened(one, address, file)),
-    ...(address.transport.startsWith('ws') && { origins }),
+    ...(address.transport.startsWith('ws') && { origins, stomp }),
     ...(address.transport === 'unix' && { socketMode }),
     ...(keys.includes('advertise') && { advertise }),
     ...(keys.includes('autoCreateTopics') && { autoCreateTopics }),

@@ -106,7 +106,7 @@ const advertised = parsedText('must be an address like broker.example.com:9092',
 export const listenerSchema = object(
   {
     url: address.describe(
-      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket. `kafka://` or `kafkas://` for Kafka clients, `amqp://` or `amqps://` for AMQP 0-9-1.',
+      '`tcp://`, `tls://`, `ws://` or `wss://`, then host, port and for WebSocket the only accepted path (default: any). Port 0 takes a free one. `unix://` and an absolute path for a Unix socket. `kafka://` or `kafkas://` for Kafka clients, `amqp://` or `amqps://` for AMQP 0-9-1, `stomp://` or `stomps://` for STOMP.',
     ),
     advertise: advertised
       .optional()
@@ -120,7 +120,7 @@ export const listenerSchema = object(
       .describe(
         'Creates a missing topic when a Kafka client first uses it, if its user may create the topic. A number sets its partitions, and `true` is one. Default: the client waits, and the log names the topic.',
       ),
-    tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://`, `kafkas://` and `amqps://`.'),
+    tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://`, `kafkas://`, `amqps://` and `stomps://`.'),
     allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),
@@ -164,6 +164,7 @@ export const listenerSchema = object(
       .describe(
         'Addresses and networks of proxies. They must send the address of each client in a PROXY header or `X-Forwarded-For`.',
       ),
+    stomp: flag.optional().describe('Lets a WebSocket listener accept STOMP clients beside MQTT clients.'),
     origins: z
       .array(origin, 'must be a list')
       .optional()

@@ -54,7 +54,7 @@ export function openListener(
   const url = addressUrl(address)
   const wrong = (key: string, message: string): void => void problems.push({ ...wanted.where(key), message })
   const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
-  const { acceptDeniedWills, advertise, autoCreateTopics } = wanted
+  const { acceptDeniedWills, advertise, autoCreateTopics, stomp } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
     ...address,
@@ -62,7 +62,7 @@ export function openListener(
     allowAnonymous,
     durability,
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
-    ...definedOnly({ advertise, autoCreateTopics }),
+    ...definedOnly({ advertise, autoCreateTopics, stomp }),
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
@@ -72,6 +72,8 @@ export function openListener(
   if (socketMode !== undefined && address.transport !== 'unix') wrong('socketMode', `${url} is not a Unix socket`)
   if (origins && !address.transport.startsWith('ws'))
     wrong('origins', `${url} is not a WebSocket address: only WebSockets have origins`)
+  if (stomp && !address.transport.startsWith('ws'))
+    wrong('stomp', `${url} is not a WebSocket address: STOMP over TCP needs a stomp:// or stomps:// listener`)
   const { title, keys = [] } = protocolOf(address)
   for (const key of protocolKeys) {
     if (!wanted[key] || keys.includes(key)) continue

@@ -23,6 +23,11 @@ export interface Protocol {
   readonly load?: () => Promise<CreateServer>
 }
 
+interface ProtocolUser {
+  readonly protocol?: string
+  readonly stomp?: boolean
+}
+
 const loadKafka = lazyModule(() => import('../kafka/server.ts'))
 const loadAmqp = lazyModule(() => import('../amqp/server.ts'))
 const loadStomp = lazyModule(() => import('../stomp/server.ts'))
@@ -90,14 +95,19 @@ export function protocolOf(address: { readonly protocol?: string }): Protocol {
   return protocols[protocolNameOf(address)]!
 }
 
+/** With the key `stomp`, a WebSocket listener has two protocols. */
+export function protocolNamesOf(listener: ProtocolUser): readonly string[] {
+  return listener.stomp ? [protocolNameOf(listener), 'stomp'] : [protocolNameOf(listener)]
+}
+
 /** Loads the protocols that the listeners use. */
 export async function loadProtocols(
-  listeners: readonly { readonly protocol?: string }[],
+  listeners: readonly ProtocolUser[],
 ): Promise<ReadonlyMap<string, CreateServer>> {
   const loaded = new Map<string, CreateServer>()
-  for (const listener of listeners) {
-    const { load } = protocolOf(listener)
-    if (load) loaded.set(protocolNameOf(listener), await load())
+  for (const name of listeners.flatMap(protocolNamesOf)) {
+    const { load } = protocols[name]!
+    if (load) loaded.set(name, await load())
   }
   return loaded
 }

@@ -63,6 +63,11 @@ export class Tenants {
     return `tenant "${name}" would be one more than ${this.#maxTenants}`
   }
 
+  /** Whether the configuration names the tenant, or its clients have used this node. */
+  has(name: string): boolean {
+    return this.#configured.named.has(name) || this.#active.has(name) || this.#idle.has(name)
+  }
+
   get(name: string): Tenant {
     return this.#active.get(name) ?? this.#idle.get(name) ?? this.#add(name)
   }

@@ -7,7 +7,7 @@ import { type ComparedSetting, SettingEffect } from '../cluster/settings-exchang
 import { type AuthConfig, logInMethodsOf } from '../config/auth.ts'
 import type { Config } from '../config/config.ts'
 import type { Listener } from '../config/listener.ts'
-import { protocolNameOf, protocols } from '../config/protocols.ts'
+import { protocolNamesOf, protocols } from '../config/protocols.ts'
 import { defaultDeviceSettings } from '../devices/settings.ts'
 import { comparableTarget } from '../outputs/definition.ts'
 import { fingerprint } from '../platform/fingerprint.ts'
@@ -22,7 +22,7 @@ const maxNames = 1000
 
 function listenerRows(listeners: readonly Listener[]): SettingRow[] {
   return Object.entries(protocols).map(([name, { title, isOnAllNodes }]) => {
-    const transports = listeners.filter((one) => protocolNameOf(one) === name).map(({ transport }) => transport)
+    const transports = listeners.filter((one) => protocolNamesOf(one).includes(name)).map(({ transport }) => transport)
     return [`the ${title} listeners`, other, isOnAllNodes && transports.length > 0 && transports]
   })
 }

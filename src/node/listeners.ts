@@ -181,6 +181,11 @@ export class ClientListeners {
       listener,
     }
     this.#clients.push(clients)
+    const forStomp = (): Clients => ({
+      ...clients,
+      protocol: broker.protocols.get('stomp')!,
+      scheme: isSecure(listener) ? 'stomps' : 'stomp',
+    })
     const server = await openListener({
       ...listener,
       probeSeconds,
@@ -188,7 +193,7 @@ export class ClientListeners {
       pending,
       endedSockets: this.#endedSockets,
       threads: this.#threads,
-      accept: (stream) => this.#accept(stream, listener, clients),
+      accept: (stream, isStomp) => this.#accept(stream, listener, isStomp ? forStomp() : clients),
       closed: (stream) => this.#ended(stream, clients),
     })
     if (server.probeSeconds !== probeSeconds && listener.transport !== 'unix')

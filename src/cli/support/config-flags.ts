@@ -9,7 +9,7 @@ export function configFlags(command: Command): Command {
   return command
     .option(
       '--listen <url>',
-      'address for clients: tcp://, tls://, ws://, wss://, kafka(s):// or amqp(s)://host:port; may be repeated; replaces the addresses of configured listeners',
+      'address for clients: tcp://, tls://, ws://, wss://, kafka(s)://, amqp(s):// or stomp(s)://host:port; may be repeated; replaces the addresses of configured listeners',
       repeated,
     )
     .option('--data <directory>', 'directory for everything that must survive a restart')

@@ -26,14 +26,16 @@ export interface ListenOptions {
   readonly path: string
   /** Permissions of a Unix socket. */
   readonly socketMode?: number
+  /** A WebSocket listener also accepts the subprotocols of STOMP. */
+  readonly stomp?: boolean
   /** Idle time before TCP probes a connection. */
   readonly probeSeconds: number
   readonly settings: ListenSettings
   readonly pending: PendingConnections
   readonly endedSockets: EndedSockets
   readonly threads: IoThreads
-  /** Called for each new connection. */
-  readonly accept: (stream: ByteStream) => StreamEvents
+  /** Called for each new connection. @param isStomp it is a WebSocket with a subprotocol of STOMP */
+  readonly accept: (stream: ByteStream, isStomp?: boolean) => StreamEvents
   /** Called after the last event of an accepted connection. */
   readonly closed: (stream: ByteStream) => void
 }

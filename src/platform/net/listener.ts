@@ -152,9 +152,9 @@ class ConnectionAcceptor {
     this.#handOver(connection, carrier)
   }
 
-  #accepted(stream: SocketStream | WebSocketStream): StreamEvents {
+  #accepted(stream: SocketStream | WebSocketStream, isStomp = false): StreamEvents {
     stream.probes = this.#probes
-    return new ClientEvents(stream, this.#options.accept(stream), this.#options.closed)
+    return new ClientEvents(stream, this.#options.accept(stream, isStomp), this.#options.closed)
   }
 
   #handOver(connection: PendingConnection, carrier: Socket): void {
@@ -180,7 +180,7 @@ class ConnectionAcceptor {
           const connection = this.#pendingOf(socket)
           if (!connection) return webSocket.terminate()
           const stream = new WebSocketStream(webSocket, socket, connection)
-          stream.feed(this.#accepted(stream))
+          stream.feed(this.#accepted(stream, connection.isStomp))
           this.#handOver(connection, socket as Socket)
         },
         failed: (socket, why) => {

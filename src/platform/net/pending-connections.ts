@@ -364,6 +364,8 @@ interface Closable {
 
 /** A connection that has not sent CONNECT. */
 export class PendingConnection<S extends Closable = Closable> {
+  /** It is a WebSocket with a subprotocol of STOMP. */
+  isStomp = false
   readonly socket: S
   /** Time of accept, by the host's clock, moved forward by the time for which the process was suspended. */
   openedMs: number

@@ -7,17 +7,22 @@ export interface UpgradeRequest {
   readonly origin: string | undefined
   readonly host: string | undefined
   readonly forwardedFor: string | undefined
+  /** The selected subprotocol is one of STOMP. */
+  readonly isStomp: boolean
 }
 
 /** A refusal; null: the connection is accepted. */
 export type UpgradeAnswer = { readonly status: number; readonly why: string } | null
 
 export function checkUpgrade(
-  { path, origin, host, forwardedFor }: UpgradeRequest,
+  { path, origin, host, forwardedFor, isStomp }: UpgradeRequest,
   connection: PendingConnection | undefined,
   { onlyPath, isOriginAllowed, proxies }: ListenSettings,
-  { pending }: ListenOptions,
+  { pending, stomp }: ListenOptions,
 ): UpgradeAnswer {
+  if (isStomp && !stomp)
+    return { status: 400, why: 'the WebSocket subprotocol must be "mqtt"; STOMP needs a listener with stomp: true' }
+  if (connection) connection.isStomp = isStomp
   if (onlyPath !== undefined && path !== onlyPath)
     return { status: 404, why: `no WebSocket at ${path}; use ${onlyPath}` }
   if (origin !== undefined && !isOriginAllowed(origin, host))

@@ -1,7 +1,7 @@
 import type { Bytes } from '../../host.ts'
 
 export interface WebSocketFrameEvents {
-  /** The next bytes of binary messages. */
+  /** The next bytes of data messages. */
   payload(bytes: Bytes): void
   /** The next bytes of a ping, pong or close frame, as they were received. */
   control(bytes: Bytes): void
@@ -19,6 +19,7 @@ const highBit = 0x80
  */
 export class WebSocketFrames {
   readonly #events: WebSocketFrameEvents
+  readonly #acceptsText: boolean
   readonly #header = Buffer.alloc(14)
   #headerBytes = 0
   /** The unread payload bytes of the current frame. */
@@ -29,7 +30,9 @@ export class WebSocketFrames {
   #isInMessage = false
   #isStopped = false
 
-  constructor(events: WebSocketFrameEvents) {
+  /** @param acceptsText the payloads of text messages are passed on like binary ones */
+  constructor(events: WebSocketFrameEvents, acceptsText = false) {
+    this.#acceptsText = acceptsText
     this.#events = events
   }
 
@@ -46,7 +49,7 @@ export class WebSocketFrames {
       const length = Math.min(this.#payloadLeft, chunk.length - at)
       this.#payloadLeft -= length
       if (length === 0) {
-        if (!this.#completesHeader(chunk[at++]!) || this.#beginsBinary()) continue
+        if (!this.#completesHeader(chunk[at++]!) || this.#beginsData()) continue
         if (end > start) this.#events.payload(chunk.subarray(start, end))
         start = end
         this.#beginOther()
@@ -72,7 +75,8 @@ export class WebSocketFrames {
     return true
   }
 
-  #beginsBinary(): boolean {
+  #beginsData(): boolean {
+    if (this.#acceptsText && this.#opcode === Opcode.text) this.#opcode = Opcode.binary
     const expected = this.#isInMessage ? Opcode.continuation : Opcode.binary
     if (this.#opcode !== expected || !Number.isSafeInteger(this.#payloadLeft)) return false
     this.#isInMessage = this.#header[0]! < highBit

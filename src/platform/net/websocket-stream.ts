@@ -1,9 +1,11 @@
+import { isUtf8 } from 'node:buffer'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
+import { isStomp } from './subprotocols.ts'
 import { WebSocketFrames } from './websocket-frames.ts'
 
 const refusals = {
@@ -15,11 +17,13 @@ const refusals = {
 export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream {
   readonly remote: string
   readonly protocol: string
+  readonly #usesText: boolean
   readonly #unwritten: (() => void)[] = []
 
   /** @param below the TCP or TLS socket of the WebSocket */
   constructor(socket: WebSocket, below: Duplex, pending: StreamOrigin) {
     super(socket, below, pending)
+    this.#usesText = isStomp(socket.protocol)
     this.remote = pending.remote
     this.protocol = below instanceof TLSSocket ? 'wss' : 'ws'
   }
@@ -40,7 +44,7 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
         transport.end()
         setTimeout(() => socket.terminate(), lingerMs).unref()
       },
-    })
+    }, this.#usesText)
     const read = (chunk: Bytes): void => frames.read(chunk)
     transport.on('data', read).off('data', toSocket)
     // `ws` would read the rest of a paused transport by itself.
@@ -77,13 +81,18 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
   }
 
   write(bytes: Bytes, written: () => void): void {
-    if (this.socket.readyState === this.socket.OPEN) return this.socket.send(bytes, { binary: true }, written)
+    if (this.socket.readyState === this.socket.OPEN) return this.socket.send(bytes, { binary: !this.isText(bytes) }, written)
     // While the socket closes, `send` calls back before earlier writes have released their pages, so wait for the close.
     this.#unwritten.push(written)
   }
 
   destroy(): void {
     this.socket.terminate()
+  }
+
+  /** Older STOMP libraries for browsers read only text frames, and those must be UTF-8 (RFC 6455, 5.6). */
+  protected isText(bytes: Bytes, length = bytes.length): boolean {
+    return this.#usesText && isUtf8(bytes.subarray(0, length))
   }
 
   protected startClose(): void {

@@ -1,8 +1,9 @@
-import { createServer as createHttpServer, type IncomingMessage, type Server as HttpServer } from 'node:http'
+import { createServer as createHttpServer, type Server as HttpServer } from 'node:http'
 import { createServer as createHttpsServer } from 'node:https'
 import type { Duplex } from 'node:stream'
 import type { TlsOptions } from 'node:tls'
 import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
+import { isStomp, selectSubprotocol } from './subprotocols.ts'
 import type { UpgradeAnswer, UpgradeRequest } from './upgrade-check.ts'
 
 export interface UpgradeOptions {
@@ -14,15 +15,13 @@ export interface UpgradeOptions {
   readonly failed: (socket: Duplex, why: string) => void
 }
 
-// MQTT 3.1 does not specify WebSockets; its clients, such as mqtt.js, offer "mqttv3.1".
-const subprotocols = ['mqtt', 'mqttv3.1']
 const maxHeaders = 100
 
 /** HTTP server that only accepts WebSocket upgrades. It does not listen; emit `connection` for each socket. */
 export function upgradeServer(options: UpgradeOptions, secure?: TlsOptions): HttpServer {
   const { path, failed } = options
   const server = secure ? createHttpsServer(secure) : createHttpServer()
-  // Unlimited here and checked in `refusalOf`: Node drops headers over its limit, and the Origin could be among them.
+  // Unlimited here and checked at the upgrade: Node drops headers over its limit, and the Origin could be among them.
   server.maxHeadersCount = 0
   server.on('request', (_request, response) => {
     response.writeHead(426, { 'content-type': 'text/plain', upgrade: 'websocket', connection: 'close' })
@@ -39,11 +38,15 @@ export function upgradeServer(options: UpgradeOptions, secure?: TlsOptions): Htt
       sockets.on('wsClientError', ({ message }) => upgrade({ status: 400, why: message }))
       sockets.handleUpgrade(request, socket, head, (webSocket) => options.take(webSocket, socket))
     }
-    const refusal = refusalOf(request)
-    if (refusal) return upgrade(refusal)
+    if (request.rawHeaders.length > 2 * maxHeaders)
+      return upgrade({ status: 431, why: `more than ${maxHeaders} headers` })
+    // An MQTT client must offer "mqtt" [MQTT-6.0.0-3], and it is what we select [MQTT-6.0.0-4].
+    const offered = String(request.headers['sec-websocket-protocol'] ?? '').split(',')
+    const subprotocol = selectSubprotocol(new Set(offered.map((name) => name.trim())))
+    if (subprotocol === undefined) return upgrade({ status: 400, why: 'the WebSocket subprotocol must be "mqtt"' })
     const { origin, host, 'x-forwarded-for': forwardedFor } = request.headers
     const asked = { path: request.url!.split('?', 1)[0]!, origin, host, forwardedFor: forwardedFor?.toString() }
-    options.check(socket, asked, upgrade)
+    options.check(socket, { ...asked, isStomp: isStomp(subprotocol) }, upgrade)
   })
   return server
 }
@@ -52,15 +55,7 @@ const webSocketOptions: ServerOptions = {
   noServer: true,
   clientTracking: false,
   perMessageDeflate: false,
-  handleProtocols: (offered) => subprotocols.find((name) => offered.has(name)) ?? false,
-}
-
-function refusalOf({ headers, rawHeaders }: IncomingMessage) {
-  if (rawHeaders.length > 2 * maxHeaders) return { status: 431, why: `more than ${maxHeaders} headers` }
-  // The client must offer "mqtt" [MQTT-6.0.0-3], and it is what we select [MQTT-6.0.0-4].
-  const offered = String(headers['sec-websocket-protocol'] ?? '').split(',')
-  if (offered.some((name) => subprotocols.includes(name.trim()))) return undefined
-  return { status: 400, why: 'the WebSocket subprotocol must be "mqtt"' }
+  handleProtocols: (offered) => selectSubprotocol(offered) ?? false,
 }
 
 function refuse(socket: Duplex, status: number, why: string): void {

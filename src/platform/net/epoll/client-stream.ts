@@ -118,7 +118,7 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.#certificate = certificate
     this.remote = pending.remote
     pending.stopTimer()
-    if (!pending.refused) this.#broker = this.#owner.options.accept(this)
+    if (!pending.refused) this.#broker = this.#owner.options.accept(this, pending.isStomp)
   }
 
   failed(failure: 'bad-tls' | 'bad-web-socket', why: string): void {

@@ -38,17 +38,17 @@ export class WebSocketLayer {
 const maxFrameBytes = 65_535
 const frame = Buffer.allocUnsafeSlow(4 + maxFrameBytes)
 
-/** Writes the header of a final binary frame without a mask (RFC 6455, 5.2) to `frame`. @returns its length */
-function writeHeader(length: number): number {
-  frame[0] = 0x82
+/** Writes the header of a final data frame without a mask (RFC 6455, 5.2) to `frame`. @returns its length */
+function writeHeader(length: number, isText: boolean): number {
+  frame[0] = isText ? 0x81 : 0x82
   frame[1] = length > maxFrameBytes ? 127 : Math.min(length, 126)
   if (length > maxFrameBytes) return frame.writeBigUInt64BE(BigInt(length), 2)
   return length < 126 ? 2 : frame.writeUInt16BE(length, 2)
 }
 
 /** An I/O thread waits for the rest of a frame with an empty write, which needs no frame. */
-function framed(bytes: Bytes): Bytes {
-  return bytes.length === 0 ? bytes : Buffer.concat([frame.subarray(0, writeHeader(bytes.length)), bytes])
+function framed(bytes: Bytes, isText: boolean): Bytes {
+  return bytes.length === 0 ? bytes : Buffer.concat([frame.subarray(0, writeHeader(bytes.length, isText)), bytes])
 }
 
 /**
@@ -59,13 +59,13 @@ class WireWebSocket extends WebSocketStream {
   tryWrite(bytes: Bytes, length: number): number {
     const { socket } = this
     if (socket.readyState !== socket.OPEN || socket.bufferedAmount > 0 || length > maxFrameBytes) return 0
-    const start = writeHeader(length)
+    const start = writeHeader(length, this.isText(bytes, length))
     copyInto(frame, start, bytes, 0, length)
     return (this.transport as WireSocket).writeNow(frame, start + length) ? length : 0
   }
 
   override write(bytes: Bytes, written: () => void): void {
-    if (this.socket.readyState === this.socket.OPEN) (this.transport as WireSocket).below.write(framed(bytes), written)
+    if (this.socket.readyState === this.socket.OPEN) (this.transport as WireSocket).below.write(framed(bytes, this.isText(bytes)), written)
     else super.write(bytes, written)
   }
 }
