@@ -5,21 +5,14 @@ import { streamOffsetName } from '../amqp/model/stream-offset.ts'
 import { UnsettledDeliveries } from '../amqp/model/unsettled.ts'
 import { AmqpError } from '../amqp/wire/errors.ts'
 import type { Broker } from '../broker/broker.ts'
-import type { Peer } from '../connections/peer.ts'
 import { Outcome, type Ticket } from '../destinations/consumer.ts'
 import type { FeedLink } from '../destinations/consumers/feed.ts'
 import type { ConsumerResult } from '../destinations/consumers/peer-feeds.ts'
 import type { Message } from '../message/message.ts'
-import { type MessageFrameOptions, MessageFrames } from './message-frames.ts'
+import type { StompConnection } from './connection.ts'
+import { MessageFrames } from './message-frames.ts'
 
 export const ackModes = ['auto', 'client', 'client-individual'] as const
-
-export interface Subscriber extends Peer {
-  readonly stompVersion: MessageFrameOptions['version']
-  readonly virtualHost: string
-  /** The header `client-id` of CONNECT. */
-  readonly clientName: string | undefined
-}
 
 export interface ConsumerOptions {
   /** Undefined: the client has given none. */
@@ -43,7 +36,7 @@ export class StompConsumer extends QueueFeed {
   #isStarted = false
   #tag = 0
 
-  constructor(broker: Broker, peer: Subscriber, queue: FoundQueue, idPrefix: string, options: ConsumerOptions) {
+  constructor(broker: Broker, peer: StompConnection, queue: FoundQueue, idPrefix: string, options: ConsumerOptions) {
     super(broker, peer, queue)
     this.options = options
     this.idPrefix = idPrefix

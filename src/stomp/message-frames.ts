@@ -9,10 +9,9 @@ import type { Topic } from '../message/topic.ts'
 import type { Output } from '../mqtt/output.ts'
 import { largeMessageBytes } from '../sessions/message-memory.ts'
 import { destinationOfRoute, replyDestinationOf } from './destinations.ts'
+import { escapeHeader, type StompVersion } from './frames.ts'
 
-type StompVersion = '1.0' | '1.1' | '1.2'
-
-export interface MessageFrameOptions {
+interface MessageFrameOptions {
   readonly version: StompVersion
   /** Undefined: the client has given no id. */
   readonly subscription: string | undefined
@@ -105,7 +104,8 @@ function headersOf(encoded: Uint8Array): Map<string, string> {
   const { headers: table, replyTo, priority, timestamp, deliveryMode } = properties
   const headers = new Map<string, string>()
   for (const [name, value] of table ? decodeTable(table) : [])
-    if (typeof value !== 'object' && !ownHeaders.has(name.trim().toLowerCase())) headers.set(name, String(value))
+    if (typeof value !== 'object' && !ownHeaders.has(name.replaceAll('\0', '').trim().toLowerCase()))
+      headers.set(name, String(value))
   for (const [name, key] of textProperties) if (properties[key]) headers.set(name, properties[key].toString())
   if (replyTo?.length) headers.set('reply-to', replyDestinationOf(replyTo.toString()))
   if (priority !== undefined) headers.set('priority', String(priority))
@@ -114,11 +114,8 @@ function headersOf(encoded: Uint8Array): Map<string, string> {
   return headers
 }
 
-const escapes: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', ':': '\\c', '\0': '\ufffd' }
-const special = { '1.0': /[\n\r\0]/g, '1.1': /[\\\n:\0]/g, '1.2': /[\\\n\r:\0]/g } as const
-
-/** STOMP 1.0 has no escapes, and no version has one for NUL. Still, no text may end its header or the frame. */
 function lineOf(name: string, value: string, version: StompVersion): string {
-  const escaped = (text: string): string => text.replace(special[version], (char) => escapes[char]!)
-  return `${escaped(name).replaceAll(':', '\\c')}:${escaped(value)}\n`
+  // STOMP 1.0 cannot express such a name.
+  if (version === '1.0' && name.includes(':')) return ''
+  return `${escapeHeader(name, version)}:${escapeHeader(value, version)}\n`
 }

@@ -1,9 +1,9 @@
 // The queues that the headers of a frame describe.
-import type { QueueDeclaration } from '../amqp/model/queue-arguments.ts'
-import { argumentsOfTexts } from '../amqp/model/queue-arguments.ts'
+import { argumentsOfTexts, type QueueDeclaration } from '../amqp/model/queue-arguments.ts'
 import type { FoundQueue, Queues } from '../amqp/model/queues.ts'
 import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
 import type { Peer } from '../connections/peer.ts'
+import type { StompConnection } from './connection.ts'
 
 type Headers = ReadonlyMap<string, string>
 
@@ -49,13 +49,13 @@ export function asksDurable(headers: Headers): boolean {
  * @throws AmqpError
  */
 export function subscriptionQueueOf(
-  { username = '', clientName }: Pick<Peer, 'username'> & { readonly clientName: string | undefined },
+  { username = '', sentClientId }: StompConnection,
   headers: Headers,
 ): string | undefined {
   const given = headers.get('x-queue-name')
   if (given) return given
   const name = headers.get('activemq.subscriptionName')
-  if (name !== undefined) return durableName(username, name, ['client', needed(clientName, "'client-id' in CONNECT")])
+  if (name !== undefined) return durableName(username, name, ['client', needed(sentClientId, "'client-id' in CONNECT")])
   if (!asksDurable(headers)) return undefined
   const destination = needed(headers.get('destination'), "'destination'")
   return durableName(username, needed(headers.get('id'), "'id'"), ['destination', destination])

@@ -1,31 +1,21 @@
-import type { Exchanges } from '../amqp/model/exchanges.ts'
+import type { QueueModel } from '../amqp/model/model.ts'
 import { argumentsOfTexts } from '../amqp/model/queue-arguments.ts'
 import type { FeedOptions } from '../amqp/model/queue-feed.ts'
-import type { FoundQueue, Queues } from '../amqp/model/queues.ts'
+import type { FoundQueue } from '../amqp/model/queues.ts'
 import { streamOffsetName, streamStartOf } from '../amqp/model/stream-offset.ts'
 import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
-import type { Broker } from '../broker/broker.ts'
 import { Outcome } from '../destinations/consumer.ts'
 import { unlimited } from '../destinations/definition.ts'
 import { emptyTable, type FieldTable } from '../message/amqp/field-table.ts'
 import { mqttExchange } from '../message/amqp/names.ts'
-import { ackModes, type ConsumerOptions, StompConsumer, type Subscriber } from './consumer.ts'
+import type { StompConnection } from './connection.ts'
+import { ackModes, type ConsumerOptions, StompConsumer } from './consumer.ts'
 import { type Destination, parseDestination, temporaryPrefix } from './destinations.ts'
+import type { StompFrame } from './frames.ts'
 import { asksDurable, ensureQueue, flagOf, subscriptionQueueOf } from './queue-headers.ts'
 
 type Headers = ReadonlyMap<string, string>
 type Done = Answer<undefined>
-
-interface Frame {
-  readonly command: string
-  readonly headers: Headers
-}
-
-interface SubscriptionContext {
-  readonly broker: Broker
-  readonly queues: Queues
-  readonly exchanges: Exchanges
-}
 
 /** A queue with the name that AMQP clients know. */
 interface Source {
@@ -38,10 +28,10 @@ interface Subscription extends Source {
   readonly consumer: StompConsumer
 }
 
-/** The subscriptions and temporary queues of one connection. Its methods throw or answer an `AmqpError`. */
+/** The subscriptions and temporary queues of one connection. A request that fails throws an `AmqpError`, or fails its frame. */
 export class Subscriptions {
-  readonly #peer: Subscriber
-  readonly #context: SubscriptionContext
+  readonly #peer: StompConnection
+  readonly #context: QueueModel
   /** By their ids, or by their destinations if they have none. */
   readonly #active = new Map<string, Subscription>()
   /** By `idPrefix`. It includes closed ones whose messages the client may still settle. */
@@ -54,12 +44,53 @@ export class Subscriptions {
   #token: string | undefined = undefined
   #count = 0
 
-  constructor(peer: Subscriber, context: SubscriptionContext) {
+  constructor(peer: StompConnection, context: QueueModel) {
     this.#peer = peer
     this.#context = context
   }
 
-  subscribe({ headers }: Frame, done: Done): void {
+  subscribe({ headers }: StompFrame, done: () => void): void {
+    this.#peer.ask<undefined>((answer) => this.#subscribe(headers, answer), done)
+  }
+
+  /** With the headers of a durable subscription, it also deletes its queue. That one need not be active. */
+  unsubscribe({ headers }: StompFrame, done: () => void): void {
+    this.#peer.ask<undefined>((answer) => this.#unsubscribe(headers, answer), done)
+  }
+
+  /** Checks an ACK or NACK. @returns the step that applies it, and calls `confirmed` when that is durable */
+  answer({ command, headers }: StompFrame): (confirmed?: () => void) => void {
+    const name = this.#peer.stompVersion === '1.2' ? 'id' : 'message-id'
+    const id = headers.get(name) ?? headers.get('message-id') ?? headers.get('id')
+    if (id === undefined) throw invalid(`${command} needs the header '${name}'`)
+    const tagStart = id.lastIndexOf('.') + 1
+    const consumer = this.#consumers.get(id.slice(0, tagStart))
+    const tag = Number(id.slice(tagStart) || NaN)
+    if (!Number.isInteger(tag) || (consumer === undefined && !id.startsWith(this.#token ?? '\0')))
+      throw invalid(`the header '${name}' of ${command} names no message of this connection: '${id}'`)
+    let outcome: Outcome = Outcome.acknowledged
+    if (command === 'NACK') outcome = flagOf(headers, 'requeue') === false ? Outcome.rejected : Outcome.requeued
+    return (confirmed) => {
+      if (consumer === undefined) return confirmed?.()
+      consumer.settle(tag, outcome, confirmed)
+      if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
+    }
+  }
+
+  /** Answers the AMQP name of `/temp-queue/NAME`. Unless the client has subscribed to it, this does so, with that text as the id. */
+  replyQueue(name: string, done: (amqpName: string) => void): void {
+    this.#peer.ask<string>((answer) => this.#replyQueue(name, answer), done)
+  }
+
+  /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
+  closed(): void {
+    for (const consumer of this.#consumers.values()) consumer.close()
+    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#peer.ended)
+    this.#consumers.clear()
+    this.#active.clear()
+  }
+
+  #subscribe(headers: Headers, done: Done): void {
     const destination = parseDestination(headers.get('destination'))
     const options = optionsOf(headers, destination)
     const key = options.id ?? options.destination
@@ -91,8 +122,7 @@ export class Subscriptions {
       )
   }
 
-  /** With the headers of a durable subscription, it also deletes its queue. That one need not be active. */
-  unsubscribe({ headers }: Frame, done: Done): void {
+  #unsubscribe(headers: Headers, done: Done): void {
     const key = headers.get('id') ?? headers.get('destination')
     const active = key === undefined ? undefined : this.#active.get(key)
     const removes = asksDurable(headers) || headers.has('activemq.subscriptionName')
@@ -111,27 +141,7 @@ export class Subscriptions {
     )
   }
 
-  /** Checks an ACK or NACK. @returns the step that applies it, and calls `confirmed` when that is durable */
-  answer({ command, headers }: Frame): (confirmed?: () => void) => void {
-    const name = this.#peer.stompVersion === '1.2' ? 'id' : 'message-id'
-    const id = headers.get(name) ?? headers.get('message-id') ?? headers.get('id')
-    if (id === undefined) throw invalid(`${command} needs the header '${name}'`)
-    const tagStart = id.lastIndexOf('.') + 1
-    const consumer = this.#consumers.get(id.slice(0, tagStart))
-    const tag = Number(id.slice(tagStart) || NaN)
-    if (!Number.isInteger(tag) || (consumer === undefined && !id.startsWith(this.#token ?? '\0')))
-      throw invalid(`the header '${name}' of ${command} names no message of this connection: '${id}'`)
-    let outcome: Outcome = Outcome.acknowledged
-    if (command === 'NACK') outcome = flagOf(headers, 'requeue') === false ? Outcome.rejected : Outcome.requeued
-    return (confirmed) => {
-      if (consumer === undefined) return confirmed?.()
-      consumer.settle(tag, outcome, confirmed)
-      if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
-    }
-  }
-
-  /** Answers the AMQP name of `/temp-queue/NAME`. Unless the client has subscribed to it, this does so, with that text as the id. */
-  replyQueue(name: string, done: Answer<string>): void {
+  #replyQueue(name: string, done: Answer<string>): void {
     const id = temporaryPrefix + name
     const subscribe = (source: Source): void => {
       if (this.#readers.has(source.name) || this.#active.has(id)) return done(source.name)
@@ -144,14 +154,6 @@ export class Subscriptions {
       )
     }
     this.#temporaryQueue(name, this.#then(done, subscribe))
-  }
-
-  /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
-  closed(): void {
-    for (const consumer of this.#consumers.values()) consumer.close()
-    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#peer.ended)
-    this.#consumers.clear()
-    this.#active.clear()
   }
 
   #open(source: Source, options: ConsumerOptions, start: FeedOptions, done: Done): void {

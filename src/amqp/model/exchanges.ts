@@ -123,6 +123,21 @@ export class Exchanges {
     this.#changeQueue(peer, request, true, answer)
   }
 
+  /** Removes the bindings that differ from this one only in their routing keys. */
+  unbindOthers(peer: ExchangePeer, kept: BindRequest, answer: Done): void {
+    const found = this.#queues.find(peer, kept.destination)
+    if (found instanceof AmqpError) return answer(found)
+    const keys: string[] = []
+    for (const { address, binding } of this.#bindings.index.from(prefixOf(peer), kept.exchange).values())
+      if (address === found.address && binding.routingKey !== kept.routingKey) keys.push(binding.routingKey)
+    const next = (): void => {
+      const routingKey = keys.pop()
+      if (routingKey === undefined) answer(undefined)
+      else this.unbindQueue(peer, { ...kept, routingKey }, unlessDenied(answer, next))
+    }
+    next()
+  }
+
   bindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
     const { exchanges } = this.#bindings
     const { destination } = request
