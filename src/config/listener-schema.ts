@@ -120,7 +120,9 @@ export const listenerSchema = object(
       .describe(
         'Creates a missing topic when a Kafka client first uses it, if its user may create the topic. A number sets its partitions, and `true` is one. Default: the client waits, and the log names the topic.',
       ),
-    tls: tls.optional().describe('Certificates. Required for `tls://`, `wss://`, `kafkas://`, `amqps://` and `stomps://`.'),
+    tls: tls
+      .optional()
+      .describe('Certificates. Required for `tls://`, `wss://`, `kafkas://`, `amqps://` and `stomps://`.'),
     allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),

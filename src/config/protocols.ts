@@ -101,9 +101,7 @@ export function protocolNamesOf(listener: ProtocolUser): readonly string[] {
 }
 
 /** Loads the protocols that the listeners use. */
-export async function loadProtocols(
-  listeners: readonly ProtocolUser[],
-): Promise<ReadonlyMap<string, CreateServer>> {
+export async function loadProtocols(listeners: readonly ProtocolUser[]): Promise<ReadonlyMap<string, CreateServer>> {
   const loaded = new Map<string, CreateServer>()
   for (const name of listeners.flatMap(protocolNamesOf)) {
     const { load } = protocols[name]!

@@ -2,7 +2,7 @@ import { Heartbeats } from '../amqp/model/heartbeats.ts'
 import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
 import { shownClientId } from '../broker/connect/shown-client-id.ts'
 import { StreamPeer } from '../broker/stream-peer.ts'
-import { holdUntilAnswered } from '../connections/peer.ts'
+import { checkClient, holdUntilAnswered } from '../connections/peer.ts'
 import type { ProtocolListener } from '../connections/protocol-server.ts'
 import type { ByteStream } from '../host.ts'
 import { cutText } from '../message/own-text.ts'
@@ -13,7 +13,6 @@ import type { MessageProblem } from '../sessions/ledger.ts'
 import { credentialsOf, heartbeatsOf, hostRefusal, versionOf, versions } from './connect.ts'
 import {
   encodeFrame,
-  escapeHeader,
   type FrameLimits,
   protocolError,
   type StompFrame,
@@ -24,6 +23,7 @@ import { type Receipt, Receipts } from './receipts.ts'
 import { Sender } from './sender.ts'
 import type { StompServer } from './server.ts'
 import { Subscriptions } from './subscriptions.ts'
+import { Transactions } from './transactions.ts'
 
 const heartbeat = Buffer.from('\n')
 /** A client that does not read is served until its receipts have this size. */
@@ -36,8 +36,11 @@ export class StompConnection extends StreamPeer {
   /** Only error texts use it, because the log-in decides the tenant. */
   virtualHost = '/'
   /** The header `client-id` of CONNECT. */
-  sentClientId: string | undefined = undefined
+  clientName: string | undefined = undefined
   readonly subscriptions: Subscriptions
+  readonly transactions: Transactions
+  /** The memory of the open transactions. */
+  transactionBytes = 0
   protected readonly input: StompFrames
   readonly #server: StompServer
   readonly #sender: Sender
@@ -47,11 +50,8 @@ export class StompConnection extends StreamPeer {
   #frame: StompFrame | undefined = undefined
   /** Of the latest frame. */
   #receipt: Receipt | undefined = undefined
-  /** Of DISCONNECT, or of the frame that has failed. */
-  #lastReceipt: Receipt | undefined = undefined
   #failedReceiptId: string | undefined = undefined
   #isInMessageFlow = false
-  #incomingBytes = 0
   /** Of the receipts since the output has last drained. */
   #answerBytes = 0
 
@@ -66,6 +66,7 @@ export class StompConnection extends StreamPeer {
       bodyBytes: Infinity,
     }
     this.subscriptions = new Subscriptions(this, server.model)
+    this.transactions = new Transactions(this, server.model)
     this.#sender = new Sender(this, server.model)
   }
 
@@ -74,15 +75,12 @@ export class StompConnection extends StreamPeer {
   }
 
   override get inputBytes(): number {
-    return super.inputBytes + this.#incomingBytes
-  }
-
-  escape(text: string): string {
-    return escapeHeader(text, this.stompVersion)
+    return super.inputBytes + this.transactionBytes
   }
 
   send(command: string, headers: Iterable<readonly [string, string]>, body?: Uint8Array): void {
-    if (this.state !== 'closed' && !this.ended) this.output.frame(encodeFrame(this.stompVersion, command, headers, body))
+    if (this.state !== 'closed' && !this.ended)
+      this.output.frame(encodeFrame(this.stompVersion, command, headers, body))
   }
 
   /** Holds the connection until the answer has come. An error as the answer, or one that `then` throws, fails the frame. */
@@ -94,7 +92,7 @@ export class StompConnection extends StreamPeer {
       try {
         then(result)
       } catch (error) {
-        this.#refuse(receipt, error)
+        this.#refuseOrThrow(receipt, error)
       }
     })
   }
@@ -108,6 +106,11 @@ export class StompConnection extends StreamPeer {
     this.#receipts.done(receipt)
   }
 
+  /** @param receipt of the frame at fault. Undefined: it has none that still waits */
+  refuse(error: Error, receipt: Receipt = this.#receipts.add(undefined)): void {
+    this.settle(receipt, error)
+  }
+
   receipt(id: number, _qos: QoS, reason: number, why?: string): void {
     this.#sender.confirms.receipt(id, reason, why)
   }
@@ -116,9 +119,8 @@ export class StompConnection extends StreamPeer {
     this.#sender.confirms.refused(refusal, problem)
   }
 
-  /** Counts the memory of open transactions. */
   countIncoming(bytes: number): void {
-    this.#incomingBytes += bytes
+    this.transactionBytes += bytes
     this.broker.parts.turn.input.bytes += bytes
   }
 
@@ -151,7 +153,7 @@ export class StompConnection extends StreamPeer {
     try {
       this.#frame = this.input.next(this.#limits)
     } catch (error) {
-      this.#refuse(this.#receipts.add(this.input.head?.headers.get('receipt')), error)
+      this.#refuseOrThrow(this.#receipts.add(this.input.head?.headers.get('receipt')), error)
     }
     return this.#frame?.source
   }
@@ -165,7 +167,7 @@ export class StompConnection extends StreamPeer {
     try {
       this.#serve(frame, receipt)
     } catch (error) {
-      this.#refuse(receipt, error)
+      this.#refuseOrThrow(receipt, error)
     }
   }
 
@@ -183,7 +185,7 @@ export class StompConnection extends StreamPeer {
     const { connections, model } = this.#server
     this.#heartbeats?.stop()
     if (!connections.delete(this)) return
-    this.#sender.closed()
+    this.transactions.closed()
     this.subscriptions.closed()
     model.blocked.closed(this)
     model.queues.closed(this)
@@ -195,8 +197,8 @@ export class StompConnection extends StreamPeer {
     const { limits, watchdogs, wheel, now, turn } = parts
     const version = (this.input.version = versionOf(headers))
     const { clientMs, serverMs } = heartbeatsOf(headers)
-    this.sentClientId = headers.get('client-id')
-    this.clientId = shownClientId(this.sentClientId ?? '', limits.clientIdBytes)
+    this.clientName = headers.get('client-id')
+    this.clientId = shownClientId(this.clientName ?? '', limits.clientIdBytes)
     // The watchdog waits 1.5 times this long, because the timers of clients are not exact.
     this.keepAliveSeconds = Math.ceil((2 * clientMs) / 1000)
     this.logIn(credentialsOf(this, headers, parts), () => {
@@ -223,15 +225,23 @@ export class StompConnection extends StreamPeer {
       case 'NACK':
         return this.#acknowledge(frame, receipt)
       case 'SUBSCRIBE':
-        return this.subscriptions.subscribe(frame, () => this.settle(receipt))
+        return this.ask<undefined>(
+          (answer) => this.subscriptions.subscribe(frame, answer),
+          () => this.settle(receipt),
+        )
       case 'UNSUBSCRIBE':
-        return this.subscriptions.unsubscribe(frame, () => this.settle(receipt))
+        return this.ask<undefined>(
+          (answer) => this.subscriptions.unsubscribe(frame, answer),
+          () => this.settle(receipt),
+        )
       case 'BEGIN':
-        return this.#sender.begin(frame, receipt)
+        this.transactions.begin(frame)
+        return this.settle(receipt)
       case 'COMMIT':
-        return this.#sender.commit(frame, receipt)
+        return this.transactions.commit(frame, () => this.settle(receipt))
       case 'ABORT':
-        return this.#sender.abort(frame, receipt)
+        this.transactions.abort(frame)
+        return this.settle(receipt)
       case 'DISCONNECT':
         this.#endWith(receipt)
         return this.settle(receipt)
@@ -243,34 +253,40 @@ export class StompConnection extends StreamPeer {
   #acknowledge(frame: StompFrame, receipt: Receipt): void {
     const step = this.subscriptions.answer(frame)
     this.session!.acks!++
-    if (frame.headers.has('transaction')) this.#sender.defer(frame, step)
+    if (frame.headers.has('transaction')) this.transactions.addAck(frame, step)
     else if (receipt.id !== undefined) return step(() => this.settle(receipt))
     else step()
     this.settle(receipt)
   }
 
-  #refuse(receipt: Receipt, error: unknown): void {
+  #refuseOrThrow(receipt: Receipt, error: unknown): void {
     if (!(error instanceof MqttError)) throw error
     this.settle(receipt, error)
   }
 
   #endWith(receipt: Receipt): void {
-    if (this.#lastReceipt === undefined) this.hold()
-    this.#lastReceipt ??= receipt
+    if (!receipt.isLast) this.hold()
+    receipt.isLast = true
   }
 
   #answer(receipt: Receipt): void {
-    const { id, error } = receipt
-    if (error !== undefined) {
-      this.#failedReceiptId = id
-      return this.fail(error)
-    }
-    if (id !== undefined) {
-      this.#answerBytes += id.length + 'RECEIPT\nreceipt-id:\n\n\0'.length
-      this.send('RECEIPT', [['receipt-id', id]])
-    }
-    if (receipt === this.#lastReceipt) this.finish(undefined)
-    else if (receipt !== this.#receipt || this.ended) this.continueLater()
+    // The caller may be in the middle of a change that the end of the subscriptions would disturb.
+    if (receipt.isLast) return this.broker.parts.clock.endOfTurn(() => checkClient(this, () => this.#end(receipt)))
+    this.#sendReceipt(receipt)
+    if (receipt !== this.#receipt) this.continueLater()
+  }
+
+  #sendReceipt({ id }: Receipt): void {
+    if (id === undefined) return
+    this.#answerBytes += id.length + 'RECEIPT\nreceipt-id:\n\n\0'.length
+    this.send('RECEIPT', [['receipt-id', id]])
+  }
+
+  #end(receipt: Receipt): void {
+    this.#failedReceiptId = receipt.id
+    if (receipt.error !== undefined) return this.fail(receipt.error)
+    this.#sendReceipt(receipt)
+    this.finish(undefined)
   }
 }
 

@@ -5,6 +5,8 @@ export interface Receipt {
   /** The header `receipt`. */
   readonly id: string | undefined
   isDone: boolean
+  /** The connection ends with this answer. */
+  isLast: boolean
   /** It is answered with ERROR. */
   error: Error | undefined
 }
@@ -18,6 +20,7 @@ export class Receipts {
   readonly #waiting = new LinkedQueue<Receipt>()
   readonly #answer: (receipt: Receipt) => void
   #bytes = 0
+  #isOver = false
 
   constructor(answer: (receipt: Receipt) => void) {
     this.#answer = answer
@@ -28,7 +31,7 @@ export class Receipts {
   }
 
   add(id: string | undefined): Receipt {
-    const receipt: Receipt = { id, isDone: false, error: undefined }
+    const receipt: Receipt = { id, isDone: false, isLast: false, error: undefined }
     this.#waiting.add(receipt)
     this.#bytes += receiptBytes + (id?.length ?? 0)
     return receipt
@@ -36,9 +39,10 @@ export class Receipts {
 
   done(receipt: Receipt): void {
     receipt.isDone = true
-    for (let oldest = this.#waiting.oldest; oldest?.isDone; oldest = this.#waiting.oldest) {
+    for (let oldest = this.#waiting.oldest; oldest?.isDone && !this.#isOver; oldest = this.#waiting.oldest) {
       this.#waiting.shift()
       this.#bytes -= receiptBytes + (oldest.id?.length ?? 0)
+      this.#isOver = oldest.isLast
       this.#answer(oldest)
     }
   }

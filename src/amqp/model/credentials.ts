@@ -9,7 +9,11 @@ export const noCredentials: Credentials = { username: undefined, password: undef
 const libraryDefault = 'guest'
 
 /** An AMQP client cannot leave out its credentials. So where anonymous clients are allowed, the default stands for none. */
-export function isAnonymous(peer: Peer, { username, password }: Credentials, { access, permissions }: BrokerParts): boolean {
+export function isAnonymous(
+  peer: Peer,
+  { username, password }: Credentials,
+  { access, permissions }: BrokerParts,
+): boolean {
   if (username !== libraryDefault || !Buffer.from(libraryDefault).equals(password!)) return false
   return peer.listener.allowAnonymous && requiresLogIn(access) && !permissions.hasUser(peer, username)
 }

@@ -34,17 +34,20 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
     // `ws` has just added it. From now on it gets only the control frames.
     const toSocket = transport.listeners('data').at(-1) as (bytes: Bytes) => void
     let fault: Error | undefined
-    const frames = new WebSocketFrames({
-      payload: (bytes) => events.data(bytes),
-      control: (bytes) => toSocket.call(transport, bytes),
-      invalid: (kind) => {
-        const [status, why] = refusals[kind]
-        fault = new MqttError(Reason.protocolError, 'MQTT-6.0.0-1', why)
-        socket.close(status)
-        transport.end()
-        setTimeout(() => socket.terminate(), lingerMs).unref()
+    const frames = new WebSocketFrames(
+      {
+        payload: (bytes) => events.data(bytes),
+        control: (bytes) => toSocket.call(transport, bytes),
+        invalid: (kind) => {
+          const [status, why] = refusals[kind]
+          fault = new MqttError(Reason.protocolError, 'MQTT-6.0.0-1', why)
+          socket.close(status)
+          transport.end()
+          setTimeout(() => socket.terminate(), lingerMs).unref()
+        },
       },
-    }, this.#usesText)
+      this.#usesText,
+    )
     const read = (chunk: Bytes): void => frames.read(chunk)
     transport.on('data', read).off('data', toSocket)
     // `ws` would read the rest of a paused transport by itself.
@@ -81,7 +84,8 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
   }
 
   write(bytes: Bytes, written: () => void): void {
-    if (this.socket.readyState === this.socket.OPEN) return this.socket.send(bytes, { binary: !this.isText(bytes) }, written)
+    if (this.socket.readyState === this.socket.OPEN)
+      return this.socket.send(bytes, { binary: !this.isText(bytes) }, written)
     // While the socket closes, `send` calls back before earlier writes have released their pages, so wait for the close.
     this.#unwritten.push(written)
   }

@@ -65,7 +65,8 @@ class WireWebSocket extends WebSocketStream {
   }
 
   override write(bytes: Bytes, written: () => void): void {
-    if (this.socket.readyState === this.socket.OPEN) (this.transport as WireSocket).below.write(framed(bytes, this.isText(bytes)), written)
+    if (this.socket.readyState === this.socket.OPEN)
+      (this.transport as WireSocket).below.write(framed(bytes, this.isText(bytes)), written)
     else super.write(bytes, written)
   }
 }

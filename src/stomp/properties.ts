@@ -1,0 +1,83 @@
+// The headers of SEND as the properties of an AMQP message.
+import { maxShortTextBytes } from '../message/amqp/bytes.ts'
+import { encodeContentProperties } from '../message/amqp/content-properties.ts'
+import { encodeTable } from '../message/amqp/field-table.ts'
+import { DeliveryMode } from '../message/amqp/mqtt-properties.ts'
+import { copyBytes } from '../message/bytes.ts'
+import { protocolError } from './frames.ts'
+import { flagOf } from './queue-headers.ts'
+
+type Headers = ReadonlyMap<string, string>
+
+/** They describe the frame or a delivery, and not the message. */
+const frameHeaders = new Set([
+  'destination',
+  'receipt',
+  'transaction',
+  'content-length',
+  'message-id',
+  'subscription',
+  'ack',
+  'redelivered',
+])
+/** The longest expiration that AMQP accepts. */
+const maxLifetimeMs = 315_360_000_000
+
+/** Whether two frames give their messages the same properties. */
+export function haveSameProperties(one: Headers, other: Headers): boolean {
+  if (one.size !== other.size) return false
+  for (const [name, value] of one) {
+    const otherValue = other.get(name)
+    if (otherValue !== value && (otherValue === undefined || !frameHeaders.has(name))) return false
+  }
+  return true
+}
+
+/** @param replyQueue replaces the header `reply-to` @returns encoded, in memory of their own @throws MqttError */
+export function propertiesOfHeaders(headers: Headers, replyQueue: string | undefined, unixMs: number): Uint8Array {
+  const rest = new Map([...headers].filter(([name]) => !frameHeaders.has(name)))
+  if (replyQueue !== undefined) rest.set('reply-to', replyQueue)
+  const take = (name: string): Buffer | undefined => {
+    const value = rest.get(name)
+    rest.delete(name)
+    return value === undefined ? undefined : shortText(value, `the header ${name}`)
+  }
+  const properties = {
+    contentType: take('content-type'),
+    contentEncoding: take('content-encoding'),
+    correlationId: take('correlation-id'),
+    replyTo: take('reply-to'),
+    messageId: take('amqp-message-id'),
+    type: take('type'),
+    userId: take('user-id'),
+    appId: take('app-id'),
+    expiration: take('expiration') ?? lifetimeOf(headers, unixMs),
+    deliveryMode: flagOf(headers, 'persistent') ? DeliveryMode.persistent : DeliveryMode.transient,
+    priority: numberOf(headers, 'priority', 255),
+  }
+  rest.delete('persistent')
+  rest.delete('priority')
+  for (const name of rest.keys()) shortText(name, 'the name of a header')
+  const encoded = encodeContentProperties({ ...properties, headers: rest.size > 0 ? encodeTable(rest) : undefined })
+  return copyBytes(encoded, 0, encoded.length)
+}
+
+/** ActiveMQ's `expires` is a Unix time, and 0 stands for never. */
+function lifetimeOf(headers: Headers, unixMs: number): Buffer | undefined {
+  const endMs = numberOf(headers, 'expires', 2 ** 63)
+  if (!endMs) return undefined
+  return Buffer.from(String(Math.min(Math.max(0, Math.round(endMs - unixMs)), maxLifetimeMs)))
+}
+
+function numberOf(headers: Headers, name: string, most: number): number | undefined {
+  const text = headers.get(name)
+  if (text === undefined) return undefined
+  if (/^\d+$/.test(text) && Number(text) <= most) return Number(text)
+  throw protocolError(`the header ${name} must be a whole number from 0 to ${most}`)
+}
+
+function shortText(text: string, what: string): Buffer {
+  const bytes = Buffer.from(text)
+  if (bytes.length > maxShortTextBytes) throw protocolError(`${what} may have ${maxShortTextBytes} bytes at most`)
+  return bytes
+}

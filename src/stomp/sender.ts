@@ -1,0 +1,150 @@
+import { Confirms, type ReceiptTaker } from '../amqp/model/confirms.ts'
+import { MessageTemplate } from '../amqp/model/messages.ts'
+import type { QueueModel } from '../amqp/model/model.ts'
+import { PublishTarget } from '../amqp/model/targets.ts'
+import { AmqpError } from '../amqp/wire/errors.ts'
+import { copyBytes } from '../message/bytes.ts'
+import type { Refusal } from '../message/reason.ts'
+import type { QoS } from '../message/topic.ts'
+import { LinkedQueue } from '../util/linked-queue.ts'
+import type { StompConnection } from './connection.ts'
+import { type Destination, parseDestination, temporaryPrefix } from './destinations.ts'
+import type { StompFrame } from './frames.ts'
+import { haveSameProperties, propertiesOfHeaders } from './properties.ts'
+import { ensureQueue } from './queue-headers.ts'
+import type { Receipt } from './receipts.ts'
+
+type Body = Pick<StompFrame, 'bodyStart' | 'bodyEnd'> & { readonly source: Uint8Array }
+
+/** Larger properties are not kept for the next message. */
+const maxKeptBytes = 2048
+
+/**
+ * The messages that a client sends.
+ *
+ *   SEND ─▶ its queues exist ─┬─ in a transaction: kept until COMMIT ─┬─▶ PublishPort ─▶ receipt ─▶ RECEIPT or ERROR
+ *                             └─ blocked: kept until there is space ──┘
+ */
+export class Sender implements ReceiptTaker {
+  readonly confirms = new Confirms()
+  readonly #peer: StompConnection
+  readonly #model: QueueModel
+  readonly #target: PublishTarget
+  /** Of the messages with QoS 1 outside of transactions. */
+  readonly #unconfirmed = new LinkedQueue<Receipt>()
+  /** Of the latest message. Undefined: it has QoS 0. */
+  #latest: Receipt | undefined = undefined
+  // The next message usually has the same destination and properties.
+  #destination: { readonly text: string | undefined; readonly parsed: Destination } | undefined = undefined
+  #kept: { readonly headers: StompFrame['headers']; readonly template: MessageTemplate } | undefined = undefined
+
+  constructor(peer: StompConnection, model: QueueModel) {
+    this.#peer = peer
+    this.#model = model
+    this.#target = new PublishTarget(peer, model)
+  }
+
+  /** @throws MqttError */
+  send(frame: StompFrame, receipt: Receipt): void {
+    const text = frame.headers.get('destination')
+    if (this.#destination === undefined || this.#destination.text !== text)
+      this.#destination = { text, parsed: parseDestination(text) }
+    const to = this.#destination.parsed
+    if (to.kind === 'temporary')
+      return this.#withTemporary(to.routingKey, (routingKey) => this.#sendTo({ ...to, routingKey }, frame, receipt))
+    this.#target.select(to)
+    if (to.kind !== 'queue' || !this.#target.lacksQueue) return this.#sendTo(to, frame, receipt)
+    this.#peer.ask<unknown>(
+      (answer) => ensureQueue(this.#model.queues, this.#peer, to.routingKey, frame.headers, answer),
+      () => this.#sendTo(to, frame, receipt),
+    )
+  }
+
+  receipt(why: string | undefined): void {
+    const receipt = this.#unconfirmed.oldest!
+    this.#unconfirmed.shift()
+    this.#peer.settle(receipt, why === undefined ? undefined : refusalOf(`a message is refused: ${why}`))
+  }
+
+  refused({ message, facts }: Refusal): void {
+    const why = `a message for ${this.#target.topic.shown} is refused: ${message}`
+    this.#peer.refuse(refusalOf(facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`), this.#latest)
+  }
+
+  #withTemporary(name: string, then: (queue: string) => void): void {
+    this.#peer.ask<string>((answer) => this.#peer.subscriptions.replyQueue(name, answer), then)
+  }
+
+  #sendTo(to: Destination, frame: StompFrame, receipt: Receipt): void {
+    const { headers } = frame
+    const kept = this.#kept
+    if (kept && haveSameProperties(headers, kept.headers)) return this.#accept(to, kept.template, frame, receipt)
+    const replyTo = headers.get('reply-to')
+    if (!replyTo?.startsWith(temporaryPrefix)) return this.#accept(to, this.#templateOf(frame), frame, receipt)
+    this.#withTemporary(parseDestination(replyTo).routingKey, (queue) =>
+      this.#accept(to, this.#templateOf(frame, queue), frame, receipt),
+    )
+  }
+
+  #templateOf({ headers }: StompFrame, replyQueue?: string): MessageTemplate {
+    const { clock, limits } = this.#model.broker.parts
+    const template = new MessageTemplate(propertiesOfHeaders(headers, replyQueue, clock.wall()), this.#peer, limits)
+    const isReusable = replyQueue === undefined && !headers.has('expires') && template.bytes <= maxKeptBytes
+    this.#kept = isReusable ? { headers, template } : undefined
+    return template
+  }
+
+  #accept(to: Destination, template: MessageTemplate, frame: StompFrame, receipt: Receipt): void {
+    const { blocked } = this.#model
+    if (frame.headers.has('transaction')) return this.#defer(to, template, frame, receipt)
+    if (blocked.isActive && blocked.hold(this.#peer, () => this.#sendNow(to, template, frame, receipt))) return
+    this.#sendNow(to, template, frame, receipt)
+  }
+
+  #defer(to: Destination, template: MessageTemplate, frame: StompFrame, receipt: Receipt): void {
+    const open = this.#peer.transactions.named(frame)
+    this.#select(to)
+    // A denial at the commit would come after the earlier messages of the transaction.
+    if (!this.#peer.session!.mayPublish(this.#target.topic)) return this.#sendNow(to, template, frame, receipt)
+    const source = copyBytes(frame.source, frame.bodyStart, frame.bodyEnd)
+    open.messages.add(source.length + template.bytes, () => {
+      this.#select(to)
+      this.#publish(template, { source, bodyStart: 0, bodyEnd: source.length }, 1, open.taker)
+    })
+    this.#peer.settle(receipt)
+  }
+
+  #sendNow(to: Destination, template: MessageTemplate, body: Body, receipt: Receipt): void {
+    this.#select(to)
+    // With QoS 0, one full queue does not keep a message from the other subscribers of its topic.
+    const qos = template.isPersistent || receipt.id !== undefined || to.exchange === '' ? 1 : 0
+    this.#latest = qos === 1 ? receipt : undefined
+    if (qos === 1) this.#unconfirmed.add(receipt)
+    this.#publish(template, body, qos, this)
+    if (qos === 0) this.#peer.settle(receipt)
+  }
+
+  /** A reply to a client that has left is no error. A client that may not publish does not learn whether the queue exists. */
+  #select(to: Destination): void {
+    const target = this.#target
+    target.select(to)
+    if (target.lacksQueue && to.kind !== 'reply' && this.#peer.session!.mayPublish(target.topic))
+      throw new AmqpError('notFound', `no queue '${to.routingKey}'`)
+  }
+
+  #publish(template: MessageTemplate, { source, bodyStart, bodyEnd }: Body, qos: QoS, taker: ReceiptTaker): void {
+    const { publishing, parts } = this.#model.broker
+    const peer = this.#peer
+    const target = this.#target
+    const sent = template.message(peer, target.topic, qos, source, bodyStart, bodyEnd, parts.now())
+    const isExamined = (target.lacksQueue || target.hasAlternate) && peer.session!.mayPublish(sent.topic)
+    const routable = isExamined ? target.routable(sent) : sent
+    const id = this.confirms.publishing(taker, qos === 1)
+    if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
+    else publishing.publish(peer, routable ?? sent, id)
+  }
+}
+
+function refusalOf(why: string): AmqpError {
+  return new AmqpError('preconditionFailed', why)
+}
