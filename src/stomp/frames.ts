@@ -126,7 +126,7 @@ export class StompFrames extends InputBuffer {
 }
 
 /** A name or a value as the version writes it. What a version cannot express becomes a space, so that it cannot end the header. */
-function escapeHeader(text: string, version: StompVersion): string {
+export function escapeHeader(text: string, version: StompVersion): string {
   if (!/[\\\n\r:\0]/.test(text)) return text
   if (version === '1.0') return text.replace(/[\n\r\0]/g, ' ')
   return text.replace(version === '1.1' ? /[\\\n:\0]/g : /[\\\n\r:\0]/g, (plain) => escapes[plain] ?? ' ')
