@@ -18,7 +18,7 @@ test.each([
   expect(parseDestination(text)).toEqual({ kind, exchange, routingKey })
 })
 
-test.each(['jobs', '/queue/', '/exchange//k', `/topic/${'x'.repeat(256)}`])('%.20s is no destination', (text) => {
+test.each(['jobs', '/queue/', '/exchange//k', `/topic/${'x'.repeat(256)}`])('text %# is no destination', (text) => {
   expect(() => parseDestination(text)).toThrow('invalid destination')
 })
 
@@ -77,7 +77,7 @@ test.each<Headers>([durable, named, { ...durable, 'x-queue-name': 'mine' }])(
     cluster.subscriber('/topic/t', headers, connect).call('UNSUBSCRIBE', { id: 's' }).close()
     cluster.fill('/topic/t', 'a').powerCycle('a')
     const client = cluster.subscriber('/topic/t', headers, connect)
-    expect(cluster.seen(client)).toBe('a')
+    expect(client.waitForMessages(1)).toMatchObject([{ text: 'a' }])
     client.close()
     cluster.stomp(connect).call('UNSUBSCRIBE', { id: 's', destination: '/topic/t', ...headers })
     expect(cluster.queueNames).toEqual([])
