@@ -88,8 +88,8 @@ export class Subscriptions {
     const removes = asksDurable(headers) || headers.has('activemq.subscriptionName')
     if (active === undefined && !removes)
       throw invalid(key === undefined ? "the header 'id' is missing" : `there is no subscription with the id '${key}'`)
-    if (active) this.#end(key!)
     const isKept = !removes || (active !== undefined && (!active.consumer.options.isBound || active.isPrivate))
+    if (active) this.#end(key!, !isKept)
     if (isKept) return done(undefined)
     const name = active?.name ?? subscriptionQueueOf(this.#peer, headers)!
     const conditions = { ifUnused: false, ifEmpty: false }
@@ -164,17 +164,16 @@ export class Subscriptions {
     else open(found)
   }
 
-  #end(key: string): void {
+  /** @param isDeleted its queue is about to be deleted, so no message waits for an ACK */
+  #end(key: string, isDeleted = false): void {
     const { consumer, name, isPrivate } = this.#active.get(key)!
     const readers = this.#readers.get(name)! - 1
     if (readers === 0) this.#readers.delete(name)
     else this.#readers.set(name, readers)
     this.#active.delete(key)
     consumer.close()
-    if (isPrivate) {
-      consumer.returnAll(false)
-      this.#context.queues.discard(this.#peer, name)
-    }
+    if (isPrivate || isDeleted) consumer.returnAll(false)
+    if (isPrivate) this.#context.queues.discard(this.#peer, name)
     if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
   }
 

@@ -7,12 +7,13 @@ import type { ConsumerResult, PeerFeeds, ProtocolConsumer } from '../../destinat
 import { unlimited } from '../../destinations/definition.ts'
 import type { Message } from '../../message/message.ts'
 import { type MqttError, Reason } from '../../message/reason.ts'
+import type { Output } from '../../mqtt/output.ts'
 import { largeMessageBytes, MemoryAccount } from '../../sessions/message-memory.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
 import type { FoundQueue } from './queues.ts'
 
 export type FeedOptions = Pick<ConsumeRequest, 'start' | 'includesLast' | 'pulls' | 'isExclusive'>
-type FeedPeer = Peer & { readonly virtualHost: string }
+type FeedPeer = Peer & { readonly virtualHost: string; readonly output: Output }
 
 /** The last `ConsumeRequest.id` of each connection. */
 const lastIds = new WeakMap<object, number>()
