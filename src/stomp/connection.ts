@@ -36,7 +36,7 @@ export class StompConnection extends StreamPeer {
   /** Only error texts use it, because the log-in decides the tenant. */
   virtualHost = '/'
   /** The header `client-id` of CONNECT. */
-  clientName: string | undefined = undefined
+  sentClientId: string | undefined = undefined
   readonly subscriptions: Subscriptions
   readonly transactions: Transactions
   /** The memory of the open transactions. */
@@ -197,8 +197,8 @@ export class StompConnection extends StreamPeer {
     const { limits, watchdogs, wheel, now, turn } = parts
     const version = (this.input.version = versionOf(headers))
     const { clientMs, serverMs } = heartbeatsOf(headers)
-    this.clientName = headers.get('client-id')
-    this.clientId = shownClientId(this.clientName ?? '', limits.clientIdBytes)
+    this.sentClientId = headers.get('client-id')
+    this.clientId = shownClientId(this.sentClientId ?? '', limits.clientIdBytes)
     // The watchdog waits 1.5 times this long, because the timers of clients are not exact.
     this.keepAliveSeconds = Math.ceil((2 * clientMs) / 1000)
     this.logIn(credentialsOf(this, headers, parts), () => {
@@ -225,15 +225,9 @@ export class StompConnection extends StreamPeer {
       case 'NACK':
         return this.#acknowledge(frame, receipt)
       case 'SUBSCRIBE':
-        return this.ask<undefined>(
-          (answer) => this.subscriptions.subscribe(frame, answer),
-          () => this.settle(receipt),
-        )
+        return this.subscriptions.subscribe(frame, () => this.settle(receipt))
       case 'UNSUBSCRIBE':
-        return this.ask<undefined>(
-          (answer) => this.subscriptions.unsubscribe(frame, answer),
-          () => this.settle(receipt),
-        )
+        return this.subscriptions.unsubscribe(frame, () => this.settle(receipt))
       case 'BEGIN':
         this.transactions.begin(frame)
         return this.settle(receipt)

@@ -51,7 +51,9 @@ export class Sender implements ReceiptTaker {
       this.#destination = { text, parsed: parseDestination(text) }
     const to = this.#destination.parsed
     if (to.kind === 'temporary')
-      return this.#withTemporary(to.routingKey, (routingKey) => this.#sendTo({ ...to, routingKey }, frame, receipt))
+      return this.#peer.subscriptions.replyQueue(to.routingKey, (routingKey) =>
+        this.#sendTo({ ...to, routingKey }, frame, receipt),
+      )
     this.#target.select(to)
     if (to.kind !== 'queue' || !this.#target.lacksQueue) return this.#sendTo(to, frame, receipt)
     this.#peer.ask<unknown>(
@@ -71,17 +73,13 @@ export class Sender implements ReceiptTaker {
     this.#peer.refuse(refusalOf(facts?.remedy === undefined ? why : `${why}; ${facts.remedy}`), this.#latest)
   }
 
-  #withTemporary(name: string, then: (queue: string) => void): void {
-    this.#peer.ask<string>((answer) => this.#peer.subscriptions.replyQueue(name, answer), then)
-  }
-
   #sendTo(to: Destination, frame: StompFrame, receipt: Receipt): void {
     const { headers } = frame
     const kept = this.#kept
     if (kept && haveSameProperties(headers, kept.headers)) return this.#accept(to, kept.template, frame, receipt)
     const replyTo = headers.get('reply-to')
     if (!replyTo?.startsWith(temporaryPrefix)) return this.#accept(to, this.#templateOf(frame), frame, receipt)
-    this.#withTemporary(parseDestination(replyTo).routingKey, (queue) =>
+    this.#peer.subscriptions.replyQueue(parseDestination(replyTo).routingKey, (queue) =>
       this.#accept(to, this.#templateOf(frame, queue), frame, receipt),
     )
   }
