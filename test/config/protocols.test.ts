@@ -14,6 +14,8 @@ test.each([
   ['kafkas://a', 'kafkas://a:9093', 'tls', 'kafka'],
   ['amqp://a', 'amqp://a:5672', 'tcp', 'amqp'],
   ['amqps://a/', 'amqps://a:5671', 'tls', 'amqp'],
+  ['stomp://a', 'stomp://a:61613', 'tcp', 'stomp'],
+  ['stomps://a', 'stomps://a:61614', 'tls', 'stomp'],
 ])('%s is %s', (given, url, transport, protocol) => {
   const address = addressOf(given)
   expect([addressUrl(address), address.transport, address.protocol]).toEqual([url, transport, protocol])
@@ -23,7 +25,7 @@ test('no scheme is in two rows, and an unknown one gets the list of all', () => 
   const schemes = Object.values(protocols).flatMap((row) => row.schemes.map(([scheme]) => scheme))
   expect(schemes).toEqual([...new Set(schemes)])
   expect(parseAddress('http://a')).toBe(
-    'listeners are tcp://, tls://, ws://, wss://, kafka://, kafkas://, amqp:// or amqps://: write it like tcp://127.0.0.1:1883',
+    'listeners are tcp://, tls://, ws://, wss://, kafka://, kafkas://, amqp://, amqps://, stomp:// or stomps://: write it like tcp://127.0.0.1:1883',
   )
 })
 

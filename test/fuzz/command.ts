@@ -7,6 +7,7 @@ import { campaign, type Found } from './campaign.ts'
 import { CorpusCollector } from './corpus-collector.ts'
 import { corpusFolder, foundFolder } from './seed-scripts.ts'
 import { printScript, type Script } from './script.ts'
+import { fuzzStomp } from './stomp.ts'
 
 /** Output of the command; `notes` is for everything but the result. */
 export interface Screen {
@@ -19,7 +20,7 @@ const help = `npm run fuzz -- [options]
 Mutates real sequences of packets, of several clients, and runs them on brokers in this process: nothing may throw, hang,
 leak or answer wrongly, and an honest pair of clients beside them must notice nothing. What breaks a broker is
 minimised and written to ${foundFolder}, where it is tested from then on.
-Then an AMQP listener gets a tenth as many odd and damaged frames. The seed repeats what they break.
+Then an AMQP and a STOMP listener each get a tenth as many odd and damaged frames. The seed repeats what they break.
 
   --frames N   packets that a broker reads (2000000)
   --seed N     for the same ones again (by the clock)
@@ -75,12 +76,13 @@ export async function command(args: readonly string[], screen: Screen): Promise<
     writeFileSync(join(corpusFolder, `seed-${seed}.txt`), about + grown.map(printScript).join('\n'))
   }
   if (grow) screen.result(`corpus    ${grown.length} scripts more\n`)
-  const amqp = fuzzAmqp(Math.ceil(frames / 10), seed)
-  screen.result(
-    `amqp      ${amqp.frames} frames, ${amqp.outcomes.size} kinds of answers, ${amqp.fault ?? 'no fault'}\n`,
-  )
-  if (!outcome.found)
-    return amqp.fault !== undefined || slowest.ms > mostMs || outcome.rssGrowthBytes > mostGrowthBytes ? 1 : 0
+  let hasFault = false
+  for (const [name, fuzz] of Object.entries({ amqp: fuzzAmqp, stomp: fuzzStomp })) {
+    const { frames: sent, outcomes, fault } = fuzz(Math.ceil(frames / 10), seed)
+    screen.result(`${name.padEnd(10)}${sent} frames, ${outcomes.size} kinds of answers, ${fault ?? 'no fault'}\n`)
+    hasFault ||= fault !== undefined
+  }
+  if (!outcome.found) return hasFault || slowest.ms > mostMs || outcome.rssGrowthBytes > mostGrowthBytes ? 1 : 0
   screen.result(`\n${describe(outcome.found)}\nkept as ${keep(describe(outcome.found), outcome.found.script)}\n`)
   return 1
 }

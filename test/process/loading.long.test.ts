@@ -15,6 +15,7 @@ const heavy = new Map([
   ['cluster', '/dist/command/node-cluster-'],
   ['admin routes', '/dist/command/admin-routes-index-'],
   ['amqp', '/dist/command/amqp-'],
+  ['stomp', '/dist/command/stomp-'],
 ])
 
 /** Starts and stops a broker. @returns which of the `heavy` modules it has loaded */
