@@ -49,13 +49,13 @@ export function asksDurable(headers: Headers): boolean {
  * @throws AmqpError
  */
 export function subscriptionQueueOf(
-  { username = '', clientName }: StompConnection,
+  { username = '', sentClientId }: StompConnection,
   headers: Headers,
 ): string | undefined {
   const given = headers.get('x-queue-name')
   if (given) return given
   const name = headers.get('activemq.subscriptionName')
-  if (name !== undefined) return durableName(username, name, ['client', needed(clientName, "'client-id' in CONNECT")])
+  if (name !== undefined) return durableName(username, name, ['client', needed(sentClientId, "'client-id' in CONNECT")])
   if (!asksDurable(headers)) return undefined
   const destination = needed(headers.get('destination'), "'destination'")
   return durableName(username, needed(headers.get('id'), "'id'"), ['destination', destination])

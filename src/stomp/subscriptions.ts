@@ -28,7 +28,7 @@ interface Subscription extends Source {
   readonly consumer: StompConsumer
 }
 
-/** The subscriptions and temporary queues of one connection. A request that fails throws or answers an `AmqpError`. */
+/** The subscriptions and temporary queues of one connection. A request that fails throws an `AmqpError`, or fails its frame. */
 export class Subscriptions {
   readonly #peer: StompConnection
   readonly #context: QueueModel
@@ -49,7 +49,48 @@ export class Subscriptions {
     this.#context = context
   }
 
-  subscribe({ headers }: StompFrame, done: Done): void {
+  subscribe({ headers }: StompFrame, done: () => void): void {
+    this.#peer.ask<undefined>((answer) => this.#subscribe(headers, answer), done)
+  }
+
+  /** With the headers of a durable subscription, it also deletes its queue. That one need not be active. */
+  unsubscribe({ headers }: StompFrame, done: () => void): void {
+    this.#peer.ask<undefined>((answer) => this.#unsubscribe(headers, answer), done)
+  }
+
+  /** Checks an ACK or NACK. @returns the step that applies it, and calls `confirmed` when that is durable */
+  answer({ command, headers }: StompFrame): (confirmed?: () => void) => void {
+    const name = this.#peer.stompVersion === '1.2' ? 'id' : 'message-id'
+    const id = headers.get(name) ?? headers.get('message-id') ?? headers.get('id')
+    if (id === undefined) throw invalid(`${command} needs the header '${name}'`)
+    const tagStart = id.lastIndexOf('.') + 1
+    const consumer = this.#consumers.get(id.slice(0, tagStart))
+    const tag = Number(id.slice(tagStart) || NaN)
+    if (!Number.isInteger(tag) || (consumer === undefined && !id.startsWith(this.#token ?? '\0')))
+      throw invalid(`the header '${name}' of ${command} names no message of this connection: '${id}'`)
+    let outcome: Outcome = Outcome.acknowledged
+    if (command === 'NACK') outcome = flagOf(headers, 'requeue') === false ? Outcome.rejected : Outcome.requeued
+    return (confirmed) => {
+      if (consumer === undefined) return confirmed?.()
+      consumer.settle(tag, outcome, confirmed)
+      if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
+    }
+  }
+
+  /** Answers the AMQP name of `/temp-queue/NAME`. Unless the client has subscribed to it, this does so, with that text as the id. */
+  replyQueue(name: string, done: (amqpName: string) => void): void {
+    this.#peer.ask<string>((answer) => this.#replyQueue(name, answer), done)
+  }
+
+  /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
+  closed(): void {
+    for (const consumer of this.#consumers.values()) consumer.close()
+    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#peer.ended)
+    this.#consumers.clear()
+    this.#active.clear()
+  }
+
+  #subscribe(headers: Headers, done: Done): void {
     const destination = parseDestination(headers.get('destination'))
     const options = optionsOf(headers, destination)
     const key = options.id ?? options.destination
@@ -81,8 +122,7 @@ export class Subscriptions {
       )
   }
 
-  /** With the headers of a durable subscription, it also deletes its queue. That one need not be active. */
-  unsubscribe({ headers }: StompFrame, done: Done): void {
+  #unsubscribe(headers: Headers, done: Done): void {
     const key = headers.get('id') ?? headers.get('destination')
     const active = key === undefined ? undefined : this.#active.get(key)
     const removes = asksDurable(headers) || headers.has('activemq.subscriptionName')
@@ -101,27 +141,7 @@ export class Subscriptions {
     )
   }
 
-  /** Checks an ACK or NACK. @returns the step that applies it, and calls `confirmed` when that is durable */
-  answer({ command, headers }: StompFrame): (confirmed?: () => void) => void {
-    const name = this.#peer.stompVersion === '1.2' ? 'id' : 'message-id'
-    const id = headers.get(name) ?? headers.get('message-id') ?? headers.get('id')
-    if (id === undefined) throw invalid(`${command} needs the header '${name}'`)
-    const tagStart = id.lastIndexOf('.') + 1
-    const consumer = this.#consumers.get(id.slice(0, tagStart))
-    const tag = Number(id.slice(tagStart) || NaN)
-    if (!Number.isInteger(tag) || (consumer === undefined && !id.startsWith(this.#token ?? '\0')))
-      throw invalid(`the header '${name}' of ${command} names no message of this connection: '${id}'`)
-    let outcome: Outcome = Outcome.acknowledged
-    if (command === 'NACK') outcome = flagOf(headers, 'requeue') === false ? Outcome.rejected : Outcome.requeued
-    return (confirmed) => {
-      if (consumer === undefined) return confirmed?.()
-      consumer.settle(tag, outcome, confirmed)
-      if (consumer.isFinished) this.#consumers.delete(consumer.idPrefix)
-    }
-  }
-
-  /** Answers the AMQP name of `/temp-queue/NAME`. Unless the client has subscribed to it, this does so, with that text as the id. */
-  replyQueue(name: string, done: Answer<string>): void {
+  #replyQueue(name: string, done: Answer<string>): void {
     const id = temporaryPrefix + name
     const subscribe = (source: Source): void => {
       if (this.#readers.has(source.name) || this.#active.has(id)) return done(source.name)
@@ -134,14 +154,6 @@ export class Subscriptions {
       )
     }
     this.#temporaryQueue(name, this.#then(done, subscribe))
-  }
-
-  /** Returns the unsettled messages. `Queues.closed` deletes the temporary queues. */
-  closed(): void {
-    for (const consumer of this.#consumers.values()) consumer.close()
-    for (const consumer of this.#consumers.values()) consumer.returnAll(this.#peer.ended)
-    this.#consumers.clear()
-    this.#active.clear()
   }
 
   #open(source: Source, options: ConsumerOptions, start: FeedOptions, done: Done): void {
