@@ -12,7 +12,8 @@ import { newPage, useBrowser } from './browser.ts'
 
 useBrowser()
 
-const library = join(dirname(createRequire(import.meta.url).resolve('@stomp/stompjs')), '../esm6')
+const require = createRequire(import.meta.url)
+const library = join(dirname(require.resolve('@stomp/stompjs')), '../esm6')
 const html = `<script type="importmap">{ "imports": { "@stomp/stompjs": "/stompjs/index.js" } }</script>
 <script type="module" src="/panel.js"></script><body></body>`
 
