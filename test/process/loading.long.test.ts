@@ -41,6 +41,9 @@ describe('a broker loads', () => {
   test('amqp with an AMQP listener', async () =>
     expect(await loaded([...tcp, '--listen', 'amqp://127.0.0.1:0'])).toEqual(['amqp']))
 
+  test('stomp with a STOMP listener', async () =>
+    expect(await loaded([...tcp, '--listen', 'stomp://127.0.0.1:0'])).toEqual(['stomp']))
+
   for (const [what, more, names] of [
     ['no large module with client certificates', '', []],
     ['x509 with a revocation list', ', crl: [list.pem]', ['x509']],

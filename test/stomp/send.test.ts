@@ -136,6 +136,7 @@ test.each(['BEGIN', 'SEND'])('%s cannot fill the memory with open transactions',
   for (let at = 0; at < 55; at++) {
     if (command === 'BEGIN' || at < 3) client.send('BEGIN', { transaction: String(at) })
     else client.send('SEND', { ...queue, transaction: String(at % 3) }, 'x'.repeat(1000))
+    server.runTurns()
   }
   expect([client.untilClosed(), input.bytes]).toEqual([expect.stringContaining('commit more often'), 0])
 })
