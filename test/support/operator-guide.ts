@@ -36,7 +36,7 @@ export class OperatorGuide {
   }
 
   /** Saves the block of the page whose first line is a comment with the name of the file. */
-  async save(page: string, file: string): Promise<void> {
+  async saveExample(page: string, file: string): Promise<void> {
     const blocks = [...readFileSync(join(root, page), 'utf8').matchAll(/```\w+\n((?:\/\/|#) (\S+)\n[^]*?)```/g)]
     const text = blocks.find(([, , name]) => name === file)?.[1]
     if (text === undefined) throw new Error(`${page} has no file ${file}`)

@@ -34,7 +34,7 @@ async function serve(script: string): Promise<string> {
 test('the page of the STOMP guide logs in, and shows the message of a device', async () => {
   const name = 'docs/guides/stomp.md'
   const guide = new OperatorGuide()
-  await guide.save(name, 'panel.js')
+  await guide.saveExample(name, 'panel.js')
   await guide.follow(name, (text) => text.slice(0, text.indexOf('## A worker')))
   const page = await newPage()
   page.on('dialog', (dialog) => void dialog.accept(readFileSync(join(guide.folder, 'app.password'), 'utf8').trim()))
