@@ -93,8 +93,7 @@ export class StompFrames extends InputBuffer {
     // Before 1.2, CR is part of a value, unless the client also ends its command with it.
     const hasCrLf = this.version === '1.2' || lines[0]!.endsWith('\r') || this.buffer[end + 1] === cr
     const command = withoutCr(lines[0]!)
-    // Unlike CONNECT, the frame STOMP has escapes, and stomp.py uses them for a colon in a password.
-    const isEscaped = (this.version !== '1.0' || command === 'STOMP') && text.includes('\\')
+    const isEscaped = this.version !== '1.0' && text.includes('\\')
     const headers = new Map<string, string>()
     this.head = { command, headers }
     for (let at = 1; at < lines.length; at++) {

@@ -22,7 +22,6 @@ test.each<[string, StompVersion, string, object, string]>([
   ['a repeated header', '1.2', 'SEND\na:1\na:2\nb:\n\n\0', { a: '1', b: '' }, ''],
   ['escapes', '1.2', 'SEND\na\\c:\\\\n\\n\\r: \n\n\0', { 'a:': '\\n\n\r: ' }, ''],
   ['backslashes in 1.0', '1.0', 'SEND\na:\\n\\t\n\n\0', { a: '\\n\\t' }, ''],
-  ['escapes in STOMP', '1.0', 'STOMP\npasscode:a\\cb\n\n\0', { passcode: 'a:b' }, ''],
   ['CR in a value of 1.1', '1.1', 'SEND\na:b\r\n\n\0', { a: 'b\r' }, ''],
 ])('a frame with %s is read in chunks of any size', (_, version, text, headers, body) => {
   const bytes = Buffer.from(text + text)
