@@ -1,12 +1,13 @@
 import { once } from 'node:events'
 import { connect } from 'node:tls'
+import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { WebSocket } from 'ws'
 import { blockingHasher } from '../../src/platform/passwords/password-work.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { Authority } from '../support/authority.ts'
 import { startBroker } from '../support/broker.ts'
-import { stompOf, StompTestClient } from './support/client.ts'
+import { type Headers, stompOf, StompTestClient } from './support/client.ts'
 
 const often = { interval: 1, timeout: 10_000 }
 
@@ -92,4 +93,42 @@ test('passwords, anonymous clients and tenants', async () => {
     await expect.poll(() => client.received.length, often).toBe(1)
     expect([headers, client.error?.command ?? client.connection.username ?? 'anonymous']).toEqual([headers, outcome])
   }
+})
+
+/** A broker on real sockets, and a STOMP client that is connected to it. */
+async function startWithClient(headers: Headers = {}) {
+  const { node } = await startBroker({
+    config: { listeners: new AuthFiles().config('listeners: [{ url: "tcp://127.0.0.1:0" }]').listeners },
+  })
+  const open = async (): Promise<StompTestClient> => {
+    const client = new StompTestClient(stompOf(node.broker), () => {})
+    onTestFinished(() => client.drop())
+    client.send('CONNECT', { 'accept-version': '1.2', ...headers })
+    await expect.poll(() => client.received.length, often).toBe(1)
+    return client
+  }
+  return { node, open, client: await open() }
+}
+
+test('a ban closes a connection, and refuses the next one', async () => {
+  const { node, open, client } = await startWithClient({ 'client-id': 'panel' })
+  expect(client.error).toBeUndefined()
+  node.broker.bans.add({ client: 'panel', reason: 'test', createdMs: 0 })
+  await expect.poll(() => client.closed, often).toBe(true)
+  expect([client.error?.command, (await open()).error?.command]).toEqual(['ERROR', 'ERROR'])
+})
+
+test('a binary body and an escaped header go to an MQTT client and back', async () => {
+  const { node, client } = await startWithClient()
+  const body = Buffer.from(Array.from({ length: 256 }, (_, at) => at))
+  const headers = { 'a:b': 'c:d\\e é' }
+  const device = await connectAsync(node.listeners[0]!.url, { protocolVersion: 5 })
+  onTestFinished(() => device.endAsync(true))
+  await device.subscribeAsync('to/device')
+  device.on('message', (_topic, payload, { properties }) =>
+    device.publish('from/device', payload, { properties: { userProperties: { ...properties?.userProperties } } }),
+  )
+  client.send('SUBSCRIBE', { destination: '/topic/from.device', id: 's' })
+  client.send('SEND', { destination: '/topic/to.device', ...headers }, body)
+  await expect.poll(() => client.messages, often).toMatchObject([{ body, headers }])
 })
