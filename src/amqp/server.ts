@@ -56,7 +56,7 @@ export class AmqpServer implements ProtocolServer, AmqpContext {
     throw new AmqpError('notImplemented', `${method.name} is not supported`)
   }
 
-  /** It is no warning, because clients test for a queue by provoking such an error. */
+  /** The log line is no warning, because clients test for a queue by provoking such an error. */
   channelFailed({ peer, number }: AmqpChannel, { replyCode, message }: AmqpError, method: Method | undefined): void {
     const fields = { ...peer.logFields, channel: number, method: method?.name, replyCode, detail: message }
     const address = addressOf(peer)

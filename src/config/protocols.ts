@@ -77,7 +77,7 @@ export const protocols: Readonly<Record<string, Protocol>> = {
       ['stomp', 'tcp', 61_613],
       ['stomps', 'tls', 61_614],
     ],
-    // It has the exchanges and queues of AMQP.
+    // STOMP uses the exchanges and queues of AMQP.
     isOnAllNodes: true,
     async load() {
       const { StompServer } = await loadStomp()

@@ -116,7 +116,7 @@ export interface AttachRequest {
   readonly fixedPrefetch?: number | undefined
   /** The consumer gets the facts of each `Ticket`, and only its prefetch limits what its client has not settled. */
   readonly isAmqp?: boolean | undefined
-  /** It gets a message only for each `Attachment.pull`, and does not count as a consumer. */
+  /** The attachment gets a message only for each `Attachment.pull`, and does not count as a consumer. */
   readonly pulls?: boolean | undefined
   /** The destination may have no other consumer. */
   readonly isExclusive?: boolean | undefined

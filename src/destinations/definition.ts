@@ -53,13 +53,13 @@ export interface Declaration {
   readonly type: 'classic' | 'quorum' | 'stream'
   /** False: it is deleted when its node starts. */
   readonly isDurable: boolean
-  /** It is temporary: it is only in the memory of its connection's node, and ends with that connection. */
+  /** The queue is temporary: it is only in the memory of its connection's node, and ends with that connection. */
   readonly isExclusive: boolean
-  /** It is deleted when its last consumer has left. */
+  /** The queue is deleted when its last consumer has left. */
   readonly isAutoDelete: boolean
   /** The broker has named it. Unless it is durable, it is temporary too. */
   readonly isServerNamed?: true | undefined
-  /** It is deleted when nobody has used it for this time. */
+  /** The queue is deleted when nobody has used it for this time. */
   readonly unusedMs?: number | undefined
   /** The result of `encodeTable`, in base64. */
   readonly arguments: string

@@ -19,7 +19,7 @@ export interface ConsumerOptions {
   readonly id: string | undefined
   /** As the client has written it. */
   readonly destination: string
-  /** Its destination is a topic or an exchange, to which its queue is bound. */
+  /** The subscription's destination is a topic or an exchange, to which its queue is bound. */
   readonly isBound: boolean
   readonly ack: (typeof ackModes)[number]
   readonly prefetch: number
@@ -53,7 +53,7 @@ export class StompConsumer extends QueueFeed {
     return this.#isStarted && this.#unsettled.size < this.prefetch && this.canSend
   }
 
-  /** It is closed, and its client has settled all messages. */
+  /** The consumer is closed, and its client has settled all messages. */
   get isFinished(): boolean {
     return this.isClosed && this.#unsettled.size === 0
   }

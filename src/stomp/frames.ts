@@ -132,7 +132,7 @@ export function escapeHeader(text: string, version: StompVersion): string {
   return text.replace(version === '1.1' ? /[\\\n:\0]/g : /[\\\n\r:\0]/g, (plain) => escapes[plain] ?? ' ')
 }
 
-/** It adds no `content-length`. */
+/** Adds no `content-length`. */
 export function encodeFrame(
   version: StompVersion,
   command: string,

@@ -9,7 +9,7 @@ import { flagOf } from './queue-headers.ts'
 
 type Headers = ReadonlyMap<string, string>
 
-/** They describe the frame or a delivery, and not the message. */
+/** These headers describe the frame or a delivery, and not the message. */
 const frameHeaders = new Set([
   'destination',
   'receipt',

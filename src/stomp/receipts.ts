@@ -7,7 +7,7 @@ export interface Receipt {
   isDone: boolean
   /** The connection ends with this answer. */
   isLast: boolean
-  /** It is answered with ERROR. */
+  /** The frame is answered with ERROR. */
   error: Error | undefined
 }
 

@@ -20,7 +20,7 @@ type Done = Answer<undefined>
 /** A queue with the name that AMQP clients know. */
 interface Source {
   readonly name: string
-  /** It exists only for one subscription. */
+  /** The queue exists only for one subscription. */
   readonly isPrivate?: boolean
 }
 
@@ -105,7 +105,7 @@ export class Subscriptions {
         start,
         this.#then(done, () => done(undefined)),
       )
-    // It replaces the subscription that a `reply-to` header has begun.
+    // This SUBSCRIBE replaces the subscription that a `reply-to` header has begun.
     if (kind === 'temporary' && this.#active.get(options.destination)?.consumer.options.ack === 'auto')
       this.#end(options.destination)
     if (this.#active.has(key)) throw invalid(`the subscription id '${key}' is already in use on this connection`)

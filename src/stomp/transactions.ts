@@ -12,7 +12,7 @@ interface OpenTransaction {
   readonly messages: Transaction
   readonly taker: ReceiptTaker
   readonly acks: AckStep[]
-  /** Its memory without the messages. */
+  /** The memory of the transaction without its messages. */
   bytes: number
 }
 

@@ -21,7 +21,7 @@ export interface ConsumerOptions {
   readonly noAck: boolean
   readonly prefetch: number
   readonly window: ChannelWindow
-  /** Its queue no longer exists. */
+  /** Called when the consumer's queue no longer exists. */
   readonly ended: () => void
 }
 

@@ -6,7 +6,7 @@ import { LinkedQueue } from '../../util/linked-queue.ts'
 export interface ReceiptTaker {
   /** For its oldest message without a receipt. @param why undefined: the message is safe */
   receipt(why: string | undefined): void
-  /** Its latest message is refused. A receipt still follows, unless the message has QoS 0. */
+  /** The channel's latest message is refused. A receipt still follows, unless the message has QoS 0. */
   refused(refusal: Refusal, problem: MessageProblem): void
 }
 

@@ -19,7 +19,7 @@ const maxExpirationMs = 315_360_000_000
 /** The checked properties of a publisher. All its messages with the same properties can share one. */
 export class MessageTemplate {
   readonly isPersistent: boolean
-  /** Its `reply_to` names `replyQueue`. */
+  /** The property `reply_to` names `replyQueue`. */
   readonly asksDirectReply: boolean
   readonly #origin: Origin
   readonly #mqttProperties: Uint8Array | undefined

@@ -27,7 +27,7 @@ interface ArgumentRule {
   readonly accepts: (value: FieldValue) => boolean
   /** Undefined: queues and streams can have it. */
   readonly kind?: ClientDefinition['kind']
-  /** Its value as a definition has it. */
+  /** The value of the argument as a definition has it. */
   readonly effect: (definition: Partial<Omit<QueueDefinition, 'kind'> & Omit<StreamDefinition, 'kind'>>) => unknown
 }
 

@@ -49,7 +49,7 @@ export abstract class QueueFeed implements ProtocolConsumer {
     lastIds.set(peer, id)
     const request = { ...options, kind: this.queue.kind, name: this.queue.name, id, prefetch: unlimited, isAmqp: true }
     this.#filter = this.broker.consuming.port.subscribe(peer, request, this, (refusal) => {
-      // It can be closed while a hook decides.
+      // The feed can be closed while a hook decides.
       if (this.isClosed) this.close()
       answer(refusal && this.#errorOf(name, refusal))
     })

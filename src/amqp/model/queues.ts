@@ -61,7 +61,7 @@ export class Queues {
     })
   }
 
-  /** It checks no permission, so the caller must do that first. */
+  /** Checks no permission, so the caller must do that first. */
   find(peer: QueuePeer, name: string): FoundQueue | AmqpError {
     this.#broker.destinations.declared.deleteEnded()
     const found = this.#existing(peer, name)

@@ -11,7 +11,7 @@ export type ExchangeType = (typeof exchangeTypes)[number]
 export interface ExchangeBinding {
   readonly exchange: string
   readonly type: ExchangeType
-  /** That of the exchange, which tells it from a later one with its name. */
+  /** The identity of the exchange, which tells it from a later one with its name. */
   readonly declaredMs: number
   readonly routingKey: string
   /** The result of `encodeArguments`. */

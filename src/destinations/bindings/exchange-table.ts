@@ -10,7 +10,7 @@ export interface Exchange {
   readonly name: string
   readonly type: ExchangeType
   readonly isDurable: boolean
-  /** It is deleted when its last binding has ended. */
+  /** The exchange is deleted when its last binding has ended. */
   readonly isAutoDelete: boolean
   /** Only other exchanges give it messages. */
   readonly isInternal: boolean

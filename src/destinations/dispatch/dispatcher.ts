@@ -307,7 +307,7 @@ export class Dispatcher {
       // A member without space is no longer ready, so another one is picked.
       if (!member!.hasSpaceFor(bytes)) continue
       const isExpired = this.#isExpired(lane, entry)
-      // It may become a dead letter. The next tick continues.
+      // The message may become a dead letter. The next tick continues.
       if (isExpired && this.#isDeclared && (this.#awaitsDisk ||= isBacklogged(this.#store))) return false
       const open = lane.open(bytes)
       this.#open.add(1)

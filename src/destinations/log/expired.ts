@@ -2,7 +2,7 @@ import { dropSeconds } from '../../store/store-time.ts'
 import type { MessageLog } from './message-log.ts'
 import type { LogEntry } from './tail.ts'
 
-/** Its times are monotonic. */
+/** The times of a search are monotonic. */
 export interface ExpirySearch {
   readonly nowMs: number
   /** `Store.offsetMs`. */

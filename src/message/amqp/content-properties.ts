@@ -59,7 +59,7 @@ const rows = Object.entries(encodings).map(([name, encoding], at) => ({
 }))
 const unusedFlags = 0b11
 
-/** It does not look into the headers. @throws AmqpSyntaxError */
+/** Does not look into the headers. @throws AmqpSyntaxError */
 export function decodeContentProperties(bytes: Uint8Array): ContentProperties {
   const reader = new AmqpReader(bytes)
   const flags = reader.u16()

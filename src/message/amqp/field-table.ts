@@ -9,7 +9,7 @@ import { AmqpReader, AmqpSyntaxError, AmqpWriter } from './bytes.ts'
 export type FieldValue =
   string | number | bigint | boolean | null | Uint8Array | EncodedField | FieldTable | readonly FieldValue[]
 
-/** It is a `Map`, because a client can choose any name. */
+/** A table is a `Map`, because a client can choose any name. */
 export type FieldTable = ReadonlyMap<string, FieldValue>
 
 /** A value with its type tag, which is written as it is. Timestamps and decimals are always read in this form. */

@@ -364,7 +364,7 @@ interface Closable {
 
 /** A connection that has not sent CONNECT. */
 export class PendingConnection<S extends Closable = Closable> {
-  /** It is a WebSocket with a subprotocol of STOMP. */
+  /** The connection is a WebSocket with a subprotocol of STOMP. */
   isStomp = false
   readonly socket: S
   /** Time of accept, by the host's clock, moved forward by the time for which the process was suspended. */
