@@ -31,15 +31,17 @@ export class PostgresPool {
 
   /** @param ended called when the connection ends, unless the call of another sink has caused that @throws PostgresUrlError */
   acquire(ended: () => void): PooledConnection {
-    const open = (this.#connections = this.#connections.filter(({ users }) => users.size > 0))
+    this.#connections = this.#connections.filter(({ users }) => users.size > 0)
+    const usable = this.#connections.filter(({ isRefused }) => !isRefused)
     const size = this.#clock.now() < this.#limitedUntilMs ? 1 : this.#size
-    if (open.length < size) open.push(new SharedConnection(this.#access, this.#clock, this.#refused))
-    return open.reduce((a, b) => (b.users.size < a.users.size ? b : a)).join({ ended })
+    if (usable.length >= size) return usable.reduce((a, b) => (b.users.size < a.users.size ? b : a)).join({ ended })
+    const added = new SharedConnection(this.#access, this.#clock, this.#refused)
+    this.#connections.push(added)
+    return added.join({ ended })
   }
 
   /** The users of a refused connection fail, and then acquire another one. */
-  readonly #refused = (connection: SharedConnection): void => {
-    this.#connections = this.#connections.filter((one) => one !== connection)
+  readonly #refused = (): void => {
     this.#limitedUntilMs = this.#clock.now() + limitedMs
   }
 }
@@ -51,16 +53,19 @@ interface PoolUser {
 /** A connection that closes for good with its last user. */
 class SharedConnection {
   readonly users = new Set<PoolUser>()
+  /** The last attempt has met the database's limit. Another user's attempt can succeed, and then take the only free place. */
+  isRefused = false
   readonly #primary: PostgresPrimary
   readonly #connection: PrimaryConnection
-  readonly #refused: (connection: SharedConnection) => void
+  readonly #refused: () => void
   #last: Promise<unknown> = Promise.resolve()
   /** The state of the latest socket. After a failed call, the other users connect again with their next one. */
   #socket: { closedBy?: PoolUser } = {}
 
-  constructor(access: PostgresAccess, clock: Clock, refused: (connection: SharedConnection) => void) {
+  constructor(access: PostgresAccess, clock: Clock, refused: () => void) {
     this.#refused = refused
     this.#primary = new PostgresPrimary(access, clock, ({ client }) => {
+      this.isRefused = false
       this.#socket = {}
       const socket = this.#socket
       client.once('end', () => {
@@ -88,7 +93,10 @@ class SharedConnection {
       if (!this.users.has(user)) throw new Error('the connection to the database is closed')
       return call().catch((error: unknown) => {
         this.#socket.closedBy ??= user
-        if (isOverConnectionLimit(error)) this.#refused(this)
+        if (isOverConnectionLimit(error)) {
+          this.isRefused = true
+          this.#refused()
+        }
         throw error
       })
     })
