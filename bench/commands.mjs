@@ -104,7 +104,9 @@ function judged(ms, targetMs) {
 
 /** Runs `work` with a function that gives the number of messages that the clients have received. */
 async function withClients(args, work) {
-  const child = fork(new URL('commands.clients.mjs', import.meta.url), args.map(String))
+  // V8's helper threads would not get the lower priority of that process.
+  const execArgv = ['--single-threaded-gc']
+  const child = fork(new URL('commands.clients.mjs', import.meta.url), args.map(String), { execArgv })
   const exited = once(child, 'exit')
   const failed = async () => Promise.reject(new Error(`the process of the ${args[0]} has ended: ${await exited}`))
   const answer = async () => (await Promise.race([once(child, 'message'), failed()]))[0]

@@ -1,5 +1,5 @@
 import { maxTopicBytes, parseTopicName } from '../message/topic.ts'
-import type { Steps } from '../util/steps.ts'
+import { itemsPerStep, type Steps } from '../util/steps.ts'
 import type { CommandDraft, CommandRefusal } from './command.ts'
 import { chunkSize, outcomeOf } from './outcomes.ts'
 import type { NewRecipients, StoredName } from './recipient-names.ts'
@@ -75,9 +75,9 @@ export function* chunkRowsOf(
     if (failed) [refused, field] = [refused + 1, failed]
     names.push(name.text)
     outcomes.push(failed ? badName : waiting)
-    if (++count % chunkSize !== 0 && count < size) continue
-    rows.push({ names: names.splice(0).join(''), outcomes: outcomes.splice(0).join('') })
-    yield
+    if (++count % chunkSize === 0 || count === size)
+      rows.push({ names: names.splice(0).join(''), outcomes: outcomes.splice(0).join('') })
+    if (count % itemsPerStep === 0) yield
   }
   return refused < size ? rows : invalid(`${field}: no device can get the command: ${recipientReasons['bad-name']}`)
 }

@@ -188,7 +188,7 @@ export class Devices implements DeviceList {
   }
 
   visit(visitor: (device: Device) => void, id?: string): Steps<void> {
-    return this.#view.walk({ device: (device) => visitor(device) }, 2 * itemsPerStep, id)
+    return this.#view.walk({ device: (device) => visitor(device) }, itemsPerStep, id)
   }
 
   observe(observer: DeviceObserver): void {
@@ -273,6 +273,7 @@ export class Devices implements DeviceList {
   /** From now on the list writes nothing by itself. A stand-in has no clients, and leaves the list to the other nodes. */
   disable(): void {
     this.#isStopped = true
+    for (const rounds of Object.values(this.#rounds)) rounds.stop()
     this.#sync?.stop()
   }
 

@@ -6,7 +6,7 @@ interface SliceSize {
   readonly steps: number
 }
 
-type WorkClock = Pick<Clock, 'now' | 'every' | 'endOfTurn'>
+export type WorkClock = Pick<Clock, 'now' | 'every' | 'endOfTurn'>
 
 /** Does work that arises at any time in slices, one in each turn, until none is left. */
 export class BackgroundWork {
