@@ -8,25 +8,27 @@ export interface RoundPace {
   readonly withinMs: number
   /** The steps of a tick, if that is fast enough. */
   readonly stepsPerTick: number
-  /** A tick ends after this time. Further steps that `withinMs` needs follow in later turns. */
+  /** A tick works for this time at once if the round has fallen behind, as it can on a busy node. */
   readonly sliceMs: number
 }
 
 /** A late tick does not make up for more than this, so that no client waits for it. */
 const maxTickMs = 200
-/** Limited by time, because the same steps take many times as long while V8 marks a large heap. */
-const laterSlice = { ms: 2, steps: Infinity } as const
+/** Short, so that the latency of messages does not show the work. A number of steps would take too long while V8 marks a large heap. */
+const slice = { ms: 0.25, steps: Infinity } as const
 
 /** Repeats long work, and spreads each round over the ticks of the broker. */
 export class Rounds {
   readonly #clock: WorkClock
   readonly #begin: () => Steps<void>
   readonly #count: () => number
-  readonly #later: BackgroundWork
+  readonly #work: BackgroundWork
   #running: Steps<void> | undefined = undefined
   #steps = 0
   /** The steps by which the round is behind the pace that `withinMs` needs. */
   #dueSteps = 0
+  /** What is left of `stepsPerTick`. */
+  #allowedSteps = 0
   #begunMs: number
   #tickMs: number
 
@@ -36,7 +38,7 @@ export class Rounds {
     this.#begunMs = this.#tickMs = clock.now()
     this.#begin = begin
     this.#count = count
-    this.#later = new BackgroundWork(clock, laterSlice, () => this.#dueSteps > 0 && this.#step())
+    this.#work = new BackgroundWork(clock, slice, () => this.#step())
   }
 
   tick(nowMs: number, { everyMs, withinMs, stepsPerTick, sliceMs }: RoundPace): void {
@@ -48,21 +50,27 @@ export class Rounds {
       this.#steps = this.#count()
       this.#running = this.#begin()
     }
+    const isBehind = this.#dueSteps > 0 || sliceMs === Infinity
     this.#dueSteps += (this.#steps * elapsedMs) / withinMs
-    const untilMs = this.#clock.now() + sliceMs
-    for (let taken = 0; this.#dueSteps > 0 || taken < stepsPerTick; taken++)
-      if (!this.#step() || this.#clock.now() >= untilMs) break
-    if (this.#dueSteps > 0) this.#later.wake()
+    this.#allowedSteps = stepsPerTick
+    const untilMs = this.#clock.now() + (isBehind ? sliceMs : 0)
+    while (this.#clock.now() < untilMs && this.#step());
+    this.#work.run()
   }
 
   stop(): void {
-    this.#later.stop()
+    this.#work.stop()
   }
 
-  /** @returns whether the round goes on */
+  /** @returns whether there was a step to take */
   #step(): boolean {
-    if (this.#running!.next().done) this.#running = undefined
-    this.#dueSteps = this.#running ? Math.max(0, this.#dueSteps - 1) : 0
-    return this.#running !== undefined
+    if (this.#dueSteps === 0 && this.#allowedSteps === 0) return false
+    this.#dueSteps = Math.max(0, this.#dueSteps - 1)
+    this.#allowedSteps = Math.max(0, this.#allowedSteps - 1)
+    if (this.#running!.next().done) {
+      this.#running = undefined
+      this.#dueSteps = this.#allowedSteps = 0
+    }
+    return true
   }
 }

@@ -47,7 +47,7 @@ export class BackgroundWork {
   /** On few cores, a main thread without pauses keeps the I/O threads waiting, and then waits as long for them. */
   #pause(): void {
     this.#isAwake = true
-    const cancel = this.#clock.every(this.#slice.ms, () => {
+    const cancel = this.#clock.every(Math.ceil(this.#slice.ms), () => {
       cancel()
       this.#isAwake = false
       this.run()

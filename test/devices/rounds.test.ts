@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { Rounds } from '../../src/devices/rounds.ts'
 
-/** Runs one tick of a round whose steps take `stepMs`. @returns the steps of each turn */
-function stepsByTurn(stepMs: number, steps: number, stopsAfterTick = false): number[] {
+/** A round without an end, whose steps take `stepMs`. Each function returns the steps that it has caused. */
+function roundOf(stepMs: number, steps: number, sliceMs = 3) {
   let [nowMs, taken] = [0, 0]
   const turns: (() => void)[] = []
   const later = (run: () => void) => void turns.push(run)
@@ -15,27 +15,42 @@ function stepsByTurn(stepMs: number, steps: number, stopsAfterTick = false): num
     }
   }
   const rounds = new Rounds(clock, round, () => steps)
-  rounds.tick((nowMs = 100), { everyMs: 100, withinMs: 40_000, stepsPerTick: 32, sliceMs: 3 })
-  if (stopsAfterTick) rounds.stop()
-  const counts = [taken]
-  for (const run of turns) {
+  const stepsOf = (run: () => void) => {
     taken = 0
     run()
-    if (taken > 0) counts.push(taken)
+    return taken
   }
-  return counts
+  let ticks = 0
+  const pace = { everyMs: 100, withinMs: 40_000, stepsPerTick: 5, sliceMs }
+  return {
+    tick: () => stepsOf(() => rounds.tick((nowMs = 100 * ++ticks), pace)),
+    laterTurns: () => Array.from(turns.values(), stepsOf).filter((count) => count > 0),
+    stop: () => rounds.stop(),
+  }
 }
 
 test.each([
-  ['fast steps end at stepsPerTick', 0, 1000, [32]],
-  ['slow steps end with the slice', 1, 1000, [3]],
+  ['fast steps end at stepsPerTick', 0, 1000, [5]],
   ['a large round takes the steps that it needs to end in time', 0, 40_000, [100]],
-  ['needed steps that do not fit into the slice follow in later turns', 1, 4000, [3, 2, 2, 2, 1]],
-  ['a very slow step is the only one of its turn', 10, 1200, [1, 1, 1]],
+  ['slower steps are spread over several turns', 0.125, 1000, [2, 2, 1]],
+  ['a very slow step is the only one of its turn, also if it is needed', 10, 2400, [1, 1, 1, 1, 1, 1]],
 ])('in a tick, %s', (_, stepMs, steps, expected) => {
-  expect(stepsByTurn(stepMs, steps)).toEqual(expected)
+  const { tick, laterTurns } = roundOf(stepMs, steps)
+  expect([tick(), ...laterTurns()]).toEqual(expected)
+})
+
+test('a round that has got no turns since the last tick works for sliceMs at once', () => {
+  const { tick } = roundOf(1, 4000)
+  expect([tick(), tick()]).toEqual([1, 3])
+})
+
+test('a round without a limit of time takes all steps in the tick', () => {
+  expect(roundOf(1, 4000, Infinity).tick()).toBe(10)
 })
 
 test('a stopped round takes no steps in later turns', () => {
-  expect(stepsByTurn(1, 4000, true)).toEqual([3])
+  const { tick, laterTurns, stop } = roundOf(1, 4000)
+  tick()
+  stop()
+  expect(laterTurns()).toEqual([])
 })
