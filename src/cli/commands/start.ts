@@ -56,7 +56,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   const { node, config, log } = await openNode(flags, io, startWith).finally(offEarlyReload)
   const stopTuning = io.sharesProcess
     ? undefined
-    : tuneForClients((config.outputs?.length ?? 0) > 0, config.memory?.limitBytes)
+    : tuneForClients((config.outputs?.length ?? 0) > 0, config.memory?.limitBytes, () => node.clients)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()

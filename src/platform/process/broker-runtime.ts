@@ -6,10 +6,15 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { attempt } from '../../util/attempt.ts'
 import { freeChunksEarly } from '../net/chunks.ts'
 import { releaseFreeMemory } from '../net/epoll/system-calls.ts'
-import { allowYoungGrowth, fitHeadroomTo, garbageCollector } from './process.ts'
+import { allowYoungGrowth, fitHeadroomTo, garbageCollector, isMaglevOn } from './process.ts'
 
-/** Call it when the stored state is read: until then, no client waits for the main thread. @returns stops its timer */
-export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0): () => void {
+/**
+ * Call it when the stored state is read: until then, no client waits for the main thread.
+ * @param clients counts the connected clients
+ * @returns stops its timers
+ */
+export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0, clients = (): number => 0): () => void {
+  const stops: (() => void)[] = []
   fitHeadroomTo(memoryLimitBytes)
   // Parsing the modules has left free memory in the allocator.
   releaseFreeMemory()
@@ -18,24 +23,42 @@ export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0): () =>
   freeChunksEarly(garbageCollector('young'))
   if (availableParallelism() === 1) {
     setFlagsFromString('--no-parallel-scavenge')
-    if (process.platform === 'linux') attempt(lowerHelperPriority)
+    if (process.platform === 'linux') stops.push(preferMainThread(clients))
   }
   // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
-  return hasOutputs ? () => {} : adaptYoungGeneration()
+  if (!hasOutputs) stops.push(adaptYoungGeneration())
+  return () => stops.forEach((stop) => stop())
 }
 
+const fleetClients = 1000
+const fleetCheckMs = 100
+/** By how much the nice value of V8's helper threads exceeds that of the main thread. A process may only raise it. */
+const helperNiceness = { atStart: 4, withFleet: 10 } as const
+
 /**
- * On one core, V8's four helper threads would leave a fifth of the time to clients while they compile. With a still lower priority,
- * a busy broker would run unoptimized code for seconds.
+ * On one core, V8's four helper threads would leave a fifth of the time to clients while they compile or mark the heap. A few busy
+ * clients need optimized code soon, so the helpers keep some priority. The messages of a fleet would wait for the helpers instead,
+ * and Maglev's code is fast enough meanwhile.
  */
-function lowerHelperPriority(): void {
+function preferMainThread(clients: () => number): () => void {
+  attempt(() => lowerHelperPriority(helperNiceness.atStart))
+  if (!isMaglevOn()) return () => {}
+  const timer = setInterval(() => {
+    if (clients() < fleetClients) return
+    clearInterval(timer)
+    attempt(() => lowerHelperPriority(helperNiceness.withFleet))
+  }, fleetCheckMs).unref()
+  return () => clearInterval(timer)
+}
+
+function lowerHelperPriority(niceness: number): void {
   if (/v8[-_]pool[-_]size/.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
   // They have no names in Node.js 20. It creates them first, after the main thread and one for their timers.
   const threads = readdirSync('/proc/self/task')
     .map(Number)
     .sort((a, b) => a - b)
   if (threads[0] !== process.pid) return
-  for (const thread of threads.slice(2, 6)) setPriority(thread, Math.min(19, getPriority() + 4))
+  for (const thread of threads.slice(2, 6)) setPriority(thread, Math.min(19, getPriority() + niceness))
 }
 
 const maxYoungBytes = 3 * 1024 * 1024

@@ -27,6 +27,13 @@ const hasMaglev = Number.parseInt(process.versions.node) >= 22
 /** Maglev shortens the slow phase after a start, but its jobs leave memory in the allocator. */
 const minMemoryForMaglevBytes = 512 * 2 ** 20
 
+let usesMaglev = false
+
+/** Whether `useCompilers` has turned Maglev on. */
+export function isMaglevOn(): boolean {
+  return usesMaglev
+}
+
 /**
  * Turns V8's compilers of machine code off or on. While modules are loaded, they compile code that never runs again,
  * which takes time and memory.
@@ -36,7 +43,10 @@ export function useCompilers(isOn: boolean, limitBytes = 0): void {
   if (compilerOption.test(`${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS ?? ''}`)) return
   for (const name of compilers) setFlagsFromString(isOn ? `--${name}` : `--no-${name}`)
   if (!hasMaglev) return
-  setFlagsFromString(isOn && limitBytes >= minMemoryForMaglevBytes ? '--maglev' : '--no-maglev')
+  usesMaglev = isOn && limitBytes >= minMemoryForMaglevBytes
+  setFlagsFromString(usesMaglev ? '--maglev' : '--no-maglev')
+  // After V8's 3,000 calls, compiling the code of a CONNECT again takes longer than it saves for a whole fleet.
+  if (usesMaglev) setFlagsFromString('--invocation-count-for-turbofan=15000')
   // A helper thread frees finished jobs only when it has nothing to compile, so they would add up to 20 MB after a start.
   setFlagsFromString('--no-maglev-destroy-on-background')
 }
