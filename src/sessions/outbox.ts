@@ -47,6 +47,8 @@ export class Outbox extends DeliveryQueue {
   window = 0
   #normalWindow = 0
   #pacedWindow = 0
+  /** The smaller of `window` and the normal window. With fewer messages in flight, each message has room. */
+  #narrowWindow = 0
   /** The client has completed the message before this number, although older ones were in flight. */
   #passedTo = 0
   #skipped = 0
@@ -64,6 +66,7 @@ export class Outbox extends DeliveryQueue {
     this.#pacedWindow = paced
     // The client has read the skipped messages, so no PINGRESP waits behind them.
     this.window = Math.max(paced, Math.min(normal, paced + this.#skipped))
+    this.#narrowWindow = Math.min(this.window, normal)
   }
 
   get pacedWindow(): number {
@@ -104,9 +107,8 @@ export class Outbox extends DeliveryQueue {
 
   /** `unacked`, with a grown window scaled to the normal one, so that clients can be compared. */
   get scaledUnacked(): number {
-    const { unackedCount, window } = this
     // Truncation keeps the result an integer for V8, and makes it 0 for a session that has no window yet.
-    return ((unackedCount * Math.min(window, this.#normalWindow)) / window) | 0
+    return ((this.unackedCount * this.#narrowWindow) / this.window) | 0
   }
 
   /** Whether the queue is too full for another waiting message, even if its durability allows to store it. */
@@ -168,8 +170,9 @@ export class Outbox extends DeliveryQueue {
     if (
       sender === undefined ||
       this.cursor !== this.length ||
-      this.#isWindowFullFor(qos) ||
-      !this.findPacketId() ||
+      // The first three conditions keep the two calls out of the code that V8 compiles for the usual case.
+      ((this.unackedCount >= this.#narrowWindow || this.length >= maxSpan || this.lent !== undefined) &&
+        (this.#isWindowFullFor(qos) || !this.findPacketId())) ||
       sender.congested ||
       // A QoS 2 message must be durable before it is sent, or a crash could lead to a duplicate.
       (stored && qos === 2)
@@ -375,6 +378,16 @@ export class Outbox extends DeliveryQueue {
 
   /** Handles PUBACK. False when no QoS 1 message with this id is in flight. */
   puback(packetId: number, reason: number): boolean {
+    // The usual case: the oldest message is acknowledged, and nothing of it was kept.
+    const isOldest = packetId === packetIdOf(this.head) && this.cursor > 0 && this.#skipped === 0
+    if (!isOldest || reason >= 0x80 || !this.removeOldestIf(sent)) return this.#pubackAny(packetId, reason)
+    this.cursor--
+    this.unackedCount--
+    this.context.ledger.delivered++
+    return true
+  }
+
+  #pubackAny(packetId: number, reason: number): boolean {
     const offset = this.offsetOfPacketId(packetId)
     if (offset < 0 || (this.entry(offset) & (stateBits | qos2)) !== sent) return this.#changeAside(packetId, sent, gone)
     this.#complete(offset, reason)
@@ -477,7 +490,7 @@ export class Outbox extends DeliveryQueue {
   #isWindowFullFor(qos: number): boolean {
     // Everything is read first: V8 would discard the code of each caller when a window grows for the first time.
     const { unackedCount, window } = this
-    const normal = Math.min(window, this.#normalWindow)
+    const normal = this.#narrowWindow
     const isLarge = this.bytes - this.storedBytes >= maxGrownBytes
     // After a crash, only the QoS 2 messages within the normal window count as sent.
     return unackedCount >= (qos === 2 || isLarge ? normal : window)

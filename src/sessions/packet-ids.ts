@@ -4,6 +4,8 @@ import { checksum } from '../platform/files/checksum.ts'
 
 /** A larger set is stored as bits. */
 const maxListed = 256
+/** A client that sends one message at a time keeps so many places of its lists at most. */
+const minFreedPlaces = 8
 const words = 65_536 / 32
 /** A set of bits has the fingerprints of so many consecutive ids, which is the default receive maximum of the broker. */
 const fingerprintSlots = 1024
@@ -52,6 +54,8 @@ export class PacketIds {
   /** Clients release their ids in the order of use, and a `Set` would be rehashed all the time. */
   readonly #list: number[] = []
   readonly #fingerprints: number[] = []
+  /** The place of the oldest id in both lists. The places before it are free, because `shift` would move all ids. */
+  #first = 0
   /** The bits, and then for each `id % fingerprintSlots` a fingerprint with the rest of its id. */
   #bits: Uint32Array | undefined = undefined
   #expectedId = 0
@@ -61,7 +65,8 @@ export class PacketIds {
 
   has(id: number): boolean {
     if (id > this.#highest) return false
-    return this.#bits === undefined ? this.#list.includes(id) : (this.#bits[id >>> 5]! & (1 << (id & 31))) !== 0
+    if (this.#bits !== undefined) return (this.#bits[id >>> 5]! & (1 << (id & 31))) !== 0
+    return this.#placeOf(id) >= 0
   }
 
   /** Gives an id its fingerprint for `add`, which follows only if the message is accepted. */
@@ -72,7 +77,7 @@ export class PacketIds {
 
   /** For an id that is in the set. */
   fingerprintOf(id: number): number {
-    if (this.#bits === undefined) return this.#fingerprints[this.#list.indexOf(id)]!
+    if (this.#bits === undefined) return this.#fingerprints[this.#placeOf(id)]!
     const slot = this.#bits[words + (id % fingerprintSlots)]!
     return (slot & 63) === id >>> 10 ? slot >>> 6 : unknownFingerprint
   }
@@ -100,7 +105,7 @@ export class PacketIds {
   }
 
   *[Symbol.iterator](): Generator<number> {
-    if (this.#bits === undefined) return yield* this.#list
+    if (this.#bits === undefined) return yield* this.#list.slice(this.#first)
     for (let id = 0; id < words * 32; id++) if (this.has(id)) yield id
   }
 
@@ -109,19 +114,29 @@ export class PacketIds {
     return this.#bits?.byteLength ?? 0
   }
 
+  #placeOf(id: number): number {
+    return this.#list[this.#first] === id ? this.#first : this.#list.indexOf(id, this.#first)
+  }
+
   #unlist(id: number): void {
-    if (this.#list[0] === id) {
-      this.#list.shift()
-      this.#fingerprints.shift()
-    } else {
-      const at = this.#list.indexOf(id)
-      this.#list.splice(at, 1)
-      this.#fingerprints.splice(at, 1)
-    }
+    const at = this.#placeOf(id)
+    if (at > this.#first) this.#cut(at, 1)
+    else if (++this.#first >= Math.max(minFreedPlaces, this.size)) this.#compact()
+  }
+
+  #compact(): void {
+    this.#cut(0, this.#first)
+    this.#first = 0
+  }
+
+  #cut(at: number, count: number): void {
+    this.#list.splice(at, count)
+    this.#fingerprints.splice(at, count)
   }
 
   #switchToBits(): void {
     const bits = (this.#bits = new Uint32Array(words + fingerprintSlots))
+    this.#compact()
     for (const [at, id] of this.#list.entries()) setBit(bits, id, this.#fingerprints[at]!)
     this.#list.length = this.#fingerprints.length = 0
   }

@@ -256,6 +256,21 @@ export abstract class Ring implements QueueView, QueueContents {
     this.page.forget(slot)
   }
 
+  /** Removes the first entry if it is exactly `entry`, and if `removeCompleted` would neither remove others nor release slots. */
+  protected removeOldestIf(entry: number): boolean {
+    const { entries } = this
+    const slot = this.#base + this.#start
+    const next = (this.#start + 1) & this.#mask
+    const leavesWork =
+      this.#length > 1 ? (entries[this.#base + next]! & stateBits) === gone : this.#mask > packetIdCount
+    if (entries[slot] !== entry || leavesWork) return false
+    entries[slot] = gone
+    this.#start = next
+    this.#length--
+    this.#head++
+    return true
+  }
+
   /** Removes completed entries from the head. Returns how many. */
   protected removeCompleted(): number {
     const { entries } = this

@@ -40,6 +40,22 @@ test.each([3, 1000])('knows the fingerprints of %i ids', (count) => {
   expect([65_535, 65_533, 8].map((id) => ids.fingerprintOf(id))).toEqual([0xff_ffff, 0xff_fffd, unknownFingerprint])
 })
 
+test.each([1, 20, 250])('keeps the fingerprints of about %i ids that are mostly released in order', (window) => {
+  const random = new SeededRandom(window)
+  const [ids, model] = [new PacketIds(), new Map<number, number>()]
+  for (let count = 0; count < 1500; count++) {
+    const id = 1 + (count % 700)
+    ids.expect(id, 1 + count)
+    ids.add(id)
+    if (!model.has(id)) model.set(id, 1 + count)
+    while (model.size > window + random.below(10)) {
+      const gone = [...model.keys()][random.below(5) === 0 ? random.below(model.size) : 0]!
+      expect([ids.delete(gone), ids.has(gone)]).toEqual([model.delete(gone), false])
+    }
+    if (count % 25 === 0) expect(new Map([...ids].map((one) => [one, ids.fingerprintOf(one)]))).toEqual(model)
+  }
+})
+
 test('uses 12 KiB for all packet ids', () => {
   const ids = new PacketIds()
   for (let id = 1; id <= 65_535; id++) ids.add(id)
