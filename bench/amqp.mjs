@@ -3,13 +3,8 @@
 // warms it up; the time ends when the last message has arrived. The figures are medians of the rounds.
 // Usage: node bench/amqp.mjs [--rounds 3] [--seconds 10] [--warm-up 3] [--queues 1,100] [--brokers godwit,classic,quorum] [--window N]
 // `classic` and `quorum` are RabbitMQ with that type of queue. Needs a C compiler, and RabbitMQ from scripts/install-peers.sh.
-import { existsSync } from 'node:fs'
-import path from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { startRabbitmq } from './queues/brokers.mjs'
 import { compare, startGodwit } from './queues/comparison.mjs'
-
-const rabbitmqPrefix = fileURLToPath(new URL('../.peers/rabbitmq', import.meta.url))
 
 const brokers = new Map([
   ['godwit', { title: 'godwit', type: 'classic', start: (folder) => startGodwit('amqp', folder) }],
@@ -18,14 +13,7 @@ const brokers = new Map([
 ])
 
 async function rabbitmq(folder) {
-  const script = path.join(rabbitmqPrefix, 'lib/rabbitmq/sbin/rabbitmq-server')
-  if (!existsSync(script)) throw new Error('RabbitMQ is missing: run scripts/install-peers.sh with micromamba on PATH')
-  const environment = {
-    PATH: `${rabbitmqPrefix}/bin:${process.env.PATH}`,
-    // On one core, more schedulers and their busy waiting would only take time from each other.
-    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none',
-  }
-  const server = await startRabbitmq(folder, { script, environment, hasStreams: false })
+  const server = await startRabbitmq(folder, { hasStreams: false })
   return { ...server, port: server.queue.port }
 }
 

@@ -1,9 +1,10 @@
 // node bench/replica.mjs [--rounds N] [--window N] [--mqload PROGRAM] [--sessions N] [--clients N]
-//                        [--only rate,latency,failover,fleet]
+//                        [--only rate,latency,nodes,failover,fleet]
 // Acknowledgements with a replica in one local PostgreSQL, and without a replica. Needs `npm run build` and Debian's postgresql.
 // The database shares the cores and the disk with the broker and the load generator, so no program is bound to a core. With
 // two cores use mqload for the latency: at a constant rate, `godwit bench` polls and takes one of them. Do not use it for the rate:
 // it sends at most 60,000 bytes for each read, which limits its window to about 700 messages.
+// In `nodes`, each of three nodes has publishers whose persistent subscribers are on the next node. That needs what mqload.mjs needs.
 // In `fleet`, a node with --sessions dies, and --clients of them reconnect at once. Each client needs a socket in this process.
 // The column "commit" is the time of an insert of 4 KiB, while a broker without a replica has the same load.
 import { randomBytes } from 'node:crypto'
@@ -28,7 +29,7 @@ const { values } = parseArgs({
     mqload: { type: 'string' },
     sessions: { type: 'string', default: '100000' },
     clients: { type: 'string', default: '15000' },
-    only: { type: 'string', default: 'rate,latency,failover,fleet' },
+    only: { type: 'string', default: 'rate,latency,nodes,failover,fleet' },
   },
 })
 const generator = values.mqload ? mqloadGenerator(values.mqload) : godwitGenerator(main)
@@ -45,6 +46,11 @@ const rows = [
     (port) => withInsert((insert) => medianUsUnderLoad(port, rate, insert)),
   ]),
 ]
+
+const nodeLoads = {
+  '30 -> 30': { clients: '-P 10 -S 10 -w 256', messages: 200_000 },
+  '3,000 -> 3,000': { clients: '-P 1000 -S 1000 -w 1', messages: 30_000 },
+}
 
 const folder = temporaryFolder()
 const [port] = await freePorts(1)
@@ -66,6 +72,15 @@ try {
     print('  lowest round', ...columns.map((column) => Math.min(...column)))
     print('  highest round', ...columns.map((column) => Math.max(...column)))
   }
+  if (values.only.includes('nodes'))
+    for (const [title, load] of Object.entries(nodeLoads)) {
+      const [replicated, local] = [[], []]
+      for (let round = 0; round < Number(values.rounds); round++) {
+        replicated.push(await withCluster(`nodes${round}`, (nodes) => forwardedPerSecond(nodes, load)))
+        local.push(await withCluster(undefined, (nodes) => forwardedPerSecond(nodes, load)))
+      }
+      print(`three nodes, delivered/s, ${title}`, median(replicated), median(local))
+    }
   print('the database alone: commit of 4 KiB, p50, us', await withInsert(medianUsAlone))
   if (values.only.includes('failover'))
     for (let round = 0; round < Number(values.rounds); round++)
@@ -107,6 +122,21 @@ async function acksPerSecond(port) {
   return (await runLoad(port, { window, count: 3e6 })).inPerSecond
 }
 
+async function forwardedPerSecond(nodes, { clients, messages }) {
+  const { load } = await import('./mqload.mjs')
+  const run = (prefix, count) =>
+    Promise.all(
+      nodes.map(({ name, port }, at) => {
+        const subscriberPort = nodes[(at + 1) % nodes.length].port
+        return load(port, `-m p2p ${clients} -c 0 -b ${subscriberPort} -x ${prefix}-${name} -n ${count}`)
+      }),
+    )
+  await run('warm', messages / 2)
+  const results = await run('bench', messages)
+  if (results.some(({ got, want }) => got < want)) throw new Error('messages were lost')
+  return (nodes.length * messages) / Math.max(...results.map(({ secs }) => secs))
+}
+
 /** The median time until PUBACK for one more client, which publishes 100 messages a second to a persistent session. */
 async function pubackUs(port, rate) {
   const client = await Client.connect(port, 'probe', { clean: false, expirySeconds: 3600 })
@@ -146,13 +176,14 @@ async function failoverMs([failing, other]) {
   throw new Error('the session was not taken over')
 }
 
+/** @param schema of the replica; undefined: there is none */
 async function withCluster(schema, measure) {
-  const cluster = await startCluster(main, ['a', 'b', 'c'], { replica: { url, schema } })
+  const cluster = await startCluster(main, ['a', 'b', 'c'], { replica: schema && { url, schema } })
   try {
     return await measure(cluster.nodes)
   } finally {
     await cluster.stop()
-    await dropSchema(schema)
+    if (schema) await dropSchema(schema)
   }
 }
 

@@ -1,10 +1,12 @@
 // Starts the brokers of the queue benchmark on core 0 and on loopback, with all their files in one folder.
 import { existsSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { freePorts, isOnPath, startServer } from '../processes.mjs'
 
-// The script on PATH changes to the user and the folders of the system service.
-const rabbitmqServer = '/usr/lib/rabbitmq/bin/rabbitmq-server'
+const rabbitmqPrefix = fileURLToPath(new URL('../../.peers/rabbitmq', import.meta.url))
+const rabbitmqServer = path.join(rabbitmqPrefix, 'lib/rabbitmq/sbin/rabbitmq-server')
+const installRabbitmq = 'run scripts/install-peers.sh with micromamba on PATH'
 
 /**
  * @param others other builds of godwit, each as `godwit@` and the path of its main.js
@@ -14,7 +16,7 @@ export function queueBrokers(main, others) {
   return new Map([
     ['godwit', { start: (folder) => godwit(main, folder) }],
     ...others.map((name) => [name, { start: (folder) => godwit(name.slice('godwit@'.length), folder) }]),
-    ['rabbitmq', { start: startRabbitmq, missing: !existsSync(rabbitmqServer) && install('rabbitmq-server') }],
+    ['rabbitmq', { start: startRabbitmq, missing: !existsSync(rabbitmqServer) && installRabbitmq }],
     ['nats', { start: nats, missing: !isOnPath('nats-server') && install('nats-server') }],
   ])
 }
@@ -42,11 +44,13 @@ async function nats(folder) {
   return { ...(await startServer(0, command, port, folder)), queue: endpoint, stream: endpoint }
 }
 
-/** @param options `script` starts another RabbitMQ than Debian's, and needs the variables `environment` */
-export async function startRabbitmq(folder, { script = rabbitmqServer, environment = {}, hasStreams = true } = {}) {
+export async function startRabbitmq(folder, { hasStreams = true } = {}) {
+  if (!existsSync(rabbitmqServer)) throw new Error(`RabbitMQ is missing: ${installRabbitmq}`)
   const [port, streamPort, epmdPort, nodePort] = await freePorts(4)
   const env = {
-    ...environment,
+    PATH: `${rabbitmqPrefix}/bin:${process.env.PATH}`,
+    // On one core, more schedulers and their busy waiting would only take time from each other.
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none',
     HOME: folder,
     ERL_EPMD_ADDRESS: '127.0.0.1',
     ERL_EPMD_PORT: epmdPort,
@@ -69,7 +73,7 @@ export async function startRabbitmq(folder, { script = rabbitmqServer, environme
   }
   const epmd = await startServer(0, ['epmd'], epmdPort, folder, undefined, env)
   try {
-    const server = await startServer(0, [script], port, folder, 120_000, env)
+    const server = await startServer(0, [rabbitmqServer], port, folder, 120_000, env)
     return {
       pid: server.pid,
       stop: () => server.stop().then(() => epmd.stop()),
