@@ -1,8 +1,9 @@
 // @run slow
-import { writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { getPriority } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { main, Program, temporary } from '../support/program.ts'
+import { freePort, godwit, main, Program, temporary } from '../support/program.ts'
 
 // `godwit start` turns V8's compilers off while it loads.
 
@@ -64,3 +65,27 @@ test('the young generation stays small after a thread has started', async () => 
   await broker.code
   expect(broker.out.text).toContain('growth 0 with')
 })
+
+const hasMaglev = Number.parseInt(process.versions.node) >= 22
+
+test.skipIf(process.platform !== 'linux')(
+  "on one core, V8's helper threads have a lower priority, and with Maglev a still lower one for a fleet",
+  async () => {
+    const port = String(await freePort())
+    const core = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
+    const config = join(temporary(), 'godwit.yaml')
+    writeFileSync(config, `memory: { limitBytes: ${2 ** 30} }`)
+    const start = ['start', '--config', config, '--listen', `tcp://127.0.0.1:${port}`, '--admin', 'off']
+    const broker = new Program('taskset', ['-c', core, process.execPath, main, ...start])
+    await broker.out.until('tcp://127.0.0.1:')
+    const lowered = () =>
+      readdirSync(`/proc/${broker.pid}/task`)
+        .map((thread) => getPriority(Number(thread)))
+        .filter((priority) => priority !== getPriority(broker.pid))
+    const loweredBy = (steps: number) => Array.from({ length: 4 }, () => Math.min(19, getPriority() + steps))
+    expect(lowered()).toEqual(loweredBy(4))
+    if (!hasMaglev) return
+    godwit(['bench', 'conn', '-p', port, '-n', '1000', '--hold', '600'])
+    await expect.poll(lowered, { timeout: 30_000 }).toEqual(loweredBy(10))
+  },
+)
