@@ -12,7 +12,8 @@ test('a connection that was refused once, and then got the only free place, is s
   const acquire = () => {
     const connection = pool.acquire(() => {})
     onTestFinished(() => connection.release())
-    const backend = () => connection.run(async ({ client }) => (await client.query('select pg_backend_pid()')).rows)
+    const backend = () =>
+      connection.run(async ({ client }) => (await client.query<object>('select pg_backend_pid()')).rows)
     return { backend, release: () => connection.release() }
   }
   const [first, second] = [acquire(), acquire()]
