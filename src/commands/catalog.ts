@@ -6,7 +6,7 @@ import { itemsPerStep, type Steps } from '../util/steps.ts'
 import { MiB } from '../util/units.ts'
 import { OpenIndex } from './open-index.ts'
 import { chunkSize, type Circumstances, outcomeChars } from './outcomes.ts'
-import { NameLookup, namesIn } from './recipient-names.ts'
+import { NameLookup } from './recipient-names.ts'
 import {
   cancelledHeader,
   cancelledMsOf,
@@ -161,12 +161,12 @@ export class CommandCatalog {
     const { id, chunks } = stored
     const left = stored.header!.size - chunks.length * chunkSize
     const size = Math.min(left, chunkSize)
-    const names = this.rows.get(rowKey(id, rowKinds.names, chunks.length)) ?? ''
+    const names = new NameLookup(this.rows.get(rowKey(id, rowKinds.names, chunks.length)) ?? '')
     const row = this.rows.get(rowKey(id, rowKinds.outcomes, chunks.length)) ?? ''
-    const isValid = namesIn(names).length === size && row.length >= size * outcomeChars
+    const isValid = names.size === size && row.length >= size * outcomeChars
     if (!isValid || left === size) this.#loading.delete(stored)
     if (!isValid) return false
-    const chunk = new Chunk(stored, chunks.length, new NameLookup(names), row, this.index)
+    const chunk = new Chunk(stored, chunks.length, names, row, this.index)
     chunks.push(chunk)
     this.#context.chunkChanged(chunk)
     if (left > size) return true

@@ -39,7 +39,8 @@ export class StoredName {
   }
 
   get text(): string {
-    return separator + this.key + separator + this.details
+    // One flat string. While V8 marks the heap, it keeps all parts of a listed text, and moves them in its final pause.
+    return ['', this.key, this.details].join(separator)
   }
 }
 
@@ -59,14 +60,17 @@ const namesPerMark = 16
 
 /** Reads single names of a row. */
 export class NameLookup {
+  readonly size: number
   readonly #row: string
   /** Where the names begin whose offset is a multiple of `namesPerMark`. */
   readonly #marks: number[] = []
 
   constructor(row: string) {
     this.#row = row
-    for (let start = 0, offset = 0; start >= 0; start = this.#next(start), offset++)
-      if (offset % namesPerMark === 0) this.#marks.push(start)
+    let size = 0
+    for (let start = row === '' ? -1 : 0; start >= 0; start = this.#next(start))
+      if (size++ % namesPerMark === 0) this.#marks.push(start)
+    this.size = size
   }
 
   all(): StoredName[] {
