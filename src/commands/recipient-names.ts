@@ -39,7 +39,7 @@ export class StoredName {
   }
 
   get text(): string {
-    // One flat string. While V8 marks the heap, it keeps all parts of a listed text, and moves them in its final pause.
+    // `join` gives one flat string. The parts of concatenated strings would lengthen the pause of a major garbage collection.
     return ['', this.key, this.details].join(separator)
   }
 }

@@ -14,7 +14,7 @@ export interface RoundPace {
 
 /** A late tick does not make up for more than this, so that no client waits for it. */
 const maxTickMs = 200
-/** Short, so that the latency of messages does not show the work. A number of steps would take too long while V8 marks a large heap. */
+/** A slice is short, so that messages hardly wait. Its limit is a time, because steps are much slower while V8 marks a large heap. */
 const slice = { ms: 0.25, steps: Infinity } as const
 
 /** Repeats long work, and spreads each round over the ticks of the broker. */

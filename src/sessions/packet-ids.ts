@@ -4,7 +4,7 @@ import { checksum } from '../platform/files/checksum.ts'
 
 /** A larger set is stored as bits. */
 const maxListed = 256
-/** A client that sends one message at a time keeps so many places of its lists at most. */
+/** The lists are compacted only when at least this many places are free. */
 const minFreedPlaces = 8
 const words = 65_536 / 32
 /** A set of bits has the fingerprints of so many consecutive ids, which is the default receive maximum of the broker. */

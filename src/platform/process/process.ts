@@ -45,7 +45,7 @@ export function useCompilers(isOn: boolean, limitBytes = 0): void {
   if (!hasMaglev) return
   usesMaglev = isOn && limitBytes >= minMemoryForMaglevBytes
   setFlagsFromString(usesMaglev ? '--maglev' : '--no-maglev')
-  // After V8's 3,000 calls, compiling the code of a CONNECT again takes longer than it saves for a whole fleet.
+  // By default, TurboFan starts after 3,000 calls. For the code of a CONNECT, it then takes more time than it saves for a whole fleet.
   if (usesMaglev) setFlagsFromString('--invocation-count-for-turbofan=15000')
   // A helper thread frees finished jobs only when it has nothing to compile, so they would add up to 20 MB after a start.
   setFlagsFromString('--no-maglev-destroy-on-background')
