@@ -96,7 +96,7 @@ export class Commands implements CommandList, OpenRecipients {
       openChanged: (hasOpen) => (this.hasOpen = hasOpen),
       wake: () => this.#work.wake(),
     })
-    this.#writer = new OutcomeWriter(this.#catalog, store, this.#circumstances, publish)
+    this.#writer = new OutcomeWriter(this.#catalog, store, clock, this.#circumstances, publish)
   }
 
   /** An estimate of the memory that the commands take. */

@@ -1,3 +1,4 @@
+import type { Clock } from '../host.ts'
 import type { Store } from '../store/port.ts'
 import { type CommandCatalog, rowBytes } from './catalog.ts'
 import type { Command, CommandAnswer, Progress, RecipientName } from './command.ts'
@@ -21,6 +22,8 @@ const reasonPauseMs = 2000
 const graceMs = 1000
 /** About 10,000 events a second, so that their subscribers can keep up. */
 const endingsPerTick = 1000
+/** The events of a whole chunk can take over 100 ms while V8 marks a large heap. Each further write repeats the chunk's row. */
+const write = { ms: 2, leastEndings: 8 } as const
 /** Answers leave this part of the share to new commands. */
 const reservedPart = 1 / 4
 
@@ -28,6 +31,7 @@ const reservedPart = 1 / 4
 export class OutcomeWriter {
   readonly #catalog: CommandCatalog
   readonly #store: Pick<Store, 'atomically' | 'full'>
+  readonly #clock: Pick<Clock, 'now'>
   readonly #circumstances: Circumstances
   readonly #publish: (event: CommandEvent) => void
   // Chunks with a new state; with only new reasons for waiting; and those that are being written.
@@ -46,11 +50,13 @@ export class OutcomeWriter {
   constructor(
     catalog: CommandCatalog,
     store: Pick<Store, 'atomically' | 'full'>,
+    clock: Pick<Clock, 'now'>,
     circumstances: Circumstances,
     publish: (event: CommandEvent) => void,
   ) {
     this.#catalog = catalog
     this.#store = store
+    this.#clock = clock
     this.#circumstances = circumstances
     this.#publish = publish
   }
@@ -85,17 +91,18 @@ export class OutcomeWriter {
     else this.#waiters.push({ written: this.#written + this.#batch.size, then })
   }
 
-  /** Writes one chunk. @returns whether there was work */
+  /** Writes one chunk, or a part of it. @returns whether there was work */
   step(): boolean {
-    return this.writeNext() || (this.#endingsLeft > 0 && this.#storeEndings())
+    return this.writeNext() || (this.#endingsLeft > 0 && this.#recordEndings())
   }
 
   /** @returns whether the batch had another chunk */
   writeNext(): boolean {
     const [chunk] = this.#batch
     if (chunk === undefined) return false
+    if (!this.#write(chunk)) return true
     this.#batch.delete(chunk)
-    this.#write(chunk)
+    if (chunk.unwritten === undefined) chunk.answers = undefined
     this.#written++
     while (this.#waiters[0]?.written === this.#written) this.#waiters.shift()!.then()
     return true
@@ -106,8 +113,8 @@ export class OutcomeWriter {
     chunks.clear()
   }
 
-  /** Stores the endings of one chunk that follow from the command: its expiry, its cancellation, or a bad name. */
-  #storeEndings(): boolean {
+  /** Records the endings of one chunk that follow from the command: its expiry, its cancellation, or a bad name. */
+  #recordEndings(): boolean {
     const { unstored } = this.#catalog
     const [first] = unstored
     if (first === undefined) return false
@@ -125,33 +132,46 @@ export class OutcomeWriter {
       chunk.record(offset, outcomeOf(state, atMs, reason))
       this.#endingsLeft--
     }
-    this.#write(chunk)
+    this.#batch.add(chunk)
     this.#catalog.review(stored)
     if (!unstored.has(stored)) this.#sweep = undefined
     return true
   }
 
-  #write(chunk: Chunk): void {
-    const { owner, unwritten, answers, number } = chunk
-    const catalog = this.#catalog
-    chunk.answers = undefined
-    if (unwritten === undefined || owner.phase === 'removed') return
-    const command = owner.header!
-    const events: CommandEvent[] = []
-    for (const [offset, outcome] of unwritten) {
-      const before = outcomeAt(chunk.row, offset)
-      // Another node may have stored the same ending meanwhile.
-      if (!isEnding(outcome, command) || (isEnding(before, command) && stateOf(before) === stateOf(outcome))) continue
-      const answer = answers?.has(offset) ? decodeAnswer(answers.get(offset)) : undefined
-      const progress = deriveProgress(outcome, command, this.#circumstances)
-      events.push({ command, name: chunk.names.at(offset).name, progress, answer })
-    }
-    this.#store.atomically(() => {
-      for (const [offset, row] of answers ?? [])
-        if (catalog.roomBytes - rowBytes(row) >= catalog.limitBytes * reservedPart)
-          catalog.rows.merge(rowKey(owner.id, rowKinds.answer, number * chunkSize + offset), row)
-      catalog.rows.replace(rowKey(owner.id, rowKinds.outcomes, number), chunk.nextRow())
-      for (const event of events) this.#publish(event)
+  /** @returns false if the time of a step was not enough for all outcomes of the chunk */
+  #write(chunk: Chunk): boolean {
+    const { owner, unwritten, number } = chunk
+    if (unwritten === undefined || owner.phase === 'removed') return true
+    const untilMs = this.#clock.now() + write.ms
+    return this.#store.atomically(() => {
+      const written = new Map<number, string>()
+      let endings = 0
+      for (const [offset, outcome] of unwritten) {
+        if (endings >= write.leastEndings && this.#clock.now() >= untilMs) break
+        written.set(offset, outcome)
+        if (!isEnding(outcome, owner.header!)) continue
+        this.#writeEnding(chunk, offset, outcome)
+        endings++
+      }
+      const isComplete = written.size === unwritten.size
+      this.#catalog.rows.replace(rowKey(owner.id, rowKinds.outcomes, number), chunk.rowWith(written))
+      return isComplete
     })
+  }
+
+  /** Stores the answer of a recipient, and publishes its event. */
+  #writeEnding(chunk: Chunk, offset: number, outcome: string): void {
+    const catalog = this.#catalog
+    const command = chunk.owner.header!
+    const answerRow = chunk.answers?.get(offset)
+    if (answerRow !== undefined && catalog.roomBytes - rowBytes(answerRow) >= catalog.limitBytes * reservedPart)
+      catalog.rows.merge(rowKey(command.id, rowKinds.answer, chunk.number * chunkSize + offset), answerRow)
+    chunk.answers?.delete(offset)
+    const before = outcomeAt(chunk.row, offset)
+    // Another node may have stored the same ending meanwhile.
+    if (isEnding(before, command) && stateOf(before) === stateOf(outcome)) return
+    const answer = answerRow === undefined ? undefined : decodeAnswer(answerRow)
+    const progress = deriveProgress(outcome, command, this.#circumstances)
+    this.#publish({ command, name: chunk.names.at(offset).name, progress, answer })
   }
 }

@@ -135,10 +135,10 @@ export class Chunk {
     this.unwritten.set(offset, outcome)
   }
 
-  /** The row with the unwritten outcomes. */
-  nextRow(): string {
+  /** The row with some of the unwritten outcomes. */
+  rowWith(outcomes: ReadonlyMap<number, string>): string {
     const row = Buffer.from(this.row, 'latin1')
-    for (const [offset, outcome] of this.unwritten ?? []) row.write(outcome, offset * outcomeChars, 'latin1')
+    for (const [offset, outcome] of outcomes) row.write(outcome, offset * outcomeChars, 'latin1')
     return row.toString('latin1')
   }
 

@@ -13,7 +13,7 @@ export interface DeviceReader {
 /** Keeps a step of the scan short. */
 const maxReaders = 32
 /** A person waits for the scan, and each turn of the event loop between its slices adds to its time. */
-const sliceMs = 5
+const sliceMs = 3
 
 /**
  * Visits all devices in time slices. One scan runs at a time, and the requests that arrive meanwhile share the next one.

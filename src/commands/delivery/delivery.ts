@@ -15,8 +15,8 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
   readonly devices: Pick<Devices, 'clients' | 'connectionOf'>
 }
 
-/** The first reviews run in code that is not optimized yet, and take much longer. */
-const slice = { ms: 3, steps: 2 * itemsPerStep } as const
+/** A slice is short, because its acknowledgements and their events take as long again in a later turn. */
+const slice = { ms: 1, steps: 2 * itemsPerStep } as const
 /** For a command with few recipients, comparing keys is much faster than asking `openFor` for each client. */
 const maxSoughtKeys = 1000
 const comparisonsPerStep = 1024

@@ -276,3 +276,36 @@ test('a large command is accepted in small steps, takes little memory, and expir
   site.advance(2000)
   expect(submitted.mock.calls.length).toBe(10_000)
 })
+
+test.each(['cancelled', 'answered'])(
+  'slow events of %s recipients are published in short steps, each once',
+  (state) => {
+    const { site, broker, commands, restart } = start()
+    const { clock, store } = broker.parts
+    const command = send(broker, fleet(300), { expectsAnswer: true })
+    const submitted = vi.spyOn(broker.publishing, 'submit').mockReturnValue(0).mock.calls
+    // Each event takes half a millisecond, as it does while V8 marks a large heap.
+    const now = clock.now.bind(clock)
+    vi.spyOn(clock, 'now').mockImplementation(() => now() + submitted.length / 2)
+    const eventsPerFrame: number[] = []
+    vi.spyOn(store, 'atomically').mockImplementation((changes) => {
+      const before = submitted.length
+      const result = changes()
+      eventsPerFrame.push(submitted.length - before)
+      return result
+    })
+    const answerOf = (index: number) => (state === 'answered' ? Buffer.from(`answer ${index}`) : undefined)
+    let eventsWhenConfirmed
+    if (state === 'cancelled') commands.cancel(command.id)
+    else for (let index = 0; index < 300; index++) commands.answered({ command, index }, answerOf(index)!)
+    commands.whenConfirmed(() => (eventsWhenConfirmed = submitted.length))
+    site.advance(5000)
+    expect(Math.max(...eventsPerFrame)).toBeLessThanOrEqual(16)
+    expect([submitted.length, new Set(submitted.map(([, { topic }]) => topic.name)).size]).toEqual([300, 300])
+    expect(eventsWhenConfirmed).toBe(state === 'answered' ? 300 : 0)
+    const restored = restart().broker.commands
+    expect(restored.countsOf(command).states).toMatchObject({ [state]: 300 })
+    for (let index = 0; index < 300; index++)
+      expect(restored.answerOf({ command, index })?.payload).toEqual(answerOf(index))
+  },
+)
