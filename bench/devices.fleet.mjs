@@ -74,7 +74,7 @@ export async function withBroker(durability, settings, work) {
   }
   const node = await startNode(configOf(settings), { debug() {}, info() {}, warn() {}, error: console.error })
   try {
-    tuneAfterStart(configOf(settings))
+    tuneAfterStart(configOf(settings), node)
     await addUsers(node, 1, () => ['bystander', 'staff'])
     const authorization = `Bearer ${readFileSync(path.join(folder, 'admin-token'), 'utf8').trim()}`
     await work({ node, port, authorization, reload: (next) => node.reload(configOf(next)) })
@@ -84,15 +84,18 @@ export async function withBroker(durability, settings, work) {
   }
 }
 
-/** Gives the garbage collector the settings of `godwit start`, because its pauses are the longest waits. @returns the last step */
+/** Gives V8 the settings of `godwit start`, because its collections and compilers cause the longest waits. @returns the last step */
 async function tuneAsCommand() {
   const keepYoungGenerationSmall = () => setFlagsFromString('--semi-space-growth-factor=1')
   keepYoungGenerationSmall()
   process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall))
-  const { keepHeapHeadroom } = await import('../dist/platform/process/process.js')
+  const { keepHeapHeadroom, useCompilers } = await import('../dist/platform/process/process.js')
   const { tuneForClients } = await import('../dist/platform/process/broker-runtime.js')
   keepHeapHeadroom()
-  return (config) => tuneForClients(false, config.memory?.limitBytes)
+  return ({ memory }, node) => {
+    useCompilers(true, memory?.limitBytes)
+    tuneForClients(false, memory?.limitBytes, () => node.clients)
+  }
 }
 
 /** @param userOf gives the name and the group for each number below `count` */

@@ -68,15 +68,16 @@ test('the young generation stays small after a thread has started', async () => 
 
 const hasMaglev = Number.parseInt(process.versions.node) >= 22
 
-test.skipIf(process.platform !== 'linux')(
-  "on one core, V8's helper threads have a lower priority, and with Maglev a still lower one for a fleet",
-  async () => {
+test.skipIf(process.platform !== 'linux').each([1, 2])(
+  "on %i cores, V8's helper threads have a lower priority, and with Maglev a still lower one for a fleet",
+  async (count) => {
     const port = String(await freePort())
     const core = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
+    const cores = `${core}-${Number(core) + count - 1}`
     const config = join(temporary(), 'godwit.yaml')
     writeFileSync(config, `memory: { limitBytes: ${2 ** 30} }`)
     const start = ['start', '--config', config, '--listen', `tcp://127.0.0.1:${port}`, '--admin', 'off']
-    const broker = new Program('taskset', ['-c', core, process.execPath, main, ...start])
+    const broker = new Program('taskset', ['-c', cores, process.execPath, main, ...start])
     await broker.out.until('tcp://127.0.0.1:')
     const lowered = () =>
       readdirSync(`/proc/${broker.pid}/task`)

@@ -21,7 +21,7 @@ export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0, client
   // Helper threads free chunks too late for their memory to be reused.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping')
   freeChunksEarly(garbageCollector('young'))
-  if (availableParallelism() === 1) {
+  if (availableParallelism() <= fewCores) {
     setFlagsFromString('--no-parallel-scavenge')
     if (process.platform === 'linux') stops.push(preferMainThread(clients))
   }
@@ -30,13 +30,14 @@ export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0, client
   return () => stops.forEach((stop) => stop())
 }
 
+const fewCores = 2
 const fleetClients = 1000
 const fleetCheckMs = 100
 /** By how much the nice value of V8's helper threads exceeds that of the main thread. A process may only raise it. */
 const helperNiceness = { atStart: 4, withFleet: 10 } as const
 
 /**
- * On one core, V8's four helper threads would leave a fifth of the time to clients while they compile or mark the heap. A few busy
+ * On few cores, V8's four helper threads would take most of the time from clients while they compile or mark the heap. A few busy
  * clients need optimized code soon, so the helpers keep some priority. The messages of a fleet would wait for the helpers instead,
  * and Maglev's code is fast enough meanwhile.
  */
