@@ -89,12 +89,13 @@ async function tuneAsCommand() {
   const keepYoungGenerationSmall = () => setFlagsFromString('--semi-space-growth-factor=1')
   keepYoungGenerationSmall()
   process.on('worker', (worker) => worker.once('online', keepYoungGenerationSmall))
-  const { keepHeapHeadroom, useCompilers } = await import('../dist/platform/process/process.js')
+  const { fitHeadroomTo, keepHeapHeadroom, useCompilers } = await import('../dist/platform/process/process.js')
   const { tuneForClients } = await import('../dist/platform/process/broker-runtime.js')
   keepHeapHeadroom()
   return ({ memory }, node) => {
     useCompilers(true, memory?.limitBytes)
-    tuneForClients(false, memory?.limitBytes, () => node.clients)
+    fitHeadroomTo(memory?.limitBytes ?? 0)
+    tuneForClients(false, () => node.clients)
   }
 }
 

@@ -14,7 +14,7 @@ import { tuneForClients } from '../../platform/process/broker-runtime.ts'
 import { lazyModule } from '../../platform/process/descriptors.ts'
 import { clock } from '../../platform/host.ts'
 import { availableMemory } from '../../platform/process/memory.ts'
-import { tuneForStandIn, growYoungGeneration, useCompilers } from '../../platform/process/process.ts'
+import { fitHeadroomTo, growYoungGeneration, tuneForStandIn, useCompilers } from '../../platform/process/process.ts'
 import { notifyServiceManager } from '../../platform/process/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
 import { CliError, Exit, type Io, note, type Signal } from '../support/io.ts'
@@ -56,7 +56,7 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   const { node, config, log } = await openNode(flags, io, startWith).finally(offEarlyReload)
   const stopTuning = io.sharesProcess
     ? undefined
-    : tuneForClients((config.outputs?.length ?? 0) > 0, config.memory?.limitBytes, () => node.clients)
+    : tuneForClients((config.outputs?.length ?? 0) > 0, () => node.clients)
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()
@@ -139,6 +139,8 @@ async function openNode(
   const restored = (): Promise<void> => {
     // The rest of the start runs once, unless other nodes send their state.
     if (!config.cluster) useCompilers(false)
+    // The following collection decides when the next one begins.
+    if (!io.sharesProcess) fitHeadroomTo(config.memory?.limitBytes ?? 0)
     return shrinkYoungGeneration()
   }
   const node = await startNode(config, log, {

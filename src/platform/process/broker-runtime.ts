@@ -6,16 +6,15 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { attempt } from '../../util/attempt.ts'
 import { freeChunksEarly } from '../net/chunks.ts'
 import { releaseFreeMemory } from '../net/epoll/system-calls.ts'
-import { allowYoungGrowth, fitHeadroomTo, garbageCollector, isMaglevOn } from './process.ts'
+import { allowYoungGrowth, garbageCollector, isMaglevOn } from './process.ts'
 
 /**
  * Call it when the stored state is read: until then, no client waits for the main thread.
  * @param clients counts the connected clients
  * @returns stops its timers
  */
-export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0, clients = (): number => 0): () => void {
+export function tuneForClients(hasOutputs: boolean, clients = (): number => 0): () => void {
   const stops: (() => void)[] = []
-  fitHeadroomTo(memoryLimitBytes)
   // Parsing the modules has left free memory in the allocator.
   releaseFreeMemory()
   // Helper threads free chunks too late for their memory to be reused.
@@ -26,7 +25,7 @@ export function tuneForClients(hasOutputs: boolean, memoryLimitBytes = 0, client
     if (process.platform === 'linux') stops.push(preferMainThread(clients))
   }
   // All objects of a large JSON payload survive, so a larger young generation would hold clients for longer.
-  if (!hasOutputs) stops.push(adaptYoungGeneration())
+  if (!hasOutputs) stops.push(adaptYoungGeneration(clients))
   return () => stops.forEach((stop) => stop())
 }
 
@@ -63,21 +62,25 @@ function lowerHelperPriority(niceness: number): void {
 }
 
 const maxYoungBytes = 3 * 1024 * 1024
-const promotion = { bytes: 2 * 1024 * 1024, withinMs: 100 }
+const promotion = { bytes: 2 * 1024 * 1024, withinMs: 100, bytesPerClient: 4096 }
 
 /** Lets the young generation grow to 4 MiB while many objects outlive it, such as briefly queued messages. V8 shrinks it when idle. */
-function adaptYoungGeneration(): () => void {
+function adaptYoungGeneration(clients: () => number): () => void {
   let lastOldBytes = Infinity
+  let lastClients = 0
   let endGrowth: (() => void) | undefined
   const timer = setInterval(() => {
     const spaces = getHeapSpaceStatistics()
     const [young, old] = ['new_space', 'old_space'].map((name) => spaces.find((one) => one.space_name === name))
     if (!young || !old) return
     const isSmall = young.space_used_size + young.space_available_size < maxYoungBytes
-    const grows = isSmall && old.space_used_size - lastOldBytes > promotion.bytes
+    // The objects of new clients outlive a young generation of any size, so a larger one would only lengthen its collections.
+    const ofNewClients = Math.max(0, clients() - lastClients) * promotion.bytesPerClient
+    const grows = isSmall && old.space_used_size - lastOldBytes - ofNewClients > promotion.bytes
     if (!grows) endGrowth?.()
     endGrowth = grows ? (endGrowth ?? allowYoungGrowth()) : undefined
     lastOldBytes = old.space_used_size
+    lastClients = clients()
   }, promotion.withinMs).unref()
   return () => clearInterval(timer)
 }

@@ -2,6 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { attempt } from '../../util/attempt.ts'
+import { MiB } from '../../util/units.ts'
 
 /** Bytes of heap in use. */
 export function heapBytes(): number {
@@ -25,7 +26,7 @@ const compilers = ['turbofan', 'sparkplug']
 const hasMaglev = Number.parseInt(process.versions.node) >= 22
 
 /** Maglev shortens the slow phase after a start, but its jobs leave memory in the allocator. */
-const minMemoryForMaglevBytes = 512 * 2 ** 20
+const minMemoryForMaglevBytes = 512 * MiB
 
 let usesMaglev = false
 
@@ -87,7 +88,8 @@ export function growYoungGeneration(): () => Promise<void> {
   }
 }
 
-const minHeadroomBytes = 32 * 1024 * 1024
+/** A sixteenth of the memory limit, within these bounds. With the larger one, 20,000 clients connect without a major collection. */
+const headroom = { part: 1 / 16, minBytes: 32 * MiB, maxBytes: 96 * MiB } as const
 const standInHeadroomPercent = 20
 /** A large heap may double between two major collections if the memory limit is so many times its size. */
 const ampleMemoryFactor = 8
@@ -95,7 +97,7 @@ const ampleMemoryFactor = 8
 let memoryLimitBytes = 0
 
 /**
- * Lets a small heap grow by 32 MiB before the next major collection. V8 allows 8 MiB, and counts received chunks against
+ * Lets a small heap grow by `headroom` before the next major collection. V8 allows 8 MiB, and counts received chunks against
  * that, so under load it would collect several times a second. Large heaps keep V8's own rule, unless `fitHeadroomTo` allows more.
  */
 export function keepHeapHeadroom(): void {
@@ -112,10 +114,15 @@ export function fitHeadroomTo(limitBytes: number): void {
 }
 
 function adjustHeadroom(): void {
-  const bytes = heapBytes()
-  const percent = Math.round((100 * minHeadroomBytes) / bytes)
-  const ofLargeHeap = standIns > 0 ? standInHeadroomPercent : bytes * ampleMemoryFactor <= memoryLimitBytes ? 100 : 0
-  setFlagsFromString(`--heap-growing-percent=${percent < 50 ? ofLargeHeap : percent}`)
+  setFlagsFromString(`--heap-growing-percent=${headroomPercent(heapBytes(), memoryLimitBytes, standIns > 0)}`)
+}
+
+/** By how much a heap may grow before the next major collection; 0: V8 decides. */
+export function headroomPercent(bytes: number, limitBytes: number, hasStandIn: boolean): number {
+  const wantedBytes = hasStandIn ? 0 : Math.min(limitBytes * headroom.part, headroom.maxBytes)
+  const percent = Math.round((100 * Math.max(wantedBytes, headroom.minBytes)) / bytes)
+  const ofLargeHeap = hasStandIn ? standInHeadroomPercent : bytes * ampleMemoryFactor <= limitBytes ? 100 : 0
+  return percent < 50 ? ofLargeHeap : Math.max(percent, ofLargeHeap)
 }
 
 /** Collects garbage and, unlike the function `gc`, makes the young generation small. Blocks: 0.1 s for 100,000 sessions. */
