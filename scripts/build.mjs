@@ -98,6 +98,7 @@ function hashOfSources() {
     'package-lock.json',
     'scripts/build.mjs',
     'scripts/command.config.mjs',
+    'scripts/v8-plugins.mjs',
     ...filesBelow('src'),
   ])
     hash.update(`${file}\0`).update(createHash('sha256').update(readFileSync(file)).digest())

@@ -2,6 +2,7 @@
 // as long to start a broker from its hundreds of single modules. Those are for tests and benchmarks, and are not in the package.
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative, sep } from 'node:path'
+import { constantBindings, mutableFields, plainMethods } from './v8-plugins.mjs'
 
 /** The libraries that most commands load, which are bundled with their dependencies. All others stay in node_modules. */
 const included = ['commander', 'find-my-way', 'mqtt', 'mqtt-packet', 'pino', 'socks', 'yaml', 'zod']
@@ -16,37 +17,6 @@ const moduleUrls = {
     filter: { id: /\.ts$/, code: 'import.meta.url' },
     handler(code, id) {
       return code.replaceAll('import.meta.url', `new URL('../${compiledPath(id)}', import.meta.url).href`)
-    },
-  },
-}
-
-/**
- * V8 takes a field for a constant until it changes in any object of its class, and then discards all optimized code that reads it.
- * So the first disconnect, or the first slow client, would slow down all messages until their code is compiled again. This makes
- * constructors assign each field that is not `readonly` once more, before any code is optimized.
- */
-const mutableFields = {
-  name: 'mutable-fields',
-  transform: {
-    filter: {
-      id: /[\\/]src[\\/](broker|destinations|mqtt|platform|publish|routing|services|sessions|store)[\\/].*\.ts$/,
-      code: 'class ',
-    },
-    handler(code) {
-      const statements = this.parse(code, { lang: 'ts' }).body.map((node) => node.declaration ?? node)
-      for (const { body, superClass } of statements.filter(({ type }) => type === 'ClassDeclaration').reverse()) {
-        const assignments = body.body
-          .filter((member) => member.type === 'PropertyDefinition' && !member.readonly && !member.static)
-          .map(({ key }) => `this.${code.slice(key.start, key.end)}`)
-          .map((field) => `;${field} = ${field};`)
-          .join('')
-        if (assignments === '') continue
-        const own = body.body.find(({ kind }) => kind === 'constructor')
-        const start = superClass ? 'constructor(...all) { super(...all)' : 'constructor() {'
-        const at = (own ?? body).end - 1
-        code = code.slice(0, at) + (own ? assignments : `;${start}${assignments}}`) + code.slice(at)
-      }
-      return code
     },
   },
 }
@@ -118,6 +88,6 @@ export default {
   external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, mutableFields, plainBufferList, asciiOnly, licenses],
+  plugins: [moduleUrls, mutableFields, plainMethods, constantBindings, plainBufferList, asciiOnly, licenses],
   output: { dir: 'dist', entryFileNames, chunkFileNames, comments: false, codeSplitting: { groups: [base] } },
 }

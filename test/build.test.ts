@@ -9,6 +9,7 @@ function project(): string {
   for (const name of [
     'scripts/build.mjs',
     'scripts/command.config.mjs',
+    'scripts/v8-plugins.mjs',
     'package-lock.json',
     'tsconfig.json',
     'tsconfig.build.json',
@@ -68,13 +69,21 @@ test('without the tools of the build, npm pack fails, but the installation of a 
   expect(await run('npm', ['run', 'prepare'], { cwd })).toMatchObject({ code: 0 })
 })
 
-test('in the command, the first change of a field keeps the optimized code that reads it', async () => {
+/** Bundles the files of a folder `src` as the command is bundled, and runs its main.ts. */
+async function outputOfBundle(files: Record<string, string>) {
   const folder = temporary()
   mkdirSync(join(folder, 'src/mqtt'), { recursive: true })
   writeFileSync(join(folder, 'package.json'), '{ "type": "module", "dependencies": {} }')
-  writeFileSync(
-    join(folder, 'src/mqtt/door.ts'),
-    `// Größe ─▶ positions behind such characters must be right.
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, 'src', name), text)
+  const bundle = [join(root, 'node_modules/rolldown/bin/cli.mjs'), '-c', join(root, 'scripts/command.config.mjs')]
+  expect(await run(process.execPath, [...bundle, '--input', 'src/main.ts'], { cwd: folder })).toMatchObject({ code: 0 })
+  const { out } = await run(process.execPath, ['--allow-natives-syntax', 'dist/main.js'], { cwd: folder })
+  return out
+}
+
+test('in the command, the first change of a field keeps the optimized code that reads it', async () => {
+  const out = await outputOfBundle({
+    'mqtt/door.ts': `// Größe ─▶ positions behind such characters must be right.
     class Base {
       #opened = 0
       constructor(readonly name: string) {}
@@ -82,10 +91,7 @@ test('in the command, the first change of a field keeps the optimized code that 
       open(): void { this.#opened++ }
     }
     export class Door extends Base { isLocked = false }`,
-  )
-  writeFileSync(
-    join(folder, 'src/main.ts'),
-    `import { Door } from './mqtt/door.ts'
+    'main.ts': `import { Door } from './mqtt/door.ts'
     const native = (name: string) => new Function('f', 'return %' + name + '(f)')
     const describe = (door: Door) => door.name + door.opened + door.isLocked
     const door = new Door('front')
@@ -96,9 +102,32 @@ test('in the command, the first change of a field keeps the optimized code that 
     door.open()
     door.isLocked = true
     console.log(describe(door), native('ActiveTierIsTurbofan')(describe))`,
-  )
-  const bundle = [join(root, 'node_modules/rolldown/bin/cli.mjs'), '-c', join(root, 'scripts/command.config.mjs')]
-  expect(await run(process.execPath, [...bundle, '--input', 'src/main.ts'], { cwd: folder })).toMatchObject({ code: 0 })
-  const { out } = await run(process.execPath, ['--allow-natives-syntax', 'dist/main.js'], { cwd: folder })
+  })
   expect(out).toBe('front1true true\n')
+})
+
+test('in the command, private methods, imports and functions behave as in the source', async () => {
+  const out = await outputOfBundle({
+    'mqtt/base.ts': `export class DoorError extends Error {}
+    export const early = twice(2)
+    function twice(count: number): number { return count > 0 ? same(2) + twice(count - 1) : 0 }
+    function same(value: number): number
+    function same(value: unknown) { return value }
+    export class Base {
+      #secret = 'größer'
+      #name(): string { return 'base ' + this.#secret }
+      #brand(): void {}
+      static has(other: object): boolean { return #brand in other }
+      get base(): string { return this.#name() }
+    }`,
+    'mqtt/door.ts': `import { Base as Parent, DoorError, early } from './base.ts'
+    class Door extends Parent {
+      get #name(): string { return 'door' }
+      names() { return [this.base, this.#name, new (class { #name = 'inner'; own = this.#name })().own] }
+    }
+    const door = new Door()
+    export const facts = [early, door.names(), Object.keys(door), Parent.has(door), Parent.has({}), DoorError.name]`,
+    'main.ts': `import { facts } from './mqtt/door.ts'; console.log(JSON.stringify(facts))`,
+  })
+  expect(JSON.parse(out)).toEqual([4, ['base größer', 'door', 'inner'], [], true, false, 'DoorError'])
 })
