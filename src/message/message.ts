@@ -1,6 +1,6 @@
 import { copyBytes, RepeatedCopy } from './bytes.ts'
 import type { Stamp } from './stamp.ts'
-import type { QoS, Topic } from './topic.ts'
+import { type QoS, Topic } from './topic.ts'
 import { amqpOriginOf, noOrigin, type Origin } from './origin.ts'
 import type { Publisher } from './publisher.ts'
 
@@ -237,3 +237,6 @@ export class Slab {
     return start
   }
 }
+
+// V8 takes the fields that `keep` changes for constants until its first call, and would then discard the optimized code of PUBLISH.
+new Message(new Topic('', Buffer.alloc(0)), 0, false, Buffer.alloc(2), 1).keep()

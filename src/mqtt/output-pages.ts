@@ -1,3 +1,5 @@
+import { PacketCopy } from './packet-copy.ts'
+
 export const largePageBytes = 64 * 1024
 
 /** The sizes of pages, and how many free ones are kept. A message to a whole fleet needs a page for each client. */
@@ -19,6 +21,7 @@ export class OutputPages {
   readonly #free: readonly FreePages[] = kinds.map(({ bytes, kept }) => ({ bytes, kept, pages: [] }))
   /** Bytes of the pages in use. */
   lentBytes = 0
+  readonly copy = new PacketCopy()
 
   /** @param bytes at most those of the largest page */
   take(bytes: number): Uint8Array {
@@ -30,6 +33,7 @@ export class OutputPages {
   release(page: Uint8Array): void {
     const { bytes, kept, pages } = this.#freeOf(page.length)
     this.lentBytes -= bytes
+    this.copy.endRun()
     if (pages.length < kept) pages.push(page)
   }
 

@@ -1,4 +1,3 @@
-import { RepeatedCopy } from '../message/bytes.ts'
 import { OutputPages } from './output-pages.ts'
 import { Traffic } from './traffic.ts'
 
@@ -24,7 +23,6 @@ const noOutputs: readonly DirtyOutput[] = []
  */
 export class OutputTurn {
   readonly pages = new OutputPages()
-  readonly copy = new RepeatedCopy()
   /** Memory is low, so clients count as congested earlier. */
   lowMemory = false
   /** The `inputBytes` of all clients. `makeSpace` closes clients until they are below the limit. */

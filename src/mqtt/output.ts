@@ -154,7 +154,7 @@ export class Output {
     const copied = large ? frameStart + message.packetIdOffset + 2 : frameEnd
     const at = this.#reserve(copied - frameStart)
     const page = this.#page!
-    this.#turn.copy.into(page, at, source, frameStart, copied)
+    this.#turn.pages.copy.into(page, at, source, frameStart, copied)
     // The DUP flag of the received packet is not forwarded [MQTT-3.3.1-3].
     page[at] = page[at]! & 0xf7
     page[at + message.packetIdOffset] = packetId >> 8

@@ -5,7 +5,8 @@ import type { LevelTable } from './level-table.ts'
 import type { TopicPath } from './path.ts'
 import type { SharedGroup } from './shared.ts'
 
-const noRecipients: readonly never[] = []
+/** For V8, `[]` is an array of integers, so the first topic without recipients would discard the optimized code of the router. */
+const noRecipients = [{}].slice(1) as readonly never[]
 /** Older than every change. */
 export const outdated = -1
 

@@ -378,9 +378,13 @@ export class Outbox extends DeliveryQueue {
 
   /** Handles PUBACK. False when no QoS 1 message with this id is in flight. */
   puback(packetId: number, reason: number): boolean {
-    // The usual case: the oldest message is acknowledged, and nothing of it was kept.
+    return (reason < 0x80 && this.#completeOldest(packetId, sent)) || this.#pubackAny(packetId, reason)
+  }
+
+  /** The usual case of PUBACK and PUBCOMP: the packet id is that of the oldest message, and nothing of that was kept. */
+  #completeOldest(packetId: number, entry: number): boolean {
     const isOldest = packetId === packetIdOf(this.head) && this.cursor > 0 && this.#skipped === 0
-    if (!isOldest || reason >= 0x80 || !this.removeOldestIf(sent)) return this.#pubackAny(packetId, reason)
+    if (!isOldest || !this.removeOldestIf(entry)) return false
     this.cursor--
     this.unackedCount--
     this.context.ledger.delivered++
@@ -422,6 +426,7 @@ export class Outbox extends DeliveryQueue {
   }
 
   pubcomp(packetId: number): boolean {
+    if (this.withheld === undefined && this.#completeOldest(packetId, released | qos2)) return true
     const offset = this.offsetOfPacketId(packetId)
     if (offset < 0 || this.state(offset) !== released) return this.#changeAside(packetId, released | qos2, gone)
     this.#complete(offset, 0)
