@@ -6,7 +6,7 @@ import type { TopicPath } from './path.ts'
 import type { SharedGroup } from './shared.ts'
 
 /** For V8, `[]` is an array of integers, so the first topic without recipients would discard the optimized code of the router. */
-const noRecipients = [{}].slice(1) as readonly never[]
+const noRecipients: readonly never[] = [{} as never].slice(1)
 /** Older than every change. */
 export const outdated = -1
 
