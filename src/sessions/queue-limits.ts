@@ -2,6 +2,7 @@ import type { Store } from '../store/port.ts'
 import { cleanReservePart, type Quota, type Quotas, type Share } from '../store/quotas.ts'
 import { memoryForClients, memoryForQueues } from './memory-for-clients.ts'
 import type { OutboxLimits } from './outbox-context.ts'
+import { unlimitedQueue } from './unlimited-queue.ts'
 
 /**
  * The value of the limits of queues while they are not configured. Then only memory and disk space limit
@@ -35,13 +36,13 @@ export interface QueueTotals {
 }
 
 /**
- * The most that one queue may hold. Where only memory and disk space limit it, these are the highest values of the configuration.
+ * The most that one queue may hold.
  * @param isOnDisk the session is persistent, and the broker has a disk
  */
 export function limitsOfQueue({ queueMessages, queueBytes }: OwnLimits, isOnDisk: boolean): OwnLimits {
-  const automaticBytes = isOnDisk ? 2 ** 40 : memoryLimits.queueBytes
+  const automaticBytes = isOnDisk ? unlimitedQueue.queueBytes : memoryLimits.queueBytes
   return {
-    queueMessages: queueMessages === automatic ? 1e9 : queueMessages,
+    queueMessages: queueMessages === automatic ? unlimitedQueue.queueMessages : queueMessages,
     queueBytes: queueBytes === automatic ? automaticBytes : queueBytes,
   }
 }

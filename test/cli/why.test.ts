@@ -11,7 +11,7 @@ describe('why', () => {
     expect(out).toMatch(
       /recent messages on this topic:\n +\d\d:\d\d:\d\d +dropped +offline\n +queued +position 1, 2 bytes\n/,
     )
-    expect(out).toMatch(/\nqueued: it is offline; position 2: 1 of \d+ messages are in its queue\n$/)
+    expect(out).toMatch(/\nqueued: it is offline; position 2: 1 message is in its queue\n$/)
   })
 
   test('in a pipe and as JSON', async () => {

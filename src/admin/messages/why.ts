@@ -2,6 +2,7 @@ import { explain } from '../../access/rules/explain.ts'
 import { ClientPermissions } from '../../access/rules/permissions.ts'
 import { banTargetText } from '../../access/bans/bans.ts'
 import type { Check, RecentMessageRecord } from '../../api/diagnostics.ts'
+import { queueUseText } from '../../api/queue-text.ts'
 import { timeText } from '../../platform/host.ts'
 import { addressed } from '../../publish/admission/admission.ts'
 import type { Address } from '../../publish/admission/address.ts'
@@ -424,8 +425,9 @@ function* queueChecks(
   const waiting = outbox?.waiting ?? 0
   const isBehind =
     connection === undefined || waiting > 0 || isCongested || (outbox?.unacked ?? 0) >= (outbox?.window ?? Infinity)
-  const { queueMessages } = limitsOfQueue(limits, isPersistent && session.persistent)
-  const found = `${waiting} of ${queueMessages} messages are in its queue`
+  const ownLimits = limitsOfQueue(limits, isPersistent && session.persistent)
+  const use = queueUseText(waiting, ownLimits, 'queueMessages')
+  const found = `${use} ${use === '1' ? 'message is' : 'messages are'} in its queue`
   if (!isBehind) return yield { check: 'queue', result: 'ok', found }
   if (outbox?.isFullFor(qos, isPersistent) !== true || isHeld) {
     const place = connection === undefined ? 'it is offline' : 'it is behind'

@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander'
 import { api } from '../../api/index.ts'
+import { queueUseText } from '../../api/queue-text.ts'
 import type { OfNodes } from '../../api/route.ts'
 import {
   sessionOrders,
@@ -139,9 +140,9 @@ function rowsOf(session: SessionDetails): readonly FieldRow[] {
     ['clean start', connection && (connection.cleanStart ? 'yes' : 'no')],
     ['expiry', expirySeconds === null ? 'never' : `${countText(expirySeconds)} s after a disconnect`],
     ['will', will && `${will.topic} (${[`QoS ${will.qos}`, ...(will.retain ? ['retained'] : [])].join(', ')})`],
-    ['queued', `${countText(session.queued)} of ${countText(limits.queueMessages)}`],
+    ['queued', queueUseText(session.queued, limits, 'queueMessages', countText)],
     ['in flight', `${countText(session.inflight)} of ${countText(limits.inflight)}`],
-    ['bytes', `${bytesText(session.bytes)} of ${bytesText(limits.queueBytes)}`],
+    ['bytes', queueUseText(session.bytes, limits, 'queueBytes', bytesText)],
     ['unsent', unsentBytes ? bytesText(unsentBytes) : undefined],
     ['memory', sessionBytes ? bytesText(sessionBytes) : undefined],
     ['rate limit', rates.join(', ') || undefined],

@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
 import type { Check, RecentMessageRecord } from '../../api/diagnostics.ts'
 import { api } from '../../api/index.ts'
+import { queueUseText } from '../../api/queue-text.ts'
 import type { Purged, QueueItem } from '../../api/queue.ts'
 import type { SessionDetails, SessionSummary, SubscriptionOptions } from '../../api/sessions.ts'
 import { verdictOf } from '../../api/verdict.ts'
@@ -125,7 +126,7 @@ function Summary({ session, isOnDevicePage }: SessionProps): VNode {
     'Session expiry': expirySeconds === null ? 'never' : duration(expirySeconds),
     Will: session.will?.topic,
     'In flight': `${number(session.inflight)} of ${number(limits.inflight)}`,
-    Queued: `${number(session.queued)} of ${number(limits.queueMessages)}`,
+    Queued: queueUseText(session.queued, limits, 'queueMessages', number),
   }
   const actions = (
     <>
