@@ -1,4 +1,5 @@
 # For a tag such as v1.2.3: runs the steps of `npm run release`, pushes the image to ghcr.io, and creates a GitHub release.
+# If the repository's variable PUBLISH_TO_NPM is `true`, it also publishes the tarball to npm.
 name: Release
 
 on:
@@ -53,6 +54,8 @@ jobs:
             exit 1
           fi
       - run: npm ci
+      # npm compares this field with the repository that publishes the package.
+      - run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - run: bash scripts/package.sh
       - uses: actions/upload-artifact@v4
         with:
@@ -110,3 +113,23 @@ jobs:
           sha256sum --check SHA256SUMS
           gh release create "$GITHUB_REF_NAME" ./* --verify-tag --title "$GITHUB_REF_NAME" \
             --prerelease=${{ contains(github.ref_name, '-') }} --notes 'CHANGELOG.md lists the changes.'
+
+  npm:
+    needs: publish
+    if: vars.PUBLISH_TO_NPM == 'true'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      # npm accepts the identity of the workflow, so the repository stores no token.
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - name: Publish the tarball
+        run: |
+          sha256sum --check SHA256SUMS
+          npm publish ./godwit-*.tgz --tag ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
