@@ -12,7 +12,7 @@ import { Dashboard, press, shows, submit, useBrowser } from './browser.ts'
 
 useBrowser()
 
-const { examples } = pages().find(({ name }) => name === 'docs/guides/dashboard.md')!
+const guides = { yaml: 'docs/guides/dashboard.md', nginx: 'docs/guides/company.md' }
 /** Chromium resolves this name to loopback, and the broker does not know it without `admin.publicUrl`. */
 const host = 'dashboard.localhost'
 
@@ -23,20 +23,21 @@ test.each(['/godwit/', '/'])(
     const folder = temporary()
     const data = join(folder, 'data')
     const [port, admin, webSocket] = [await freePort(), await freePort(), await freePort()]
-    const example = (language: string): string =>
-      examples
-        .find((one) => one.language === language)!
+    const example = (language: keyof typeof guides): string =>
+      pages()
+        .find(({ name }) => name === guides[language])!
+        .examples.find((one) => one.language === language)!
         .text.replace(/:(18083|8083|1883)\b/g, (old) => `:${{ ':18083': admin, ':8083': webSocket }[old] ?? 0}`)
+        .replaceAll('/etc/godwit/', '')
         .replaceAll('/godwit/', path)
-        .replaceAll('/etc/letsencrypt/live/example.com/', '')
         .replaceAll('https://example.com', `https://${host}:${port}`)
-        .replace('example.com', host)
+        .replace('mqtt.example.com', host)
         .replace('listen 443', `listen 127.0.0.1:${port}`)
     const { cert, key } = await makeCertificates()
     const temporaries = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path .;`)
     const files = {
-      'fullchain.pem': cert,
-      'privkey.pem': key,
+      'broker.pem': cert,
+      'broker.key': key,
       'godwit.yaml': example('yaml'),
       'nginx.conf': `daemon off; master_process off; pid nginx.pid; events {}
       http { access_log off; ${temporaries.join(' ')} ${example('nginx')} }`,
