@@ -1,6 +1,6 @@
 import { unlimitedQueue } from '../sessions/unlimited-queue.ts'
 
-/** "3 of 100", or only "3" if the queue has no such limit, because memory or disk space would end long before the reported one. */
+/** Returns a text such as "3 of 100", or only "3" if nothing but memory and disk space limits the queue. */
 export function queueUseText<Key extends keyof typeof unlimitedQueue>(
   used: number,
   limits: Readonly<Record<Key, number>>,

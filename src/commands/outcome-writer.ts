@@ -22,8 +22,11 @@ const reasonPauseMs = 2000
 const graceMs = 1000
 /** About 10,000 events a second, so that their subscribers can keep up. */
 const endingsPerTick = 1000
-/** The events of a whole chunk can take over 100 ms while V8 marks a large heap. Each further write repeats the chunk's row. */
-const write = { ms: 2, leastEndings: 8 } as const
+/**
+ * A write ends after this time, because the events of a whole chunk can take over 100 ms while V8 marks a large heap. Each write
+ * stores the whole row of the chunk, so it takes a minimum of endings.
+ */
+const writeStep = { ms: 2, leastEndings: 8 } as const
 /** Answers leave this part of the share to new commands. */
 const reservedPart = 1 / 4
 
@@ -142,12 +145,12 @@ export class OutcomeWriter {
   #write(chunk: Chunk): boolean {
     const { owner, unwritten, number } = chunk
     if (unwritten === undefined || owner.phase === 'removed') return true
-    const untilMs = this.#clock.now() + write.ms
+    const untilMs = this.#clock.now() + writeStep.ms
     return this.#store.atomically(() => {
       const written = new Map<number, string>()
       let endings = 0
       for (const [offset, outcome] of unwritten) {
-        if (endings >= write.leastEndings && this.#clock.now() >= untilMs) break
+        if (endings >= writeStep.leastEndings && this.#clock.now() >= untilMs) break
         written.set(offset, outcome)
         if (!isEnding(outcome, owner.header!)) continue
         this.#writeEnding(chunk, offset, outcome)

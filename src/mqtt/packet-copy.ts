@@ -23,7 +23,7 @@ export class PacketCopy {
   /** The page has the bytes of the chunk up to here. */
   #copiedEnd = 0
 
-  /** @param at the page must be filled in order, and have nothing from here on */
+  /** @param at the start of the page's free part, all of which may be overwritten */
   into(page: Uint8Array, at: number, chunk: Uint8Array, start: number, end: number): void {
     const continuesRun =
       at === this.#pageEnd && start === this.#chunkEnd && page === this.#page && chunk === this.#chunk
@@ -33,7 +33,7 @@ export class PacketCopy {
     if (!continuesRun || end > this.#copiedEnd) this.#copy(page, at, chunk, start, end)
   }
 
-  /** A page will be filled again from its start. */
+  /** Call it when a page is released, because its next user overwrites the bytes that were copied ahead. */
   endRun(): void {
     this.#page = this.#chunk = undefined
   }

@@ -15,7 +15,7 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
   readonly devices: Pick<Devices, 'clients' | 'connectionOf'>
 }
 
-/** A slice is short, because its acknowledgements and their events take as long again in a later turn. */
+/** A slice is short, because the commands that it sends cause acknowledgements and events in a later turn. */
 const slice = { ms: 1, steps: 2 * itemsPerStep } as const
 /** For a command with few recipients, comparing keys is much faster than asking `openFor` for each client. */
 const maxSoughtKeys = 1000

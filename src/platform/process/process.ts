@@ -88,7 +88,7 @@ export function growYoungGeneration(): () => Promise<void> {
   }
 }
 
-/** A sixteenth of the memory limit, within these bounds. With the larger one, 20,000 clients connect without a major collection. */
+/** A small heap may grow by this part of the memory limit, within these bounds, so that a connecting fleet causes few major collections. */
 const headroom = { part: 1 / 16, minBytes: 32 * MiB, maxBytes: 96 * MiB } as const
 const standInHeadroomPercent = 20
 /** A large heap may double between two major collections if the memory limit is so many times its size. */
