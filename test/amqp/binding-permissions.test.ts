@@ -14,8 +14,9 @@ const allow = (actions: Rule['actions'], ...topics: string[]): Rule => ({
   actions,
   topics,
 })
-const read = (...topics: string[]): Rule => allow(['subscribe'], ...topics)
+const read = (...topics: string[]): Rule => allow(['subscribe', 'receive'], ...topics)
 const write = (...topics: string[]): Rule => allow(['publish'], ...topics)
+const hide = (...topics: string[]): Rule => ({ ...allow(['receive'], ...topics), effect: 'deny' })
 const deleteX: Action = ({ channel }) => channel.call(methods.exchangeDelete, { exchange: 'x' })
 
 test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
@@ -26,7 +27,42 @@ test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
     [read('$amqp/new/a', '#')],
   ],
   ['a producer declares an exchange', (amqp) => amqp.exchange('new'), [write('$amqp/new/#')], [write('$amqp/new')]],
-  ['deleting an exchange', deleteX, [write('$amqp/x/#')], [write('$amqp/x/a/#')]],
+  ['deleting an exchange', deleteX, [write('$amqp/x/#')], [write('$amqp/x/a/#'), read('$amqp/#')]],
+  [
+    'an exchange publishes to its alternate exchange',
+    ({ channel }) =>
+      channel.call(methods.exchangeDeclare, {
+        exchange: 'new',
+        type: 'direct',
+        arguments: new Map([['alternate-exchange', 'amq.topic']]),
+      }),
+    [write('$amqp/new/#', '#')],
+    [write('$amqp/new/#', 'a/#'), read('#')],
+  ],
+  [
+    'a dead-letter exchange reveals all that a binding brings',
+    (amqp) => amqp.bind('retried', 'amq.topic', 'a.#'),
+    [read('$queue/#', '#'), hide('b/#')],
+    [read('$queue/#', '#'), hide('a/key')],
+  ],
+  [
+    'a dead-letter exchange reveals all that links bring',
+    (amqp) => amqp.bind('retried', 'fed'),
+    [read('$queue/#', '$amqp/#', '#')],
+    [read('$queue/#', '$amqp/#', '#'), hide('secret/key')],
+  ],
+  [
+    'a binding may bring hidden topics to a queue without a dead-letter exchange',
+    (amqp) => amqp.bind('q', 'amq.topic', 'a.#'),
+    [read('$queue/#', '#'), hide('a/key')],
+    [read('$queue/#')],
+  ],
+  [
+    'a link can lead to a dead-letter exchange',
+    (amqp) => amqp.link('amq.topic', 'x', 'a.#'),
+    [write('$amqp/#'), read('#')],
+    [write('$amqp/#'), read('#'), hide('a/key')],
+  ],
   [
     'a binding reads its filter',
     (amqp) => amqp.bind('q', 'x', 'a.*'),
@@ -52,18 +88,29 @@ test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
     [read('$queue/q', '$amqp/#', 'secret/#')],
     [read('$queue/q', '$amqp/#')],
   ],
-  ['a link reads its source', (amqp) => amqp.link('amq.topic', 'x', 'a'), [read('$amqp/#', 'a')], [read('$amqp/#')]],
-  ['a link reads through links', (amqp) => amqp.link('fed', 'x'), [read('$amqp/#', 'secret/#')], [read('$amqp/#')]],
+  [
+    'a link reads its source',
+    (amqp) => amqp.link('amq.topic', 'x', 'a'),
+    [write('$amqp/#'), read('a')],
+    [write('$amqp/#')],
+  ],
+  [
+    'a link reads through links',
+    (amqp) => amqp.link('fed', 'x'),
+    [write('$amqp/#'), read('$amqp/#', 'secret/#')],
+    [write('$amqp/#'), read('$amqp/#')],
+  ],
   [
     'a link changes its destination',
     (amqp) => amqp.link('x', 'fed'),
     [read('$amqp/x/#'), write('$amqp/fed/#')],
-    [read('$amqp/x/#')],
+    [read('$amqp/#')],
   ],
 ])('%s', ([, action, allowing, denying]) => {
   const { server, connect } = startAmqp()
   const open = (): Topology => new Topology(connect().channel())
   open().queue('q').exchange('x', 'topic').exchange('fed', 'fanout').link('amq.topic', 'fed', 'secret.#')
+  open().channel.call(methods.queueDeclare, { queue: 'retried', arguments: new Map([['x-dead-letter-exchange', 'x']]) })
   const runWith = (rules: Rule[]) => () => {
     server.broker.replacePermissions({ policies: [compileRules(rules)], named: (user) => ({ user }) })
     action(open())

@@ -30,7 +30,20 @@ export function authorizeBinding(parts: BrokerParts, peer: Peer, filters: readon
   })
 }
 
-/** For a change of an exchange, which needs the permission to publish or to subscribe to its topics. */
+/** The first of the filters that matches a topic which the client may not receive. */
+export function partlyHiddenFilter({ session, topicPrefix }: Peer, filters: readonly string[]): string | undefined {
+  const { rights } = session!
+  return filters.find((filter) => rights?.receivesAll(parseFilter((topicPrefix?.text ?? '') + filter).filter) === false)
+}
+
+/** A dead letter has a new topic, so the rules for its first topic no longer keep it from a consumer. */
+export function refuseHiddenTopics(parts: BrokerParts, peer: Peer, filter: string): AmqpError {
+  countRefusedFilter(parts, peer, filter, notAllowed.subscribe)
+  const why = `no permission to receive all of ${filter}, which a dead-letter exchange could pass on`
+  return new AmqpError('accessRefused', `the binding is refused: ${why}; bind a narrower key, or allow receive`)
+}
+
+/** For a new exchange, which needs the permission to publish or to subscribe to its topics. */
 export function authorizeExchange(
   parts: BrokerParts,
   peer: Peer,

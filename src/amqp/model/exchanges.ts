@@ -15,7 +15,8 @@ import type { FieldTable } from '../../message/amqp/field-table.ts'
 import type { Message } from '../../message/message.ts'
 import { whyFull } from '../../store/port.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
-import { authorizeBinding, authorizeExchange } from './exchange-access.ts'
+import { authorizeBinding, authorizeExchange, partlyHiddenFilter, refuseHiddenTopics } from './exchange-access.ts'
+import { authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
 import type { Queues } from './queues.ts'
 
@@ -36,6 +37,8 @@ export interface BindRequest {
 
 type ExchangePeer = Peer & { readonly virtualHost?: string }
 type Done = Answer<undefined>
+/** @param hidden see `partlyHiddenFilter` */
+type Permitted = (binding: ExchangeBinding, hidden: string | undefined) => void
 
 const callMs = 10_000
 /** Keys of this size are in the tables of all nodes. */
@@ -91,10 +94,12 @@ export class Exchanges {
       // Another node may have declared it at the same time.
       this.#confirm(version, (error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
     }
+    const checkAlternate = (): void =>
+      wanted.alternate === undefined ? declare() : this.#ifWritable(peer, wanted.alternate, answer, declare)
     if (this.find(peer, name)) declare()
     else if (name.startsWith('amq.'))
       answer(new AmqpError('accessRefused', `exchange name '${name}' contains reserved prefix 'amq.*'`))
-    else authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, declare))
+    else authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, checkAlternate))
   }
 
   /** An exchange that does not exist is no error. */
@@ -111,7 +116,7 @@ export class Exchanges {
       this.#bindings.deleteExchange(prefixOf(peer), name)
       this.#confirm(version, answer)
     }
-    authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, remove))
+    this.#ifWritable(peer, name, answer, remove)
   }
 
   bindQueue(peer: ExchangePeer, request: BindRequest, answer: Done): void {
@@ -141,7 +146,9 @@ export class Exchanges {
   bindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
     const { exchanges } = this.#bindings
     const { destination } = request
-    this.#permittedLink(peer, request, false, answer, (binding) => {
+    this.#permittedLink(peer, request, false, answer, (binding, hidden) => {
+      // A queue with a dead-letter exchange may be bound to the destination on any node.
+      if (hidden !== undefined) return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden))
       if (!this.find(peer, destination)) return answer(missing(peer, destination))
       const { version } = this
       const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(peer), destination)
@@ -167,10 +174,10 @@ export class Exchanges {
   #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
     const { calls, exchanges } = this.#bindings
     const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
-    this.#permittedBinding(peer, request, isRemoval, answer, (binding) =>
+    this.#permittedBinding(peer, request, isRemoval, answer, (binding, hidden) =>
       this.#queues.findPermitted(peer, request.destination, isRemoval ? 'subscribe' : 'use', (found) => {
         if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
-        const change = { address: found.address, binding, isRemoval }
+        const change = { address: found.address, binding, isRemoval, hasHiddenTopics: hidden !== undefined }
         const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
           calls.callJson(node, callMs, bindingCall, { change }, (result) =>
             done(result?.outcome === 'elsewhere' ? undefined : result),
@@ -178,6 +185,7 @@ export class Exchanges {
         this.#queues.onNodeOf(found.address, calls.channel, attempt, (result) => {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
+          if (result.outcome === 'revealing') return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden!))
           if (result.why !== undefined) return answer(cannot(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
           const isTooLate = !isRemoval && exchanges.hasEnded(prefixOf(peer), binding.exchange, binding.declaredMs)
           answer(isTooLate ? missing(peer, binding.exchange) : undefined)
@@ -186,29 +194,19 @@ export class Exchanges {
     )
   }
 
-  /** A link also changes what the exchange at its end gets. So it needs the permission for that one, too. */
-  #permittedLink(
-    peer: ExchangePeer,
-    request: BindRequest,
-    isRemoval: boolean,
-    answer: Done,
-    then: (binding: ExchangeBinding) => void,
-  ): void {
+  /** A link also changes what the exchange at its end gets. So it needs the permission to publish there, too. */
+  #permittedLink(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Permitted): void {
     const name = request.destination
     if (name === '') return answer(onDefault)
-    const check = (): void => this.#permittedBinding(peer, request, isRemoval, answer, then)
-    const target = { name, subject: subjectOf(peer, name) }
-    authorizeExchange(this.#broker.parts, peer, target, unlessDenied(answer, check))
+    this.#ifWritable(peer, name, answer, () => this.#permittedBinding(peer, request, isRemoval, answer, then))
+  }
+
+  #ifWritable(peer: ExchangePeer, exchange: string, answer: Done, then: () => void): void {
+    authorizeWriting(this.#broker.parts, peer, { exchange }, subjectOf(peer, exchange), unlessDenied(answer, then))
   }
 
   /** Calls `then` if the client may read all that the binding brings, and otherwise answers. */
-  #permittedBinding(
-    peer: ExchangePeer,
-    request: BindRequest,
-    isRemoval: boolean,
-    answer: Done,
-    then: (binding: ExchangeBinding) => void,
-  ): void {
+  #permittedBinding(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Permitted): void {
     const { exchanges, index } = this.#bindings
     const { exchange, routingKey } = request
     if (exchange === '') return answer(onDefault)
@@ -226,7 +224,7 @@ export class Exchanges {
       this.#broker.parts,
       peer,
       filters,
-      unlessDenied(answer, () => then(binding)),
+      unlessDenied(answer, () => then(binding, isRemoval ? undefined : partlyHiddenFilter(peer, filters))),
     )
   }
 

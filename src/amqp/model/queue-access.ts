@@ -39,20 +39,24 @@ export function authorizeQueue(
   })
 }
 
-/** A queue publishes its dead letters without a check, so its creator must be allowed each topic that they can have. */
-export function authorizeDeadLetters(parts: BrokerParts, peer: Peer, target: DeadLetterExchange, then: Decided): void {
-  const { exchange, routingKey } = target
+/**
+ * Dead-letter exchanges, alternate exchanges and links pass messages on without a check of their publisher. So the client that sets
+ * one up must be allowed each topic that these messages can have.
+ * @param subject names the exchange in the error
+ */
+export function authorizeWriting(
+  parts: BrokerParts,
+  peer: Peer,
+  { exchange, routingKey }: DeadLetterExchange,
+  subject: string,
+  then: Decided,
+): void {
   const topic = routingKey === undefined ? filterOfExchange(exchange) : topicOfRoute(exchange, routingKey)
   publishDenial(parts, peer, topic, (denied) => {
     if (denied === undefined) return then(undefined)
     parts.audit.refused(peer, 'publish', topic, denied.message)
     parts.refusals.message(peer, topic, denied, 'not-authorized')
-    then(
-      new AmqpError(
-        'accessRefused',
-        `access to the dead-letter exchange refused: no permission to publish to ${topic}`,
-      ),
-    )
+    then(new AmqpError('accessRefused', `access to ${subject} refused: no permission to publish to ${topic}`))
   })
 }
 

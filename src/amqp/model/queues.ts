@@ -9,7 +9,7 @@ import { emptyTable } from '../../message/amqp/field-table.ts'
 import { decodeName, encodeName } from '../../message/amqp/names.ts'
 import { directReplyName, generatedPrefix } from '../../message/amqp/server-names.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
-import { authorizeDeadLetters, authorizeQueue } from './queue-access.ts'
+import { authorizeQueue, authorizeWriting } from './queue-access.ts'
 import { definitionOf, type QueueDeclaration } from './queue-arguments.ts'
 import {
   type DeclareRequest,
@@ -187,7 +187,9 @@ export class Queues {
     const target = definition.kind === 'queue' ? definition.deadLetterExchange : undefined
     this.#authorize(peer, name, this.#existing(peer, name)?.kind ?? definition.kind, 'use', answer, () => {
       if (target === undefined || this.#existing(peer, name)) return declare()
-      authorizeDeadLetters(parts, peer, target, (denied) => (denied ? answer(denied) : declare()))
+      authorizeWriting(parts, peer, target, 'the dead-letter exchange', (denied) =>
+        denied ? answer(denied) : declare(),
+      )
     })
   }
 

@@ -20,12 +20,17 @@ export interface BindingChange {
   readonly address: string
   readonly binding: ExchangeBinding
   readonly isRemoval: boolean
+  /** The client may not receive all that the binding brings. */
+  readonly hasHiddenTopics: boolean
 }
 
-const outcomes = ['done', 'elsewhere', 'locked', 'refused'] as const
+const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'refused'] as const
 
 export interface BindingResult {
-  /** `elsewhere`: this node does not have the queue, is moving it, or has not reached the other nodes yet. */
+  /**
+   * `elsewhere`: this node does not have the queue, is moving it, or has not reached the other nodes yet.
+   * `revealing`: the dead-letter exchange of the queue would pass on hidden topics.
+   */
   readonly outcome: (typeof outcomes)[number]
   readonly why?: string | undefined
 }
@@ -33,7 +38,9 @@ export interface BindingResult {
 /** Without a change, the node answers when the exchanges that it has got are in effect. */
 export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined }, BindingResult> = {
   request: object({
-    change: optional(object<BindingChange>({ address: string, binding: bindingShape, isRemoval: boolean })),
+    change: optional(
+      object<BindingChange>({ address: string, binding: bindingShape, isRemoval: boolean, hasHiddenTopics: boolean }),
+    ),
   }),
   response: object<BindingResult>({ outcome: oneOf(...outcomes), why: optional(string) }),
 }
@@ -142,6 +149,8 @@ export class Bindings {
       return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
     if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
+    if (change.hasHiddenTopics && state.definition.kind === 'queue' && state.definition.deadLetterExchange)
+      return answer({ outcome: 'revealing' })
     // Messages that other nodes have accepted for the binding must arrive before it ends.
     if (isRemoval && !isFlushed) return channel.whenForwarded(() => this.#change(change, from, answer, true))
     const why = isRemoval ? undefined : store.full && !hosted.isTemporary ? whyFull(store) : bindings.refusal(binding)
