@@ -112,7 +112,7 @@ export class AmqpConnection extends StreamPeer {
   removeChannel(channel: AmqpChannel): void {
     channel.end()
     if (this.channels.delete(channel.number))
-      this.broker.parts.sessions.sessionMemory.release(this.session!.owner, true, channelBytes)
+      this.broker.parts.sessions.sessionMemory.release(this.session!.owner, true, channelBytes, this.session!.series)
   }
 
   override data(chunk: Uint8Array): void {
@@ -194,10 +194,10 @@ export class AmqpConnection extends StreamPeer {
       throw new AmqpError('notAllowed', why)
     }
     const { sessionMemory } = this.broker.parts.sessions
-    const { owner } = this.session!
-    const why = sessionMemory.refuse(owner, true, channelBytes, channelBytes * this.channels.size)
+    const { owner, series } = this.session!
+    const why = sessionMemory.refuse(owner, true, channelBytes, channelBytes * this.channels.size, series)
     if (why !== undefined) throw new AmqpError('resourceError', why)
-    sessionMemory.take(owner, true, channelBytes)
+    sessionMemory.take(owner, true, channelBytes, series)
     this.channels.set(number, new AmqpChannel(this, number, this.#server))
     this.send(number, methods.channelOpenOk, {})
   }

@@ -61,6 +61,11 @@ export class DeclaredQueues {
     this.#temporary.set(peer, (this.#temporary.get(peer) ?? new Set()).add(hosted))
   }
 
+  /** The number of a connection's temporary queues. */
+  countOf(peer: Peer): number {
+    return this.#temporary.get(peer)?.size ?? 0
+  }
+
   closed(peer: Peer): void {
     for (const hosted of this.#temporary.get(peer) ?? []) this.end(hosted)
     this.#temporary.delete(peer)

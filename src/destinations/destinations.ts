@@ -437,7 +437,7 @@ export class Destinations {
       throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
     }
     if (filter === undefined) throw noSuchDestination(address)
-    this.clientLimits.checkNode(owner, true)
+    this.clientLimits.checkNode(request)
     // With `reject`, a subscriber could stop all publishers of a topic.
     const defaults: ClientDefinition = address.startsWith('$queue/')
       ? { ...queueDefaults, overflow: 'drop-oldest' }

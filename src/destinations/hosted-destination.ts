@@ -16,7 +16,15 @@ import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
 import { type BufferHost, OutputBuffer } from './buffer/output-buffer.ts'
 import { WorkQueue } from './queue/work-queue.ts'
-import { baseAddress, destinationKey, filtersOf, partitionTopic, shownAddress, topicOfAddress } from './address.ts'
+import {
+  baseAddress,
+  destinationKey,
+  filtersOf,
+  partitionTopic,
+  seriesOfAddress,
+  shownAddress,
+  topicOfAddress,
+} from './address.ts'
 import { declarationOf, type Definition, isTemporary } from './definition.ts'
 import { withTopicFields } from './kafka-topic.ts'
 import type { Partitions } from './partitions/partitions.ts'
@@ -71,9 +79,9 @@ export class HostedDestination extends InternalSubscriber {
   /** A move sees each message first. With a result, as that of `deliver`, it has taken the message. */
   intercept: ((message: Message) => boolean | undefined) | undefined = undefined
   readonly isTemporary: boolean
-  /** For a temporary queue: the connection with which it ends. */
-  creator: Peer | undefined = undefined
   readonly #context: HostContext
+  #creator: Peer | undefined = undefined
+  #series: string
   #row: StoredState
   #life: Life
   /** The size of its messages in the store. */
@@ -97,6 +105,7 @@ export class HostedDestination extends InternalSubscriber {
     super(destinationKey(address), !isTemporary(state.definition))
     this.isTemporary = !this.persistent
     this.#context = context
+    this.#series = seriesOfAddress(address)
     this.bindings = new QueueBindings(this, context.bindings.context)
     this.#row = state
     this.#life = readLife(state)
@@ -120,6 +129,23 @@ export class HostedDestination extends InternalSubscriber {
 
   get state(): DestinationState {
     return this.#row
+  }
+
+  /** For a temporary queue: the connection with which it ends. Set it before the queue has bindings. */
+  get creator(): Peer | undefined {
+    return this.#creator
+  }
+
+  set creator(peer: Peer) {
+    this.#releaseShares()
+    this.#creator = peer
+    this.#series = peer.session?.series ?? this.#series
+    this.#takeShares()
+  }
+
+  /** It counts there with its bindings, and a temporary queue also with its messages. */
+  get series(): string {
+    return this.#series
   }
 
   get life(): Life {
@@ -316,7 +342,7 @@ export class HostedDestination extends InternalSubscriber {
     // A full disk refuses all messages, with its own reason.
     // A temporary queue whose consumer is stuck leaves space for the other queues of its owner.
     const lacksSpace = this.isTemporary
-      ? share.isFullFor(this.#countedBytes)
+      ? share.isFullIn(this.#series, this.#countedBytes)
       : share.isFull && !this.#context.parts.store.full
     this.#bytesAtFullShare = lacksSpace ? (this.#bytesAtFullShare ?? this.#countedBytes) : undefined
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
@@ -383,24 +409,25 @@ export class HostedDestination extends InternalSubscriber {
     const { store } = this.#context.destinations.queues
     this.#countedBytes += more
     this.#share!.add(more)
+    if (this.isTemporary) this.#context.space.series.add(this.#share!.owner, this.#series, more)
     if (!store.hasDisk) this.#context.parts.sessions.queued.bytes += more
   }
 
   #takeShares(): void {
     const { space, clientDestinations } = this.#context
     this.destination.shareOwner = this.shareOwner
-    this.#share = space.take(this.shareOwner, this.#countedBytes)
+    this.#share = space.take(this.shareOwner, this.#countedBytes, this.isTemporary ? this.#series : undefined)
     this.#isOfClient = this.state.origin === 'client'
     if (!this.#isOfClient) return
-    clientDestinations.take(this.shareOwner, 1)
+    clientDestinations.take(this.shareOwner, 1, this.#series)
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(this.shareOwner)
   }
 
   #releaseShares(): void {
     if (this.#share === undefined) return
     const { space, clientDestinations } = this.#context
-    space.release(this.#share.owner, this.#countedBytes)
-    if (this.#isOfClient) clientDestinations.release(this.#share.owner, 1)
+    space.release(this.#share.owner, this.#countedBytes, this.isTemporary ? this.#series : undefined)
+    if (this.#isOfClient) clientDestinations.release(this.#share.owner, 1, this.#series)
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(undefined)
     this.#share = undefined
   }

@@ -14,19 +14,19 @@ export class SessionMemory {
   }
 
   /** See `Quota.refuse`. */
-  refuse(owner: string, usesReserve: boolean, bytes: number, ofSession: number): string | undefined {
-    if (usesReserve && this.#reserve.refusal(owner, bytes, ofSession) === undefined) return undefined
-    return this.total.refuse(owner, bytes, ofSession)
+  refuse(owner: string, usesReserve: boolean, bytes: number, ofSession: number, series?: string): string | undefined {
+    if (usesReserve && this.#reserve.refusal(owner, bytes, ofSession, series) === undefined) return undefined
+    return this.total.refuse(owner, bytes, ofSession, series)
   }
 
   /** @returns the text of `owner` that all its items share */
-  take(owner: string, usesReserve: boolean, bytes: number): string {
-    if (usesReserve) this.#reserve.take(owner, bytes)
-    return this.total.take(owner, bytes).owner
+  take(owner: string, usesReserve: boolean, bytes: number, series?: string): string {
+    if (usesReserve) this.#reserve.take(owner, bytes, series)
+    return this.total.take(owner, bytes, series).owner
   }
 
-  release(owner: string, usesReserve: boolean, bytes: number): void {
-    if (usesReserve) this.#reserve.release(owner, bytes)
-    this.total.release(owner, bytes)
+  release(owner: string, usesReserve: boolean, bytes: number, series?: string): void {
+    if (usesReserve) this.#reserve.release(owner, bytes, series)
+    this.total.release(owner, bytes, series)
   }
 }

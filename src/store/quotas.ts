@@ -1,3 +1,5 @@
+import { SeriesUses } from './series.ts'
+
 /** A tenant and a verified user name, as one text. It is stored with transactions and message ids. */
 export function ownerOf(tenant: string | undefined, user: string | undefined): string {
   return tenant === undefined && user === undefined ? anonymous : JSON.stringify([tenant, user])
@@ -49,8 +51,8 @@ export function sessionShareOf(limit: number, used: number, own: number): number
 }
 
 /** The reason for a refusal by `sessionShareOf`. @param key names the total limit */
-export function sessionShareUsedUp(key: string): string {
-  return `the share of this client in ${key} is used up`
+export function sessionShareUsedUp(key: string, holder = 'this client'): string {
+  return `the share of ${holder} in ${key} is used up`
 }
 
 /** The part of a total that clean sessions can always use, because sessions that are offline may have filled the total. */
@@ -97,7 +99,7 @@ export class Quotas {
 
 /**
  * A resource with a total limit, and its use by each owner. An owner may use `sharePercent` of what the others leave, and the
- * users of a tenant divide its share in the same way, as do the sessions of a user. So the number of owners need not be known, and
+ * users of a tenant divide its share in the same way, as do the sessions and series of a user. So the number of owners need not be known, and
  * space is left for the next one.
  *
  *   limit 1000, 90%      ann takes all she can: 900      then bob: 90      then eve: 9
@@ -112,6 +114,7 @@ export class Quota {
   makeRoom: (owner: string, ofSession: number) => boolean = () => false
   /** Tells how much each client uses, by session key. It tells nothing for a quota that does not know its clients. */
   visitClients: (visit: (key: string, amount: number) => void) => void = () => {}
+  readonly series = new SeriesUses()
   readonly #limit: () => number
   /** By owner; the share of a tenant is under its name, which is never the text of an owner. */
   readonly #shares = new Map<string, Share>()
@@ -150,7 +153,8 @@ export class Quota {
    * Counts one item, also above the limit: what was acknowledged or restored is kept.
    * @returns its share, for `release`
    */
-  take(owner: string, amount: number): Share {
+  take(owner: string, amount: number, series?: string): Share {
+    if (series !== undefined) this.series.add(owner, series, amount)
     const share = this.#shares.get(owner) ?? this.#create(owner)
     share.holders++
     share.add(amount)
@@ -158,7 +162,8 @@ export class Quota {
   }
 
   /** Undoes `take`. */
-  release(owner: string, amount: number): void {
+  release(owner: string, amount: number, series?: string): void {
+    if (series !== undefined) this.series.add(owner, series, -amount)
     const share = this.#shares.get(owner)!
     // Not -0, which would make V8 keep the counters as floating-point numbers.
     share.add(0 - amount)
@@ -170,15 +175,22 @@ export class Quota {
   /**
    * Why the owner may not take so much more. Undefined: it may.
    * @param ofSession what the session that asks has already; undefined: the item belongs to no session
+   * @param series that of the item. With it, `ofSession` is what one connection or queue has of the series
    */
-  refusal(owner: string, amount = 1, ofSession?: number): string | undefined {
+  refusal(owner: string, amount = 1, ofSession?: number, series?: string): string | undefined {
     const { limit } = this
     if (limit === Infinity) return undefined
     if (this.used + amount > limit) return `${this.key} is reached`
     const share = this.#shares.get(owner)
-    const most = share?.limit ?? this.#limitOfNewOwner(owner)
-    const used = share?.used ?? 0
+    let most = share?.limit ?? this.#limitOfNewOwner(owner)
+    let used = share?.used ?? 0
     if (used + amount > most) return shareUsedUp(owner, this.key)
+    const ofSeries = this.series.of(owner, series)
+    if (ofSeries > 0) {
+      most = sessionShareOf(most, used, ofSeries)
+      used = ofSeries
+      if (used + amount > most) return sessionShareUsedUp(this.key, series)
+    }
     // The first item of a session may take the rest, or the last place in a share would stay empty.
     const isAllowed = !ofSession || ofSession + amount <= sessionShareOf(most, used, ofSession)
     return isAllowed ? undefined : sessionShareUsedUp(this.key)
@@ -191,9 +203,10 @@ export class Quota {
   }
 
   /** `refusal` for a real request. Room is made for it if possible, and a refusal is counted. */
-  refuse(owner: string, amount = 1, ofSession?: number): string | undefined {
-    let why = this.refusal(owner, amount, ofSession)
-    while (why !== undefined && this.makeRoom(owner, ofSession ?? 0)) why = this.refusal(owner, amount, ofSession)
+  refuse(owner: string, amount = 1, ofSession?: number, series?: string): string | undefined {
+    let why = this.refusal(owner, amount, ofSession, series)
+    while (why !== undefined && this.makeRoom(owner, Math.max(ofSession ?? 0, this.series.of(owner, series))))
+      why = this.refusal(owner, amount, ofSession, series)
     if (why !== undefined) this.countRefusal(owner)
     return why
   }
@@ -256,6 +269,13 @@ export class Share {
   isFullFor(ofSession: number): boolean {
     const { limit, used } = this
     return used < limit ? ofSession >= sessionShareOf(limit, used, ofSession) : this.isFull
+  }
+
+  /** `isFull` for an item that has `own` of a series. */
+  isFullIn(series: string, own: number): boolean {
+    const { limit, used } = this
+    const ofSeries = this.quota.series.of(this.owner, series)
+    return used < limit ? own >= sessionShareOf(sessionShareOf(limit, used, ofSeries), ofSeries, own) : this.isFull
   }
 
   hasSpace(amount: number): boolean {

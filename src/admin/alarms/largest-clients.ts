@@ -16,10 +16,14 @@ interface ClientUse {
 }
 
 /**
- * Names the client that uses most of a quota, or the common beginning of the ids of many that do so together. It visits all clients.
+ * Names the client or series that uses most of a quota, or the common beginning of the ids of many that do so together. It visits all clients.
  * @returns for example `client "pump-7" accounts for 90% of the use`; undefined: the use is spread evenly
  */
-export function largestClients({ used, visitClients }: Pick<Quota, 'used' | 'visitClients'>): string | undefined {
+export function largestClients({
+  used,
+  visitClients,
+  series,
+}: Pick<Quota, 'used' | 'visitClients' | 'series'>): string | undefined {
   const largest = { key: '', amount: 0 }
   let sample: ClientUse[] = []
   let [stride, count, sum] = [1, 0, 0]
@@ -32,14 +36,19 @@ export function largestClients({ used, visitClients }: Pick<Quota, 'used' | 'vis
     sample = sample.filter((_, at) => at % 2 === 0)
     stride *= 2
   })
+  const top = series.largest()
+  if (top.amount > sum && top.amount / used >= minPart) return `${top.series} account for ${percent(top.amount / used)}`
   if (sum === 0) return undefined
   const pattern = largestPattern(sample)
   const [ofClient, ofPattern] = [largest.amount / used, (pattern.part * sum) / used]
-  const percent = (part: number): string => `${Math.min(100, Math.round(100 * part))}% of the use`
   if (ofClient >= minPart && 2 * ofClient >= ofPattern)
     return `client ${JSON.stringify(shortened(clientIdOf(largest.key)))} accounts for ${percent(ofClient)}`
   if (ofPattern < minPart) return undefined
   return `the clients ${JSON.stringify(`${pattern.prefix}*`)} account for ${percent(ofPattern)}`
+}
+
+function percent(part: number): string {
+  return `${Math.min(100, Math.round(100 * part))}% of the use`
 }
 
 /** Ids differ in a random or counted end, so the prefix grows until the ids with the most use no longer agree. */

@@ -73,11 +73,11 @@ export class QueueHost {
       destinations.isMoving(address) ||
       destinations.directory.nodesOf(address).length > 0
     if (isTaken() || (isTemporary(definition) && creator === undefined)) return reply({})
-    const refusal = this.#overLimit(request)
+    const refusal = this.#overLimit(request, creator)
     if (refusal) return reply(refusal)
     const create = (obstacle: string | undefined): void => {
       if (isTaken() || obstacle !== undefined) return reply({ obstacle })
-      const late = this.#overLimit(request)
+      const late = this.#overLimit(request, creator)
       if (late) return reply(late)
       const hosted = destinations.declare(address, definition, 'client', owner)
       if (hosted.isTemporary) destinations.declared.endWith(creator!, hosted)
@@ -94,9 +94,15 @@ export class QueueHost {
     else destinations.requestCreation(address, create)
   }
 
-  #overLimit({ address, client, owner, definition, subject }: DeclareRequest): QueueReply | undefined {
+  #overLimit(
+    { address, client, owner, definition, subject }: DeclareRequest,
+    peer: Peer | undefined,
+  ): QueueReply | undefined {
+    const { clientLimits, declared } = this.#broker.destinations
+    const creator =
+      peer && isTemporary(definition) ? { series: peer.session?.series, queues: declared.countOf(peer) } : undefined
     try {
-      return void this.#broker.destinations.clientLimits.check({ address, client, owner }, !isTemporary(definition))
+      return void clientLimits.check({ address, client, owner }, creator)
     } catch (error) {
       if (!(error instanceof MqttError)) throw error
       return refused('preconditionFailed', `cannot declare ${subject}: ${error.message}`)

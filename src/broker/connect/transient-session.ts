@@ -1,3 +1,4 @@
+import { hostOf } from '../../access/address.ts'
 import type { Peer, PeerSession } from '../../connections/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { assert } from '../../message/reason.ts'
@@ -6,6 +7,7 @@ import type { Rights } from '../../sessions/rights.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
 import { ownerOf } from '../../store/quotas.ts'
+import { clientSeries } from '../../store/series.ts'
 
 type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions' | 'host'>
 
@@ -13,6 +15,7 @@ type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions
 export class TransientSession extends SessionRights implements PeerSession {
   readonly subscriptions = new PackedSubscriptions()
   readonly owner: string
+  readonly series: string
   readonly sinceSeconds: number
   readonly online = true
   readonly sharesId = true
@@ -37,6 +40,7 @@ export class TransientSession extends SessionRights implements PeerSession {
     super(parts.sessions)
     this.#parts = parts
     this.connection = peer
+    this.series = clientSeries(peer.clientId, hostOf(peer.remote))
     this.sinceSeconds = Math.floor(parts.host.clock.now() / 1000)
     this.owner = ownerOf(peer.topicPrefix?.tenant, parts.sessions.quotas.verifiesUsers() ? peer.username : undefined)
   }

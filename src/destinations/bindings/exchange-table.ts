@@ -4,6 +4,7 @@ import { boolean, number, object, oneOf, optional, string } from '../../cluster-
 import { mqttExchange } from '../../message/amqp/names.ts'
 import type { ReplicatedTable } from '../../replicated-tables/table.ts'
 import type { Quota } from '../../store/quotas.ts'
+import { namedSeries } from '../../store/series.ts'
 import { bindingKey, bindingShape, type ExchangeBinding, type ExchangeType, exchangeTypes } from './binding.ts'
 
 export interface Exchange {
@@ -166,7 +167,7 @@ export class ExchangeTable {
 
   #add(key: string, content: Omit<Row, 'declaredMs' | 'deletedMs'>): string | undefined {
     if (this.#existing(key)) return undefined
-    const why = this.#quota.refuse(content.owner, sizeOf(key))
+    const why = this.#quota.refuse(content.owner, sizeOf(key), 0, seriesOf(content))
     if (why !== undefined) return why
     const deletedMs = this.#rows.get(key)?.deletedMs ?? 0
     const declaredMs = Math.max(Math.floor(this.#clock.wall()), deletedMs + 1)
@@ -176,8 +177,8 @@ export class ExchangeTable {
 
   #count(key: string, row: Row, sign: 1 | -1): void {
     if (!exists(row)) this.#deletionBytes += sign * sizeOf(key)
-    else if (sign > 0) this.#quota.take(row.owner, sizeOf(key))
-    else this.#quota.release(row.owner, sizeOf(key))
+    else if (sign > 0) this.#quota.take(row.owner, sizeOf(key), seriesOf(row))
+    else this.#quota.release(row.owner, sizeOf(key), seriesOf(row))
   }
 
   #forgetDeletions(): void {
@@ -196,6 +197,10 @@ export function linkKey(prefix: string, link: Parameters<typeof bindingKey>[0] &
 
 function exists({ declaredMs, deletedMs }: Row): boolean {
   return declaredMs > deletedMs
+}
+
+function seriesOf({ exchange, link }: Pick<Row, 'exchange' | 'link'>): string {
+  return namedSeries('exchanges', exchange?.name ?? link?.destination ?? '')
 }
 
 /** An estimate of the memory of a row. */

@@ -45,6 +45,8 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   readonly #filters = new Map<string, number>()
   /** How many of these needs have a test. */
   #tests = 0
+  /** The sum of `sizeOf`. */
+  #bytes = 0
   /** The filters of `isOwn`, and the state that has them. */
   #own: { readonly state: object; readonly filters: readonly string[] } | undefined = undefined
 
@@ -103,7 +105,10 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     if (tenant && counts.of(owner) >= sessions.quotas.shareInTenant(most, tenant.subscriptions, counts.of(owner)))
       return shareUsedUp(owner, `tenants.${tenant.name}.subscriptions`)
     const before = this.#exchanges.has(binding.exchange) ? [] : this.#filtersBefore(binding.exchange)
-    return sessions.sessionMemory.refuse(owner, false, sizeOf(binding) + filtersSize(before), 0)
+    const { series } = this.#hosted
+    // Other users may have bound the queue too.
+    const own = Math.min(this.#bytes, sessions.sessionQuota.series.of(owner, series))
+    return sessions.sessionMemory.refuse(owner, false, sizeOf(binding) + filtersSize(before), own, series)
   }
 
   add(binding: ExchangeBinding): void {
@@ -116,7 +121,8 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     if (!context.tables.bindings.has(`${address}/${key}`)) context.tables.bindings.set(`${address}/${key}`, binding)
     if (tenant) tenant.subscriptions++
     counts.take(binding.owner, 1)
-    parts.sessions.sessionMemory.take(binding.owner, false, sizeOf(binding))
+    parts.sessions.sessionMemory.take(binding.owner, false, sizeOf(binding), this.#hosted.series)
+    this.#bytes += sizeOf(binding)
     this.#follow(binding, 1)
   }
 
@@ -130,7 +136,8 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     context.tables.bindings.delete(`${address}/${key}`)
     if (tenant) tenant.subscriptions--
     counts.release(binding.owner, 1)
-    parts.sessions.sessionMemory.release(binding.owner, false, sizeOf(binding))
+    parts.sessions.sessionMemory.release(binding.owner, false, sizeOf(binding), this.#hosted.series)
+    this.#bytes -= sizeOf(binding)
     this.#follow(binding, -1)
   }
 
@@ -162,8 +169,9 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     const { sessionMemory } = this.#context.parts.sessions
     for (const filter of filters) this.#count(filter, true, 1)
     for (const filter of bound.filtersBefore) this.#count(filter, true, -1)
-    if (filters.length > 0) sessionMemory.take(bound.owner, false, filtersSize(filters))
-    if (bound.filtersBefore.length > 0) sessionMemory.release(bound.owner, false, filtersSize(bound.filtersBefore))
+    if (filters.length > 0) sessionMemory.take(bound.owner, false, filtersSize(filters), this.#hosted.series)
+    if (bound.filtersBefore.length > 0)
+      sessionMemory.release(bound.owner, false, filtersSize(bound.filtersBefore), this.#hosted.series)
     bound.filtersBefore = filters
   }
 

@@ -101,7 +101,8 @@ export class ConsumePort {
 
   #refuseFeeds(peer: Peer, count: number): string | undefined {
     const ofSession = feedSize * (this.#peers.get(peer)?.feeds.size ?? 0)
-    return this.#parts.sessions.sessionMemory.refuse(peer.session!.owner, true, feedSize * count, ofSession)
+    const { owner, series } = peer.session!
+    return this.#parts.sessions.sessionMemory.refuse(owner, true, feedSize * count, ofSession, series)
   }
 
   /** For a subscription that has passed `authorizeFilters`, perhaps on an earlier connection. @param filter with the tenant's prefix */
@@ -124,10 +125,10 @@ export class ConsumePort {
     this.unsubscribe(peer, filter)
     own.feeds.set(filter, feed)
     peer.session?.countFeeds?.(1)
-    this.#parts.sessions.sessionMemory.take(owner, true, feedSize)
+    this.#parts.sessions.sessionMemory.take(owner, true, feedSize, own.series)
     // A repeated subscription must not interrupt the flow of messages [MQTT-3.8.4-4].
     feed.open(opened, options.start === undefined ? before : undefined)
-    this.#countGrowth(feed, 1)
+    this.#countGrowth(own, feed, 1)
     return feed
   }
 
@@ -165,15 +166,16 @@ export class ConsumePort {
     // The peer may have closed during a delivery.
     if (own.account !== undefined) this.#destinations.tasks.create(() => own.account!.close())()
     // Otherwise a client that reconnects could add tasks faster than they run.
-    this.#destinations.tasks.create(() => feeds.forEach((feed) => this.#uncount(feed)))()
+    this.#destinations.tasks.create(() => feeds.forEach((feed) => this.#uncount(own, feed)))()
   }
 
-  #countGrowth({ request, size }: Feed, sizeBefore: number): void {
-    if (size > sizeBefore) this.#parts.sessions.sessionMemory.take(request.owner!, true, feedSize * (size - sizeBefore))
+  #countGrowth({ series }: PeerFeeds, { request, size }: Feed, sizeBefore: number): void {
+    if (size > sizeBefore)
+      this.#parts.sessions.sessionMemory.take(request.owner!, true, feedSize * (size - sizeBefore), series)
   }
 
-  #uncount({ request, size }: Feed): void {
-    this.#parts.sessions.sessionMemory.release(request.owner!, true, feedSize * size)
+  #uncount({ series }: PeerFeeds, { request, size }: Feed): void {
+    this.#parts.sessions.sessionMemory.release(request.owner!, true, feedSize * size, series)
   }
 
   /** Waiting tasks and SUBACKs refer to feeds that have ended, so these count until both are done. */
@@ -183,7 +185,7 @@ export class ConsumePort {
     own.isFreeing = true
     const free = (): void => {
       own.isFreeing = false
-      for (const feed of ended) if (own.cancelled.delete(feed)) this.#uncount(feed)
+      for (const feed of ended) if (own.cancelled.delete(feed)) this.#uncount(own, feed)
     }
     this.#destinations.tasks.create(() => this.#parts.gate.sendWhenDurable(own.peer, 0, free))()
   }
@@ -194,7 +196,7 @@ export class ConsumePort {
       for (const feed of own.feeds.values()) {
         const { size } = feed
         feed.refresh()
-        this.#countGrowth(feed, size)
+        this.#countGrowth(own, feed, size)
         if (feed.noticeDeletion()) this.#deleted(own.peer, feed)
       }
       if (own.cancelled.size > 0 && !own.isFreeing) this.#freeEnded(own)

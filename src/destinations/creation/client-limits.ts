@@ -1,10 +1,19 @@
 import { errorOf, MqttError, Reason } from '../../message/reason.ts'
 import { fullStore } from '../../store/port.ts'
 import { anonymous, type Quota } from '../../store/quotas.ts'
+import { seriesOfAddress } from '../address.ts'
 import type { AttachRequest } from '../consumer.ts'
 import { checkTenantLimit } from '../consumers/consumer-filters.ts'
 import type { DestinationParts } from '../context.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
+
+type Creation = Pick<AttachRequest, 'address' | 'client' | 'owner'>
+
+/** The connection with which a temporary queue will end. */
+interface Creator {
+  readonly series: string | undefined
+  readonly queues: number
+}
 
 /** How many queues and streams clients may create on this node. */
 export class ClientLimits {
@@ -19,16 +28,16 @@ export class ClientLimits {
   }
 
   /** The limits of the tenant and of the node. @throws MqttError */
-  check(request: Pick<AttachRequest, 'address' | 'client' | 'owner'>, needsDisk: boolean): void {
+  check(request: Creation, creator?: Creator): void {
     checkTenantLimit(this.#parts, this.#hosted, request)
-    this.checkNode(request.owner ?? anonymous, needsDisk)
+    this.checkNode(request, creator)
   }
 
   /** @throws MqttError */
-  checkNode(owner: string, needsDisk: boolean): void {
+  checkNode({ address, owner = anonymous }: Creation, creator?: Creator): void {
     const { limits, store } = this.#parts
-    if (needsDisk && store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
-    const share = this.quota.refuse(owner)
+    if (creator === undefined && store.full) throw errorOf(fullStore(store), 'MQTT-3.9.3')
+    const share = this.quota.refuse(owner, 1, creator?.queues, creator?.series ?? seriesOfAddress(address))
     if (share === undefined) return
     const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
     throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', this.quota.used < limits.clientQueues ? share : total)

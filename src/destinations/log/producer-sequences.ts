@@ -15,6 +15,9 @@ export interface BatchSequence {
 
 export type SequenceRefusal = 'unknown-producer' | 'old-epoch' | 'out-of-order'
 
+/** A program that starts a producer for each record must leave space for sessions. */
+const series = 'idempotent Kafka producers'
+
 type SequenceContext = LogContext & { readonly sessionQuota: Quota }
 
 /** A producer has at most this many batches in flight. */
@@ -74,7 +77,7 @@ export class ProducerSequences {
   /** Forgets another producer if this one is new and needs its place. @returns why there is no space */
   reserve(owner: string, { producer }: BatchSequence): string | undefined {
     if (this.#used.get(owner)?.has(this.#keyOf(owner, producer))) return undefined
-    const why = this.#context.sessionQuota.refuse(owner, producerBytes)
+    const why = this.#context.sessionQuota.refuse(owner, producerBytes, 0, series)
     if (why !== undefined || this.#size < maxProducers) return why
     const [largest, keys] = [...this.#used].reduce((a, b) => (b[1].size > a[1].size ? b : a))
     this.#forget(largest, keys.keys().next().value!)
@@ -128,7 +131,7 @@ export class ProducerSequences {
     const keys = this.#used.get(owner) ?? new Map<string, number>()
     if (!keys.delete(key)) {
       this.#size++
-      this.#context.sessionQuota.take(owner, producerBytes)
+      this.#context.sessionQuota.take(owner, producerBytes, series)
     }
     this.#used.set(owner, keys.set(key, this.#context.clock.now()))
   }
@@ -139,7 +142,7 @@ export class ProducerSequences {
     if (keys.size === 0) this.#used.delete(owner)
     this.#inherited.delete(key)
     this.#size--
-    this.#context.sessionQuota.release(owner, producerBytes)
+    this.#context.sessionQuota.release(owner, producerBytes, series)
     this.#context.tables.producers.delete(key)
   }
 }

@@ -16,6 +16,7 @@ import { stepsPerRun } from '../../util/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
+import { namedSeries } from '../../store/series.ts'
 import { partitionIndex } from '../address.ts'
 import type { GroupStarts } from './group-starts.ts'
 import { StreamReader } from './reader.ts'
@@ -242,8 +243,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     if (why !== Detached.deleted && reader.group === undefined)
       this.#context.groupStarts.setSession(key, reader.creationId, undefined)
     this.context.tables.offsets.delete(key)
-    this.#offsets.release(owner, 1)
-    this.#context.sessionQuota.release(owner, offsetSize + key.length)
+    this.#offsets.release(owner, 1, this.#seriesOf(key))
+    this.#context.sessionQuota.release(owner, offsetSize + key.length, this.#seriesOf(key))
     if (why !== Detached.deleted && reader.group !== undefined) this.#context.kafkaGroups.changed(this, reader.group)
   }
 
@@ -339,7 +340,18 @@ export class MessageStream extends Destination<StreamDefinition> {
   #offsetRefusal(key: string, owner: string | undefined): string | undefined {
     if (this.#stored.size >= maxStoredOffsets) return `a stream stores ${maxStoredOffsets} offsets at most`
     if (owner === undefined) return undefined
-    return this.#offsets.refusal(owner) ?? this.#context.sessionQuota.refuse(owner, offsetSize + key.length)
+    const series = this.#seriesOf(key)
+    return (
+      this.#offsets.refusal(owner, 1, 0, series) ??
+      this.#context.sessionQuota.refuse(owner, offsetSize + key.length, 0, series)
+    )
+  }
+
+  /** Undefined: the offset belongs to a session. */
+  #seriesOf(key: string): string | undefined {
+    return key.startsWith(this.#groupPrefix)
+      ? namedSeries('consumer groups', key.slice(this.#groupPrefix.length))
+      : undefined
   }
 
   #addReader(key: string | undefined, offset: number, owner: string | undefined): StreamReader {
@@ -352,8 +364,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.owner = owner
     this.#stored.set(key, reader)
     this.storedChanged(key, true)
-    this.#offsets.take(owner ?? this.address, 1)
-    this.#context.sessionQuota.take(owner ?? this.address, offsetSize + key.length)
+    this.#offsets.take(owner ?? this.address, 1, this.#seriesOf(key))
+    this.#context.sessionQuota.take(owner ?? this.address, offsetSize + key.length, this.#seriesOf(key))
     return reader
   }
 

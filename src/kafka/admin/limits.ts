@@ -1,12 +1,13 @@
 import type { Broker } from '../../broker/broker.ts'
-import { topicPrefixOf } from '../../destinations/address.ts'
-import { shareUsedUp } from '../../store/quotas.ts'
+import { seriesOfAddress, topicPrefixOf } from '../../destinations/address.ts'
+import { sessionShareOf, sessionShareUsedUp, shareUsedUp } from '../../store/quotas.ts'
 
 /** Queues, streams and partitions of clients on one node. */
 interface Used {
   all: number
   tenant: number
   owner: number
+  series: number
 }
 
 /**
@@ -36,13 +37,14 @@ export class PartitionLimits {
   /** Why a client may not grow a topic from `before` to `count` partitions. This node has partition 0, or is to create it. */
   refusal(base: string, owner: string, before: number, count: number): string | undefined {
     const { partitions, self } = this.#broker.destinations
-    const tenant = topicPrefixOf(base)?.tenant
     const nodes = partitions.nodesFor(base, count, self).slice(before)
     this.#countChanged()
     for (const node of new Set(nodes)) {
-      const [all = 0, ofTenant = 0, ofOwner = 0] = keysOf(node, tenant, owner).map((key) => this.#counts.get(key))
+      const [all = 0, ofTenant = 0, ofOwner = 0, series = 0] = keysOf(node, base, owner).map((key) =>
+        this.#counts.get(key),
+      )
       const added = nodes.filter((one) => one === node).length
-      const why = nodeRefusal(this.#broker, tenant, owner, { all, tenant: ofTenant, owner: ofOwner }, added)
+      const why = nodeRefusal(this.#broker, base, owner, { all, tenant: ofTenant, owner: ofOwner, series }, added)
       if (why !== undefined) return why
     }
     return undefined
@@ -65,7 +67,7 @@ export class PartitionLimits {
     const created = hosted.get(address)?.state ?? (configured.has(address) ? partitions.originOf(address) : undefined)
     if (created?.origin !== 'client') return []
     const node = directory.nodesOf(address)[0] ?? partitions.candidatesFor(address)[0] ?? self
-    return keysOf(node, topicPrefixOf(address)?.tenant, created.owner)
+    return keysOf(node, address, created.owner)
   }
 
   #add(key: string, change: number): void {
@@ -76,22 +78,26 @@ export class PartitionLimits {
 }
 
 /** The keys of the counts of `Used`, in its order. */
-function keysOf(node: string, tenant: string | undefined, owner: string | undefined): string[] {
-  return [JSON.stringify([node]), JSON.stringify([node, 'tenant', tenant]), JSON.stringify([node, 'owner', owner])]
+function keysOf(node: string, address: string, owner: string | undefined): string[] {
+  const scopes = [
+    [],
+    ['tenant', topicPrefixOf(address)?.tenant],
+    ['owner', owner],
+    ['series', owner, seriesOfAddress(address)],
+  ]
+  return scopes.map((scope) => JSON.stringify([node, ...scope]))
 }
 
-function nodeRefusal(
-  { parts }: Broker,
-  tenant: string | undefined,
-  owner: string,
-  used: Used,
-  added: number,
-): string | undefined {
+function nodeRefusal({ parts }: Broker, base: string, owner: string, used: Used, added: number): string | undefined {
   const refusal = (key: string, limit: number | undefined, total: number, own: number): string | undefined => {
     if (limit === undefined) return undefined
     if (total + added > limit) return `clients may create ${limit} queues, streams and partitions on a node (${key})`
-    return own + added > parts.sessions.quotas.shareInTenant(limit, total, own) ? shareUsedUp(owner, key) : undefined
+    const most = parts.sessions.quotas.shareInTenant(limit, total, own)
+    if (own + added > most) return shareUsedUp(owner, key)
+    const isAllowed = used.series === 0 || used.series + added <= sessionShareOf(most, own, used.series)
+    return isAllowed ? undefined : sessionShareUsedUp(key, seriesOfAddress(base))
   }
+  const tenant = topicPrefixOf(base)?.tenant
   const { clientQueues } = parts.limits
   if (tenant === undefined) return refusal('limits.clientQueues', clientQueues, used.all, used.owner)
   const ofTenant = parts.sessions.quotas.shareInTenant(clientQueues, used.all, used.tenant)

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { largestClients } from '../../../src/admin/alarms/largest-clients.ts'
+import { SeriesUses } from '../../../src/store/series.ts'
 import { sessionKey } from '../../../src/sessions/client-key.ts'
 
 type Use = readonly [key: string, amount: number]
@@ -25,5 +26,7 @@ test.each<[string, Use[], string | undefined]>([
   ['no clients', [], undefined],
 ])('%s', (_, uses, text) => {
   const used = uses.reduce((sum, [, amount]) => sum + amount, 0)
-  expect(largestClients({ used, visitClients: (visit) => uses.forEach((use) => visit(...use)) })).toBe(text)
+  expect(
+    largestClients({ used, series: new SeriesUses(), visitClients: (visit) => uses.forEach((use) => visit(...use)) }),
+  ).toBe(text)
 })

@@ -1,0 +1,51 @@
+// A series is a set of items that no session holds, but that probably come from one program: the queues whose names differ only
+// in an id, or all that the connections with one client id and address have. Like a session, it has a share of its owner's share.
+import { ownText } from '../message/own-text.ts'
+
+const maxNameChars = 64
+
+/**
+ * The series of an item that outlives its client, such as `the queues "reply-*"` for `reply-4711`. The name is all that stays
+ * the same when a program leaves one item behind at each start.
+ */
+export function namedSeries(kind: 'queues' | 'streams' | 'exchanges' | 'consumer groups', name: string): string {
+  const start = name.slice(0, maxNameChars)
+  const digitAt = start.search(/\d/)
+  if (digitAt < 0) return `the ${kind} ${JSON.stringify(start)}`
+  const beforeDigit = start.slice(0, digitAt)
+  // The id is the first word with a digit. In the first word of the name, only letters of a hexadecimal number belong to it.
+  const prefix = beforeDigit.replace(/[a-z]*$/i, '') || beforeDigit.replace(/[a-f]*$/i, '')
+  return `the ${kind} ${JSON.stringify(`${prefix}*`)}`
+}
+
+/** The series of items that end with a connection whose client id need not be unique. */
+export function clientSeries(clientId: string, host: string): string {
+  return `the clients ${JSON.stringify(clientId.slice(0, maxNameChars))} at ${host}`
+}
+
+/** What each series uses of one quota. */
+export class SeriesUses {
+  readonly #byOwner = new Map<string, Map<string, number>>()
+
+  of(owner: string, series: string | undefined): number {
+    return (series === undefined ? undefined : this.#byOwner.get(owner)?.get(series)) ?? 0
+  }
+
+  add(owner: string, series: string, amount: number): void {
+    if (amount === 0) return
+    const uses = this.#byOwner.get(owner) ?? new Map<string, number>()
+    const before = uses.get(series)
+    if (before === undefined) this.#byOwner.set(owner, uses.set(ownText(series), amount))
+    else if (before + amount !== 0) uses.set(series, before + amount)
+    else if (uses.size > 1) uses.delete(series)
+    else this.#byOwner.delete(owner)
+  }
+
+  /** Visits all series. */
+  largest(): { readonly series: string; readonly amount: number } {
+    let largest = { series: '', amount: 0 }
+    for (const uses of this.#byOwner.values())
+      for (const [series, amount] of uses) if (amount > largest.amount) largest = { series, amount }
+    return largest
+  }
+}

@@ -1,0 +1,91 @@
+import { expect, test } from 'vitest'
+import { largestClients } from '../../src/admin/alarms/largest-clients.ts'
+import { methods } from '../../src/amqp/wire/methods.ts'
+import { streamDefaults } from '../../src/destinations/definition.ts'
+import type { MessageStream } from '../../src/destinations/stream/stream.ts'
+import { anonymous, Quotas } from '../../src/store/quotas.ts'
+import { namedSeries } from '../../src/store/series.ts'
+import { Topology } from '../amqp/support/bindings.ts'
+import { startAmqp } from '../amqp/support/client.ts'
+
+test.for([
+  ['orders', 'orders'],
+  ['reply-4711', 'reply-*'],
+  ['app.reply.xk3j9', 'app.reply.*'],
+  ['reply-fa3c01d2-77aa', 'reply-*'],
+  ['workerfa3c', 'worker*'],
+  ['fa3c01d2-77aa', '*'],
+  ['3c01.reply', '*'],
+])('the name %s is in the series %s', ([name, pattern]) => {
+  expect(namedSeries('queues', name!)).toBe(`the queues "${pattern}"`)
+})
+
+test('a series that has filled a quota counts as the cause when room is made', () => {
+  const quota = new Quotas({ sharePercent: 100 }).create('total', () => 100)
+  const asked: number[] = []
+  quota.makeRoom = (_, own) => asked.push(own) < 0
+  quota.take(anonymous, 90, 'the leak')
+  expect(quota.refuse(anonymous, 1, 0, 'the leak')).toBe('the share of the leak in total is used up')
+  expect(asked).toEqual([90])
+  quota.release(anonymous, 90, 'the leak')
+  expect(quota.series.largest().amount).toBe(0)
+})
+
+function start() {
+  const { server, connect } = startAmqp({
+    limits: { clientQueues: 40, sessionBytes: 400_000, queueBytesTotal: 200_000 },
+  })
+  const open = (name: string): Topology =>
+    new Topology(connect({ clientProperties: { connection_name: name } }).channel())
+  const stream = server.broker.destinations.declare('$stream/s', streamDefaults, 'api').destination as MessageStream
+  return { server, open, stream }
+}
+
+function temporary({ channel }: Topology): string {
+  return channel.call(methods.queueDeclare, { exclusive: true }).queue as string
+}
+
+type Step = (amqp: Topology, name: string, id: string, setup: ReturnType<typeof start>) => unknown
+
+test.for<[string, Step, named: string | undefined]>([
+  ['durable queues', (amqp, _, id) => amqp.queue(id), 'the queues "leak-*"'],
+  ['exclusive queues', temporary, 'the clients "leak" at'],
+  ['bindings', (amqp, name, id) => amqp.queue(name).bind(name, 'amq.topic', id), 'the queues "leak"'],
+  ['exchanges', (amqp, _, id) => amqp.exchange(id), undefined],
+  ['connections with a channel', (_, name, _id, { open }) => open(name), 'the clients "leak" at'],
+  ['connections with a queue', (_, name, _id, { open }) => temporary(open(name)), 'the clients "leak" at'],
+  [
+    'consumer groups',
+    (_, _name, id, { stream }) => stream.placeGroup(id, 'latest', anonymous),
+    'the consumer groups "leak-*"',
+  ],
+])('a leak of %s leaves room for another program', ([, step, named]) => {
+  const setup = start()
+  const culprit = setup.open('leak')
+  expect(() => {
+    for (let at = 0; at < 1000; at++) step(culprit, 'leak', `leak-${at}`, setup)
+  }).toThrow(/the share of/)
+  expect(() => step(setup.open('other'), 'other', 'other-1000', setup)).not.toThrow()
+  if (named) expect(setup.server.broker.sessions.quotas.all.map(largestClients).join()).toContain(named)
+})
+
+test('a connection that leaks queues leaves room for others with its name, and frees its series', () => {
+  const { server, open } = start()
+  const [culprit, other] = [open('app'), open('app')]
+  expect(() => Array.from({ length: 40 }, () => temporary(culprit))).toThrow(/the share of this client/)
+  other.bind(temporary(other), 'amq.topic', 'a').publish('amq.topic', 'a')
+  for (const { channel } of [culprit, other]) channel.client.close()
+  server.advance(1000)
+  expect(server.broker.sessions.quotas.all.filter(({ series }) => series.largest().amount > 0)).toEqual([])
+})
+
+test('unread temporary queues leave memory for the messages of other clients', () => {
+  const { open } = start()
+  const [culprit, other] = [open('leak'), open('other')]
+  for (let at = 0; at < 5; at++) {
+    const queue = temporary(culprit)
+    while (culprit.publish('', queue, 'x'.repeat(1000)) === 'ack');
+  }
+  const queue = temporary(other)
+  expect([1, 2, 3].map(() => other.publish('', queue, 'x'.repeat(1000)))).toEqual(['ack', 'ack', 'ack'])
+})
