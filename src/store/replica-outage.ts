@@ -2,6 +2,12 @@ import { MqttError, Reason } from '../message/reason.ts'
 import { remedies } from '../message/remedies.ts'
 import type { Store } from './port.ts'
 
+/**
+ * How long a request waits for the takeover of a node, which follows 30 s after a normal stop. A client may reach its own time
+ * limit first. It then tries again, which mqtt.js does not do after a refusal.
+ */
+export const takeoverWaitMs = 45_000
+
 /** Why a request gets neither a confirmation nor a refusal. Its record is in the log, and counts when the database returns. */
 export const outcomeUnknown = 'the replica is not reachable: the last requests may or may not take effect'
 

@@ -4,13 +4,12 @@ import type { ConsumerResult } from '../../destinations/consumers/peer-feeds.ts'
 import { routeOf } from '../../message/amqp/names.ts'
 import type { Message } from '../../message/message.ts'
 import type { FoundQueue } from '../model/queues.ts'
-import { AmqpError, type Answer } from '../wire/errors.ts'
+import { nodeWaitMs, queueUnavailable } from '../model/unavailable.ts'
+import type { AmqpError, Answer } from '../wire/errors.ts'
 import { methods } from '../wire/methods.ts'
 import type { Receiver } from './deliveries.ts'
 import { Subscription, type SubscriptionContext } from './subscription.ts'
 
-/** A request waits so long for a queue that moves, or whose node does not answer. */
-const timeoutMs = 15_000
 const retryMs = 50
 
 interface GetRequest {
@@ -40,8 +39,8 @@ export class Getter extends Subscription implements Receiver {
 
   /** Sends `basic.get-ok` if there is a message. Only one request can be open. */
   get(noAck: boolean, answer: Answer<boolean>): void {
-    const { wheel, now } = this.broker.parts
-    const timer = wheel.at(now() + timeoutMs, () => this.#finish(this.#unreachable()))
+    const { wheel, now, store } = this.broker.parts
+    const timer = wheel.at(now() + nodeWaitMs(store), () => this.#finish(this.#unreachable()))
     const request: GetRequest = {
       noAck,
       answer(result) {
@@ -108,6 +107,6 @@ export class Getter extends Subscription implements Receiver {
 
   #unreachable(): AmqpError {
     const queue = `queue '${this.#name}' in vhost '${this.context.channel.peer.virtualHost}'`
-    return new AmqpError('notFound', `the node of ${queue} is down or inaccessible`)
+    return queueUnavailable(this.broker.parts.store, `the node of ${queue} is down or inaccessible`)
   }
 }

@@ -19,6 +19,7 @@ import { authorizeBinding, authorizeExchange, partlyHiddenFilter, refuseHiddenTo
 import { authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
 import type { Queues } from './queues.ts'
+import { cannotNow } from './unavailable.ts'
 
 export type { Exchange }
 
@@ -90,7 +91,7 @@ export class Exchanges {
       const why = known
         ? undefined
         : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
-      if (why !== undefined) return answer(cannot(`declare ${subject}`, why))
+      if (why !== undefined) return answer(this.#cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
       this.#confirm(version, (error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
     }
@@ -154,7 +155,7 @@ export class Exchanges {
       const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(peer), destination)
       const why = this.#whyFull() ?? exchanges.link(prefixOf(peer), { ...binding, destination, destinationDeclaredMs })
       if (why === undefined) this.#confirm(version, answer)
-      else answer(cannot(`bind ${subjectOf(peer, destination)}`, why))
+      else answer(this.#cannot(`bind ${subjectOf(peer, destination)}`, why))
     })
   }
 
@@ -186,7 +187,9 @@ export class Exchanges {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
           if (result.outcome === 'revealing') return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden!))
-          if (result.why !== undefined) return answer(cannot(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
+          const refusal = result.outcome === 'outage' ? cannotNow : cannot
+          if (result.why !== undefined)
+            return answer(refusal(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
           const isTooLate = !isRemoval && exchanges.hasEnded(prefixOf(peer), binding.exchange, binding.declaredMs)
           answer(isTooLate ? missing(peer, binding.exchange) : undefined)
         })
@@ -226,6 +229,10 @@ export class Exchanges {
       filters,
       unlessDenied(answer, () => then(binding, isRemoval ? undefined : partlyHiddenFilter(peer, filters))),
     )
+  }
+
+  #cannot(action: string, why: string): AmqpError {
+    return this.#broker.parts.store.replica?.refuses ? cannotNow(action, why) : cannot(action, why)
   }
 
   #whyFull(): string | undefined {

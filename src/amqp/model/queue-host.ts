@@ -4,6 +4,7 @@ import { type ClientDefinition, declarationOf, isExclusive, isTemporary } from '
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { MqttError } from '../../message/reason.ts'
+import { replicaUnreachable } from '../../store/port.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
 import { differenceOf } from './queue-arguments.ts'
 import type {
@@ -101,6 +102,7 @@ export class QueueHost {
     const { clientLimits, declared } = this.#broker.destinations
     const creator =
       peer && isTemporary(definition) ? { series: peer.session?.series, queues: declared.countOf(peer) } : undefined
+    if (!creator && this.#broker.parts.store.replica?.refuses) return { obstacle: replicaUnreachable.message }
     try {
       return void clientLimits.check({ address, client, owner }, creator)
     } catch (error) {

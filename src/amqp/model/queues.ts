@@ -20,6 +20,7 @@ import {
   type QueueRequest,
 } from './queue-call.ts'
 import { lockedText, QueueHost } from './queue-host.ts'
+import { cannotNow, nodeWaitMs, queueUnavailable, restartWaitMs } from './unavailable.ts'
 
 export interface FoundQueue {
   readonly kind: ClientDefinition['kind']
@@ -40,8 +41,7 @@ type Attempt<Result> = (node: string, done: (result: Result | AmqpError | undefi
 
 const callMs = 10_000
 const retryMs = 100
-/** How long a request waits: for a move, and for a node that is down or a majority, which covers a restart. */
-const waitMs = { moving: 60_000, unreachable: 15_000 } as const
+const moveWaitMs = 60_000
 const replyCounts: QueueCounts = { messages: 0, consumers: 1 }
 const noCounts: QueueCounts = { messages: 0, consumers: 0 }
 
@@ -149,13 +149,13 @@ export class Queues {
   }
 
   /**
-   * Runs a call on the node of a queue, which may be this one. It waits through moves and short outages, and answers 404 if the
+   * Runs a call on the node of a queue, which may be this one. It waits through moves and short outages, and fails if the
    * queue is gone or its node stays away.
    * @param channel that of the call
    */
   onNodeOf<Result>(address: string, channel: Channel, attempt: Attempt<Result>, answer: Answer<Result>): void {
     const subject = `queue '${decodeName(shownAddress(address).replace(/^\$\w+\//, ''))}'`
-    const { cluster, now } = this.#broker.parts
+    const { cluster, now, store } = this.#broker.parts
     const startMs = now()
     const next = (): void => {
       if (!this.#exists(address)) return answer(new AmqpError('notFound', `no ${subject}`))
@@ -165,10 +165,10 @@ export class Queues {
       // The stand-in of a failed node has no listeners, and gives its queues away.
       const isMoving = isServed || (member?.isReachable === true && cluster.nodes.isDraining(member.node))
       const again = (): void => {
-        if (this.#repeats(startMs + (isMoving ? waitMs.moving : waitMs.unreachable), next)) return
+        if (this.#repeats(startMs + (isMoving ? moveWaitMs : nodeWaitMs(store)), next)) return
         const lack = member?.isReachable ? 'has no AMQP listener' : 'is down or inaccessible'
         const why = isMoving ? 'is moving to another node' : `is on node '${node}', which ${lack}`
-        answer(new AmqpError('notFound', `${subject} ${node === undefined ? 'has not been created yet' : why}`))
+        answer(queueUnavailable(store, `${subject} ${node === undefined ? 'has not been created yet' : why}`))
       }
       if (isServed) attempt(node!, (result) => (result === undefined ? again() : answer(result)))
       else again()
@@ -202,7 +202,7 @@ export class Queues {
   ): void {
     const { destinations, parts } = this.#broker
     const { definition, subject } = wanted
-    const endMs = parts.now() + waitMs.unreachable
+    const endMs = parts.now() + restartWaitMs
     const next = (): void => {
       if (peer.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
       destinations.declared.deleteEnded()
@@ -222,8 +222,7 @@ export class Queues {
         const result = resultOf(reply)
         const why = reply?.obstacle ?? `node '${node}' must create it, and does not answer`
         if (result !== undefined) answer(result)
-        else if (!this.#repeats(endMs, next))
-          answer(new AmqpError('resourceError', `cannot declare ${subject} now: ${why}`))
+        else if (!this.#repeats(endMs, next)) answer(cannotNow(`declare ${subject}`, why))
       }
       this.#call(node, request, replied, peer)
     }

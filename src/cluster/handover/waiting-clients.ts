@@ -1,8 +1,6 @@
+import { takeoverWaitMs } from '../../store/replica-outage.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { progressTimeoutMs, refusedOwnerUnreachable, refusedTimeout, type WaitingClient } from './context.ts'
-
-/** How long a client waits for a takeover. With the move, it gets an answer before the 30 s after which many clients give up. */
-const takeoverMs = 20_000
 
 interface AwaitedOwner {
   readonly waiting: WaitingClient
@@ -56,7 +54,7 @@ export class WaitingClients {
   }
 
   awaitOwner(waiting: WaitingClient, owner: NodeId, nowMs: number): void {
-    this.#absent.set(waiting.request.clientId, { waiting, owner, untilMs: nowMs + takeoverMs })
+    this.#absent.set(waiting.request.clientId, { waiting, owner, untilMs: nowMs + takeoverWaitMs })
   }
 
   /** The clients to try again. They include those whose session's node is not unreachable any more. */

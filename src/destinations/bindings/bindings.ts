@@ -2,7 +2,7 @@ import { type Channel, ChannelKind } from '../../cluster-port/channel.ts'
 import { type JsonCall, NodeCalls, servingJson } from '../../cluster-port/node-calls.ts'
 import { boolean, object, oneOf, optional, string, tuple } from '../../cluster-port/wire/shapes.ts'
 import type { Message } from '../../message/message.ts'
-import { whyFull } from '../../store/port.ts'
+import { replicaUnreachable, whyFull } from '../../store/port.ts'
 import { unlessOutage } from '../../store/replica-outage.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { topicOfAddress, topicPrefixOf } from '../address.ts'
@@ -24,7 +24,7 @@ export interface BindingChange {
   readonly hasHiddenTopics: boolean
 }
 
-const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'refused'] as const
+const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'outage', 'refused'] as const
 
 export interface BindingResult {
   /**
@@ -44,6 +44,8 @@ export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined
   }),
   response: object<BindingResult>({ outcome: oneOf(...outcomes), why: optional(string) }),
 }
+
+const outage: BindingResult = { outcome: 'outage', why: replicaUnreachable.message }
 
 type BoundDestinations = Pick<Destinations, 'hosted' | 'directory' | 'moves' | 'whenEffective'>
 
@@ -153,6 +155,7 @@ export class Bindings {
       return answer({ outcome: 'revealing' })
     // Messages that other nodes have accepted for the binding must arrive before it ends.
     if (isRemoval && !isFlushed) return channel.whenForwarded(() => this.#change(change, from, answer, true))
+    if (!isRemoval && !hosted.isTemporary && store.replica?.refuses) return answer(outage)
     const why = isRemoval ? undefined : store.full && !hosted.isTemporary ? whyFull(store) : bindings.refusal(binding)
     if (why !== undefined) return answer({ outcome: 'refused', why })
     if (isRemoval) bindings.remove(binding)
@@ -165,7 +168,7 @@ export class Bindings {
   }
 
   #whenEffective(hosted: HostedDestination | undefined, answer: (result: BindingResult) => void): void {
-    const giveUp = (): void => answer({ outcome: 'refused', why: 'the replica is not reachable' })
+    const giveUp = (): void => answer(outage)
     const done = unlessOutage(this.#parts.store, () => answer({ outcome: 'done' }), giveUp)
     this.#destinations.whenEffective(hosted, done)
   }

@@ -45,17 +45,18 @@ test('a client whose node has failed waits for the takeover, and needs no second
   expect(client).toMatchObject({ reason: 0, present: true })
 })
 
-test('a client is refused after 20 s if no takeover follows in that time', () => {
+test.for([true, false])('a client waits 45 s for the takeover of a stopped node (it follows: %s)', (follows) => {
   const site = new Deployment(['a', 'b', 'c'], { limits: { connectSeconds: 120 } }).begin()
   site.client('a', 'meter', persistent).disconnect()
   site.run(500)
   site.machine('a').stop()
   site.run(500)
   const client = site.dial('b', 'meter', persistent)
-  site.run(19_500)
-  expect(client.state).toBe('new')
+  if (!follows) site.database.rows.delete('a')
+  site.run(44_500)
+  expect(client.state).toBe(follows ? 'connected' : 'new')
   site.run(1000)
-  expect(client.reason).toBe(0x88)
+  if (!follows) expect(client.reason).toBe(0x88)
 })
 
 test('a broker restores few sessions in each step, and a stand-in moves 600 of them in two seconds', () => {
