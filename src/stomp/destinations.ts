@@ -32,6 +32,8 @@ const maxNameBytes = 255
 /** @param text the header `destination` @throws AmqpError */
 export function parseDestination(text: string | undefined): Destination {
   if (text === undefined) throw new AmqpError('preconditionFailed', "the header 'destination' is missing")
+  // As in RabbitMQ. A name with a slash is more likely a mistyped prefix.
+  if (text !== '' && !text.includes('/')) return { kind: 'queue', exchange: '', routingKey: nameOf(text, text) }
   const found = prefixes.find(([prefix]) => text.startsWith(prefix))
   if (found === undefined) throw invalid(text, `it must begin with one of ${prefixes.map(([one]) => one).join(', ')}`)
   const [prefix, kind] = found

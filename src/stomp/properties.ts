@@ -54,7 +54,9 @@ export function propertiesOfHeaders(headers: Headers, replyQueue: string | undef
     expiration: take('expiration') ?? lifetimeOf(headers, unixMs),
     deliveryMode: flagOf(headers, 'persistent') ? DeliveryMode.persistent : DeliveryMode.transient,
     priority: numberOf(headers, 'priority', 255),
+    timestamp: timestampOf(headers.get('timestamp') ?? ''),
   }
+  if (properties.timestamp) rest.delete('timestamp')
   rest.delete('persistent')
   rest.delete('priority')
   for (const name of rest.keys()) shortText(name, 'the name of a header')
@@ -67,6 +69,14 @@ function lifetimeOf(headers: Headers, unixMs: number): Buffer | undefined {
   const endMs = numberOf(headers, 'expires', 2 ** 63)
   if (!endMs) return undefined
   return Buffer.from(String(Math.min(Math.max(0, Math.round(endMs - unixMs)), maxLifetimeMs)))
+}
+
+/** Any other text stays a header of the application. */
+function timestampOf(text: string): Buffer | undefined {
+  if (!/^[1-9]\d{0,17}$/.test(text)) return undefined
+  const bytes = Buffer.alloc(8)
+  bytes.writeBigUInt64BE(BigInt(text))
+  return bytes
 }
 
 function numberOf(headers: Headers, name: string, most: number): number | undefined {

@@ -2,7 +2,7 @@ import type { QueueModel } from '../amqp/model/model.ts'
 import { argumentsOfTexts } from '../amqp/model/queue-arguments.ts'
 import type { FeedOptions } from '../amqp/model/queue-feed.ts'
 import type { FoundQueue } from '../amqp/model/queues.ts'
-import { streamOffsetName, streamStartOf } from '../amqp/model/stream-offset.ts'
+import { streamOffsetName, streamOffsetOfText, streamStartOf } from '../amqp/model/stream-offset.ts'
 import { AmqpError, type Answer } from '../amqp/wire/errors.ts'
 import { Outcome } from '../destinations/consumer.ts'
 import { unlimited } from '../destinations/definition.ts'
@@ -96,8 +96,7 @@ export class Subscriptions {
     const key = options.id ?? options.destination
     const { queues, broker } = this.#context
     const { kind, routingKey: name } = destination
-    const offset = headers.get(streamOffsetName)?.replace(/^offset=/, '')
-    const start = streamStartOf(offset && /^\d+$/.test(offset) ? Number(offset) : offset, broker.parts.clock.wall())
+    const start = streamStartOf(streamOffsetOfText(headers.get(streamOffsetName)), broker.parts.clock.wall())
     const open = (source: Source): void =>
       this.#open(
         source,

@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { decodeContentProperties } from '../../src/message/amqp/content-properties.ts'
+import { propertiesOfHeaders } from '../../src/stomp/properties.ts'
 import { denyPublishing } from '../amqp/publish/support.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { connectTo, type Headers, startStomp, stompOf, type StompTestClient } from './support/client.ts'
@@ -139,4 +141,18 @@ test.each(['BEGIN', 'SEND'])('%s cannot fill the memory with open transactions',
     server.runTurns()
   }
   expect([client.untilClosed(), input.bytes]).toEqual([expect.stringContaining('commit more often'), 0])
+})
+
+test('a name without a prefix is a queue', () => {
+  expect(textsFor(connectTo(onDisk(), 'a').call('SEND', { destination: 'q' }, '1'))).toEqual(['1'])
+})
+
+test.for([
+  ['1700000000', 1_700_000_000n],
+  ['2026-03-01', undefined],
+] as const)('the header timestamp:%s gives the AMQP property %s', ([text, value]) => {
+  const { timestamp, headers } = decodeContentProperties(
+    propertiesOfHeaders(new Map([['timestamp', text]]), undefined, 0),
+  )
+  expect([timestamp?.readBigUInt64BE(), headers === undefined]).toEqual([value, value !== undefined])
 })

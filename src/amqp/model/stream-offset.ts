@@ -1,12 +1,19 @@
 import type { AttachRequest } from '../../destinations/consumer.ts'
 import { AmqpReader } from '../../message/amqp/bytes.ts'
-import { EncodedField, type FieldValue } from '../../message/amqp/field-table.ts'
+import { EncodedField, type FieldValue, timestampField } from '../../message/amqp/field-table.ts'
 import { AmqpError } from '../wire/errors.ts'
 import { secondsOfAge } from './queue-arguments.ts'
 
 export const streamOffsetName = 'x-stream-offset'
 
 const timestampTag = 'T'.charCodeAt(0)
+
+/** The value for the header of STOMP, which has `offset=N` and `timestamp=UNIX_SECONDS` in place of types. */
+export function streamOffsetOfText(text: string | undefined): FieldValue | undefined {
+  const [, seconds, offset] = /^(?:timestamp=(\d{1,12})|(?:offset=)?(\d+))$/.exec(text ?? '') ?? []
+  if (seconds !== undefined) return timestampField(Number(seconds))
+  return offset === undefined ? text : Number(offset)
+}
 
 /** Where a consumer with this `x-stream-offset` begins. @throws AmqpError 406 */
 export function streamStartOf(

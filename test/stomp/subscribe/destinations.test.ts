@@ -18,9 +18,12 @@ test.each([
   expect(parseDestination(text)).toEqual({ kind, exchange, routingKey })
 })
 
-test.each(['jobs', '/queue/', '/exchange//k', `/topic/${'x'.repeat(256)}`])('text %# is no destination', (text) => {
-  expect(() => parseDestination(text)).toThrow('invalid destination')
-})
+test.each(['', 'queue/jobs', '/queue/', '/exchange//k', `/topic/${'x'.repeat(256)}`])(
+  'text %# is no destination',
+  (text) => {
+    expect(() => parseDestination(text)).toThrow('invalid destination')
+  },
+)
 
 test('topics have three wildcards, and their queues end with the subscriptions', () => {
   const cluster = new StompCluster('ab')
@@ -52,6 +55,7 @@ test('a stream is read from x-stream-offset', () => {
   const client = cluster.subscriber('/amq/queue/s', { 'x-stream-offset': 'first' })
   const second = client.waitForMessages(3)[1]!.headers['x-stream-offset']!
   expect(cluster.seen(cluster.subscriber('/amq/queue/s', { 'x-stream-offset': `offset=${second}` }))).toBe('bc')
+  expect(cluster.seen(cluster.subscriber('/amq/queue/s', { 'x-stream-offset': 'timestamp=1' }))).toBe('abc')
 })
 
 test.each([
