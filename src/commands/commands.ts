@@ -213,7 +213,13 @@ export class Commands implements CommandList, OpenRecipients {
 
   get(id: string): Command | undefined {
     const stored = this.#catalog.byId.get(id)
-    return stored?.isInUse ? stored.header : undefined
+    if (!stored?.isInUse) return undefined
+    // A request that was repeated across a network split has two ids, and its sender may know only that of the repeat.
+    const { idempotency } = stored.header!
+    const first = idempotency && this.#catalog.byKey.get(idempotency.key)
+    const isRepeat =
+      first?.isInUse && first.id < id && first.header!.idempotency?.fingerprint === idempotency?.fingerprint
+    return isRepeat ? first.header : stored.header
   }
 
   *all(): Iterable<Command> {

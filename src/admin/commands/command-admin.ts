@@ -58,9 +58,10 @@ export class CommandAdmin {
   /** A finished command stays as it is. @throws AdminProblem */
   async cancel(id: string): Promise<CommandItem> {
     const { commands, store } = this.#services
-    if (commands.countsOf(this.find(id)).results.open > 0) {
+    const command = this.find(id)
+    if (commands.countsOf(command).results.open > 0) {
       refuseStalled(store)
-      commands.cancel(id)
+      commands.cancel(command.id)
     }
     // An earlier request may have cancelled the command, and may still be waiting for the disk.
     await untilStored(this.#services, (done) => commands.whenConfirmed(done))

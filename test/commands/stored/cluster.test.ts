@@ -66,6 +66,7 @@ test('of two commands with one idempotency key, the later one is cancelled', () 
     ['cancelled offline failed', 'cancelled offline failed'],
   ])
   expect(send(on('b'), [pump], { idempotency }).id).toBe(both[0]!.id)
+  for (const node of ['a', 'b']) expect(on(node).commands.get(both[1]!.id)!.id).toBe(both[0]!.id)
 })
 
 test('a forgotten command does not return from a node that was away', () => {
