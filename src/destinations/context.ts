@@ -9,6 +9,7 @@ import type { Quota } from '../store/quotas.ts'
 import { Tasks } from '../util/tasks.ts'
 import type { HostedDestinationParts } from './hosted-destination.ts'
 import type { DeletionParts } from './partitions/deleted-partitions.ts'
+import { BacklogMemory } from './queue/backlog-memory.ts'
 import type { StreamContext } from './stream/stream.ts'
 import { openDestinationTables } from './tables.ts'
 import type { Formats } from '../formats/formats.ts'
@@ -59,6 +60,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
   return {
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
     compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
+    backlogMemory: new BacklogMemory(quotas, memory),
     tables,
     formats: parts.formats,
     groupStarts: new GroupStarts(parts, channel.self),

@@ -1,4 +1,5 @@
 // What is special about the queues that AMQP clients declare, apart from their messages.
+import type { Channel } from '../cluster-port/channel.ts'
 import type { Peer } from '../connections/peer.ts'
 import { MqttError, Reason } from '../message/reason.ts'
 import { automatic } from '../sessions/queue-limits.ts'
@@ -26,6 +27,8 @@ export class DeclaredQueues {
   readonly #ended = new Set<HostedDestination>()
   /** The temporary queues of each connection. */
   readonly #temporary = new Map<Peer, Set<HostedDestination>>()
+  /** For durable queues that expire: the nodes whose consumers were lost with their link. */
+  readonly #cutOff = new WeakMap<HostedDestination, Set<string>>()
   #inMemory: HostContext['destinations'] | undefined = undefined
   #isLinkEnding = false
 
@@ -86,9 +89,20 @@ export class DeclaredQueues {
   consumerLeft(hosted: HostedDestination, node: string): void {
     const { cluster } = this.#parts
     const declared = declarationOf(hosted.state.definition)
+    if (this.#isLinkEnding && declared?.isDurable && declared.unusedMs !== undefined)
+      this.#cutOff.set(hosted, (this.#cutOff.get(hosted) ?? new Set<string>()).add(node))
     if (declared?.isAutoDelete !== true || hosted.attachments.consumers > 0 || this.#isLinkEnding) return
     const isDrained = node === this.#destinations.self ? cluster.draining : cluster.nodes.isDraining(node)
     if (!isDrained || !declared.isDurable) this.end(hosted)
+  }
+
+  /** Whether a consumer may still be connected to a node that is unreachable. That node goes on confirming messages for the queue. */
+  awaitsConsumer(hosted: HostedDestination, channel: Channel): boolean {
+    const nodes = this.#cutOff.get(hosted)
+    if (nodes === undefined) return false
+    const isAway = channel.members().some(({ node, isReachable }) => !isReachable && nodes.has(node))
+    if (!isAway) this.#cutOff.delete(hosted)
+    return isAway
   }
 
   /** @param detach closes the consumers of the other node */

@@ -13,12 +13,14 @@ import type { ProducerSequences } from './log/producer-sequences.ts'
 import { OutputPositions } from './output/positions.ts'
 import type { Quota } from '../store/quotas.ts'
 import { keyOfSession } from './tables.ts'
+import type { BacklogMemory } from './queue/backlog-memory.ts'
 import type { Formats } from '../formats/formats.ts'
 
 export interface DestinationContext extends DispatchContext {
   readonly formats: Formats
   readonly deadLetters: DeadLetters
   readonly compactionKeys: Quota
+  readonly backlogMemory: BacklogMemory
 }
 
 /** What queues and streams have in common. */

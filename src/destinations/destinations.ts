@@ -336,8 +336,8 @@ export class Destinations {
       hosted.correctCreation(wallMs)
       hosted.checkRank()
       this.#reserveOffsets(hosted)
-      hosted.destination.tick(nowMs)
-      hosted.checkFull()
+      hosted.tick(nowMs)
+      if (this.declared.awaitsConsumer(hosted, this.#channel)) hosted.markUsed()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
       else if (this.#parts.cluster.ready && !hosted.isTemporary && !this.moves.has(hosted.destination.address)) {
         this.restored.confirm(hosted, nowMs)

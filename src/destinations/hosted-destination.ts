@@ -15,6 +15,7 @@ import { isTombstone } from '../formats/kafka-record.ts'
 import { OpenAttachments } from './move/attachments.ts'
 import type { KnownReaders } from './stream/known-readers.ts'
 import { type BufferHost, OutputBuffer } from './buffer/output-buffer.ts'
+import { BacklogCharge } from './queue/backlog-memory.ts'
 import { WorkQueue } from './queue/work-queue.ts'
 import {
   baseAddress,
@@ -90,6 +91,8 @@ export class HostedDestination extends InternalSubscriber {
   #countedBytes = 0
   /** Undefined: it is deleted. */
   #share: Share | undefined = undefined
+  /** Only a queue has one. */
+  #backlog: BacklogCharge | undefined = undefined
   #isOfClient = false
   #isFull = false
   /** `#countedBytes` when its share was found to be used up. Undefined: the share has space. */
@@ -168,6 +171,7 @@ export class HostedDestination extends InternalSubscriber {
 
   /** Names the share of the space for queues and streams that it lacks. Undefined: the share has space. */
   get usedUpShare(): string | undefined {
+    if (this.#backlog?.isFull) return shareUsedUp(this.shareOwner, this.destination.context.backlogMemory.segments.key)
     if (this.#bytesAtFullShare === undefined) return undefined
     return shareUsedUp(this.shareOwner, this.#context.space.key)
   }
@@ -335,6 +339,12 @@ export class HostedDestination extends InternalSubscriber {
     return isRecorded
   }
 
+  tick(nowMs: number): void {
+    this.destination.tick(nowMs)
+    this.#backlog?.update(this.destination.logs)
+    this.checkFull()
+  }
+
   checkFull(): void {
     const share = this.#share
     if (share === undefined) return
@@ -346,7 +356,7 @@ export class HostedDestination extends InternalSubscriber {
       : share.isFull && !this.#context.parts.store.full
     this.#bytesAtFullShare = lacksSpace ? (this.#bytesAtFullShare ?? this.#countedBytes) : undefined
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
-    this.#setFull(this.#takesMessages && (lacksSpace || this.destination.rejects))
+    this.#setFull(this.#takesMessages && (lacksSpace || this.#backlog?.isFull === true || this.destination.rejects))
   }
 
   /** Leaves a margin, because space is freed only at the end of a turn. */
@@ -418,6 +428,9 @@ export class HostedDestination extends InternalSubscriber {
     this.destination.shareOwner = this.shareOwner
     this.#share = space.take(this.shareOwner, this.#countedBytes, this.isTemporary ? this.#series : undefined)
     this.#isOfClient = this.state.origin === 'client'
+    const owner = this.#isOfClient ? this.shareOwner : undefined
+    if (this.destination instanceof WorkQueue)
+      this.#backlog = new BacklogCharge(this.destination.context.backlogMemory, owner, this.#series)
     if (!this.#isOfClient) return
     clientDestinations.take(this.shareOwner, 1, this.#series)
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(this.shareOwner)
@@ -429,7 +442,8 @@ export class HostedDestination extends InternalSubscriber {
     space.release(this.#share.owner, this.#countedBytes, this.isTemporary ? this.#series : undefined)
     if (this.#isOfClient) clientDestinations.release(this.#share.owner, 1, this.#series)
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(undefined)
-    this.#share = undefined
+    this.#backlog?.release()
+    this.#share = this.#backlog = undefined
   }
 
   #setFull(isFull: boolean): void {

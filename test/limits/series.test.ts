@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { largestClients } from '../../src/admin/alarms/largest-clients.ts'
 import { methods } from '../../src/amqp/wire/methods.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
@@ -88,4 +88,25 @@ test('unread temporary queues leave memory for the messages of other clients', (
   }
   const queue = temporary(other)
   expect([1, 2, 3].map(() => other.publish('', queue, 'x'.repeat(1000)))).toEqual(['ack', 'ack', 'ack'])
+})
+
+test('the backlogs of forgotten queues stop growing, while a queue that is read goes on', { tags: ['slow'] }, () => {
+  const { server, connect } = startAmqp()
+  vi.spyOn(server.broker.parts.memory, 'tableBytes', 'get').mockReturnValue(20_000)
+  const amqp = new Topology(connect().channel())
+  for (const queue of ['pod-1', 'pod-2', 'pod-3']) amqp.queue(queue).bind(queue, 'amq.topic', 't')
+  const reader = connect().channel()
+  reader.call(methods.basicConsume, { queue: 'pod-3', noAck: true })
+  for (let round = 0; round < 40; round++) {
+    for (let count = 0; count < 200; count++) amqp.channel.publish('amq.topic', 't', 'm')
+    amqp.channel.waitForConfirms()
+    server.advance(100)
+  }
+  const forgotten = server.broker.destinations.hosted.get('$queue/pod-1')!
+  expect([amqp.channel.nacks, reader.deliveries.length]).toEqual([[], 8000])
+  expect(forgotten.usedUpShare).toMatch(/memory.limitBytes for backlogs/)
+  expect(forgotten.destination.messages).toBeLessThan(6000)
+  amqp.channel.call(methods.queueDelete, { queue: 'pod-2' })
+  server.advance(100)
+  expect(forgotten.isFull).toBe(false)
 })

@@ -10,7 +10,7 @@ import { FailureCounts } from '../dispatch/failure-counts.ts'
 import type { LetterCause } from '../dead-letters.ts'
 import { Lane, type OpenMessage } from '../dispatch/lane.ts'
 import { KeyCompaction } from '../log/key-compaction.ts'
-import { type MessageLog, sizeOf } from '../log/message-log.ts'
+import { type LogOwner, type MessageLog, sizeOf } from '../log/message-log.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
 import { keyOfSession } from '../tables.ts'
@@ -24,8 +24,6 @@ import { type Waiting, waitingIn } from './waiting.ts'
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
 export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
   readonly arrivals = undefined
-  /** Messages that are consumed soon are not worth packing. */
-  readonly tailLimit = { offsets: 60_000, bytes: Infinity }
   readonly dispatcher: Dispatcher
   keyOf!: KeyOf
   /** Called when `rejects` may have changed. */
@@ -62,6 +60,10 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
 
   get dispatchers(): readonly Dispatcher[] {
     return [this.dispatcher]
+  }
+
+  get tailLimit(): LogOwner['tailLimit'] {
+    return this.context.backlogMemory.tailLimit
   }
 
   /** The messages that no consumer has. */

@@ -1,0 +1,72 @@
+// The messages of a queue are on disk, but each one in its tail and each segment takes memory. Many queues that nobody reads would
+// therefore fill the memory long before the disk.
+import type { Quota, Quotas, Share } from '../../store/quotas.ts'
+import type { LogOwner, MessageLog } from '../log/message-log.ts'
+
+/** Messages that are consumed soon are not worth packing. */
+const longTail = { offsets: 60_000, bytes: Infinity }
+/** It fits into the memory that `limits.clientQueues` assumes for a queue. */
+const shortTail = { offsets: 900, bytes: Infinity }
+/** With the free slots of a tail that has just grown. */
+const tailEntryBytes = 24
+/** A segment with its session and its row in the store. */
+const segmentMemoryBytes = 2048
+
+/** The memory for the backlogs of all queues of a node. */
+export class BacklogMemory {
+  /** Only for the queues that clients have created. */
+  readonly segments: Quota
+  tailEntries = 0
+  readonly #memory: { readonly tableBytes: number }
+
+  constructor(quotas: Quotas, memory: { readonly tableBytes: number }) {
+    this.#memory = memory
+    this.segments = quotas.create('the part of memory.limitBytes for backlogs', () => memory.tableBytes)
+  }
+
+  get tailLimit(): LogOwner['tailLimit'] {
+    return this.tailEntries * tailEntryBytes < this.#memory.tableBytes / 4 ? longTail : shortTail
+  }
+}
+
+/** What one queue has of the `BacklogMemory`. */
+export class BacklogCharge {
+  /** The queue must refuse messages. One without segments goes on, so consumers that keep up notice nothing. */
+  isFull = false
+  readonly #memory: BacklogMemory
+  readonly #share: Share | undefined
+  readonly #series: string
+  #tailEntries = 0
+  #bytes = 0
+
+  /** @param owner undefined: the operator has defined the queue */
+  constructor(memory: BacklogMemory, owner: string | undefined, series: string) {
+    this.#memory = memory
+    this.#share = owner === undefined ? undefined : memory.segments.take(owner, 0)
+    this.#series = series
+  }
+
+  /** Call it regularly. */
+  update(logs: readonly MessageLog[]): void {
+    let [tailEntries, bytes] = [0, 0]
+    for (const { tail, segments } of logs) {
+      tailEntries += tail.next - tail.head
+      bytes += segments.length * segmentMemoryBytes
+    }
+    this.#memory.tailEntries += tailEntries - this.#tailEntries
+    this.#tailEntries = tailEntries
+    const share = this.#share
+    if (share === undefined) return
+    share.add(bytes - this.#bytes)
+    share.quota.series.add(share.owner, this.#series, bytes - this.#bytes)
+    this.#bytes = bytes
+    const isFull = bytes > 0 && share.isFullIn(this.#series, bytes)
+    if (isFull && !this.isFull) share.quota.countRefusal(share.owner)
+    this.isFull = isFull
+  }
+
+  release(): void {
+    this.update([])
+    this.#share?.quota.release(this.#share.owner, 0)
+  }
+}
