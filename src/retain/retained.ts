@@ -20,6 +20,9 @@ import {
 import { Tombstone, Tombstones } from './tombstones.ts'
 import { ownText } from '../message/own-text.ts'
 
+/** A payload of ten bytes in its packed form. It is less than the tenth that a share leaves, even of the smallest message. */
+const shortStateBytes = 12
+
 export interface RetainedLimits {
   readonly messages: number
   readonly bytes: number
@@ -247,7 +250,7 @@ export class RetainedStore {
     const { name } = message
     if (isSysTopic(name)) return undefined
     const isNew = kept === undefined
-    const more = message.bytes - (kept?.bytes ?? 0)
+    const more = growthOf(message, kept)
     const { messages, bytes } = this.#sysVolume
     const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
     if (limit !== undefined && !this.#fitsReserve(message, kept, owner)) return { limit, isQuota: false }
@@ -510,12 +513,24 @@ export class RetainedStore {
 }
 
 function demandOf(
-  { publisher, bytes }: PackedRetained,
+  message: PackedRetained,
   kept: PackedRetained | undefined,
   owner: string,
   addedBytes = 0,
 ): RetainedDemand {
-  return { owner, publisher, isNew: kept === undefined, moreBytes: bytes + addedBytes - (kept?.bytes ?? 0) }
+  return {
+    owner,
+    publisher: message.publisher,
+    isNew: kept === undefined,
+    moreBytes: growthOf(message, kept, addedBytes),
+  }
+}
+
+/** The bytes that must fit into the limits. A short state needs none, so that "offline" always replaces "online". */
+function growthOf(message: PackedRetained, kept: PackedRetained | undefined, addedBytes = 0): number {
+  const more = message.bytes + addedBytes - (kept?.bytes ?? 0)
+  const isShort = message.packed.length - (message.publisher?.length ?? 0) <= shortStateBytes
+  return isShort && more <= shortStateBytes ? Math.min(0, more) : more
 }
 
 function tenantPrefixOf(topicName: string): string {

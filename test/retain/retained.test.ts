@@ -55,6 +55,12 @@ describe('limits', () => {
       expect(original(limited.get(message.topic.name))).toBe(taken ? message : original(before))
     })
 
+  test('lets a short state grow above the limit, but takes no new one', () => {
+    const store = new RetainedStore({ messages: 10, bytes: besideSize })
+    const sizes = [0, 3, 6, 9].map((size) => store.set(messageOf('a', size)))
+    expect([sizes, store.set(messageOf('b', 0))]).toEqual([[true, true, true, false], false])
+  })
+
   test('accepts a smaller message although the limit was lowered', () => {
     const limits = { messages: 10, bytes: 2 * besideSize + 100 }
     const store = new RetainedStore(limits)
