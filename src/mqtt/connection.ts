@@ -478,7 +478,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
       if (this.version === 5)
         return void this.sender.packet({ cmd: 'connack', sessionPresent: false, reasonCode, properties })
       // If no return code fits, the connection is closed without CONNACK [MQTT-3.2.2-6 of 3.1.1].
-      const returnCode = connackCodes.get(reasonCode)
+      const returnCode = departureReasons.includes(reason) ? undefined : connackCodes.get(reasonCode)
       if (returnCode !== undefined) this.sender.packet({ cmd: 'connack', sessionPresent: false, returnCode })
     }
   }
@@ -532,6 +532,8 @@ const closedWithoutDisconnect = new Error('the client closed without DISCONNECT'
 
 const noBytes = Buffer.alloc(0)
 
+/** No return code of MQTT 3 sends a client to another node, and mqtt.js stops reconnecting after any of them. */
+const departureReasons: readonly Reason[] = [Reason.serverMoved, Reason.serverShuttingDown]
 const connackV3 = { new: Buffer.of(0x20, 2, 0, 0), resumed: Buffer.of(0x20, 2, 1, 0) }
 
 // The first bytes of an MQTT 5.0 CONNECT: protocol name and version.

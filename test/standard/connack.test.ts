@@ -38,10 +38,10 @@ const refusals: readonly (readonly [reason: Reason, v5: number, v3: number | und
   [Reason.badAuthenticationMethod, 0x8c, 5],
   [Reason.quotaExceeded, 0x97, 3],
   [Reason.useAnotherServer, 0x9c, 3],
-  [Reason.serverMoved, 0x9d, 3],
+  [Reason.serverMoved, 0x9d, undefined],
   [Reason.connectionRateExceeded, 0x9f, undefined],
   // CONNACK does not have this code (tables 3-1 and 3-2), so the broker sends a similar one.
-  [Reason.serverShuttingDown, 0x88, 3],
+  [Reason.serverShuttingDown, 0x88, undefined],
   [Reason.sessionTakenOver, 0x88, 3],
   [Reason.topicFilterInvalid, 0x87, 5],
   [Reason.packetIdInUse, 0x87, 5],
