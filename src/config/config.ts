@@ -22,7 +22,7 @@ import type { Listener } from './listener.ts'
 import { type LogDestination, logDestinationsOf } from './log.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
 import { listenerAt } from './listener-overrides.ts'
-import { checkTogether, configuredListeners, openListener } from './listeners.ts'
+import { checkTogether, configuredListeners, openListener, withNodeHost } from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../outputs/definition.ts'
 import { outputsOf } from './outputs.ts'
@@ -180,12 +180,14 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   }
   const classes = { override, file, listeners: wanted, configuresReplica, usesReplica }
   const { durability, durabilityByTopic, byListener, onDisk } = durabilitiesOf(classes, problems)
-  const listeners = wanted.map((listener, at) => openListener(listener, byListener[at]!, readFile, problems))
+  const cluster = clusterOf(fromFlags.cluster, fromEnv.cluster, file, problems)
+  const listeners = wanted.map((listener, at) =>
+    openListener(withNodeHost(listener, cluster?.advertise), byListener[at]!, readFile, problems),
+  )
   const allowPublic = publicByOverride ?? values?.allowPublic ?? false
   const hasFirstUser = Boolean(env[firstUserVariables.name])
   const firstUser = running ? undefined : firstUserOf(env, readFile, problems)
   checkTogether(wanted, { allowPublic, auth: hasFirstUser || values?.auth !== undefined }, problems)
-  const cluster = clusterOf(fromFlags.cluster, fromEnv.cluster, file, problems)
   const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
   const asked = { flags: fromFlags.admin, env: fromEnv.admin, file, allowPublic, onDisk, byDefault: adminByDefault }
   const admin = adminListener(asked, problems)

@@ -110,7 +110,9 @@ export const listenerSchema = object(
     ),
     advertise: advertised
       .optional()
-      .describe('Host and port at which Kafka clients reach this listener. Default: those of `url`.'),
+      .describe(
+        'Host and port at which Kafka clients reach this listener. Default: those of `url`, with the host of `cluster.advertise` in place of `0.0.0.0`.',
+      ),
     autoCreateTopics: z
       .union(
         [flag, wholeNumber(1, maxPartitions)],

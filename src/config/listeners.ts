@@ -1,3 +1,4 @@
+import { parseHostPort } from '../util/host-port.ts'
 import { definedOnly } from '../util/defined-only.ts'
 import type { Durability } from '../store/port.ts'
 import type { ParsedFile, ProblemPlace } from './file.ts'
@@ -28,6 +29,16 @@ const defaultAddresses: readonly ListenAddress[] = [
   { transport: 'tcp', host: '127.0.0.1', port: 1883, path: '' },
   { transport: 'ws', host: '127.0.0.1', port: 8083, path: '/mqtt', anyPath: true },
 ]
+
+const anyHost = /^[0.:]+$/
+
+/** Pods share one file, so a Kafka listener on all addresses announces the host at which other nodes reach its node. */
+export function withNodeHost(wanted: RequestedListener, nodeAddress: string | undefined): RequestedListener {
+  const { address, advertise } = wanted
+  if (advertise || !anyHost.test(address.host) || !protocolOf(address).keys?.includes('advertise')) return wanted
+  const node = parseHostPort(nodeAddress ?? '')
+  return typeof node === 'string' ? wanted : { ...wanted, advertise: { host: node.host, port: address.port } }
+}
 
 /** The listeners of the file, or else the default ones. */
 export function configuredListeners(file: ParsedFile | undefined): readonly RequestedListener[] {
@@ -80,7 +91,7 @@ export function openListener(
     const titles = Object.values(protocols).flatMap((other) => (other.keys?.includes(key) ? other.title : []))
     wrong(key, `${url} is not a ${titles.join(' or ')} listener`)
   }
-  if (keys.includes('advertise') && /^[0.:]+$/.test((advertise ?? address).host))
+  if (keys.includes('advertise') && anyHost.test((advertise ?? address).host))
     wrong(
       'url',
       `${url} must tell ${title} clients an address that they can reach: set advertise: HOST:PORT in the file`,
