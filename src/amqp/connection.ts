@@ -103,6 +103,10 @@ export class AmqpConnection extends StreamPeer {
     if (seconds > 0) this.#heartbeats = new Heartbeats(this.output, heartbeatFrame, seconds, wheel, now())
   }
 
+  get unsettled(): number {
+    return [...this.channels.values()].reduce((sum, { consumers }) => sum + consumers.unsettled, 0)
+  }
+
   /** Counts the memory of incomplete messages. */
   countIncoming(bytes: number): void {
     this.#incomingBytes += bytes

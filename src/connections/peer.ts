@@ -53,6 +53,8 @@ export interface Peer {
   readonly ended: boolean
   endedWhileHeld: (() => void) | undefined
   readonly unreadBytes: number
+  /** The deliveries that it has not answered, for a protocol without an `Outbox`. */
+  readonly unsettled?: number
   /** `unreadBytes` and all that waits to be sent. */
   readonly heldBytes: number
   /** Memory of an incomplete packet and of topic aliases, which counts in `OutputTurn.input`. */

@@ -40,6 +40,7 @@ export interface DestinationParts
 
 /** An open message takes up to an eighth of this. */
 const sessionBytesPerOpenMessage = 4096
+/** Unless they would take more than a sixteenth of the memory. */
 const minOpenMessages = 32_768
 const maxPackings = 4
 const maxFetches = 8
@@ -66,7 +67,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     groupStarts: new GroupStarts(parts, channel.self),
     kafkaGroups: { members: () => 0, areKnown: () => channel.reachesAll(), changed() {} },
     openMessages: quotas.unlisted('open messages', () =>
-      Math.max(minOpenMessages, limits.sessionBytes / sessionBytesPerOpenMessage),
+      Math.max(Math.min(minOpenMessages, memory.tableBytes / 1024), limits.sessionBytes / sessionBytesPerOpenMessage),
     ),
     packings: new Slots(maxPackings),
     fetches: new Slots(maxFetches),

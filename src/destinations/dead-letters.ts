@@ -132,6 +132,7 @@ export class DeadLetters extends StoredMessages {
   ownerOfDestination = (destination: string): string => destination
   readonly exchanges: LetterExchanges
   #policy: DeadLetterPolicy | undefined = undefined
+  /** By series, which is the source of a letter, a line feed, and its owner. */
   readonly #owned = new OwnedNumbers()
   readonly #counts = new LetterCounts()
   readonly countQuota: Quota
@@ -161,17 +162,17 @@ export class DeadLetters extends StoredMessages {
     super.restore(session)
     for (const seq of super.numbers()) {
       const copy = this.copyOf(seq, true)
-      this.#charge(seq, copy === undefined ? anonymous : letterDetailsOf(copy).owner)
-      if (copy !== undefined) this.#count(seq, copy.message)
+      this.#charge(seq, copy === undefined ? anonymous : letterDetailsOf(copy).owner, copy?.message)
     }
   }
 
   override remove(seq: number): boolean {
     if (!this.has(seq)) return false
-    const owner = this.#owned.delete(seq)
+    const series = this.#owned.delete(seq)
+    const owner = series.slice(series.lastIndexOf('\n') + 1)
     this.#counts.delete(seq)
-    this.countQuota.release(owner, 1)
-    this.bytesQuota.release(owner, this.bytesOf(seq))
+    this.countQuota.release(owner, 1, series)
+    this.bytesQuota.release(owner, this.bytesOf(seq), series)
     return super.remove(seq)
   }
 
@@ -393,13 +394,14 @@ export class DeadLetters extends StoredMessages {
     const details = JSON.stringify({ owner, seconds })
     if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details))
       this.#lastLsn = store.endMessage(letter)
-    this.#charge(seq, owner)
-    this.#count(seq, letter)
+    this.#charge(seq, owner, letter)
   }
 
-  #count(seq: number, { properties, topic }: Message): void {
+  /** @returns its queue, group or output; empty for the letter of a session */
+  #count(seq: number, { properties, topic }: Message): string {
     const values = new Map(decodeMessageProperties(properties)?.userProperties)
     this.#counts.add(seq, values.get(names.client) ?? '', values.has(names.source), topic.tenantPrefix)
+    return values.get(names.source) ?? ''
   }
 
   /**
@@ -409,7 +411,7 @@ export class DeadLetters extends StoredMessages {
   #makeSpace(quota: Quota, owner: string, amount: number): void {
     const target = quota.used - amount
     while (quota.used > target && quota.refusal(owner, amount) !== undefined) {
-      if (quota.of(owner) > 0) this.#drop(this.#owned.oldestOf(owner))
+      if (quota.of(owner) > 0) this.#drop(this.#oldestOf(quota, owner))
       else if (this.size > 0 && quota.used + amount > quota.limit) this.#drop(this.#oldestOfLargest(quota))
       else return
     }
@@ -424,13 +426,20 @@ export class DeadLetters extends StoredMessages {
   #oldestOfLargest(quota: Quota): number {
     if (--this.#largest.calls < 0) this.#largest = { owner: quota.largest()!.owner, calls: quota.owners }
     const { owner } = this.#largest
-    return quota.of(owner) > quota.used / quota.owners ? this.#owned.oldestOf(owner) : this.head
+    return quota.of(owner) > quota.used / quota.owners ? this.#oldestOf(quota, owner) : this.head
   }
 
-  #charge(seq: number, owner: string): void {
-    this.countQuota.take(owner, 1)
-    this.bytesQuota.take(owner, this.bytesOf(seq))
-    this.#owned.add(seq, owner)
+  /** It is a letter of the owner's largest source, so a worker that rejects everything replaces only its own letters. */
+  #oldestOf(quota: Quota, owner: string): number {
+    return this.#owned.oldestOf(quota.series.largest(owner).series)
+  }
+
+  /** @param letter undefined: it is damaged */
+  #charge(seq: number, owner: string, letter: Message | undefined): void {
+    const series = `${letter === undefined ? '' : this.#count(seq, letter)}\n${owner}`
+    this.countQuota.take(owner, 1, series)
+    this.bytesQuota.take(owner, this.bytesOf(seq), series)
+    this.#owned.add(seq, series)
   }
 
   #removeExpired(): void {

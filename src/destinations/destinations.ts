@@ -259,7 +259,9 @@ export class Destinations {
     // Another part may go on using offsets.
     if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
       this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
-    if (hosted?.life.is('current') && !hosted.isTemporary) this.formerHosts.deleted(address)
+    // The client of a queue that is not durable declares it on another node when this one stops.
+    const isKept = hosted && !hosted.isTemporary && declarationOf(hosted.state.definition)?.isDurable !== false
+    if (isKept && hosted.life.is('current')) this.formerHosts.deleted(address)
     if (hosted) this.declared.deleted(hosted)
     hosted?.delete()
     this.earlyMessages.deleted(address)

@@ -171,7 +171,7 @@ export class HostedDestination extends InternalSubscriber {
 
   /** Names the share of the space for queues and streams that it lacks. Undefined: the share has space. */
   get usedUpShare(): string | undefined {
-    if (this.#backlog?.isFull) return shareUsedUp(this.shareOwner, this.destination.context.backlogMemory.segments.key)
+    if (this.#backlog?.isFull) return shareUsedUp(this.shareOwner, this.destination.context.backlogMemory.quota.key)
     if (this.#bytesAtFullShare === undefined) return undefined
     return shareUsedUp(this.shareOwner, this.#context.space.key)
   }

@@ -294,14 +294,20 @@ export abstract class Ring implements QueueView, QueueContents {
     this.#releaseSlots()
   }
 
+  /** Moves the rest of a long queue into a smaller block. Only for a ring that has had no message in memory. */
+  shrink(): void {
+    const slots = slotsFor(2 * this.#length)
+    if (2 * slots <= this.#mask && !this.#messages && !this.#options && !this.#plainCopies) this.#resize(slots)
+  }
+
   /** Copies the ring into another block, so that the head is its first slot. */
   #resize(slots: number): void {
     const page = this.context.entryPages.page(slots)
     const base = page.take()
     const start = this.#start
-    const straight = this.#mask + 1 - start
+    const straight = Math.min(this.#mask + 1 - start, slots)
     this.page.copy(this.#base + start, straight, page, base)
-    this.page.copy(this.#base, start, page, base + straight)
+    this.page.copy(this.#base, Math.min(start, slots - straight), page, base + straight)
     if (this.#messages) this.#messages = unrolled(this.#messages, start, slots)
     if (this.#options) this.#options = unrolled(this.#options, start, slots)
     this.#plainCopies?.unroll(start, slots)

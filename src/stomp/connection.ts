@@ -70,6 +70,10 @@ export class StompConnection extends StreamPeer {
     this.#sender = new Sender(this, server.model)
   }
 
+  get unsettled(): number {
+    return this.subscriptions.unsettled
+  }
+
   get stompVersion(): StompVersion {
     return this.input.version
   }

@@ -49,6 +49,10 @@ export class StompConsumer extends QueueFeed {
     })
   }
 
+  get unsettled(): number {
+    return this.#unsettled.size
+  }
+
   get ready(): boolean {
     return this.#isStarted && this.#unsettled.size < this.prefetch && this.canSend
   }

@@ -49,6 +49,10 @@ export class Subscriptions {
     this.#context = context
   }
 
+  get unsettled(): number {
+    return [...this.#consumers.values()].reduce((sum, { unsettled }) => sum + unsettled, 0)
+  }
+
   subscribe({ headers }: StompFrame, done: () => void): void {
     this.#peer.ask<undefined>((answer) => this.#subscribe(headers, answer), done)
   }

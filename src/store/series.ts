@@ -41,10 +41,10 @@ export class SeriesUses {
     else this.#byOwner.delete(owner)
   }
 
-  /** Visits all series. */
-  largest(): { readonly series: string; readonly amount: number } {
+  /** Visits all series, or those of one owner. */
+  largest(owner?: string): { readonly series: string; readonly amount: number } {
     let largest = { series: '', amount: 0 }
-    for (const uses of this.#byOwner.values())
+    for (const uses of owner === undefined ? this.#byOwner.values() : [this.#byOwner.get(owner) ?? []])
       for (const [series, amount] of uses) if (amount > largest.amount) largest = { series, amount }
     return largest
   }

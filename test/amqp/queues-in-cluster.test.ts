@@ -268,3 +268,18 @@ test('a queue does not expire while its consumer is behind a network split', { t
   cluster.run(6000)
   expect(addressesAt(cluster, 'a')).toEqual([])
 })
+
+test('a queue that is not durable can be declared again while the node that has deleted it is away', () => {
+  const cluster = start(['a', 'b', 'c'])
+  const flags = { durable: false, autoDelete: true }
+  const channel = channelAt(cluster, 'a')
+  declare(channel, 'pod', {}, flags)
+  channel.call(methods.basicConsume, { queue: 'pod' })
+  channel.close()
+  cluster.until(() =>
+    ['b', 'c'].every((node) => !cluster.machine(node).broker.destinations.directory.has('$queue/pod')),
+  )
+  cluster.crash('a')
+  declare(channelAt(cluster, 'b'), 'pod', {}, flags)
+  expect(addressesAt(cluster, 'b')).toEqual(['$queue/pod'])
+})

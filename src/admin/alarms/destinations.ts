@@ -1,7 +1,9 @@
 import type { AlarmNames } from '../../api/status.ts'
+import { unlimited } from '../../destinations/definition.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
+import type { Member } from '../../destinations/dispatch/member.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
@@ -24,6 +26,11 @@ const fullStreamRemedies = {
     'raise or remove maxBytes of the stream (godwit streams add NAME --unset max-bytes), or delete keys with tombstones',
   share: 'delete messages (godwit streams trim) or streams (godwit streams rm), set maxAge or maxBytes, or add space',
 }
+
+/** RabbitMQ closes the channel of a consumer after this time without an acknowledgement. */
+const silentConsumerMs = 30 * 60_000
+/** A consumer that holds so many messages and has never acknowledged one has probably forgotten to. */
+const neverAcknowledged = { messages: 1000, ms: 30_000 } as const
 
 /** Alarms for queues, streams and their consumers. */
 export class DestinationAlarms {
@@ -49,6 +56,9 @@ export class DestinationAlarms {
       if (hosted.isFull) yield full(hosted)
       if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
         yield* stalled(destination.dispatcher, destination.address, undefined)
+      if (destination instanceof WorkQueue && destination.definition.ackSeconds >= unlimited)
+        for (const member of destination.dispatcher.members.all)
+          if (isSilent(member, nowMs)) yield silentConsumer(member, destination.address)
       if (!(destination instanceof MessageStream)) continue
       for (const reader of destination.readers) {
         this.#countMissed(reader, destination.address)
@@ -126,6 +136,22 @@ function full({ destination, usedUpShare }: HostedDestination): AlarmCause {
 
 function isRunning(node: NodeStatus): boolean {
   return node.state === 'alive' && !isUnreachable(node)
+}
+
+/** For a queue without a deadline, whose jobs may take minutes. */
+function isSilent({ inFlight, sinceMs, isConcurrent, hasAcknowledged }: Member, nowMs: number): boolean {
+  const hasForgotten = !hasAcknowledged && inFlight >= neverAcknowledged.messages
+  return inFlight > 0 && !isConcurrent && nowMs - sinceMs >= (hasForgotten ? neverAcknowledged.ms : silentConsumerMs)
+}
+
+function silentConsumer({ request, inFlight }: Member, source: string): AlarmCause {
+  const names = { ...clientNames(request.client), source }
+  return {
+    alarm: 'stalled',
+    names,
+    text: `${namesText(names)} holds ${counted(inFlight, 'message')}, and acknowledges none`,
+    remedy: 'let the consumer set a prefetch and acknowledge each message, or disconnect it (godwit sessions kick ID)',
+  }
 }
 
 /** Saves a generator for each of thousands of queues. */

@@ -29,7 +29,7 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
   'refused-by-client': 'the client has answered with an error code: see its log',
   'output-rejected': 'an output could not convert it, or its target has rejected it: see godwit dlq show',
   'session-ended':
-    'unless the session was deleted on purpose, let the client connect without Clean Start and with a longer session ' +
+    'unless the session was deleted on purpose or removed at a limit, let the client connect without Clean Start and with a longer session ' +
     'expiry (at most limits.sessionExpirySeconds)',
   damaged: checkDisk,
   withdrawn: 'its publisher has lost the permission, or its queue is gone: restore that, and publish the message again',

@@ -69,8 +69,7 @@ export class SessionAdmin {
       : this.index
     await index.offerTo(selection, { where: sessionConditions(request, clock.now()), sortBy: sortBy[sort] })
     const transientOrder = {
-      value: (session: TransientSession) =>
-        sort === 'since' ? session.sinceSeconds : sort === 'bytes' ? totalBytes(session) : 0,
+      value: (session: TransientSession) => transientSortBy[sort]?.(session) ?? 0,
       // Many connections can have one client id.
       id: ({ clientId, connection }: TransientSession) =>
         `${positionOf(clientId)}\0${this.#node} ${connection?.remote}`,
@@ -261,7 +260,7 @@ export class SessionAdmin {
   }
 
   #summary(session: ListedSession): SessionSummary {
-    const { clientId, online, username, tenant, connection, subscriptions, outbox, sinceSeconds } = session
+    const { clientId, online, username, tenant, connection, outbox, sinceSeconds } = session
     return {
       client: clientIdOf(clientId),
       node: this.#node,
@@ -270,9 +269,9 @@ export class SessionAdmin {
       user: username,
       tenant: tenant?.name,
       address: connection?.remote,
-      subscriptions: subscriptions.size,
+      subscriptions: subscriptionCount(session),
       queued: outbox?.waiting ?? 0,
-      inflight: outbox?.unacked ?? 0,
+      inflight: inflightCount(session),
       bytes: outbox?.bytes ?? 0,
       unsentBytes: unsentBytes(session),
       sessionBytes: sessionBytes(session),
@@ -290,6 +289,21 @@ const sortBy: Record<SessionOrder, SessionQuery['sortBy']> = {
   queued: (block) => block.values(columns.outbox).map((outbox) => outbox?.waiting ?? 0),
   inflight: (block) => block.values(columns.outbox).map((outbox) => outbox?.unacked ?? 0),
   bytes: (block) => block.sessions.map(totalBytes),
+}
+
+const transientSortBy: Partial<Record<SessionOrder, (session: TransientSession) => number>> = {
+  since: ({ sinceSeconds }) => sinceSeconds,
+  subscriptions: subscriptionCount,
+  inflight: inflightCount,
+  bytes: totalBytes,
+}
+
+function subscriptionCount(session: ListedSession): number {
+  return session instanceof TransientSession ? session.feeds : session.subscriptions.size
+}
+
+function inflightCount(session: ListedSession): number {
+  return (session instanceof TransientSession ? session.connection?.unsettled : session.outbox?.unacked) ?? 0
 }
 
 function unsentBytes(session: ListedSession): number {

@@ -43,6 +43,10 @@ export class ChannelConsumers {
     this.#context = { broker, queues, channel, deliveries: this.#deliveries }
   }
 
+  get unsettled(): number {
+    return this.#deliveries.size
+  }
+
   /**
    * RabbitMQ applies a prefetch that is not global only to later consumers. Celery expects it to reach the earlier ones of any other
    * server. So these get it too, until a `basic.consume` shows that it was meant for a new consumer.

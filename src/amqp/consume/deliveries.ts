@@ -19,6 +19,10 @@ export class ChannelDeliveries {
   /** The argument of `#answer`, so that an acknowledgement needs no closure. */
   #outcome: Outcome = Outcome.acknowledged
 
+  get size(): number {
+    return this.#unsettled.size
+  }
+
   get oldestLink(): FeedLink | undefined {
     return this.#unsettled.oldestLink
   }

@@ -30,6 +30,8 @@ export class TransientSession extends SessionRights implements PeerSession {
   copies = 0
   /** Acknowledgements from the client, which show that it still reads. */
   acks = 0
+  /** Its subscriptions to queues and streams. */
+  feeds = 0
   readonly #parts: TransientParts
 
   constructor(
@@ -52,6 +54,7 @@ export class TransientSession extends SessionRights implements PeerSession {
   }
 
   countFeeds(change: number): void {
+    this.feeds += change
     if (this.tenant) this.tenant.subscriptions += change
     this.#parts.sessions.charges.tenantShares.count(this.tenant, this.owner, 0, change)
   }

@@ -498,6 +498,7 @@ export class MessageLog {
     this.#write(segment, encoder)
     this.#add(segment)
     this.#removePackedFromTail()
+    if (this.#owner.tailLimit.offsets < segmentOffsets) tail.shrink()
   }
 
   /** A segment with the messages that the tail has in a range. */

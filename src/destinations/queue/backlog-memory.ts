@@ -1,37 +1,35 @@
 // The messages of a queue are on disk, but each one in its tail and each segment takes memory. Many queues that nobody reads would
 // therefore fill the memory long before the disk.
 import type { Quota, Quotas, Share } from '../../store/quotas.ts'
-import type { LogOwner, MessageLog } from '../log/message-log.ts'
+import type { MessageLog } from '../log/message-log.ts'
 
-/** Messages that are consumed soon are not worth packing. */
-const longTail = { offsets: 60_000, bytes: Infinity }
 /** It fits into the memory that `limits.clientQueues` assumes for a queue. */
-const shortTail = { offsets: 900, bytes: Infinity }
-/** With the free slots of a tail that has just grown. */
-const tailEntryBytes = 24
+export const shortTail = { offsets: 900, bytes: Infinity }
+/** With the free slots of a tail that has just grown, and the blocks that it has left as garbage. */
+const tailEntryBytes = 48
 /** A segment with its session and its row in the store. */
 const segmentMemoryBytes = 2048
 
 /** The memory for the backlogs of all queues of a node. */
 export class BacklogMemory {
   /** Only for the queues that clients have created. */
-  readonly segments: Quota
+  readonly quota: Quota
   tailEntries = 0
   readonly #memory: { readonly tableBytes: number }
 
   constructor(quotas: Quotas, memory: { readonly tableBytes: number }) {
     this.#memory = memory
-    this.segments = quotas.create('the part of memory.limitBytes for backlogs', () => memory.tableBytes)
+    this.quota = quotas.create('the part of memory.limitBytes for backlogs', () => memory.tableBytes)
   }
 
-  get tailLimit(): LogOwner['tailLimit'] {
-    return this.tailEntries * tailEntryBytes < this.#memory.tableBytes / 4 ? longTail : shortTail
+  get allowsLongTails(): boolean {
+    return this.tailEntries * tailEntryBytes < this.#memory.tableBytes / 4
   }
 }
 
 /** What one queue has of the `BacklogMemory`. */
 export class BacklogCharge {
-  /** The queue must refuse messages. One without segments goes on, so consumers that keep up notice nothing. */
+  /** The queue must refuse messages. One with only a short tail goes on, so consumers that keep up notice nothing. */
   isFull = false
   readonly #memory: BacklogMemory
   readonly #share: Share | undefined
@@ -42,7 +40,7 @@ export class BacklogCharge {
   /** @param owner undefined: the operator has defined the queue */
   constructor(memory: BacklogMemory, owner: string | undefined, series: string) {
     this.#memory = memory
-    this.#share = owner === undefined ? undefined : memory.segments.take(owner, 0)
+    this.#share = owner === undefined ? undefined : memory.quota.take(owner, 0)
     this.#series = series
   }
 
@@ -51,7 +49,8 @@ export class BacklogCharge {
     let [tailEntries, bytes] = [0, 0]
     for (const { tail, segments } of logs) {
       tailEntries += tail.next - tail.head
-      bytes += segments.length * segmentMemoryBytes
+      // A message for many queues arrives faster than all of them can pack it.
+      bytes += segments.length * segmentMemoryBytes + Math.max(0, tail.size - shortTail.offsets) * tailEntryBytes
     }
     this.#memory.tailEntries += tailEntries - this.#tailEntries
     this.#tailEntries = tailEntries

@@ -16,6 +16,7 @@ import { Destination, type DestinationContext } from '../destination.ts'
 import { keyOfSession } from '../tables.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import type { LogEntry } from '../log/tail.ts'
+import { shortTail } from './backlog-memory.ts'
 import { publishToExchange } from './dead-letter-exchange.ts'
 import { QueueExpiry } from './expiry.ts'
 import { laneCount, laneOf } from './priority.ts'
@@ -24,6 +25,8 @@ import { type Waiting, waitingIn } from './waiting.ts'
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
 export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
   readonly arrivals = undefined
+  /** Messages that are consumed soon are not worth packing. */
+  readonly #longTail = { offsets: 60_000, bytes: Infinity }
   readonly dispatcher: Dispatcher
   keyOf!: KeyOf
   /** Called when `rejects` may have changed. */
@@ -63,7 +66,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   }
 
   get tailLimit(): LogOwner['tailLimit'] {
-    return this.context.backlogMemory.tailLimit
+    return this.context.backlogMemory.allowsLongTails ? this.#longTail : shortTail
   }
 
   /** The messages that no consumer has. */
