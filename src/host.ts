@@ -127,8 +127,8 @@ export interface MemoryGauge {
     /** Used share of the limit of V8's old space, 0 to 1. */
     readonly heapShare: number
   }
-  /** Collects garbage synchronously. */
-  collect(): void
+  /** Collects garbage synchronously. @param compacts also frees the gaps between the remaining objects, which takes longer */
+  collect(compacts?: boolean): void
 }
 
 /** An error of the disk, with the system's code (`ENOSPC`, `EIO` …). */

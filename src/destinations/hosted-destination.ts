@@ -10,6 +10,7 @@ import type { Destination } from './destination.ts'
 import { readLife, type StoredState, withLife } from './life/codec.ts'
 import type { Life, LifeEvent } from './life/life.ts'
 import type { DestinationState } from './tables.ts'
+import { storedUnusedMs } from './unused-time.ts'
 import { sizeOf } from './log/message-log.ts'
 import { isTombstone } from '../formats/kafka-record.ts'
 import { OpenAttachments } from './move/attachments.ts'
@@ -83,6 +84,8 @@ export class HostedDestination extends InternalSubscriber {
   readonly #context: HostContext
   #creator: Peer | undefined = undefined
   #series: string
+  /** Only for a declared queue. It has no size limit, so it must leave space for the other queues of its owner. */
+  #spaceSeries: string | undefined = undefined
   #row: StoredState
   #life: Life
   /** The size of its messages in the store. */
@@ -112,7 +115,7 @@ export class HostedDestination extends InternalSubscriber {
     this.bindings = new QueueBindings(this, context.bindings.context)
     this.#row = state
     this.#life = readLife(state)
-    this.#usedMs = context.parts.now()
+    this.#usedMs = context.parts.now() - (state.unusedMs ?? 0)
     const destinations = { ...context.destinations, queues: { ...context.destinations.queues, queued: this.#stored } }
     const { definition } = state
     this.destination =
@@ -146,7 +149,7 @@ export class HostedDestination extends InternalSubscriber {
     this.#takeShares()
   }
 
-  /** It counts there with its bindings, and a temporary queue also with its messages. */
+  /** It counts there with its bindings, and a declared queue also with its messages. */
   get series(): string {
     return this.#series
   }
@@ -210,6 +213,8 @@ export class HostedDestination extends InternalSubscriber {
         ? destination.dispatcher.members.all.length > 0
         : (destination as MessageStream).isRead
     if (isUsed) this.#usedMs = nowMs
+    const unusedMs = storedUnusedMs(nowMs - this.#usedMs, unusedSeconds)
+    if (unusedMs !== state.unusedMs) this.#save({ unusedMs })
     return unusedSeconds !== 0 && nowMs - this.#usedMs >= unusedSeconds * 1000
   }
 
@@ -350,10 +355,8 @@ export class HostedDestination extends InternalSubscriber {
     if (share === undefined) return
     this.#countBytes()
     // A full disk refuses all messages, with its own reason.
-    // A temporary queue whose consumer is stuck leaves space for the other queues of its owner.
-    const lacksSpace = this.isTemporary
-      ? share.isFullIn(this.#series, this.#countedBytes)
-      : share.isFull && !this.#context.parts.store.full
+    const isShareFull = this.#spaceSeries ? share.isFullIn(this.#spaceSeries, this.#countedBytes) : share.isFull
+    const lacksSpace = isShareFull && (this.isTemporary || !this.#context.parts.store.full)
     this.#bytesAtFullShare = lacksSpace ? (this.#bytesAtFullShare ?? this.#countedBytes) : undefined
     if (lacksSpace && !this.#isFull) share.quota.countRefusal(share.owner)
     this.#setFull(this.#takesMessages && (lacksSpace || this.#backlog?.isFull === true || this.destination.rejects))
@@ -394,10 +397,14 @@ export class HostedDestination extends InternalSubscriber {
       this.#context.knownReaders.record(key, isStored ? this.state.id : undefined)
     stream.trimmedTo = this.state.trimmedTo ?? 0
     stream.saveTrimmed = (trimmedTo) => {
-      if (trimmedTo <= (this.state.trimmedTo ?? 0)) return
-      this.#row = { ...this.#row, trimmedTo }
-      stream.context.tables.states.set(stream.address, this.#row)
+      if (trimmedTo > (this.state.trimmedTo ?? 0)) this.#save({ trimmedTo })
     }
+  }
+
+  /** For changes that need nothing else of `update`. */
+  #save(changes: Partial<DestinationState>): void {
+    this.#row = { ...this.#row, ...changes }
+    this.destination.context.tables.states.set(this.destination.address, this.#row)
   }
 
   get #takesMessages(): boolean {
@@ -419,14 +426,16 @@ export class HostedDestination extends InternalSubscriber {
     const { store } = this.#context.destinations.queues
     this.#countedBytes += more
     this.#share!.add(more)
-    if (this.isTemporary) this.#context.space.series.add(this.#share!.owner, this.#series, more)
+    if (this.#spaceSeries) this.#context.space.series.add(this.#share!.owner, this.#spaceSeries, more)
     if (!store.hasDisk) this.#context.parts.sessions.queued.bytes += more
   }
 
   #takeShares(): void {
     const { space, clientDestinations } = this.#context
     this.destination.shareOwner = this.shareOwner
-    this.#share = space.take(this.shareOwner, this.#countedBytes, this.isTemporary ? this.#series : undefined)
+    this.#spaceSeries =
+      this.state.origin === 'client' && declarationOf(this.state.definition) ? this.#series : undefined
+    this.#share = space.take(this.shareOwner, this.#countedBytes, this.#spaceSeries)
     this.#isOfClient = this.state.origin === 'client'
     const owner = this.#isOfClient ? this.shareOwner : undefined
     if (this.destination instanceof WorkQueue)
@@ -439,7 +448,7 @@ export class HostedDestination extends InternalSubscriber {
   #releaseShares(): void {
     if (this.#share === undefined) return
     const { space, clientDestinations } = this.#context
-    space.release(this.#share.owner, this.#countedBytes, this.isTemporary ? this.#series : undefined)
+    space.release(this.#share.owner, this.#countedBytes, this.#spaceSeries)
     if (this.#isOfClient) clientDestinations.release(this.#share.owner, 1, this.#series)
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(undefined)
     this.#backlog?.release()

@@ -91,6 +91,8 @@ export interface DestinationState {
   readonly passedOn?: readonly number[] | undefined
   /** See `MessageStream.trimmedTo`. */
   readonly trimmedTo?: number | undefined
+  /** See `storedUnusedMs`. */
+  readonly unusedMs?: number | undefined
   readonly copies?: PartCopies | undefined
   /** The id of the move that has brought it here, and the next offset of each log at that time. */
   readonly lastMove?: string | undefined
@@ -123,6 +125,8 @@ export interface StoredOffset {
   readonly copyId?: string | undefined
   /** For a client: how long the offset is kept after it has left. */
   readonly keepSeconds?: number | undefined
+  /** See `storedUnusedMs`. */
+  readonly unusedMs?: number | undefined
   /** See `StreamReader.creationId`. This key is on disk. */
   readonly birth?: number | undefined
   readonly owner?: string | undefined

@@ -221,7 +221,7 @@ export class MemoryGuard {
   /** @returns the earliest time for the next collection */
   #collect(gauge: MemoryGauge, timeShare = collectingShare): number {
     const beganMs = this.#parts.now()
-    gauge.collect()
+    gauge.collect(this.#share(gauge.read()) >= stepShares[1])
     this.#leastUsefulBytes = Infinity
     const endedMs = this.#parts.now()
     return endedMs + Math.max(250, (endedMs - beganMs) / timeShare)

@@ -363,9 +363,11 @@ test('queues, streams and groups that clients have created end when nobody reads
     ann.leave('creator', filter, { clean: true, expirySeconds: 0 })
   ann.leave('reader', '$stream/offset/t')
   ann.publish('t', 'job')
+  // The time adds up across restarts.
+  node.run(30_000)
   node.powerCycle('a')
   for (const filter of ['$queue/read/t', '$share/read/$stream/s']) node.consume('a', filter)
-  node.run(50_000)
+  node.run(20_000)
   expect([destinations().size, stream().readers.size]).toEqual([5, 3])
   node.run(20_000)
   expect([...destinations().keys()].sort()).toEqual(['$queue/read', '$stream/offset', '$stream/s'])

@@ -37,7 +37,8 @@ describe('clients', () => {
     const [five, three] = [cluster.dial('a', 'x', persistent), cluster.dial('a', 'y', { version: 4 })]
     cluster.run(100)
     expect([five.state, five.reason, five.reference]).toEqual(['closed', 0x9d, 'b.example:1883'])
-    expect([three.state, three.reason]).toEqual(['closed', undefined])
+    // It gets no CONNACK.
+    expect([three.state, three.reason]).toEqual(['closed', 0])
     expect(cluster.node('b').status()[1]).toMatchObject({ node: 'a', draining: true })
   })
 

@@ -47,11 +47,11 @@ function temporary({ channel }: Topology): string {
 
 type Step = (amqp: Topology, name: string, id: string, setup: ReturnType<typeof start>) => unknown
 
-test.for<[string, Step, named: string | undefined]>([
+test.for<[string, Step, named: string]>([
   ['durable queues', (amqp, _, id) => amqp.queue(id), 'the queues "leak-*"'],
   ['exclusive queues', temporary, 'the clients "leak" at'],
   ['bindings', (amqp, name, id) => amqp.queue(name).bind(name, 'amq.topic', id), 'the queues "leak"'],
-  ['exchanges', (amqp, _, id) => amqp.exchange(id), undefined],
+  ['exchanges', (amqp, _, id) => amqp.exchange(id), 'the exchanges "leak-*"'],
   ['connections with a channel', (_, name, _id, { open }) => open(name), 'the clients "leak" at'],
   ['connections with a queue', (_, name, _id, { open }) => temporary(open(name)), 'the clients "leak" at'],
   [
@@ -66,7 +66,7 @@ test.for<[string, Step, named: string | undefined]>([
     for (let at = 0; at < 1000; at++) step(culprit, 'leak', `leak-${at}`, setup)
   }).toThrow(/the share of/)
   expect(() => step(setup.open('other'), 'other', 'other-1000', setup)).not.toThrow()
-  if (named) expect(setup.server.broker.sessions.quotas.all.map(largestClients).join()).toContain(named)
+  expect(setup.server.broker.sessions.quotas.all.map(largestClients).join()).toContain(named)
 })
 
 test('a connection that leaks queues leaves room for others with its name, and frees its series', () => {
@@ -109,4 +109,19 @@ test('the backlogs of forgotten queues stop growing, while a queue that is read 
   amqp.channel.call(methods.queueDelete, { queue: 'pod-2' })
   server.advance(100)
   expect(forgotten.isFull).toBe(false)
+})
+
+test('a forgotten durable queue leaves space for the other queues of its user', () => {
+  const amqp = start().open('app').queue('forgotten').queue('orders')
+  while (amqp.publish('', 'forgotten', 'x'.repeat(1000)) === 'ack');
+  expect([1, 2, 3].map(() => amqp.publish('', 'orders', 'x'.repeat(1000)))).toEqual(['ack', 'ack', 'ack'])
+})
+
+test('a loop of delayed messages leaves room for those of another client', () => {
+  const { server } = startAmqp({ limits: { delayedMessages: 20 } })
+  const loop = server.client('loop')
+  for (let count = 0; count < 30; count++) loop.publish('$delayed/600/t')
+  expect(server.broker.parts.delayed.size).toBe(18)
+  server.client('other').publish('$delayed/600/t')
+  expect(server.broker.parts.delayed.size).toBe(19)
 })

@@ -35,12 +35,13 @@ const listedMs = 600_000
 
 /**
  * Finds clients that connect again and again. The counts are in two generations, of which the older is dropped when the
- * younger is full. So memory is bounded, and clients that connect once do not displace those that return.
+ * younger is full or `seconds` old. So memory is bounded, and clients that connect once do not displace those that return.
  */
 export class ReconnectLoops {
   settings = defaultReconnectLoops
   #young = new Map<string, ConnectionSeries>()
   #old = new Map<string, ConnectionSeries>()
+  #youngSinceMs = 0
   /** In the order of their last connection. */
   readonly #listed = new Map<string, ReconnectLoop>()
 
@@ -60,8 +61,11 @@ export class ReconnectLoops {
     const key = shortKey(banKey(target))
     const known = this.#young.get(key) ?? this.#old.get(key)
     const series = known && nowMs - known.sinceMs < seconds * 1000 ? known : { sinceMs: nowMs, count: 0, own: 0 }
-    if (this.#young.size >= generationClients)
-      [this.#old, this.#young] = [this.#young, new Map<string, ConnectionSeries>()]
+    if (this.#young.size >= generationClients || nowMs - this.#youngSinceMs >= seconds * 1000) {
+      this.#old = this.#young
+      this.#young = new Map()
+      this.#youngSinceMs = nowMs
+    }
     this.#young.set(key, series)
     if (end.isOwn) series.own++
     if (++series.count < connections) return false

@@ -3,7 +3,7 @@ import { definedOnly } from '../../util/defined-only.ts'
 import { type AlarmCause, maxPerKind, namesText, shortened } from './alarm.ts'
 
 const remedy =
-  'check what they share, such as a network or a firmware (godwit devices summary --state silent --by ATTRIBUTE); ' +
+  'check what they share (godwit devices summary --state silent --by ATTRIBUTE); ' +
   'those that are locked out have the state refused; ' +
   'if such pauses are normal, raise devices.silentAfter'
 

@@ -98,7 +98,7 @@ export class ExchangeTable {
 
   constructor(parts: Pick<BrokerServices, 'replicatedTables' | 'clock' | 'sessions' | 'limits'>) {
     this.#clock = parts.clock
-    this.#quota = parts.sessions.quotas.unlisted('the part of limits.sessionBytes for exchanges', () =>
+    this.#quota = parts.sessions.quotas.create('the part of limits.sessionBytes for exchanges', () =>
       Math.min(maxTableBytes, Math.floor(parts.limits.sessionBytes / 4)),
     )
     this.#rows = parts.replicatedTables.open({ name: 'exchanges', isStored: true, codec: json(rowShape), merge })

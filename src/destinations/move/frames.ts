@@ -85,6 +85,7 @@ const state = object<StoredState>({
   first: optional(number),
   gaps: optional(offsetRanges),
   passedOn: optional(array(number)),
+  unusedMs: optional(number),
   trimmedTo: optional(quantity),
   copies: optional(object<PartCopies>({ next: record(number), end: number, messages: number, bytes: number })),
   lastMove: optional(string),
@@ -102,6 +103,7 @@ const offset = object<StoredOffset>({
   commit: optional(object<OffsetCommit>({ epoch: quantity, metadata: storedField(string), ahead: optional(quantity) })),
   copyId: optional(string),
   keepSeconds: optional(quantity),
+  unusedMs: optional(number),
   birth: optional(quantity),
   owner: optional(string),
 })

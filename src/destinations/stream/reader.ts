@@ -30,6 +30,8 @@ export class StreamReader implements DispatchPolicy {
   copyId: string | undefined = undefined
   /** When it last had a consumer, in monotonic milliseconds. */
   usedMs: number
+  /** For a group that expires. See `storedUnusedMs`. */
+  unusedMs: number | undefined = undefined
   /** Reading ends before this offset. */
   end = Infinity
   /** Messages that retention has removed before they were delivered. In a compacted stream there can be fewer. */
@@ -116,7 +118,7 @@ export class StreamReader implements DispatchPolicy {
 
   /** Records the offset if it has changed. */
   save(): void {
-    const { key, offset, keepSeconds, creationId, owner, commit, copyId } = this
+    const { key, offset, keepSeconds, creationId, owner, commit, copyId, unusedMs } = this
     if (key === undefined) return
     this.dispatcher.save()
     const { offsets } = this.#stream.context.tables
@@ -125,10 +127,11 @@ export class StreamReader implements DispatchPolicy {
       offset !== saved?.offset ||
       keepSeconds !== saved.keepSeconds ||
       creationId !== saved.birth ||
+      unusedMs !== saved.unusedMs ||
       commit !== saved.commit ||
       copyId !== saved.copyId
     )
-      offsets.set(key, { offset, keepSeconds, birth: creationId, owner, commit, copyId })
+      offsets.set(key, { offset, keepSeconds, birth: creationId, owner, commit, copyId, unusedMs })
   }
 
   // ── the policy of the dispatcher ───────────────────────────────────────────────────────────────────────────────

@@ -11,6 +11,7 @@ import { ProducerSequences } from '../log/producer-sequences.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
+import { storedUnusedMs } from '../unused-time.ts'
 import type { OffsetCommit, PartCopies, StoredOffset } from '../tables.ts'
 import { stepsPerRun } from '../../util/tasks.ts'
 import { offsetSize } from '../../sessions/session-size.ts'
@@ -255,6 +256,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.keepSeconds = keepSeconds
     reader.creationId = creationId
     reader.copyId = copyId
+    reader.unusedMs = stored.unusedMs
+    reader.usedMs -= stored.unusedMs ?? 0
     this.setCommit(reader, commit)
     return reader
   }
@@ -275,8 +278,12 @@ export class MessageStream extends Destination<StreamDefinition> {
       reader.dispatcher.tick(nowMs)
       reader.save()
       const mayBeUsed = reader.commit !== undefined && !this.#context.kafkaGroups.areKnown()
-      if (mayBeUsed || reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
-      else if (nowMs >= reader.usedMs + this.#keepSeconds(reader) * 1000) this.removeReader(reader)
+      const keepSeconds = this.#keepSeconds(reader)
+      if (reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
+      // While a node is unreachable, as in each rolling restart, the time stands still.
+      else if (mayBeUsed) reader.usedMs = Math.max(reader.usedMs, nowMs - (reader.unusedMs ?? 0))
+      else if (nowMs >= reader.usedMs + keepSeconds * 1000) this.removeReader(reader)
+      if (reader.group !== undefined) reader.unusedMs = storedUnusedMs(nowMs - reader.usedMs, keepSeconds)
     }
     this.saveTrimmed(this.trimmedTo)
     this.arrivals.check()

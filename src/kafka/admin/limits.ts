@@ -40,10 +40,12 @@ export class PartitionLimits {
     const nodes = partitions.nodesFor(base, count, self).slice(before)
     this.#countChanged()
     for (const node of new Set(nodes)) {
-      const [all = 0, ofTenant = 0, ofOwner = 0, series = 0] = keysOf(node, base, owner).map((key) =>
+      const [all = 0, ofTenant = 0, ofOwner = 0, ofSeries = 0] = keysOf(node, base, owner).map((key) =>
         this.#counts.get(key),
       )
       const added = nodes.filter((one) => one === node).length
+      // A topic that grows is no leak of names.
+      const series = before === 0 ? ofSeries : 0
       const why = nodeRefusal(this.#broker, base, owner, { all, tenant: ofTenant, owner: ofOwner, series }, added)
       if (why !== undefined) return why
     }

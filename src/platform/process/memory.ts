@@ -1,6 +1,6 @@
 import { openSync, readSync } from 'node:fs'
 import { totalmem } from 'node:os'
-import { getHeapStatistics } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { resourceLimits } from 'node:worker_threads'
 import type { MemoryGauge } from '../../host.ts'
 import { MiB } from '../../util/units.ts'
@@ -28,8 +28,11 @@ export function nodeMemory(): MemoryGauge {
         heapShare: used_heap_size / heapLimitBytes,
       }
     },
-    collect() {
+    collect(compacts) {
+      // Otherwise V8 keeps pages that are a third empty, as after many connections that have each left a session.
+      if (compacts) setFlagsFromString('--optimize-for-size')
       collectGarbage()
+      if (compacts) setFlagsFromString('--no-optimize-for-size')
       releaseFreeMemory()
     },
   }

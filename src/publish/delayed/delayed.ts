@@ -3,7 +3,7 @@ import { itemsPerStep, type Steps } from '../../util/steps.ts'
 import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../../message/topic.ts'
-import { sessionKey } from '../../sessions/client-key.ts'
+import { clientIdOf, sessionKey } from '../../sessions/client-key.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
@@ -18,6 +18,14 @@ import { dated, isStoredAsUnixTime } from '../older-formats/stored-messages.ts'
 const ownersPerTurn = 1000
 /** `#moveOldest` does nothing in a shorter queue. */
 const minimumSlots = 4096
+
+/** Whose shares a message uses. */
+interface Sender {
+  readonly owner: string
+  readonly series: string | undefined
+}
+
+const noSender: Sender = { owner: anonymous, series: undefined }
 
 export interface DelayedContext
   extends StoredContext, Pick<BrokerServices, 'topics' | 'wheel' | 'clock' | 'tenants' | 'limits'> {
@@ -54,8 +62,9 @@ export class DelayedMessages extends StoredMessages {
   readonly #context: DelayedContext
   readonly #schedule: DelayedSchedule
   readonly #entries: ScheduleEntries
-  /** The owners of the messages that do not belong to `anonymous`. */
-  readonly #owners = new Map<number, string>()
+  /** For the messages of clients. Consecutive messages of one client have the same object. */
+  readonly #senders = new Map<number, Sender>()
+  #lastSender = noSender
 
   constructor(context: DelayedContext) {
     super(internalQueues.delayed.prefix, context)
@@ -83,8 +92,8 @@ export class DelayedMessages extends StoredMessages {
 
   /** Why a further message does not fit. The refusal is counted. */
   refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
-    const owner = ownerOfPublisher(publisher)
-    return this.countQuota.refuse(owner) ?? this.bytesQuota.refuse(owner, message.bytes)
+    const { owner, series } = this.#senderOf(publisher)
+    return this.countQuota.refuse(owner, 1, 0, series) ?? this.bytesQuota.refuse(owner, message.bytes, 0, series)
   }
 
   /** As `refusal`, but only to explain. */
@@ -121,7 +130,7 @@ export class DelayedMessages extends StoredMessages {
     this.#entries.set(seq, entry, message.persistent)
     const dueSeconds = dropSeconds(message.expiresAtMs + this.context.store.offsetMs)
     const isRecorded = this.addMessage(message, dueSeconds, publisher && JSON.stringify(publisher))
-    this.#assign(seq, ownerOfPublisher(publisher))
+    this.#assign(seq, publisher)
     return isRecorded
   }
 
@@ -220,7 +229,7 @@ export class DelayedMessages extends StoredMessages {
   }
 
   protected override added(seq: number): void {
-    this.#take(seq, anonymous)
+    this.#take(seq, noSender)
     const { arrival, unixSeconds } = this.#entryOf(seq)
     const isScheduled = arrival !== seq && this.has(this.#entries.seqOf(arrival))
     if (arrival !== seq) this.#entries.moved(arrival, seq)
@@ -229,23 +238,31 @@ export class DelayedMessages extends StoredMessages {
 
   // ── shares ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #take(seq: number, owner: string): void {
-    this.bytesQuota.take(owner, this.bytesOf(seq))
-    const share = this.countQuota.take(owner, 1)
-    if (owner !== anonymous) this.#owners.set(seq, share.owner)
+  #senderOf(publisher: StoredPublisher | undefined): Sender {
+    if (publisher === undefined) return noSender
+    const owner = ownerOfPublisher(publisher)
+    const series = `the messages of client ${JSON.stringify(clientIdOf(publisher.client).slice(0, 64))}`
+    if (owner !== this.#lastSender.owner || series !== this.#lastSender.series) this.#lastSender = { owner, series }
+    return this.#lastSender
+  }
+
+  #take(seq: number, sender: Sender): void {
+    this.bytesQuota.take(sender.owner, this.bytesOf(seq), sender.series)
+    this.countQuota.take(sender.owner, 1, sender.series)
+    if (sender !== noSender) this.#senders.set(seq, sender)
   }
 
   #release(seq: number): void {
-    const owner = this.#owners.get(seq) ?? anonymous
-    this.#owners.delete(seq)
-    this.bytesQuota.release(owner, this.bytesOf(seq))
-    this.countQuota.release(owner, 1)
+    const { owner, series } = this.#senders.get(seq) ?? noSender
+    this.#senders.delete(seq)
+    this.bytesQuota.release(owner, this.bytesOf(seq), series)
+    this.countQuota.release(owner, 1, series)
   }
 
-  #assign(seq: number, owner: string): void {
-    if (owner === anonymous) return
+  #assign(seq: number, publisher: StoredPublisher | undefined): void {
+    if (publisher === undefined) return
     this.#release(seq)
-    this.#take(seq, owner)
+    this.#take(seq, this.#senderOf(publisher))
   }
 
   /** The owners are stored with the messages. They are read after the start, which then need not wait for them. */
@@ -254,7 +271,7 @@ export class DelayedMessages extends StoredMessages {
     for (let seq = from; seq < stop; seq++) {
       if (!this.has(seq)) continue
       const copy = this.copyOf(seq, false)
-      if (copy !== undefined) this.#assign(seq, ownerOfPublisher(parsePublisher(copy.annotation)))
+      if (copy !== undefined) this.#assign(seq, parsePublisher(copy.annotation))
       else if (!(isFetched && seq === from))
         return this.context.store.fetch(this.lsnOf(seq), () => this.#readOwners(seq, end, true))
     }
