@@ -241,6 +241,8 @@ function connackProperties(
     topicAliasMaximum: limits.topicAliases,
     ...(listener.maxQos < 2 && { maximumQoS: listener.maxQos }),
     ...(!listener.retainAvailable && { retainAvailable: false }),
+    // Node-RED discards a message with two identifiers, which overlapping subscriptions cause. Without them, it compares topics.
+    ...(/node[-_ ]?red/i.test(packet.clientId) && { subscriptionIdentifiersAvailable: false }),
     ...(packet.clientId === '' && { assignedClientIdentifier: clientId }),
     ...(expirySeconds !== packet.sessionExpirySeconds && { sessionExpiryInterval: expirySeconds }),
     ...(keepAliveSeconds !== packet.keepAliveSeconds && { serverKeepAlive: keepAliveSeconds }),
