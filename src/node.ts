@@ -217,6 +217,7 @@ export class RunningNode {
     const role = parts.role === 'stand-in' ? parts.role : cluster ? 'member' : 'single'
     broker.parts.accounts.node = cluster?.node ?? ''
     this.#fileUsers = new FileUsers(broker.parts, clock, hooks, role)
+    this.#fileUsers.database = () => parts.access.logIns?.chain.directories.find(({ source }) => source === 'sql')
     parts.access.onRehash = (user, hash) => {
       this.#fileUsers.rehashed(user, hash)
       this.#admin.callers.rehashed(hash)

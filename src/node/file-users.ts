@@ -1,5 +1,6 @@
 import type { Accounts } from '../access/authorization/accounts.ts'
 import type { Hooks } from '../access/hooks.ts'
+import type { Authenticator } from '../access/identity.ts'
 import type { StoredUser } from '../access/stored-access.ts'
 import type { MissingUsers } from '../admin/alarms/missing-users.ts'
 import type { Deletions, RemovedUsers } from '../api/configuration.ts'
@@ -17,6 +18,8 @@ import { filesOf, has, overlap, pathsOf, secretsOf, sectionsOf, type UserFile } 
 //               ┌── no file has it ──▶ missing ── a week; another password hash; `delete` ──▶ its account has ended
 //   in a file ──┤                         │
 //               └◀── the same hash ───────┘
+//
+// A user that the database of `auth.sql` has is not missing: it has moved there, and keeps its account.
 //
 // The table `file-users` tells a start what has changed in the files while the node was stopped:
 //
@@ -37,6 +40,8 @@ const expiryCheckMs = 60_000
 
 /** Keeps the accounts of users that a reload or start finds in no file any more for a week, and then ends them. */
 export class FileUsers {
+  /** The authenticator of `auth.sql`, if there is one. */
+  database: () => Pick<Authenticator, 'lookUp'> | undefined = () => undefined
   readonly #accounts: Accounts
   readonly #sessions: BrokerServices['sessions']
   readonly #stored: Collection<StoredUser>
@@ -48,6 +53,9 @@ export class FileUsers {
   readonly #missing: Table<number>
   /** They run in order, because a user that one reload misses and the next one has again must be seen as missing. */
   readonly #comparisons: Steps<void>[] = []
+  /** The users for which the database is still to be asked. */
+  readonly #toLookUp = new Set<string>()
+  #lookUps: Promise<void> | undefined = undefined
   #files: readonly UserFile[] = []
   #paths: readonly string[] = []
   #endedFiles: readonly string[] = []
@@ -142,6 +150,7 @@ export class FileUsers {
   async delete(name: string | undefined, dryRun: boolean): Promise<RemovedUsers> {
     // The reload that has removed the user may still be comparing.
     await new Promise<void>((resolve) => this.#run(calling(resolve)))
+    await this.#lookUps
     const names = name === undefined ? this.#missing.keys() : [name].filter((user) => this.#missing.has(user))
     const users = new Set(names)
     const summary = await inSlices(this.#summaryOf(users), this.#clock)
@@ -249,10 +258,30 @@ export class FileUsers {
 
   #miss(user: string): void {
     if (this.#forgetIfEnded(user)) return
+    if (this.database() === undefined) return this.#keepMissing(user, true)
+    this.#toLookUp.add(user)
+    this.#lookUps ??= this.#lookUpAll()
+  }
+
+  /** One query runs at a time, so that log-ins do not wait. After a failure, the rest counts as missing until the next check. */
+  async #lookUpAll(): Promise<void> {
+    const isFound = async (user: string): Promise<boolean> => (await this.database()?.lookUp?.(user)) !== undefined
+    let hasMoved: boolean | undefined = false
+    for (const user of this.#toLookUp) {
+      if (hasMoved !== undefined) hasMoved = await isFound(user).catch(() => undefined)
+      this.#toLookUp.delete(user)
+      if (this.#state === 'stopped') return
+      if (hasMoved) this.#missing.delete(user)
+      else if (this.#known.has(user) && !has(this.#files, user)) this.#keepMissing(user, hasMoved === false)
+    }
+    this.#lookUps = undefined
+  }
+
+  #keepMissing(user: string, mayEnd: boolean): void {
     const wallMs = this.#clock.wall()
     if (!this.#missing.has(user)) this.#missing.set(user, wallMs + keptMs)
     const deletionMs = this.#missing.get(user)!
-    if (deletionMs <= wallMs) this.#end(user)
+    if (deletionMs <= wallMs && mayEnd) this.#end(user)
     else this.#nextDeletionMs = Math.min(this.#nextDeletionMs, deletionMs)
   }
 

@@ -1,7 +1,8 @@
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { missingUsersAlarms } from '../../src/admin/alarms/missing-users.ts'
 import { FileUsers } from '../../src/node/file-users.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { listOf } from '../devices/kit.ts'
 import { AuthFiles, quickHash } from '../support/auth.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
 
@@ -54,6 +55,11 @@ permissions:
     await apply(first)
     if (first === 'reload') await client.expectDisconnect(0x87)
     expect(await site.codeOf(0, lamp)).toBe(0x86)
+    await vi.waitFor(() =>
+      expect(listOf(site.node.broker).find(({ id }) => id === 'panel')!.lastRefusal?.remedy).toMatch(
+        /^restore the file/,
+      ),
+    )
     const ann = await site.connect(0, as('ann', 'x'))
     for (const topic of ['inbox', 'log/1']) expect(await mayPublish(ann, topic)).toBe(true)
     write('ann', 'lamp')
@@ -122,6 +128,21 @@ describe('the members of a cluster', () => {
     expect(state()).toEqual({ missing: ['a', 'b'], deleted: [] })
     passDays(0.1)
     expect(state()).toEqual(deleted)
+  })
+
+  test.each([
+    ['has it', () => Promise.resolve({} as never), { missing: [], deleted: [] }],
+    ['does not answer', () => Promise.reject(new Error('down')), { missing: ['a'], deleted: [] }],
+    ['lacks it', () => Promise.resolve(undefined), deleted],
+  ])('ask the database for a missing user, which %s', async (_, lookUp, expected) => {
+    const { members, reload, passDays, state } = startCluster()
+    members.get('a')!.database = () => ({ lookUp })
+    reload(ann, 'a')
+    for (const days of [8, 0]) {
+      await new Promise(setImmediate)
+      passDays(days)
+    }
+    expect(state()).toEqual(expected)
   })
 
   test.each([ann, ''])('keep a user that returns with its hash (%#)', (between) => {

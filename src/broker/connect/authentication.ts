@@ -38,7 +38,10 @@ interface AuthenticationParts
   extends
     PasswordQueueParts,
     LogInDelaysParts,
-    Pick<BrokerServices, 'hooks' | 'tenants' | 'pace' | 'identities' | 'permissions' | 'audit' | 'hookRunner'> {
+    Pick<
+      BrokerServices,
+      'accounts' | 'hooks' | 'tenants' | 'pace' | 'identities' | 'permissions' | 'audit' | 'hookRunner'
+    > {
   readonly access: Access
 }
 
@@ -375,7 +378,13 @@ export class ClientAuthentication {
 
   #deny(client: Peer, username: string | undefined, denial: LogInDenial): void {
     this.#recordDenial(client, username, denial)
-    this.#refuse(client, logInError(denial, username, this.#knownUser(client, username, denial)), denial.busy)
+    const { accounts } = this.#parts
+    const isMissing = username !== undefined && accounts.mayReturn(username) && accounts.isInFiles(username) === false
+    this.#refuse(
+      client,
+      logInError({ ...denial, isMissing }, username, this.#knownUser(client, username, denial)),
+      denial.busy,
+    )
   }
 
   #recordDenial(client: Peer, username: string | undefined, denial: LogInDenial): void {

@@ -13,6 +13,8 @@ export interface LogInDenial {
   readonly by: DenyingSource | undefined
   /** The credentials of this user were right, but the user may not log in. */
   readonly verifiedUser?: string
+  /** The user has disappeared from a file, and its sessions are still kept. */
+  readonly isMissing?: boolean
 }
 
 /**
@@ -47,7 +49,7 @@ export function isCheckedElsewhere({ by }: LogInDenial): boolean {
 }
 
 function remedyOf(
-  { busy, unavailable, by, verifiedUser }: LogInDenial,
+  { busy, unavailable, by, verifiedUser, isMissing }: LogInDenial,
   claimedUser: string | undefined,
   knownUser: string | undefined,
 ): string {
@@ -59,5 +61,6 @@ function remedyOf(
   if (by === 'certificate') return remedies.certificate
   if (busy) return remedies.logInsWait
   if (knownUser !== undefined) return remedies.password
+  if (isMissing) return remedies.missingUser
   return claimedUser === undefined ? remedies.noCredentials : remedies.unknownUser
 }
