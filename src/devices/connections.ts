@@ -3,17 +3,19 @@ import type { Identity } from '../access/identity.ts'
 import type { Client } from '../connections/mqtt-client.ts'
 import { checkClient } from '../connections/peer.ts'
 import { cutText } from '../message/own-text.ts'
+import type { RefusalReport } from '../monitoring/events.ts'
 import type { Steps } from '../util/steps.ts'
 import { withAttributes } from './attributes.ts'
 import { type DeviceChange, isSame, type PendingChanges } from './changes.ts'
 import type { DeviceContext } from './context.ts'
+import { isGeneratedId, isLibraryId, isToolId } from './default-ids.ts'
 import { settingsFor } from './groups.ts'
 import { boundedName, deviceKey } from './keys.ts'
 import { earlier, mergeDisconnects } from './merge.ts'
-import { decodeRow, emptyRow, type RowConnection, rowText } from './row.ts'
+import { decodeRow, emptyRow, type RowConnection, type RowRefusal, rowText } from './row.ts'
 import type { DeviceSettings } from './settings.ts'
 
-export const maxReasonChars = 200
+const maxReasonChars = 200
 const maxGroups = 32
 /** A device that reports all the time is written once in this time, or four times in its `silentAfter`. */
 const maxPeriodMs = 45_000
@@ -42,6 +44,9 @@ class Watched implements DeviceConnection {
   /** Of a message that is not in a change yet; 0: there is none. */
   messageMs = 0
   values: Map<string, string> | undefined = undefined
+  /** Of the last refused message, if that is not in a change yet. */
+  refusal: RefusalReport | undefined = undefined
+  refusalPeriod = -1
   /** The numbers of the periods in which a message and values were last written. */
   messagePeriod = -1
   valuesPeriod = -1
@@ -115,6 +120,12 @@ export class DeviceConnections {
     if (watched.key !== undefined) (watched.values ??= new Map()).set(name, value)
   }
 
+  /** A message of the client is refused. An MQTT 3 client is not told of a missing permission, so the list must tell. */
+  refused(client: Client, report: RefusalReport): void {
+    const watched = this.#clients.get(client)
+    if (watched !== undefined) watched.refusal = report
+  }
+
   /** Looks at one client in each step. */
   *sweep(urgency: Urgency): Steps<void> {
     let left = this.#clients.size
@@ -144,8 +155,10 @@ export class DeviceConnections {
     const { clientId, topicPrefix } = client
     const user = client.session!.username || undefined
     const isGenerated = isGeneratedId(clientId)
-    // Without a row, a user whose clients send no id would count as never seen.
-    const isByUser = user !== undefined && (identifyBy === 'user' || (isGenerated && identity !== undefined))
+    // Without a row, a user whose clients send no id would count as never seen. With a row for each random id, each restart of a
+    // program would leave a silent device.
+    const isByUser =
+      user !== undefined && (identifyBy === 'user' || ((isGenerated || hasRandomId(client)) && identity !== undefined))
     const id = isByUser ? user : clientId
     watched.key =
       isListed && (isByUser || !isGenerated) ? deviceKey({ id, user, tenant: topicPrefix?.tenant }) : undefined
@@ -215,12 +228,12 @@ export class DeviceConnections {
 
   #noteActivity(client: Client, watched: Watched, urgency: Urgency): void {
     const { clock, table } = this.#context
-    const { key, values } = watched
+    const { key, values, refusal } = watched
     const { published, refused } = client.session!
     const hasReported = published - refused !== watched.accepted
     const wasDenied = refused !== watched.refused && published === refused
     watched.accepted = published - refused
-    if (key === undefined || !(hasReported || wasDenied || watched.messageMs > 0 || values)) return
+    if (key === undefined || !(hasReported || wasDenied || watched.messageMs > 0 || values || refusal)) return
     const wallMs = clock.wall()
     const seenMs = Math.floor(wallMs - (clock.now() - client.lastSeenMs))
     if (hasReported) watched.messageMs = seenMs
@@ -233,10 +246,17 @@ export class DeviceConnections {
       hasValues = withAttributes(this.#context, row, values!) !== row
       if (!hasValues) watched.values = undefined
     }
-    const change = hasMessage || hasValues || wasDenied ? this.#changes.open(key) : undefined
+    const hasRefusal = refusal !== undefined && (urgency === 'all' || period !== watched.refusalPeriod)
+    const change = hasMessage || hasValues || hasRefusal || wasDenied ? this.#changes.open(key) : undefined
     if (change === undefined) return
     watched.refused = refused
     if (wasDenied) change.firstDeniedMs ||= seenMs
+    if (hasRefusal) {
+      const detail = `${cutText(refusal.topic ?? '', maxReasonChars / 2)}: ${refusal.detail}`
+      change.refusal = rowRefusalOf(client, { ...refusal, detail }, Math.max(seenMs, watched.atMs), false)
+      watched.refusal = undefined
+      watched.refusalPeriod = period
+    }
     if (hasMessage) {
       change.lastMessageMs = Math.max(change.lastMessageMs, watched.messageMs)
       watched.messageMs = 0
@@ -265,12 +285,21 @@ export class DeviceConnections {
   }
 }
 
-/** The broker gives such an id to a client that sends none. */
-export function isGeneratedId(clientId: string): boolean {
-  return /^auto-[0-9a-f]{24}$/.test(clientId)
+export function rowRefusalOf(
+  { remote }: Client,
+  { detail, remedy }: RefusalReport,
+  atMs: number,
+  isOwn: boolean,
+): RowRefusal {
+  const reason = rowText(cutText(detail, maxReasonChars))
+  return { atMs, remote: rowText(remote), reason, remedy: rowText(cutText(remedy, 2 * maxReasonChars)), isOwn }
 }
 
-/** Recognises the default ids of the commands, the bridges and the dashboard. */
-function isTool({ clientId, bridge }: Client, { isNamedByUser }: Watched): boolean {
-  return !isNamedByUser && (bridge || /^(godwit-|dashboard-[0-9a-z]{6}$)/.test(clientId))
+/** With a persistent session, such an id was copied into a configuration. */
+function hasRandomId({ clientId, session }: Client): boolean {
+  return !session!.persistent && isLibraryId(clientId)
+}
+
+function isTool(client: Client, { isNamedByUser }: Watched): boolean {
+  return !isNamedByUser && (client.bridge || isToolId(client.clientId) || hasRandomId(client))
 }

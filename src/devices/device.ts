@@ -39,6 +39,8 @@ export interface Device extends DeviceName {
   readonly silentSinceMs: number | undefined
   /** False: its id was seen only once and briefly, as that of a command line tool. Such a device raises no alarm. */
   readonly isEstablished: boolean
+  /** It has disconnected, and its id was that of a tool or a random one. */
+  readonly hasLeftForGood?: boolean
   readonly lastDisconnect: DeviceDisconnect | undefined
   readonly lastRefusal: DeviceRefusal | undefined
   /** When the old password of its user ends. Undefined: none is valid, or the last log-in of the device has used the new one. */

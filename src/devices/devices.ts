@@ -161,8 +161,9 @@ export class Devices implements DeviceList {
   }
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
-    if (this.#takesRefusals && !this.#parts.cluster.draining && isMqttClient(peer))
-      noteRefusal(this.#context, this.#changes, peer, report, reason)
+    if (!this.#takesRefusals || this.#parts.cluster.draining || !isMqttClient(peer)) return
+    if (report.packet === 'PUBLISH') this.#connections.refused(peer, report)
+    else noteRefusal(this.#context, this.#changes, peer, report, reason)
   }
 
   /** A message of a peer is accepted. Call it only while `readsPayloads`. */

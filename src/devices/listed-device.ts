@@ -55,6 +55,10 @@ export class ListedDevice implements Device {
     return connection && (connection.client || this.id)
   }
 
+  get hasLeftForGood(): boolean {
+    return !this.isConnected && !this.isEstablished && this.#row.connection?.isTool === true
+  }
+
   get node(): string | undefined {
     return this.#row.connection?.node || undefined
   }
@@ -119,7 +123,12 @@ export class ListedDevice implements Device {
     const row = this.#row
     const { connection, refusal } = row
     const state = connection === undefined ? 'never-seen' : this.silentSinceMs === undefined ? 'active' : 'silent'
-    if (refusal === undefined || this.isConnected) return state
+    if (refusal === undefined) return state
+    // A refusal on the last accepted connection was that of a message.
+    const isOfMessage =
+      refusal.remote === connection?.remote && refusal.atMs >= Math.max(connection.atMs, row.lastMessageMs)
+    if (isOfMessage && (state === 'silent' || (row.lastMessageMs === 0 && row.firstDeniedMs > 0))) return 'refused'
+    if (this.isConnected) return state
     const wasLast = refusal.atMs >= Math.max(lastContactMs(row), this.lastDisconnect?.atMs ?? 0)
     return wasLast && (refusal.isOwn || state !== 'active') ? 'refused' : state
   }

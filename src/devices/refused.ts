@@ -1,13 +1,13 @@
 import type { Client } from '../connections/mqtt-client.ts'
-import { cutText } from '../message/own-text.ts'
 import { Reason } from '../message/reason.ts'
 import type { RefusalReport } from '../monitoring/events.ts'
 import type { PendingChanges } from './changes.ts'
-import { isGeneratedId, maxReasonChars } from './connections.ts'
+import { rowRefusalOf } from './connections.ts'
 import type { DeviceContext } from './context.ts'
+import { isGeneratedId, isLibraryId } from './default-ids.ts'
 import { settingsFor } from './groups.ts'
 import { boundedName, deviceKey } from './keys.ts'
-import { type RowConnection, rowText } from './row.ts'
+import type { RowConnection } from './row.ts'
 
 /** These say nothing about the device. */
 const harmless = new Set<Reason>([
@@ -48,16 +48,11 @@ export function noteRefusal(
     const change = changes.open(keyOf(id))
     if (change === undefined) return
     if (listed) change.account ||= users.accountOf(user!)
-    change.refusal = {
-      atMs: Math.floor(clock.wall()),
-      remote: rowText(client.remote),
-      reason: rowText(cutText(report.detail, maxReasonChars)),
-      remedy: rowText(cutText(report.remedy, 2 * maxReasonChars)),
-      isOwn,
-    }
+    change.refusal = rowRefusalOf(client, report, Math.floor(clock.wall()), isOwn)
   }
   const hasOwnRow = clientId !== '' && !isGeneratedId(clientId) && (user === undefined || identifyBy === 'client')
-  if (hasOwnRow && (isIdentified || connectionOf(clientId))) note(clientId, true)
-  else if (user !== undefined && (isIdentified || listed || ofUser))
+  if (hasOwnRow && ((isIdentified && !(user && isLibraryId(clientId))) || connectionOf(clientId))) note(clientId, true)
+  // The report names a user only if it exists, perhaps in a database.
+  else if (user !== undefined && (isIdentified || listed || ofUser || report.user === clientId))
     note(user, isIdentified || (ofUser?.client || user) === boundedName(clientId))
 }

@@ -12,7 +12,7 @@ export interface RowConnection {
   readonly node: string
   readonly run: number
   readonly isOpen: boolean
-  /** A bridge or a client of godwit itself. */
+  /** A bridge, a client of godwit itself, or a client with a random id and no user. */
   readonly isTool: boolean
   /** Empty: the id of the device. */
   readonly client: string

@@ -75,7 +75,8 @@ export class DeviceView {
         continue
       }
       const device = this.#deviceOf(name, row, listed, nowMs)
-      if (device && listed) hasDevice[number] = 1
+      // A test of its password with `godwit pub` leaves a user as one that has never connected.
+      if (device && listed && !device.hasLeftForGood) hasDevice[number] = 1
       if (device) visitor.device(device, row.connection && key, row)
     }
     for (let number = hasDevice.indexOf(0); number >= 0; number = hasDevice.indexOf(0, number + 1)) {

@@ -16,7 +16,7 @@ interface RefusalParts {
   readonly events: EventLog
   /** Whether a file or the store has the user that a peer claims to be. */
   readonly hasUser: (peer: Peer, user: string) => boolean
-  /** Called when the connection of a peer has ended with a refusal of its CONNECT. */
+  /** Called when the connection of a peer has ended with a refusal of its CONNECT, and for each of its refused messages. */
   readonly onRefused: (peer: Peer, report: RefusalReport, reason: Reason) => void
 }
 
@@ -86,7 +86,7 @@ export class Refusals {
   }
 
   message(peer: Peer, topic: string, refusal: Refusal, problem: PublishProblem): void {
-    this.#message(this.#partyOf(peer), topic, refusal, problem)
+    this.#parts.onRefused(peer, this.#message(this.#partyOf(peer), topic, refusal, problem), refusal.reason)
   }
 
   /** A will or a stored message is refused when it is to be published. @param key the session key of its client */
@@ -94,11 +94,12 @@ export class Refusals {
     this.#message({ client: clientIdOf(key), user, tenant: tenantOf(key) }, topic, refusal, problem)
   }
 
-  #message(party: Party, topic: string, refusal: Refusal, problem: PublishProblem): void {
+  #message(party: Party, topic: string, refusal: Refusal, problem: PublishProblem): RefusalReport {
     const report = reportOf(party, refusal, 'PUBLISH', topic)
     // A delayed message was acknowledged, so for its publisher it is lost.
     this.#parts.events.refused(report, problem, problem === 'withdrawn' ? 'dropped' : 'refused')
     this.#log(this.#packetLog, report, refusal)
+    return report
   }
 
   #connect(party: Party, refusal: Refusal, throttle: LogThrottle | undefined): RefusalReport {

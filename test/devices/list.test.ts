@@ -28,7 +28,7 @@ describe('states', () => {
     site.logIn('listens')
     site.logIn('denied').publish('$SYS/t')
     site.guess('locked')
-    expect(site.states).toMatchObject({ gone: 'active', left: 'active', locked: 'refused', denied: 'active+' })
+    expect(site.states).toMatchObject({ gone: 'active', left: 'active', locked: 'refused', denied: 'refused+' })
     report(site, site.logIn('reports'), 65)
     expect(site.states).toEqual({
       reports: 'active+',
@@ -38,7 +38,7 @@ describe('states', () => {
       boxed: 'never-seen',
       listens: 'active+',
       left: 'silent',
-      denied: 'silent+',
+      denied: 'refused+',
     })
     expect(site.device('gone')).toMatchObject({
       ...meter,
@@ -303,5 +303,38 @@ describe('attributes', () => {
       )
     expect([...devices.userAttributes('ann', undefined).keys()]).toEqual(['a999'])
     expect(devices.bytes).toBeLessThan(2000)
+  })
+})
+
+describe('everyday clients', () => {
+  test.each(['mqttjs_0123abc', 'nodered0123456789abcde'])(
+    'restarts with the ids %s* leave no silent devices',
+    (prefix) => {
+      for (const user of ['flows', undefined]) {
+        const site = new Site(user === undefined ? undefined : { flows: {} })
+        for (const end of '1122') site.visit(prefix + end, user)
+        site.skip(600_000)
+        site.visit(`${prefix}3`, user)
+        expect(site.states).toEqual({ [user ?? `${prefix}3`]: 'active' })
+      }
+    },
+  )
+
+  test('a test with godwit pub leaves its user as never seen', () => {
+    const site = new Site({ meter: {} })
+    site.visit('godwit-pub-1', 'meter')
+    expect([site.states.meter, site.device('godwit-pub-1')!.hasLeftForGood]).toEqual(['never-seen', true])
+  })
+
+  test('a device that reports only on a forbidden topic is refused, with the topic and a remedy', () => {
+    const site = new Site(undefined, {}, { hooks: { authorizePublish: (_, { topic }) => topic === 't' } })
+    const fresh = site.client('fresh').publish('wrong')
+    site.client('updated').publish('t').publish('wrong').close()
+    site.advance(3000)
+    expect(site.states).toEqual({ fresh: 'refused+', updated: 'active' })
+    expect(site.device('fresh')!.lastRefusal!.reason).toMatch(/^wrong: /)
+    site.skip(60_000)
+    fresh.publish('t')
+    expect(site.states).toEqual({ fresh: 'active+', updated: 'refused' })
   })
 })

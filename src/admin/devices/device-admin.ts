@@ -11,7 +11,7 @@ import type { AttributeChanges, Device, DeviceDisconnect, DeviceName } from '../
 import { timeText } from '../../platform/host.ts'
 import { inSlices } from '../../util/steps.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
-import { AdminProblem, malformed, missing } from '../http/problem.ts'
+import { AdminProblem, malformed } from '../http/problem.ts'
 import { PageSelection } from '../page-selection.ts'
 import { mergePages, shortKey, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
@@ -106,7 +106,10 @@ export class DeviceAdmin {
         if (device.id === id && isOwnedBy(device, owner)) found.push(device)
       },
     })
-    if (found.length === 0) throw missing('device', id)
+    if (found.length === 0) {
+      const hint = 'godwit events --type refused lists the attempts of clients that have never logged in'
+      throw new AdminProblem(404, 'no-such-device', `there is no device ${JSON.stringify(id)}; ${hint}`)
+    }
     if (found.length > 1) throw new AdminProblem(409, 'ambiguous', choicesText(found))
     return found[0]!
   }

@@ -51,6 +51,11 @@ function conditionsIn(where: string): string[] {
   return conditions.map((condition) => condition.replace(/\\([\\,])/g, '$1'))
 }
 
+/** The attributes that a valid `where` compares with `!=`. A misspelt one matches every device. */
+export function negatedAttributes({ where = '' }: DeviceFilter): string[] {
+  return conditionsIn(where).flatMap((condition) => /^([^=]*)!=./.exec(condition)?.[1]?.trim() ?? [])
+}
+
 function attributeTest(condition: string): DeviceTest {
   const at = condition.indexOf('=')
   const isNegated = condition[at - 1] === '!'
