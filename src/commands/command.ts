@@ -102,7 +102,7 @@ export interface OpenRecipients {
   /** Whether any recipient is open. A field, because each connect and subscription reads it. */
   readonly hasOpen: boolean
   /** The open recipients for a device, including those for any client of its user, the oldest command first. */
-  openFor(device: DeviceName): readonly Recipient[]
+  openFor(device: DeviceName, clientId?: string): readonly Recipient[]
   progressOf(recipient: Recipient): Progress
   /** The Unix time in milliseconds before which the rate of the command holds the recipient back. */
   dueMs(recipient: Recipient): number

@@ -263,12 +263,14 @@ export class Commands implements CommandList, OpenRecipients {
 
   // ── `OpenRecipients` ───────────────────────────────────────────────────────────────────────────────────────────
 
-  openFor(device: DeviceName): readonly Recipient[] {
+  openFor(device: DeviceName, clientId = device.id): readonly Recipient[] {
     const { id, user, tenant } = device
     const found: Recipient[] = []
     if (!this.hasOpen) return found
     this.#findOpen(device, false, found)
     if (user !== undefined && user !== id) this.#findOpen({ id: user, user, tenant }, true, found)
+    // These commands are from before `identifyBy: user` was set.
+    if (user === id && clientId !== id) this.#findOpen({ id: clientId, user, tenant }, false, found)
     return found.sort((one, other) => (one.command.id < other.command.id ? -1 : 1))
   }
 

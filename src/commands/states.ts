@@ -15,7 +15,7 @@ export type RecipientState = (typeof recipientStates)[number]
 /** Why a recipient is in its state, as users read it. */
 export const recipientReasons = {
   offline: 'the device is not connected',
-  'not-subscribed': 'the device is connected, but has no subscription that matches the topic',
+  'not-subscribed': 'the device has connected, but with no subscription that matches the topic',
   'not-permitted': 'the rules do not permit the device to receive the topic',
   rate: 'the rate of the command has not reached the device',
   'earlier-command': 'an earlier command for the device comes first',

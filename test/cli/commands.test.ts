@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import type { CommandItem } from '../../src/api/commands.ts'
 import { progressText } from '../../src/cli/commands/commands/text.ts'
 import { AuthFiles } from '../support/auth.ts'
+import { temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { cells, startAdministered } from './administered.ts'
 import { type Given, godwit } from './godwit.ts'
@@ -47,7 +48,7 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
         ['waiting', '1'],
         ['sent', '1'],
         ['acknowledged', '1'],
-        ['reason', containing('1 device: the device is connected, but has no subscription')],
+        ['reason', containing('1 device: the device has connected, but with no subscription')],
       ]),
     )
   const waiting = cells((await run('show', id, '--state', 'waiting', '--no-headers')).out)
@@ -120,4 +121,24 @@ test('the bar counts all recipients that are no longer open', () => {
   expect(progressText({ total: 500, states, results: { open: 15 } } as CommandItem)).toBe(
     '[###################-] 485 of 500: 480 acknowledged, 15 waiting, 5 expired',
   )
+})
+
+test.each(['--id', '--user', '--group', '--tenant'])('a repeated %s is an error', async (flag) => {
+  expect(await godwit(['commands', 'send', flag, 'a', flag, 'b', ...off])).toMatchObject({
+    code: 2,
+    err: containing('only once'),
+  })
+})
+
+test('a restore warns of the commands that were open', { tags: ['slow'] }, async () => {
+  const broker = await startAdministered()
+  await RawClient.connect(broker, 5, { clientId: 'pump' })
+  const send = async (): Promise<string> => (await broker.run(['commands', 'send', 'pump', ...off])).out.trim()
+  await broker.run(['commands', 'cancel', await send()])
+  await send()
+  const backup = (await broker.run(['backup', 'create', temporaryFolder()])).out.trim()
+  expect(await godwit(['restore', backup, '--data', temporaryFolder()])).toMatchObject({
+    code: 0,
+    err: containing('has 1 open command,'),
+  })
 })

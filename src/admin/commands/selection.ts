@@ -5,7 +5,7 @@ import type { Device, DeviceName } from '../../devices/device.ts'
 import { ShardedMap } from '../../util/sharded-map.ts'
 import { inSlices, type Steps, visitInSteps } from '../../util/steps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
-import { choicesText, type DeviceTest, deviceTest, isOwnedBy } from '../devices/selection.ts'
+import { choicesText, type DeviceTest, deviceTest, isOwnedBy, negatedAttributes } from '../devices/selection.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 
@@ -33,13 +33,19 @@ export async function selectDevices(
   const named = devices && (await inSlices(NamedDevices.of(devices), parts.clock))
   const hasFailed = failedIn === undefined ? undefined : await failureTest(parts, failedIn)
   const isSelected: DeviceTest = hasFailed ? (device) => meetsFilter(device) && hasFailed(device) : meetsFilter
+  const unknown = new Set(named ? [] : negatedAttributes(filter))
   await parts.scans.read({
     ...(named?.onlyId !== undefined && { id: named.onlyId }),
     visit(device) {
+      if (unknown.size > 0) for (const name of unknown) if (device.attribute(name) !== undefined) unknown.delete(name)
+      if (!named && device.hasLeftForGood) return
       if (named ? named.offer(device, isSelected) : isSelected(device)) visit(device)
     },
   })
   named?.check()
+  const [name] = unknown
+  if (name !== undefined)
+    throw malformed(`to.where: no device has the attribute ${quoted(name)}; correct or remove its condition`)
 }
 
 /** An empty `where` matches every device, and must not stand in for `all`. */

@@ -60,6 +60,12 @@ export function repeatedly<T>(parse: (text: string) => T): (text: string, before
   return (text, before = []) => [...before, parse(text)]
 }
 
+/** For a condition whose repetition would silently replace the first one. */
+export function onlyOnce(text: string, before: string | undefined): string {
+  if (before !== undefined) throw new InvalidArgumentError('It can be given only once.')
+  return text
+}
+
 export const repeated = repeatedly(String)
 
 /** Converts a parser that throws to a parser of a flag. */

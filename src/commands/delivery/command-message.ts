@@ -57,6 +57,7 @@ export function deliveryOf(message: Message, session: Session): MergedDelivery<S
   return delivery && !session.excludes(message) ? delivery : undefined
 }
 
-function filledIn(template: string, { session, clientId }: Client): string | undefined {
+/** Undefined: a name of the client does not fit into a topic. */
+export function filledIn(template: string, { session, clientId }: Client): string | undefined {
   return topicFor(template, session!.username, clientId)
 }

@@ -95,7 +95,7 @@ export class CommandDelivery implements SenderOwner {
   openFor(client: Client): readonly Recipient[] {
     const { commands, devices } = this.#parts
     const key = commands.hasOpen ? devices.connectionOf(client)?.key : undefined
-    return key === undefined ? [] : commands.openFor(nameOf(key))
+    return key === undefined ? [] : commands.openFor(nameOf(key), client.clientId)
   }
 
   historyOf(command: Command): CommandHistory {

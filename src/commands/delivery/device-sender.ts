@@ -9,7 +9,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { Timed } from '../../sessions/wheel.ts'
 import type { Command, OpenRecipients, Progress, Recipient } from '../command.ts'
 import type { RecipientReason } from '../states.ts'
-import { answeredId, answerTopicOf, deliveryOf, messageOf } from './command-message.ts'
+import { answeredId, answerTopicOf, deliveryOf, filledIn, messageOf } from './command-message.ts'
 import type { CommandHistory } from './history.ts'
 
 /** A device makes its subscriptions and reports its state in this time after CONNACK. */
@@ -54,8 +54,8 @@ export class DeviceSender implements Borrower, Timed {
   /** Monotonic. */
   readonly #startEndMs: number
   readonly #inFlight = new Map<number, InFlight>()
-  /** By the ids of the open commands that this connection has got, with the packet id of each; 0 for QoS 0. */
-  #sent = new Map<string, number>()
+  /** The ids of the open commands that this connection has got. */
+  #sent = new Set<string>()
   #answerTopics: readonly string[] = []
   #rateOf: CommandHistory | undefined = undefined
   #isBusy = false
@@ -124,10 +124,11 @@ export class DeviceSender implements Borrower, Timed {
       id === undefined ? lastSent(asking) : asking.filter(({ recipient }) => recipient.command.id === id)
     for (const { recipient, progress } of candidates) {
       const payload = Uint8Array.from(message.payload())
-      if (id === undefined && message.retain && !isDelivered(progress)) {
-        const copy = this.#inFlight.get(this.#sent.get(recipient.command.id) ?? 0)
+      if (id === undefined && !isDelivered(progress)) {
+        const copy = [...this.#inFlight.values()].find((one) => one.recipient.command.id === recipient.command.id)
+        // The copy of an earlier connection may never have arrived.
         if (copy === undefined) continue
-        if (copy.sentMs < this.#startEndMs) return void (copy.state = { payload, atMs: clock.now() })
+        if (message.retain && copy.sentMs < this.#startEndMs) return void (copy.state = { payload, atMs: clock.now() })
       }
       commands.answered(recipient, payload)
       return this.#owner.review(this.#client)
@@ -140,7 +141,10 @@ export class DeviceSender implements Borrower, Timed {
     this.#rateOf?.waiters.delete(this)
     for (const packetId of this.#inFlight.keys()) this.#outbox.puback(packetId, 0)
     this.#outbox.endLending(this)
-    for (const recipient of this.#owner.openFor(this.#client)) this.#parts.commands.advance(recipient, 'waiting')
+    const { commands } = this.#parts
+    // A device that sleeps is nearly always offline, which would hide a wrong topic or a missing permission.
+    for (const recipient of this.#owner.openFor(this.#client))
+      if (!isUnreachable(commands.progressOf(recipient).reason)) commands.advance(recipient, 'waiting')
   }
 
   #run(): void {
@@ -152,17 +156,25 @@ export class DeviceSender implements Borrower, Timed {
     wheel.schedule(this, open.length === 0 ? Infinity : clock.now() + reviewMs)
     if (this.#sent.size > open.length) {
       const ids = new Set(open.map(({ command }) => command.id))
-      this.#sent = new Map([...this.#sent].filter(([id]) => ids.has(id)))
+      this.#sent = new Set([...this.#sent].filter((id) => ids.has(id)))
     }
     /** The earlier commands that lack a subscription or permission. */
     const unreachable: Recipient[] = []
+    /** A rate can hold an update back for days, in which the device must still get commands on other topics. */
+    const topicsAtRate: string[] = []
     let isBlocked = false
     for (const recipient of open) {
       if (this.#sent.has(recipient.command.id) || isDelivered(commands.progressOf(recipient))) continue
-      const reason: RecipientReason | undefined = isBlocked ? 'earlier-command' : this.#offer(recipient, unreachable)
+      const topic = filledIn(recipient.command.topic, this.#client) ?? ''
+      if (isBlocked || topicsAtRate.includes(topic)) {
+        commands.advance(recipient, 'waiting', 'earlier-command')
+        continue
+      }
+      const reason = this.#offer(recipient, unreachable)
       if (reason === undefined) continue
       commands.advance(recipient, 'waiting', reason)
-      if (reason === 'not-subscribed' || reason === 'not-permitted') unreachable.push(recipient)
+      if (isUnreachable(reason)) unreachable.push(recipient)
+      else if (reason === 'rate') topicsAtRate.push(topic)
       else isBlocked = true
     }
   }
@@ -224,16 +236,15 @@ export class DeviceSender implements Borrower, Timed {
     session.copies++
     ledger.copies++
     ledger.topics.of(message.topic).copies++
-    let packetId = 0
     if (qos === 0) {
       this.#client.sender.send(message, 0, false, false, 0, delivery.subscriptionIds)
       ledger.delivered++
     } else {
-      packetId = session.sendLent(this.#outbox, message, 1, delivery)
+      const packetId = session.sendLent(this.#outbox, message, 1, delivery)
       this.#inFlight.set(packetId, { recipient, history, sentMs: clock.now() })
     }
     endTrace?.()
-    this.#sent.set(recipient.command.id, packetId)
+    this.#sent.add(recipient.command.id)
     commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : undefined)
   }
 
@@ -255,6 +266,10 @@ function lastSent<T extends { readonly progress: Progress }>(all: readonly T[]):
   const sent = all.filter(({ progress }) => progress.state !== 'waiting')
   const lastMs = sent.reduce((ms, { progress }) => Math.max(ms, progress.atMs), 0)
   return sent.filter(({ progress }) => progress.atMs >= lastMs - togetherMs)
+}
+
+function isUnreachable(reason: RecipientReason | undefined): boolean {
+  return reason === 'not-subscribed' || reason === 'not-permitted'
 }
 
 /** For an open recipient: the command is not sent again, and only its answer is missing. */

@@ -20,16 +20,16 @@ export class CommandHistory {
   readonly waiters = new Set<RateWaiter>()
   readonly #clock: Clock
   readonly #wheel: TimingWheel
-  readonly #intervalMs: number
+  readonly #perMinute: number
   readonly #unacknowledged = new Map<number, { readonly copies: number; readonly repeatMs: number }>()
   readonly #timer = new Timer(() => this.#release())
-  /** When the rate has caught up with the copies that were sent. */
-  #paidMs = -Infinity
+  /** When each device has got its first copy, if there is a rate. Devices that wake together may use the rate of a whole minute. */
+  readonly #admittedMs: number[] = []
 
   constructor({ devicesPerMinute }: Command, clock: Clock, wheel: TimingWheel) {
     this.#clock = clock
     this.#wheel = wheel
-    this.#intervalMs = devicesPerMinute === undefined ? 0 : 60_000 / devicesPerMinute
+    this.#perMinute = Math.ceil(devicesPerMinute ?? Infinity)
   }
 
   /** The time until a recipient may get the command again; 0 or less: now. */
@@ -55,16 +55,20 @@ export class CommandHistory {
       this.#schedule()
       return false
     }
-    this.#paidMs = Math.max(this.#paidMs, this.#clock.now()) + this.#intervalMs
+    if (this.#perMinute < Infinity) this.#admittedMs.push(this.#clock.now())
     return true
   }
 
+  get #nextMs(): number {
+    return (this.#admittedMs.at(-this.#perMinute) ?? -Infinity) + 60_000 - rateToleranceMs
+  }
+
   get #hasRoom(): boolean {
-    return this.#clock.now() >= this.#paidMs - rateToleranceMs
+    return this.#clock.now() >= this.#nextMs
   }
 
   #schedule(): void {
-    this.#wheel.schedule(this.#timer, this.#paidMs - rateToleranceMs)
+    this.#wheel.schedule(this.#timer, this.#nextMs)
   }
 
   #release(): void {

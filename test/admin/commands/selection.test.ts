@@ -72,6 +72,7 @@ test.each<[To, number, string]>([
   [{ where: ',' }, 400, 'to: it has no condition'],
   [{ devices: [], all: true }, 400, 'to.devices: the list is empty'],
   [{ where: 'firmware>1' }, 400, 'to.where: "firmware>1" is neither'],
+  [{ where: 'firmwre!=1' }, 400, 'to.where: no device has the attribute "firmwre"'],
   [{ devices: ['p1', 'p*', 'p3'] }, 404, 'to.devices: there is no device "p*", "p3"'],
   [{ devices: [{ id: 'p1', user: 'bob' }] }, 404, 'there is no device "p1" of the user "bob"'],
   [{ devices: 'abcdefg'.split('') }, 404, '"d", "e" and 2 more'],

@@ -99,7 +99,7 @@ describe.each([4, 5] as const)('on the answer topic, with MQTT version %i', (ver
     const state = { cmd: 'publish', topic: 'state/pump', payload: 'on', qos: 0, dup: false, retain: false } as const
     const pump = plant.open(version).send(plant.connectPacket(persistent, version), state)
     expect([payloadsOf(pump), plant.outcomes(command)]).toEqual([['off'], ['sent']])
-    plant.connect({}, version).publish('state/pump', 'on', retain)
+    plant.connect({}, version).publish('state/pump', 'on', retain).publish('state/pump', 'on')
     expect(plant.outcomes(command)).toEqual(['sent'])
   })
 

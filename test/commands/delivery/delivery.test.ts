@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { defaultDeviceSettings } from '../../../src/devices/settings.ts'
 import { acknowledge, kept, messagesOf, payloadsOf, Plant, puback } from './kit.ts'
 
 const all = (): boolean => true
@@ -81,6 +82,14 @@ describe('the recipient', () => {
     expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['answered pump', 'answered pump'])
   })
 
+  test('keeps its commands when its user begins to identify it', () => {
+    const plant = new Plant()
+    plant.logIn('modem', 'pump').close()
+    plant.command('off', {}, all)
+    plant.broker.devices.configure({ ...defaultDeviceSettings, identifyBy: 'user' })
+    expect(acknowledge(plant.logIn('modem', 'pump').subscribe('set/+', 1))).toEqual(['off'])
+  })
+
   test('may have a new client id each time if its user identifies it', () => {
     const plant = new Plant(undefined, { identifyBy: 'user' })
     plant.logIn('random-1', 'pump').close()
@@ -110,8 +119,14 @@ describe('subscriptions', () => {
     pump.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'set/#', qos: 1 }], properties })
     const command = plant.command('off')
     expect([payloadsOf(pump), plant.outcomes(command)]).toEqual([[], ['waiting not-subscribed']])
-    pump.close()
-    expect(plant.outcomes(command)).toEqual(['waiting offline'])
+  })
+
+  test('that are missing stay the reason while the device sleeps', () => {
+    const plant = new Plant()
+    const command = plant.command('off')
+    plant.connect().subscribe('other', 1).close()
+    plant.advance(200)
+    expect(plant.outcomes(command)).toEqual(['waiting not-subscribed'])
   })
 
   test('count from their SUBACK, which may wait for the store', () => {
@@ -326,19 +341,27 @@ describe('the rate', () => {
     expect(clients.flatMap(acknowledge)).toEqual(['fast'])
   })
 
-  test('holds when overdue devices return at once, and one that leaves takes no turn', () => {
+  test('lets a command on another topic pass', () => {
+    const plant = new Plant(usersUpTo(2))
+    const clients = ['u0', 'u1'].map((user) => plant.logIn(user).subscribe('+/+', 1))
+    plant.command('update', { devicesPerMinute: 1 }, all)
+    plant.command('off', { topic: 'valve/%u' }, all)
+    expect(clients.flatMap(acknowledge).sort()).toEqual(['off', 'off', 'update'])
+  })
+
+  test('holds for each minute when overdue devices return at once, and one that leaves takes no turn', () => {
     const users = usersUpTo(6)
     const plant = new Plant(users)
-    plant.command('update', { devicesPerMinute: 30 }, all)
-    plant.suspend(60_000)
+    plant.command('update', { devicesPerMinute: 2 }, all)
+    plant.suspend(180_000)
     const clients = Object.keys(users).map((user) => plant.logIn(user).subscribe('set/+', 1))
-    clients[1]!.close()
+    clients[2]!.close()
     const counts = [0, 1, 2, 3, 4].map(() => {
       const { length } = clients.flatMap(acknowledge)
-      plant.advance(2000)
+      plant.advance(30_000)
       return length
     })
-    expect(counts).toEqual([1, 1, 1, 1, 1])
+    expect(counts).toEqual([2, 0, 2, 0, 1])
   })
 })
 

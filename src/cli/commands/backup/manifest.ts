@@ -48,6 +48,8 @@ const manifestSchema = z.object({
   /** The messages in streams and outputs. A backup without this field counts them in `queued`. */
   streamed: count.optional(),
   retained: count,
+  /** The commands for devices that were open. Absent: none. */
+  commands: count.optional(),
   /** False: the store was damaged when it was copied. */
   sound: z.boolean(),
   files: z.array(fileSchema),
@@ -128,7 +130,10 @@ export function gapLines({ configuration }: Manifest): string[] {
 
 function checksumOf(manifest: Manifest): string {
   // The schema puts the fields in a fixed order. It omits the later fields, so that earlier versions accept the checksum.
-  return hash('sha256', JSON.stringify(manifestSchema.omit({ streamed: true, configuration: true }).parse(manifest)))
+  return hash(
+    'sha256',
+    JSON.stringify(manifestSchema.omit({ streamed: true, commands: true, configuration: true }).parse(manifest)),
+  )
 }
 
 function configurationChecksumOf({ configuration }: Manifest): string | undefined {

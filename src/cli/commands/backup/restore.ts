@@ -13,6 +13,7 @@ import { withFileFaults } from '../../support/errors.ts'
 import { dataDirectory } from '../../support/flags.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
 import { timeName, withCopier } from './files.ts'
 import { contentText, type Manifest, readManifest } from './manifest.ts'
 import { restoreConfiguration } from './restore-configuration.ts'
@@ -34,6 +35,7 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     await FolderLock.assertFree(join(data, 'lock')).catch(inUse)
     const replaces = checkTarget(data, flags.replace ?? false)
     if (!manifest.sound) note(io, 'warning: this is a backup of a damaged store; see godwit backup verify')
+    if (manifest.commands) note(io, commandsWarning(manifest.commands))
     const content = `${contentText(manifest)} of ${manifest.created} to ${data}`
     if (flags.dryRun) {
       await readBackup(backup, manifest, undefined, io)
@@ -52,6 +54,13 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
     note(io, `restored ${content}`)
     await restoreConfiguration(backup, manifest, data, flags, io)
   })
+}
+
+function commandsWarning(count: number): string {
+  return (
+    `warning: the backup has ${plural(count, 'open command')}, which devices get again, also if cancelled since. To prevent that, ` +
+    'start the broker once with --listen tcp://127.0.0.1:0, and use godwit commands ls and godwit commands cancel'
+  )
 }
 
 /** @returns whether `data` has a store, or remains of one. @throws CliError when it must not be written to */

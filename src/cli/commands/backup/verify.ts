@@ -1,4 +1,8 @@
 import { join } from 'node:path'
+import { isEnding, outcomeAt, outcomeChars } from '../../../commands/outcomes.ts'
+import { decodeHeader, partsOfKey, rowKey, rowKinds } from '../../../commands/rows.ts'
+import type { OfflineStore } from '../../../store/inspect/offline.ts'
+import { RecordReader } from '../../../store/records/codec.ts'
 import { verifyStore } from '../../../store/inspect/verify.ts'
 import { withFileFaults } from '../../support/errors.ts'
 import type { CommonFlags } from '../../support/flags.ts'
@@ -11,7 +15,7 @@ import { withCopier } from './files.ts'
 import { configurationLines, contentText, type Manifest, readManifest, summaryOf } from './manifest.ts'
 import { damagedCopies } from './restore-configuration.ts'
 
-export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'streamed' | 'retained'> & {
+export type StoreContent = Pick<Manifest, 'sessions' | 'queued' | 'streamed' | 'retained' | 'commands'> & {
   readonly damage: readonly string[]
 }
 
@@ -36,6 +40,32 @@ export function inspectStore(backup: string): Promise<StoreContent> {
   return withStore(join(backup, 'data'), ({ store }) => {
     const { sessions, queued, streamed, retained } = statsOf(store)
     const damage = verifyStore(store).damage.map(({ place, what }) => `${place}: ${what}`)
-    return { sessions, queued: queued.messages, streamed: streamed.messages, retained: retained.messages, damage }
+    const commands = openCommands(store)
+    return {
+      ...(commands > 0 && { commands }),
+      sessions,
+      queued: queued.messages,
+      streamed: streamed.messages,
+      retained: retained.messages,
+      damage,
+    }
   })
+}
+
+/** The number of commands that have a recipient without a stored ending. */
+function openCommands({ tables }: OfflineStore): number {
+  const rows = tables.get('commands')
+  const textOf = (key: string): string => {
+    const bytes = Buffer.from((rows!.get(key) as Uint8Array | undefined) ?? [0])
+    return new RecordReader().over(bytes, 0, bytes.length).text()
+  }
+  const open = new Set<string>()
+  for (const key of rows?.keys() ?? []) {
+    const { id, kind } = partsOfKey(key)
+    const header = kind === rowKinds.outcomes && !open.has(id) && decodeHeader(id, textOf(rowKey(id, rowKinds.header)))
+    if (!header || header.cancelledMs !== undefined) continue
+    const row = textOf(key)
+    for (let at = 0; at * outcomeChars < row.length; at++) if (!isEnding(outcomeAt(row, at), header)) open.add(id)
+  }
+  return open.size
 }

@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { DeviceFilter } from '../../../api/devices.ts'
 import { type DeviceState, deviceStates } from '../../../devices/states.ts'
 import type { AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
-import { duration, repeatedly } from '../../support/flags.ts'
+import { duration, onlyOnce, repeatedly } from '../../support/flags.ts'
 
 /** Flags that select devices. */
 export interface FilterFlags extends AdminFlags {
@@ -21,10 +21,10 @@ export interface FilterFlags extends AdminFlags {
 export function filterFlags(command: Command): Command {
   return command
     .addOption(new Option('--state <state>', 'only devices in this state').choices(deviceStates))
-    .option('--id <pattern>', "id of the device; * stands for any characters: 'meter-*'")
-    .option('--user <pattern>', 'user name; * stands for any characters')
-    .option('--group <name>', 'group of the user')
-    .option('--tenant <name>', "tenant of the devices; '' selects those without one")
+    .option('--id <pattern>', "id of the device; * stands for any characters: 'meter-*'", onlyOnce)
+    .option('--user <pattern>', 'user name; * stands for any characters', onlyOnce)
+    .option('--group <name>', 'group of the user', onlyOnce)
+    .option('--tenant <name>', "tenant of the devices; '' selects those without one", onlyOnce)
     .option('--connected', 'only connected devices')
     .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
     .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
