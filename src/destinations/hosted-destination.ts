@@ -402,7 +402,7 @@ export class HostedDestination extends InternalSubscriber {
   }
 
   /** For changes that need nothing else of `update`. */
-  #save(changes: Partial<DestinationState>): void {
+  #save(changes: Pick<DestinationState, 'trimmedTo' | 'unusedMs'>): void {
     this.#row = { ...this.#row, ...changes }
     this.destination.context.tables.states.set(this.destination.address, this.#row)
   }

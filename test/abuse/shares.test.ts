@@ -377,7 +377,7 @@ test('queues, streams and groups that clients have created end when nobody reads
 
 test('each of very many queues gets its turn in the ticks', { tags: ['slow'] }, () => {
   const server = new InProcessBroker({
-    limits: { clientQueues: 2500, subscriptionsPerSession: 2500, unusedSeconds: 1 },
+    limits: { clientQueues: 3000, subscriptionsPerSession: 2500, unusedSeconds: 1 },
   })
   const subscriptions = Array.from({ length: 2500 }, (_, at) => ({ topic: `$queue/q${at}/t`, qos: 1 as const }))
   server.client('creator').send({ cmd: 'subscribe', messageId: 1, subscriptions }).close()

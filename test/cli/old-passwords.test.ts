@@ -37,7 +37,10 @@ test('imports rotate stored users, and a used password allows the next rotation'
   const exported = async () => (await run(words('defs export'))).out
   await importing(passwordLine('lamp', 'one'))
   const lamp = await connect('lamp', 'one')
-  expect((await importing(passwordLine('lamp', 'two'), ' --keep-old until-used')).code).toBe(0)
+  expect(await importing(passwordLine('lamp', 'two'), ' --keep-old until-used')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('share a user') as string,
+  })
   await lamp.expectQuiet()
   const csv = `name,password\nlamp,${passwordLine('', 'three').slice(1)}`
   const rotating = (flags: string) =>

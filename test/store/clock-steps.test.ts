@@ -89,6 +89,8 @@ interface TimedState {
   exists(node: SteppedNode): boolean
   /** Its time begins again at a start. */
   readonly restarts?: true
+  /** Its time stands still while the node is down. */
+  readonly pauses?: true
 }
 
 const ids = { 'producer-id': 'p', 'message-id': '1' }
@@ -152,7 +154,7 @@ const states: Record<string, TimedState> = {
   'unused queue': {
     create: (node) => node.consume('a', '$queue/unused/none').disconnect(),
     exists: (node) => node.hostsOf('$queue/unused').length === 1,
-    restarts: true,
+    pauses: true,
   },
   'unused group': {
     create(node) {
@@ -160,7 +162,7 @@ const states: Record<string, TimedState> = {
       node.consume('a', '$share/g/$stream/groups').disconnect()
     },
     exists: (node) => node.stream('$stream/groups').group('g') !== undefined,
-    restarts: true,
+    pauses: true,
   },
 }
 
@@ -182,8 +184,9 @@ describe.each(steps)('$name, $when', (step) => {
     const probes = Object.fromEntries(all.map(([name, state]) => [name, () => state.exists(node)]))
     const ends = observeEnds(node, probes, lifetime + 3)
     const uncounted = step.when === 'stopped' && step.by !== 0 ? downtime : 0
-    const wrong = all.flatMap(([name, { restarts }], at) => {
-      const sinceMs = restarts ? Math.max(startMs, createdMs[at]!) : createdMs[at]! + uncounted * 1000
+    const wrong = all.flatMap(([name, { restarts, pauses }], at) => {
+      const paused = pauses && step.when !== 'running' ? downtime : uncounted
+      const sinceMs = restarts ? Math.max(startMs, createdMs[at]!) : createdMs[at]! + paused * 1000
       const seconds = ((ends.get(name) ?? Infinity) - sinceMs) / 1000
       return seconds > lifetime - 0.5 && seconds < lifetime + 2.5 ? [] : [[name, seconds]]
     })

@@ -21,7 +21,9 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   // With permission rules, the example cannot name a topic.
   const rules = config.permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
-  const ofMqtt = addresses.filter(isForMqtt)
+  // A listener for a proxy refuses clients that connect directly.
+  const proxied = config.listeners.flatMap(({ proxy, port }) => (proxy ? port : []))
+  const ofMqtt = addresses.filter((address) => isForMqtt(address) && !proxied.includes(address.port))
   const target = brokerFlags(ofMqtt, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
     `godwit ${version}`,

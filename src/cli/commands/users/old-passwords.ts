@@ -35,6 +35,8 @@ export function checkKeepOld(users: Iterable<readonly [string, UserHashes | unde
 export function noteKept(what: 'the' | 'each', until: string | undefined, hasScram: boolean, io: Io): void {
   if (until === undefined) return
   note(io, `${what} old password is valid until ${untilText(until)}`)
+  if (until === untilUsed)
+    note(io, 'if several devices share a user, the first one with the new password locks the others out')
   if (hasScram) note(io, 'warning: SCRAM accepts only the new password, so clients that use it must switch now')
 }
 
