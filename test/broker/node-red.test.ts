@@ -9,5 +9,6 @@ test.for([
 ] as const)('the client %s is told that subscription identifiers are available: %s', async ([clientId, available]) => {
   const client = await RawClient.open(await startBroker())
   client.send(connectPacket(5, { clientId }))
-  expect((await client.expect('connack')).properties?.subscriptionIdentifiersAvailable).toBe(available)
+  const properties = (await client.expect('connack')).properties as Record<string, unknown>
+  expect(properties.subscriptionIdentifiersAvailable).toBe(available)
 })

@@ -56,7 +56,7 @@ export function inspectStore(backup: string): Promise<StoreContent> {
 function openCommands({ tables }: OfflineStore): number {
   const rows = tables.get('commands')
   const textOf = (key: string): string => {
-    const bytes = Buffer.from((rows!.get(key) as Uint8Array | undefined) ?? [0])
+    const bytes = Buffer.from((rows!.get(key) as string | undefined) ?? '\0', 'latin1')
     return new RecordReader().over(bytes, 0, bytes.length).text()
   }
   const open = new Set<string>()
