@@ -42,7 +42,7 @@ function start() {
 }
 
 function temporary({ channel }: Topology): string {
-  return channel.call(methods.queueDeclare, { exclusive: true }).queue as string
+  return channel.call(methods.queueDeclare, { exclusive: true }).queue
 }
 
 type Step = (amqp: Topology, name: string, id: string, setup: ReturnType<typeof start>) => unknown
