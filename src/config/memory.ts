@@ -11,6 +11,9 @@ const messageIdBytes = 180
 const minRetainedBytes = 14 * 2 ** 20
 /** A stream or partition, with the entries of the messages that are not packed yet. */
 const destinationBytes = 64 * 1024
+/** Many client ids also fill the bounded tables of recent events, log-ins and reconnects. */
+const clientTablesBytes = 4 * 2 ** 20
+const minSessionBytes = 5 * 2 ** 20
 
 const memoryShape = {
   limitBytes: size(minMemoryBytes, 2 ** 40)
@@ -49,6 +52,8 @@ export function limitsWithin(
   const inHeap = Math.min(quarter, Math.floor(heapBytes / 3))
   const forClients = Math.floor(memoryForClients(limitBytes))
   const forRetained = Math.floor(Math.min(Math.max(forClients / 4, minRetainedBytes), forClients / 2))
+  const rest = forClients - forRetained - memoryForQueues(limitBytes)
+  const forSessions = Math.max(rest - clientTablesBytes, Math.min(rest, minSessionBytes))
   return {
     // The program itself takes about 64 MiB.
     bytesBeforeConnectTotal: Math.floor(Math.min(Math.max(limitBytes - 2 ** 26, 2 ** 24) / 6, 2 ** 28)),
@@ -60,6 +65,6 @@ export function limitsWithin(
     clientQueues: Math.min(clientQueues, Math.floor(inHeap / destinationBytes)),
     delayedBytes: Math.floor(limitBytes / 8),
     deadLetterBytes: quarter,
-    sessionBytes: Math.min(forClients - forRetained - memoryForQueues(limitBytes), Math.floor(heapBytes / 2)),
+    sessionBytes: Math.floor(Math.min(forSessions, heapBytes / 2)),
   }
 }

@@ -5,11 +5,11 @@ import type { Conditions } from './property-filters.ts'
 
 // Estimates of the memory that counts in `limits.sessionBytes`.
 
-/** A session without its subscriptions and its queue. */
+/** A session with its permissions and its entry in the store, but without its subscriptions and its queue. */
 export function sessionSize(key: string, will: WillPacket | undefined): number {
   const willBytes =
     will === undefined ? 0 : 300 + 3 * will.topic.length + will.payload.length + (will.properties?.length ?? 0)
-  return 500 + key.length + willBytes
+  return 1000 + key.length + willBytes
 }
 
 /** A filter is kept in the session, and level by level in the subscription tree, where most filters share their first levels. */

@@ -331,7 +331,7 @@ test('the first dead letters of further users replace those of the largest owner
 })
 
 test('a user at its share can resume its sessions, and all room is free again when they have ended', () => {
-  const node = new DestinationCluster('a', { logIns: true, limits: { sessionBytes: 20_000, sessionExpirySeconds: 60 } })
+  const node = new DestinationCluster('a', { logIns: true, limits: { sessionBytes: 24_000, sessionExpirySeconds: 60 } })
   const ann = new User(node, 'ann')
   for (let count = 0; count < 40; count++) ann.leave('collector', `t/${count}`, { will })
   ann.publish('t/1', 'queued', { retain: true, expiry: 10 })

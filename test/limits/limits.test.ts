@@ -79,6 +79,6 @@ test('defaults', () => {
     clientQueues: 2048,
     delayedBytes: 64 * mebibyte,
     deadLetterBytes: 128 * mebibyte,
-    sessionBytes: 168 * mebibyte,
+    sessionBytes: 164 * mebibyte,
   })
 })

@@ -54,7 +54,7 @@ describe('when limits.sessionBytes is reached', () => {
     ['from the log', {}],
     ['from the index', { keeps: { checkpointBytes: 1 } }],
   ])('the oldest abandoned sessions give way, with their offline times %s', (_, options) => {
-    const { parts, connect, leave, wait, removed } = setUp({ sessionBytes: 5100 }, options)
+    const { parts, connect, leave, wait, removed } = setUp({ sessionBytes: 10_100 }, options)
     leave(names('old-', 10))
     wait(dayMs)
     // These two are the newest from now on, although they were created first.
@@ -73,7 +73,7 @@ describe('when limits.sessionBytes is reached', () => {
     ['are not yet abandoned', abandonedSeconds * 1000 - 60_000, {}],
     ['must be kept by overflow: reject', 100 * dayMs, { keeping: rejecting }],
   ])('sessions that %s stay, and leave room for clean sessions only', (_, offlineMs, options) => {
-    const { cluster, connect, leave, wait, removed } = setUp({ sessionBytes: 20_000 }, options)
+    const { cluster, connect, leave, wait, removed } = setUp({ sessionBytes: 40_000 }, options)
     expect(leave(names('app-', 50))).toHaveLength(39)
     wait(offlineMs)
     expect(connect('persistent')).toBeUndefined()
@@ -84,7 +84,7 @@ describe('when limits.sessionBytes is reached', () => {
   })
 
   test('a client that returns before its removal is complete gets a new session', () => {
-    const { cluster, parts, leave, wait } = setUp({ sessionBytes: 1100 })
+    const { cluster, parts, leave, wait } = setUp({ sessionBytes: 2100 })
     leave(['old-0', 'old-1'])
     wait(8 * dayMs)
     const clients = ['new-0', 'old-0'].map((id) => cluster.dial('a', id, endless))
@@ -98,10 +98,10 @@ describe('when limits.sessionBytes is reached', () => {
   })
 
   test('abandoned sessions above a lower limit give way while memory is short', () => {
-    const { cluster, parts, leave, wait, removed } = setUp({ sessionBytes: 20_000 })
+    const { cluster, parts, leave, wait, removed } = setUp({ sessionBytes: 40_000 })
     leave(names('old-', 10))
     wait(8 * dayMs)
-    Object.assign(parts().limits, { sessionBytes: 4100 })
+    Object.assign(parts().limits, { sessionBytes: 8100 })
     expect(removed()).toEqual([])
     parts().memory.step = 2
     cluster.run(300)
@@ -109,16 +109,16 @@ describe('when limits.sessionBytes is reached', () => {
   })
 
   test('a subscription loop does not cost sleeping devices their sessions', () => {
-    const { cluster, connect, leave, wait, removed } = setUp({ sessionBytes: 20_000 })
+    const { cluster, connect, leave, wait, removed } = setUp({ sessionBytes: 40_000 })
     leave(names('meter-', 5))
     wait(30 * dayMs)
     const culprit = connect('culprit')!
-    for (const filter of names('reply/', 200)) cluster.subscribe(culprit, filter, 1)
+    for (const filter of names('reply/', 400)) cluster.subscribe(culprit, filter, 1)
     expect([culprit.granted, removed()]).toEqual([0x80, []])
   })
 
   test('a user that has filled the total loses its own sessions, and gives way to the others', () => {
-    const { leave, wait, removed } = setUp({ sessionBytes: 20_000 }, { logIns: true })
+    const { leave, wait, removed } = setUp({ sessionBytes: 40_000 }, { logIns: true })
     leave(['meter'], { username: 'bob' })
     wait(dayMs)
     leave(names('app-', 50))

@@ -18,8 +18,16 @@ test.each([
   expect(before - sessionQuota.used).toBeGreaterThan(bytes)
 })
 
+test('a session without subscriptions counts the kilobyte that it takes with permissions and a store', () => {
+  const broker = DestinationBroker.stream()
+  const { sessionQuota } = broker.broker.parts.sessions
+  const before = sessionQuota.used
+  broker.client('a')
+  expect(sessionQuota.used - before).toBeGreaterThan(1000)
+})
+
 test('searches for retained messages and their markers count until they are sent', () => {
-  const broker = DestinationBroker.stream({}, { limits: { sessionBytes: 10_000 } })
+  const broker = DestinationBroker.stream({}, { limits: { sessionBytes: 11_000 } })
   const { sessionQuota } = broker.broker.parts.sessions
   const reader = broker.consumer('a', { filter: 'r/#', prefetch: 1 })
   const before = sessionQuota.used

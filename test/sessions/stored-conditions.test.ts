@@ -94,7 +94,7 @@ test('a handover sends and accepts the entry of earlier releases', () => {
 })
 
 test('conditions for an existing subscription need room in limits.sessionBytes', () => {
-  const client = DestinationBroker.stream({}, { limits: { sessionBytes: 5000 } }).consumer('a', { filter: 't/#' })
+  const client = DestinationBroker.stream({}, { limits: { sessionBytes: 6000 } }).consumer('a', { filter: 't/#' })
   const granted = [1000, 10].map((length) => {
     client.subscribe('t/#', 1, { 'match:a': 'x'.repeat(length) })
     return client.suback.granted[0]
