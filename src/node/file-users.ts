@@ -19,7 +19,8 @@ import { filesOf, has, overlap, pathsOf, secretsOf, sectionsOf, type UserFile } 
 //   in a file ──┤                         │
 //               └◀── the same hash ───────┘
 //
-// A user that the database of `auth.sql` has is not missing: it has moved there, and keeps its account.
+// A user that the database of `auth.sql` has is not missing: it has moved there, and keeps its account. The broker cannot always tell
+// whether a user has moved to such a kind of log-in, so where there is one, the end of the week only ends the alarm.
 //
 // The table `file-users` tells a start what has changed in the files while the node was stopped:
 //
@@ -87,11 +88,13 @@ export class FileUsers {
     accounts.onEnd((user) => this.#missing.has(user) && this.#forgetIfEnded(user))
   }
 
-  /** Undefined: no user is missing. */
+  /** Undefined: no user has become missing in the last week. */
   get missing(): MissingUsers | undefined {
     if (this.#state !== 'started' || this.#missing.size === 0) return undefined
     const [example] = this.#missing
-    const deletionMs = Math.min(this.#nextDeletionMs, example![1])
+    const mayHaveMoved = this.#accounts.hasExternalUsers
+    if (mayHaveMoved && this.#nextDeletionMs === Infinity) return undefined
+    const deletionMs = mayHaveMoved ? undefined : Math.min(this.#nextDeletionMs, example![1])
     return { count: this.#missing.size, example: example![0], files: this.#paths, deletionMs }
   }
 
@@ -258,7 +261,7 @@ export class FileUsers {
 
   #miss(user: string): void {
     if (this.#forgetIfEnded(user)) return
-    if (this.database() === undefined) return this.#keepMissing(user, true)
+    if (this.database() === undefined) return this.#keepMissing(user)
     this.#toLookUp.add(user)
     this.#lookUps ??= this.#lookUpAll()
   }
@@ -272,17 +275,17 @@ export class FileUsers {
       this.#toLookUp.delete(user)
       if (this.#state === 'stopped') return
       if (hasMoved) this.#missing.delete(user)
-      else if (this.#known.has(user) && !has(this.#files, user)) this.#keepMissing(user, hasMoved === false)
+      else if (this.#known.has(user) && !has(this.#files, user)) this.#keepMissing(user)
     }
     this.#lookUps = undefined
   }
 
-  #keepMissing(user: string, mayEnd: boolean): void {
+  #keepMissing(user: string): void {
     const wallMs = this.#clock.wall()
     if (!this.#missing.has(user)) this.#missing.set(user, wallMs + keptMs)
     const deletionMs = this.#missing.get(user)!
-    if (deletionMs <= wallMs && mayEnd) this.#end(user)
-    else this.#nextDeletionMs = Math.min(this.#nextDeletionMs, deletionMs)
+    if (deletionMs > wallMs) this.#nextDeletionMs = Math.min(this.#nextDeletionMs, deletionMs)
+    else if (!this.#accounts.hasExternalUsers) this.#end(user)
   }
 
   /** A stored user inherits from a missing one only if it has the same password hash. */

@@ -45,6 +45,17 @@ test.each(['users file', 'password_file'] as const)('users rm deletes users that
   expect((await run('check', 'alarms')).out).not.toContain('missing')
 })
 
+test('users import --stored says how users of a file keep their sessions', async () => {
+  const { run, writeUsers, data } = await fleet('users file')
+  const csv = join(data, '../users.csv')
+  writeFileSync(csv, 'name,password\nlamp,x\n')
+  const importing = async () => (await run('users', 'import', csv, '--stored', '--dry-run')).err
+  expect(await importing()).toContain('remove the whole file from the configuration')
+  writeUsers('door', 'fan')
+  await run('config', 'reload')
+  expect(await importing()).toContain('warning: the broker has 1 missing user (lamp)')
+})
+
 test('users rm deletes a user of the file at once, also the last one', async () => {
   const { run, rm } = await fleet('users file')
   for (const name of ['lamp', 'door', 'fan']) expect((await rm(name, '--yes')).code).toBe(0)

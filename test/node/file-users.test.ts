@@ -85,7 +85,7 @@ describe('the members of a cluster', () => {
   const ann = passwordLine('ann', 'x')
   const both = ann + passwordLine('lamp', 'x')
 
-  function startCluster() {
+  function startCluster(hooks = {}) {
     const members = new Map<string, FileUsers>()
     const configOf = (users: string) => {
       files.write('passwd', users)
@@ -96,7 +96,7 @@ describe('the members of a cluster', () => {
       withBroker({ parts }, { cluster: node, process }) {
         parts.collections.share(node, process)
         parts.accounts.node = node.node
-        members.set(node.node, new FileUsers(parts, process, {}, 'member'))
+        members.set(node.node, new FileUsers(parts, process, hooks, 'member'))
       },
     })
     for (const member of members.values()) {
@@ -131,18 +131,25 @@ describe('the members of a cluster', () => {
   })
 
   test.each([
-    ['has it', () => Promise.resolve({} as never), { missing: [], deleted: [] }],
-    ['does not answer', () => Promise.reject(new Error('down')), { missing: ['a'], deleted: [] }],
-    ['lacks it', () => Promise.resolve(undefined), deleted],
-  ])('ask the database for a missing user, which %s', async (_, lookUp, expected) => {
-    const { members, reload, passDays, state } = startCluster()
+    ['has it', () => Promise.resolve({} as never), []],
+    ['does not answer', () => Promise.reject(new Error('down')), ['a']],
+    ['lacks it', () => Promise.resolve(undefined), ['a']],
+  ])('ask the database for a missing user, which %s', async (_, lookUp, missing) => {
+    const { members, reload, state } = startCluster()
     members.get('a')!.database = () => ({ lookUp })
     reload(ann, 'a')
-    for (const days of [8, 0]) {
-      await new Promise(setImmediate)
-      passDays(days)
-    }
-    expect(state()).toEqual(expected)
+    await new Promise(setImmediate)
+    expect(state()).toEqual({ missing, deleted: [] })
+  })
+
+  test('keep a missing user that may log in by another method, until a new user has its name', () => {
+    const { reload, passDays, state } = startCluster({ authenticate: () => undefined })
+    reload(ann, 'a', 'b')
+    expect(state()).toEqual({ missing: ['a', 'b'], deleted: [] })
+    passDays(8)
+    expect(state()).toEqual({ missing: [], deleted: [] })
+    reload(ann + passwordLine('lamp', 'other'), 'a', 'b')
+    expect(state()).toEqual(deleted)
   })
 
   test.each([ann, ''])('keep a user that returns with its hash (%#)', (between) => {

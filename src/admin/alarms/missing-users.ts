@@ -8,8 +8,8 @@ export interface MissingUsers {
   readonly example: string
   /** All files of users, because a start cannot tell which one has had a user. */
   readonly files: readonly string[]
-  /** Wall time. None is deleted earlier. */
-  readonly deletionMs: number
+  /** Wall time. None is deleted earlier. Undefined: they are kept, because they may log in by another method. */
+  readonly deletionMs: number | undefined
 }
 
 const remedy =
@@ -21,11 +21,15 @@ export function missingUsersAlarms(missing: MissingUsers | undefined): AlarmCaus
   const name = JSON.stringify(shortened(example))
   const who = count === 1 ? `user ${name} is` : `${counted(count, 'user')}, such as ${name}, are`
   const where = files.map(shortened).join(' or ') || 'a former file of users'
+  const outcome =
+    deletionMs === undefined
+      ? '; sessions are kept, and users that log in by another method now need nothing'
+      : `, and cannot log in; sessions are kept until ${timeText(deletionMs)}`
   return [
     {
       alarm: 'users-missing',
       ...(files[0] !== undefined && { names: { file: shortened(files[0]) } }),
-      text: `${who} missing from ${where}, and cannot log in; sessions are kept until ${timeText(deletionMs)}`,
+      text: `${who} missing from ${where}${outcome}`,
       remedy,
     },
   ]

@@ -14,6 +14,7 @@ import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { allOf, changeStored } from '../defs/stored.ts'
 import { CliError, Exit, type Io, usageError } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
+import { warnOfMissing } from './missing.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
 import { importQuestion } from './import.ts'
@@ -88,7 +89,12 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
     return answer.items.at(-1)?.readOnly ? answer : { items: answer.items }
   })
   const inFile = listed.find(({ name, readOnly }) => readOnly && names.has(name))
-  if (inFile) throw new CliError(Exit.refused, `the user "${inFile.name}" is in a file: change it there`)
+  if (inFile)
+    throw new CliError(
+      Exit.refused,
+      `the user "${inFile.name}" is in a file: change it there. To move its users to the store with their sessions, first remove the whole file from the configuration`,
+    )
+  await warnOfMissing(names, call, io)
   const before = await read()
   return {
     name: 'the store',

@@ -1,4 +1,4 @@
-import { api } from '../../../api/index.ts'
+import { api, type ApiCall } from '../../../api/index.ts'
 import type { RemovedUsers } from '../../../api/configuration.ts'
 import { located } from '../../support/access/store.ts'
 import { nodeOf, usersChange } from '../../support/admin/apply.ts'
@@ -43,6 +43,17 @@ export async function deleteRemoved(name: string, client: AdminClient | undefine
     // A broker of an earlier release lacks the route, and has deleted the user already.
     if (!(error instanceof CliError && error.exit === Exit.notFound)) throw error
   })
+}
+
+/** Call it before users are imported into the store. */
+export async function warnOfMissing(names: ReadonlySet<string>, call: ApiCall, io: Io): Promise<void> {
+  // A broker of an earlier release lacks the route.
+  const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
+  if (!found?.names.some((name) => names.has(name))) return
+  note(
+    io,
+    `warning: the broker has ${summaryText(found)}. A stored user with such a name is a new one, whose first log-in deletes these sessions. To keep them, restore the file, reload, and then remove the file from the configuration`,
+  )
 }
 
 /** @throws CliError, also if the broker does not use the file */
