@@ -1,6 +1,7 @@
 import type { BrokerServices } from '../broker-services.ts'
 import { ChannelKind } from '../cluster-port/channel.ts'
 import type { DeviceName } from '../devices/device.ts'
+import { isWatcherId } from '../devices/default-ids.ts'
 import { deviceKey } from '../devices/keys.ts'
 import { LargeTableSync } from '../replicated-tables/large-tables.ts'
 import { whyFull } from '../store/port.ts'
@@ -267,8 +268,10 @@ export class Commands implements CommandList, OpenRecipients {
     const { id, user, tenant } = device
     const found: Recipient[] = []
     if (!this.hasOpen) return found
-    this.#findOpen(device, false, found)
-    if (user !== undefined && user !== id) this.#findOpen({ id: user, user, tenant }, true, found)
+    // An operator who tests the credentials of a device must not take its commands.
+    const isWatcher = isWatcherId(clientId)
+    if (!isWatcher || id === clientId) this.#findOpen(device, false, found)
+    if (!isWatcher && user !== undefined && user !== id) this.#findOpen({ id: user, user, tenant }, true, found)
     // These commands are from before `identifyBy: user` was set.
     if (user === id && clientId !== id) this.#findOpen({ id: clientId, user, tenant }, false, found)
     return found.sort((one, other) => (one.command.id < other.command.id ? -1 : 1))

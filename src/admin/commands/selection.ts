@@ -131,7 +131,11 @@ class NamedDevices {
     const unknown = this.#all.filter(({ isKnown }) => !isKnown)
     if (unknown.length > 0) {
       const listed = listText(unknown, ({ name }) => nameText(name))
-      throw new AdminProblem(404, 'no-such-device', `to.devices: there is no device ${listed}`)
+      throw new AdminProblem(
+        404,
+        'no-such-device',
+        `to.devices: there is no device ${listed}; if that is a user name, select by user instead`,
+      )
     }
     const ambiguous = this.#all.find(({ selected }) => selected.length > 1)
     if (ambiguous)

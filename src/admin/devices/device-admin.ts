@@ -107,11 +107,24 @@ export class DeviceAdmin {
       },
     })
     if (found.length === 0) {
-      const hint = 'godwit events --type refused lists the attempts of clients that have never logged in'
+      const hint = await this.#hintFor(id)
       throw new AdminProblem(404, 'no-such-device', `there is no device ${JSON.stringify(id)}; ${hint}`)
     }
     if (found.length > 1) throw new AdminProblem(409, 'ambiguous', choicesText(found))
     return found[0]!
+  }
+
+  /** An imported user is listed under its client id from its first connection on. */
+  async #hintFor(name: string): Promise<string> {
+    let id: string | undefined
+    await this.#scans.read({
+      visit(device) {
+        if (device.user === name) id ??= device.id
+      },
+    })
+    return id === undefined
+      ? 'godwit events --type refused lists the attempts of clients that have never logged in'
+      : `the user of that name has the device ${JSON.stringify(id)}, and godwit devices ls --user lists all its devices`
   }
 }
 

@@ -160,13 +160,13 @@ export class DeviceSender implements Borrower, Timed {
     }
     /** The earlier commands that lack a subscription or permission. */
     const unreachable: Recipient[] = []
-    /** A rate can hold an update back for days, in which the device must still get commands on other topics. */
-    const topicsAtRate: string[] = []
+    /** A rate or a pause can hold a command back for hours, in which the device must still get commands on other topics. */
+    const heldTopics: string[] = []
     let isBlocked = false
     for (const recipient of open) {
       if (this.#sent.has(recipient.command.id) || isDelivered(commands.progressOf(recipient))) continue
       const topic = filledIn(recipient.command.topic, this.#client) ?? ''
-      if (isBlocked || topicsAtRate.includes(topic)) {
+      if (isBlocked || heldTopics.includes(topic)) {
         commands.advance(recipient, 'waiting', 'earlier-command')
         continue
       }
@@ -174,9 +174,14 @@ export class DeviceSender implements Borrower, Timed {
       if (reason === undefined) continue
       commands.advance(recipient, 'waiting', reason)
       if (isUnreachable(reason)) unreachable.push(recipient)
-      else if (reason === 'rate') topicsAtRate.push(topic)
+      else if (reason === 'rate' || this.#pausesLong(recipient)) heldTopics.push(topic)
       else isBlocked = true
     }
+  }
+
+  /** A device that has lost a connection or two still gets all its commands in order. */
+  #pausesLong({ command, index }: Recipient): boolean {
+    return this.#owner.historyOf(command).pauseMs(index) > startMs
   }
 
   /** Sends or refuses a command. @returns why it must wait instead */

@@ -210,21 +210,22 @@ describe('acknowledgements', () => {
     expect(packetTrace.read(target, 0).steps.map(({ step }) => step)).toEqual(['sent', 'PUBACK'])
   })
 
-  test('that never come lead to growing pauses, in which later commands wait', () => {
+  test('that never come lead to growing pauses, in which later commands on the topic wait', () => {
     const plant = new Plant()
-    const [reboot, later] = [plant.command('reboot'), plant.command('later', { topic: 'other' })]
+    const reboot = plant.command('reboot')
     const seconds: number[] = []
     for (let second = 0; second < 70; second++) {
       const pump = plant.connect().subscribe('set/pump', 1)
       if (payloadsOf(pump).length > 0) seconds.push(second)
-      else expect(plant.outcomes(later)).toEqual(['waiting earlier-command'])
       pump.close()
       plant.advance(1000)
     }
     expect([seconds, plant.outcomes(reboot)]).toEqual([[0, 1, 6, 21, 66], ['sent']])
     const pump = plant.connect().subscribe('#', 1)
+    const later = plant.command('later')
+    plant.command('off', { topic: 'other' })
     plant.advance(130_000)
-    expect(payloadsOf(pump)).toEqual([])
+    expect([payloadsOf(pump), plant.outcomes(later)]).toEqual([['off'], ['waiting earlier-command']])
     plant.advance(1200)
     expect(payloadsOf(pump)).toEqual(['reboot', 'later'])
   })
@@ -240,6 +241,16 @@ describe('acknowledgements', () => {
     expect(commands.flatMap((one) => plant.outcomes(one))).toEqual(['acknowledged', 'cancelled no-acknowledgement'])
   })
 })
+
+test.each(['client', 'user'] as const)(
+  'an operator who watches takes no command, with identifyBy: %s',
+  (identifyBy) => {
+    const plant = new Plant(undefined, { identifyBy })
+    plant.command('off')
+    expect(payloadsOf(plant.connect({ clientId: 'godwit-sub-1a2b' }).subscribe('#', 1))).toEqual([])
+    expect(payloadsOf(plant.connect().subscribe('#', 1))).toEqual(['off'])
+  },
+)
 
 describe('the limits of a client', () => {
   const oneAtATime = { properties: { receiveMaximum: 1 } }
