@@ -1,7 +1,8 @@
 import type { WillPacket } from '../mqtt/packets.ts'
 import { ownerOf, type Quotas } from '../store/quotas.ts'
+import { sessionSeries } from '../store/series.ts'
 import type { AbandonedSessions } from './abandoned-sessions.ts'
-import { tenantOf } from './client-key.ts'
+import { clientIdOf, tenantOf } from './client-key.ts'
 import type { Conditions } from './property-filters.ts'
 import type { QueueQuotas } from './queue-limits.ts'
 import type { Session } from './session.ts'
@@ -73,7 +74,7 @@ export class SessionCharges {
     const more = sessionSize(key, will) - (known === undefined ? 0 : sessionSize(key, known.will))
     // The will of a client that reconnects was published when it left, and other sessions may have taken its bytes since.
     if (more <= (known === undefined ? 0 : smallWillBytes)) return undefined
-    return this.#memory.refuse(owner, isClean, more, 0)
+    return this.#memory.refuse(owner, isClean, more, 0, seriesOf(key, isClean))
   }
 
   /** Lets abandoned sessions give way to a new session in the tenant's limit. */
@@ -134,11 +135,15 @@ export class SessionCharges {
   release(session: Session): void {
     if (session.keptBytes !== 0) {
       this.subscriptions -= session.subscriptions.size
-      this.#memory.release(session.owner, session.usesCleanReserve, session.keptBytes)
+      this.#releaseMemory(session)
       this.#countInTenant(session, session.owner, -1)
     }
     session.keptBytes = 0
     session.outbox?.chargeTo(this.#queueQuotas, undefined)
+  }
+
+  #releaseMemory({ owner, usesCleanReserve, keptBytes, clientId }: Session): void {
+    this.#memory.release(owner, usesCleanReserve, keptBytes, seriesOf(clientId, usesCleanReserve))
   }
 
   #refuse({ owner, usesCleanReserve, keptBytes }: Session, bytes: number): string | undefined {
@@ -162,8 +167,8 @@ export class SessionCharges {
     }
     const isClean = !session.persistent
     if (bytes !== session.keptBytes || owner !== session.owner || isClean !== session.usesCleanReserve) {
-      const ownerText = this.#memory.take(owner, isClean, bytes)
-      if (session.keptBytes !== 0) this.#memory.release(session.owner, session.usesCleanReserve, session.keptBytes)
+      const ownerText = this.#memory.take(owner, isClean, bytes, seriesOf(session.clientId, isClean))
+      if (session.keptBytes !== 0) this.#releaseMemory(session)
       session.owner = ownerText
       session.usesCleanReserve = isClean
       session.keptBytes = bytes
@@ -174,4 +179,9 @@ export class SessionCharges {
   #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {
     this.tenantShares.count(tenant, owner, sessions, sessions * subscriptions.size)
   }
+}
+
+/** Leaked connections have a share together. Leaked persistent sessions give way when they are abandoned. */
+function seriesOf(key: string, isClean: boolean): string | undefined {
+  return isClean ? sessionSeries(clientIdOf(key)) : undefined
 }

@@ -3,6 +3,8 @@
 import { ownText } from '../message/own-text.ts'
 
 const maxNameChars = 64
+/** A long id in mixed case can contain `-` and `_`, and may lack a digit. So only the first word before it is certainly fixed. */
+const base64Id = /(?<![\w-])([a-z]+[-_])?(?=[\w-]*[a-z])(?=[\w-]*[A-Z][A-Z\d_-])[\w-]{16,}$/
 
 /**
  * The series of an item that outlives its client, such as `the queues "reply-*"` for `reply-4711`. The name is all that stays
@@ -10,12 +12,26 @@ const maxNameChars = 64
  */
 export function namedSeries(kind: 'queues' | 'streams' | 'exchanges' | 'consumer groups', name: string): string {
   const start = name.slice(0, maxNameChars)
-  const digitAt = start.search(/\d/)
-  if (digitAt < 0) return `the ${kind} ${JSON.stringify(start)}`
-  const beforeDigit = start.slice(0, digitAt)
+  const pattern = patternOf(start) ?? start
+  return pattern === '*' ? `the ${kind} that are named by an id` : `the ${kind} ${JSON.stringify(pattern)}`
+}
+
+/** The series of a clean MQTT session. Undefined: its client id has no counted or random part. */
+export function sessionSeries(clientId: string): string | undefined {
+  const pattern = patternOf(clientId.slice(0, maxNameChars))
+  return pattern === undefined ? undefined : `the clients ${JSON.stringify(pattern)}`
+}
+
+/** A name with `*` in place of its id. Undefined: it has no id. */
+function patternOf(name: string): string | undefined {
+  if (base64Id.test(name)) return name.replace(base64Id, '$1*').replace(/\d.*/s, '*')
+  const digitAt = name.search(/\d/)
+  if (digitAt < 0) return undefined
+  const beforeDigit = name.slice(0, digitAt)
   // The id is the first word with a digit. In the first word of the name, only letters of a hexadecimal number belong to it.
   const prefix = beforeDigit.replace(/[a-z]*$/i, '') || beforeDigit.replace(/[a-f]*$/i, '')
-  return `the ${kind} ${JSON.stringify(`${prefix}*`)}`
+  // Celery begins the names of its result queues and of its control queues with an id.
+  return prefix === '' ? `*${/\.[a-z]+(?=\.)/.exec(name)?.[0].concat('.*') ?? ''}` : `${prefix}*`
 }
 
 /** The series of items that end with a connection whose client id need not be unique. */

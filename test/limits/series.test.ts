@@ -7,6 +7,7 @@ import { anonymous, Quotas } from '../../src/store/quotas.ts'
 import { namedSeries } from '../../src/store/series.ts'
 import { Topology } from '../amqp/support/bindings.ts'
 import { startAmqp } from '../amqp/support/client.ts'
+import { DestinationBroker } from '../destinations/kit.ts'
 
 test.for([
   ['orders', 'orders'],
@@ -14,10 +15,27 @@ test.for([
   ['app.reply.xk3j9', 'app.reply.*'],
   ['reply-fa3c01d2-77aa', 'reply-*'],
   ['workerfa3c', 'worker*'],
-  ['fa3c01d2-77aa', '*'],
-  ['3c01.reply', '*'],
+  ['fa3c01d2-77aa.reply.celery.pidbox', '*.reply.*'],
+  ['amq.gen-ab_cDEfgh-IjkLmnOPqrst', 'amq.gen-*'],
+  ['reply-x-Y7StGXR8_Z5jdHi6B', 'reply-*'],
+  ['OrderCreatedEventsQueue', 'OrderCreatedEventsQueue'],
 ])('the name %s is in the series %s', ([name, pattern]) => {
   expect(namedSeries('queues', name!)).toBe(`the queues "${pattern}"`)
+})
+
+test.for(['fa3c01d2-77aa', '3c01.reply', 'V1StGXR8_Z5jdHi6B-myT'])('the name %s has no fixed part', (name) => {
+  expect(namedSeries('queues', name)).toBe('the queues that are named by an id')
+})
+
+test('leaked MQTT connections leave room for other clients, and free their share when they end', () => {
+  const broker = DestinationBroker.stream({}, { limits: { sessionBytes: 50_000 } })
+  const { sessions } = broker.broker.parts
+  const refusalOf = (id: string) => sessions.refuseSession(id, undefined, undefined, true)
+  for (let count = 0; refusalOf(`mqttjs_${count}`) === undefined; count++) broker.client(`mqttjs_${count}`)
+  expect(refusalOf('mqttjs_abc0')).toContain('the clients "mqttjs_*"')
+  expect(refusalOf('pump-1')).toBeUndefined()
+  for (const { connection } of sessions.values()) connection?.destroy()
+  expect(sessions.sessionQuota.series.largest().amount).toBe(0)
 })
 
 test('a series that has filled a quota counts as the cause when room is made', () => {

@@ -78,7 +78,8 @@ describe('when limits.sessionBytes is reached', () => {
     wait(offlineMs)
     expect(connect('persistent')).toBeUndefined()
     const clean = names('device-', 20).flatMap((id) => connect(id, {}) ?? [])
-    expect(clean).toHaveLength(9)
+    // Their series has nine tenths of the reserve.
+    expect(clean).toHaveLength(8)
     cluster.subscribe(clean[0]!, 'set', 1)
     expect([clean[0]!.granted, removed()]).toEqual([1, []])
   })
