@@ -55,7 +55,7 @@ test('lists, counts and shows devices, with the reason and the remedy of a refus
   ])
   expect((await run(['show', 'fan'])).out).toMatch(/^last refusal\t.*password.*\nremedy\t\w/m)
   expect((await run(['show', 'boxed'])).out).toContain('state\tnever-seen')
-  expect((await run(['show', 'ann'])).code).toBe(4)
+  expect(await run(['show', 'ann'])).toMatchObject({ code: 4, err: containing('has the device "lamp"') })
   expect(await run(['show', 'nobody'])).toMatchObject({ code: 4, err: containing('no device "nobody"') })
 })
 

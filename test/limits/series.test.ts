@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { largestClients } from '../../src/admin/alarms/largest-clients.ts'
+import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
 import { methods } from '../../src/amqp/wire/methods.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
@@ -36,6 +37,17 @@ test('leaked MQTT connections leave room for other clients, and free their share
   expect(refusalOf('pump-1')).toBeUndefined()
   for (const { connection } of sessions.values()) connection?.destroy()
   expect(sessions.sessionQuota.series.largest().amount).toBe(0)
+})
+
+test.for([
+  [undefined, []],
+  [{}, ['limits.clientQueues']],
+])('half of the queues raise an alarm only with a replica (%#)', ([replica, reasons]) => {
+  const { parts, destinations } = DestinationBroker.stream({}, { limits: { clientQueues: 10 } }).broker
+  const { sessions } = parts
+  for (const quota of sessions.quotas.all) if (quota.key === 'limits.clientQueues') quota.take(anonymous, 5)
+  Object.defineProperty(sessions.store, 'replica', { value: replica })
+  expect([...new LimitAlarms({ ...parts, destinations }).problems(0)].map(({ reason }) => reason)).toEqual(reasons)
 })
 
 test('a series that has filled a quota counts as the cause when room is made', () => {
