@@ -30,6 +30,11 @@ async function fleet() {
   }
 }
 
+test('says which devices can answer without an answer topic', async () => {
+  const { run } = await fleet()
+  expect((await run('send', 'pump', ...off, '--answer')).err).toContain('MQTT 3.1.1 need --answer-topic')
+})
+
 test('sends, shows, lists and cancels a command, and sends it again where it has failed', async () => {
   const { run, acknowledge } = await fleet()
   const file = new AuthFiles().write('payload', 'off\u001b')

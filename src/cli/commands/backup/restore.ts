@@ -42,6 +42,8 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
       note(io, `would restore ${content}`)
       return restoreConfiguration(backup, manifest, data, flags, io)
     }
+    if (replaces)
+      note(io, 'stored users, passwords, rules and bans also return to the time of the backup: repeat later changes')
     if (replaces) await confirm(io, `Replace the store in ${data} by that of ${manifest.created}?`, flags.yes)
     createFolder(data)
     const lock = await FolderLock.take(join(data, 'lock'), randomBytes(8).toString('hex')).catch(inUse)

@@ -74,6 +74,8 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   const { id, total, repeated } = sent
   const what = repeated ? 'was already accepted with this key' : 'was accepted'
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
+  if (flags.answer && flags.answerTopic === undefined)
+    note(io, 'only devices with MQTT 5 can answer it; those with MQTT 3.1.1 need --answer-topic')
   if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
   if (flags.json) printJson(io, sent)
   else io.stdout.write(`${id}\n`)
