@@ -294,8 +294,8 @@ export interface Cluster {
     ): string | undefined
     /** Whether another node has a subscription for the topic. @param isIgnored selects nodes of which only shared ones count */
     isSubscribed(topic: Topic, isIgnored: (node: string) => boolean): boolean
-    /** Whether another node has members of this shared subscription (`$share/group/filter`). */
-    sharesWith(group: string): boolean
+    /** How many members other nodes have of this shared subscription (`$share/group/filter`). */
+    membersOf(group: string): number
     /**
      * Whether a reachable node has members of this shared subscription that are not known to be full.
      * @param mustBeOnline members that are known to be offline do not count

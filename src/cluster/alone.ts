@@ -49,7 +49,7 @@ export const alone: Cluster = {
     assignSerial() {},
     refusal: () => undefined,
     isSubscribed: () => false,
-    sharesWith: () => false,
+    membersOf: () => 0,
     hasCapacityIn: () => false,
     move: () => false,
   },

@@ -14,7 +14,7 @@ import { type Durability, fullStore, skipsWaiting, takesDeletions } from '../sto
 
 export interface CapacityParts extends Pick<
   BrokerServices,
-  'store' | 'cluster' | 'limits' | 'tree' | 'retained' | 'warnings' | 'publisherOrigins'
+  'store' | 'cluster' | 'ledger' | 'limits' | 'tree' | 'retained' | 'warnings' | 'publisherOrigins'
 > {
   readonly fullQueues: FullQueues
   readonly partitionRoutes: PartitionRoutes
@@ -121,9 +121,15 @@ export class Capacity {
   }
 }
 
-/** Leaves out the shared subscriptions whose member here is full or offline while that of another node is not, so that they are forwarded. */
+/** Its multiples are spread evenly between 0 and 1, also if only every n-th is used. */
+const goldenRatio = (Math.sqrt(5) - 1) / 2
+
+/**
+ * Leaves out the shared subscriptions whose member here is full or offline while that of another node is not, so that they are
+ * forwarded. While the members here are behind, those of other nodes get an equal part, but no more, because their pace is unknown.
+ */
 export function withoutFullGroups(
-  { cluster, limits, store }: Pick<BrokerServices, 'cluster' | 'limits' | 'store'>,
+  { cluster, ledger, limits, store }: Pick<BrokerServices, 'cluster' | 'ledger' | 'limits' | 'store'>,
   match: Match<LocalSubscriber>,
   message: Message,
   durability: Durability,
@@ -132,14 +138,18 @@ export function withoutFullGroups(
   let { groups } = match
   for (let i = groups.length - 1; i >= 0; i--) {
     const group = groups[i]!
-    const member = cluster.forwarding.sharesWith(group.name) ? group.peek(message.topic) : undefined
+    const remote = cluster.forwarding.membersOf(group.name)
+    const member = remote > 0 ? group.peek(message.topic) : undefined
     if (member === undefined) continue
     const { online, outbox } = member.subscriber as Session
-    // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
-    if (online && limits.overflow !== 'reject') continue
+    // The turn is the same for the check of a message and for its routing.
+    const turn = ((ledger.copies + ledger.copiesElsewhere) * goldenRatio) % 1
+    const isRemoteTurn = outbox !== undefined && outbox.waiting > 0 && turn * (remote + group.members) < remote
     const qos = Math.min(message.qos, member.qos)
-    const isFull = qos > 0 && outbox?.isFullFor(qos, isPersistent) === true
-    if ((isFull || !online) && cluster.forwarding.hasCapacityIn(group.name, durability, !isFull))
+    // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
+    const mayBeFull = qos > 0 && (!online || limits.overflow === 'reject')
+    const isFull = mayBeFull && outbox?.isFullFor(qos, isPersistent) === true
+    if ((isFull || !online || isRemoteTurn) && cluster.forwarding.hasCapacityIn(group.name, durability, !isFull))
       groups = groups.toSpliced(i, 1)
   }
   return groups === match.groups ? match : { ...match, groups }

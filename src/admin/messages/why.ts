@@ -289,7 +289,7 @@ function* deliveryChecks(
   const isElsewhere = delivery === undefined && own === undefined
   for (const { group, next } of picked) {
     const isOnly = delivery === undefined && next?.subscriber === session
-    const depends = isOnly && broker.parts.cluster.forwarding.sharesWith(group.name)
+    const depends = isOnly && broker.parts.cluster.forwarding.membersOf(group.name) > 0
     yield { ...sharedCheck(group, next, session, isElsewhere), ...(depends && conditionOf(group)) }
   }
   const used = delivery ?? own

@@ -335,9 +335,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     return groups.length > 0 || deliveries.some(({ subscriber }) => !isIgnored(subscriber.node))
   }
 
-  /** Whether another node has members of this shared subscription. */
-  sharesWith(group: string): boolean {
-    return this.subscriptions.group(group) !== undefined
+  /** How many members other nodes have of this shared subscription. */
+  membersOf(group: string): number {
+    return this.subscriptions.group(group)?.members ?? 0
   }
 
   /** See `Cluster.forwarding.hasCapacityIn`. */

@@ -138,6 +138,8 @@ export function isOfNode(name: string): boolean {
 export class RemoteGroup<P> {
   readonly #weights = new Map<P, { any: number; persistent: number }>()
   #turn = 0
+  /** On all other nodes together. */
+  members = 0
 
   get empty(): boolean {
     return this.#weights.size === 0
@@ -145,7 +147,9 @@ export class RemoteGroup<P> {
 
   set(node: P, kind: 'any' | 'persistent', weight: number): void {
     const weights = this.#weights.get(node) ?? { any: 0, persistent: 0 }
+    this.members -= Math.max(weights.any, weights.persistent)
     weights[kind] = weight
+    this.members += Math.max(weights.any, weights.persistent)
     if (weights.any > 0 || weights.persistent > 0) this.#weights.set(node, weights)
     else this.#weights.delete(node)
   }

@@ -48,7 +48,7 @@ test('a learned filter survives a crash', () => {
 
 test('a learned filter ends when its node returns without it', () => {
   const cluster = afterMissed('$share/g/t', true)
-  const isKnown = () => cluster.node('c').forwarding.sharesWith('$share/g/t')
+  const isKnown = () => cluster.node('c').forwarding.membersOf('$share/g/t') > 0
   cluster.partition(['a'], ['b', 'c'])
   cluster.restart('a')
   cluster.run(10_000)

@@ -120,6 +120,19 @@ test('an evicted node refuses nothing', () => {
   expect(send(publisher, ['x'])).toEqual(['x'])
 })
 
+test.each([
+  ['keeps up gets everything', true, 0],
+  ['is behind shares equally with those of other nodes', false, 10],
+])('a member on the node of the publisher that %s', (_, acks, tens) => {
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  const members = ['a', 'b', 'c'].map((node) => cluster.client(node, node, { acks: acks || node !== 'a' }))
+  for (const member of members) cluster.subscribe(member, '$share/g/t', 1)
+  const publisher = cluster.client('a', 'publisher')
+  for (const text of numbers(320)) cluster.publish(publisher, 't', [text])
+  cluster.run(100)
+  expect(members.slice(1).map(({ received }) => Math.round(received.length / 10))).toEqual([tens, tens])
+})
+
 test('a shared subscription is refused only when its members on all nodes are full', () => {
   const { cluster, offline, send, receive } = setUp(['a', 'b', 'c'])
   const members = [
