@@ -79,7 +79,6 @@ export class QueueQuotas {
   /** The memory that sessions and retained messages use. */
   usedByOthers: () => number = () => 0
   readonly #shares = new Map<string, QueueShares>()
-  readonly #cleanShares = new Map<string, QueueShares>()
   readonly #memoryLimitBytes: () => number
 
   /** @param memoryLimitBytes of the process; Infinity: it is not known */
@@ -129,10 +128,10 @@ export class QueueQuotas {
   }
 
   /** Counts a queue for an owner. */
-  take(owner: string, isClean: boolean, queue: QueueContents): QueueShares {
-    const byOwner = isClean ? this.#cleanShares : this.#shares
-    let shares = byOwner.get(owner)
-    if (shares === undefined) byOwner.set(owner, (shares = new QueueShares(this, owner, isClean)))
+  take(owner: string, isClean: boolean, queue: QueueContents, series?: string): QueueShares {
+    const key = keyOf(owner, isClean, series)
+    let shares = this.#shares.get(key)
+    if (shares === undefined) this.#shares.set(key, (shares = new QueueShares(this, owner, isClean, series)))
     shares.queues++
     shares.add(queue.bytes, queue.storedBytes, queue.storedMessages, queue.memoryMessages)
     return shares
@@ -143,16 +142,24 @@ export class QueueQuotas {
     // Not -0, which would make V8 keep the counters as floating-point numbers.
     shares.add(0 - queue.bytes, 0 - queue.storedBytes, 0 - queue.storedMessages, 0 - queue.memoryMessages)
     if (--shares.queues > 0) return
-    const { owner, isClean } = shares
-    ;(isClean ? this.#cleanShares : this.#shares).delete(owner)
+    const { owner, isClean, series } = shares
+    this.#shares.delete(keyOf(owner, isClean, series))
     for (const quota of [this.size, this.memory, this.disk]) quota.release(owner, 0)
     if (isClean) this.cleanReserve.release(owner, 0)
   }
 }
 
-/** What the queues of one owner's clean sessions, or those of its persistent sessions, use of the totals. */
+function keyOf(owner: string, isClean: boolean, series = ''): string {
+  return [isClean, owner, series].join()
+}
+
+/** What the queues of the clean sessions, or of the persistent sessions, of one owner and series use of the totals. */
 export class QueueShares {
   queues = 0
+  /** Counted here, because `Quota.series` would need a search for each message. */
+  #bytes = 0
+  #memoryBytes = 0
+  #storedBytes = 0
   readonly #quotas: QueueQuotas
   readonly #size: Share
   readonly #memory: Share
@@ -163,6 +170,7 @@ export class QueueShares {
     quotas: QueueQuotas,
     readonly owner: string,
     readonly isClean: boolean,
+    readonly series: string | undefined,
   ) {
     this.#quotas = quotas
     this.#size = quotas.size.take(owner, 0)
@@ -174,6 +182,9 @@ export class QueueShares {
   /** The arguments are changes of a `QueueContents`. */
   add(bytes: number, storedBytes: number, storedMessages: number, memoryMessages: number): void {
     const memoryBytes = memoryOf(bytes, storedBytes, storedMessages, memoryMessages)
+    this.#bytes += bytes
+    this.#memoryBytes += memoryBytes
+    this.#storedBytes += storedBytes
     this.#size.add(bytes)
     this.#memory.add(memoryBytes)
     if (storedBytes !== 0) this.#disk.add(storedBytes)
@@ -183,8 +194,7 @@ export class QueueShares {
   /** The share that another message of a queue would exceed. @param isStored the message would be on disk */
   exhausted(queue: QueueContents, isStored: boolean): Share | undefined {
     const total = this.#quotas.limits.queueBytesTotal === automatic ? this.#memory : this.#size
-    if (total.isFullFor(this.#useOf(queue, total)) && this.#cleanReserve?.isFullFor(memoryOfQueue(queue)) !== false)
-      return total
+    if (this.#isFull(queue, total) && this.#cleanReserve?.isFullFor(memoryOfQueue(queue)) !== false) return total
     return isStored && this.#lacksDiskSpace(queue) ? this.#disk : undefined
   }
 
@@ -194,6 +204,13 @@ export class QueueShares {
       const share = this.exhausted(queue, isStored)
       if (share?.quota.makeRoom(this.owner, this.#useOf(queue, share)) !== true) return
     }
+  }
+
+  #isFull(queue: QueueContents, share: Share): boolean {
+    const own = this.#useOf(queue, share)
+    if (this.series === undefined) return share.isFullFor(own)
+    if (share === this.#memory) return share.isFullWithin(this.#memoryBytes, own)
+    return share.isFullWithin(share === this.#size ? this.#bytes : this.#storedBytes, own)
   }
 
   #useOf(queue: QueueContents, share: Share): number {
@@ -222,6 +239,6 @@ export class QueueShares {
     // A configured size of a queue is granted too, as far as the total would allow it in memory.
     const isGranted = limits.queueBytes !== automatic && disk.used < Math.min(limits.queueBytes, totalBytes)
     if (isGranted && limits.queueDiskPercent === automatic) return false
-    return disk.isFullFor(queue.storedBytes) && !store.full
+    return this.#isFull(queue, disk) && !store.full
   }
 }

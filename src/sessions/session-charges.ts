@@ -1,8 +1,7 @@
 import type { WillPacket } from '../mqtt/packets.ts'
 import { ownerOf, type Quotas } from '../store/quotas.ts'
-import { sessionSeries } from '../store/series.ts'
 import type { AbandonedSessions } from './abandoned-sessions.ts'
-import { clientIdOf, tenantOf } from './client-key.ts'
+import { seriesOf, tenantOf } from './client-key.ts'
 import type { Conditions } from './property-filters.ts'
 import type { QueueQuotas } from './queue-limits.ts'
 import type { Session } from './session.ts'
@@ -74,7 +73,7 @@ export class SessionCharges {
     const more = sessionSize(key, will) - (known === undefined ? 0 : sessionSize(key, known.will))
     // The will of a client that reconnects was published when it left, and other sessions may have taken its bytes since.
     if (more <= (known === undefined ? 0 : smallWillBytes)) return undefined
-    return this.#memory.refuse(owner, isClean, more, 0, seriesOf(key, isClean))
+    return this.#memory.refuseSession(owner, isClean, more, 0, seriesOf(key))
   }
 
   /** Lets abandoned sessions give way to a new session in the tenant's limit. */
@@ -143,11 +142,11 @@ export class SessionCharges {
   }
 
   #releaseMemory({ owner, usesCleanReserve, keptBytes, clientId }: Session): void {
-    this.#memory.release(owner, usesCleanReserve, keptBytes, seriesOf(clientId, usesCleanReserve))
+    this.#memory.release(owner, usesCleanReserve, keptBytes, seriesOf(clientId))
   }
 
-  #refuse({ owner, usesCleanReserve, keptBytes }: Session, bytes: number): string | undefined {
-    return this.#memory.refuse(owner, usesCleanReserve, bytes, keptBytes)
+  #refuse({ owner, usesCleanReserve, keptBytes, clientId }: Session, bytes: number): string | undefined {
+    return this.#memory.refuseSession(owner, usesCleanReserve, bytes, keptBytes, seriesOf(clientId))
   }
 
   #ownerOf(key: string, username: string | undefined): string {
@@ -166,22 +165,18 @@ export class SessionCharges {
       this.#countInTenant(session, owner, 1)
     }
     const isClean = !session.persistent
+    const series = seriesOf(session.clientId)
     if (bytes !== session.keptBytes || owner !== session.owner || isClean !== session.usesCleanReserve) {
-      const ownerText = this.#memory.take(owner, isClean, bytes, seriesOf(session.clientId, isClean))
+      const ownerText = this.#memory.take(owner, isClean, bytes, series)
       if (session.keptBytes !== 0) this.#releaseMemory(session)
       session.owner = ownerText
       session.usesCleanReserve = isClean
       session.keptBytes = bytes
     }
-    session.outbox?.chargeTo(this.#queueQuotas, session.owner, isClean)
+    session.outbox?.chargeTo(this.#queueQuotas, session.owner, isClean, series)
   }
 
   #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {
     this.tenantShares.count(tenant, owner, sessions, sessions * subscriptions.size)
   }
-}
-
-/** Leaked connections have a share together. Leaked persistent sessions give way when they are abandoned. */
-function seriesOf(key: string, isClean: boolean): string | undefined {
-  return isClean ? sessionSeries(clientIdOf(key)) : undefined
 }

@@ -19,6 +19,18 @@ export class SessionMemory {
     return this.total.refuse(owner, bytes, ofSession, series)
   }
 
+  /** `refuse` for an MQTT session. Its series is not the cause, because the abandoned sessions may be part of that series. */
+  refuseSession(
+    owner: string,
+    usesReserve: boolean,
+    bytes: number,
+    ofSession: number,
+    series?: string,
+  ): string | undefined {
+    if (usesReserve && this.#reserve.refusal(owner, bytes, ofSession, series) === undefined) return undefined
+    return this.total.refuse(owner, bytes, ofSession, series, ofSession)
+  }
+
   /** @returns the text of `owner` that all its items share */
   take(owner: string, usesReserve: boolean, bytes: number, series?: string): string {
     if (usesReserve) this.#reserve.take(owner, bytes, series)

@@ -202,10 +202,16 @@ export class Quota {
     return limit
   }
 
-  /** `refusal` for a real request. Room is made for it if possible, and a refusal is counted. */
-  refuse(owner: string, amount = 1, ofSession?: number, series?: string): string | undefined {
+  /**
+   * `refusal` for a real request. Room is made for it if possible, and a refusal is counted.
+   * @param ofCause what `makeRoom` attributes to the client that asks; undefined: all that its session or series has
+   */
+  refuse(owner: string, amount = 1, ofSession?: number, series?: string, ofCause?: number): string | undefined {
     let why = this.refusal(owner, amount, ofSession, series)
-    while (why !== undefined && this.makeRoom(owner, Math.max(ofSession ?? 0, this.series.of(owner, series))))
+    while (
+      why !== undefined &&
+      this.makeRoom(owner, ofCause ?? Math.max(ofSession ?? 0, this.series.of(owner, series)))
+    )
       why = this.refusal(owner, amount, ofSession, series)
     if (why !== undefined) this.countRefusal(owner)
     return why
@@ -273,8 +279,12 @@ export class Share {
 
   /** `isFull` for an item that has `own` of a series. */
   isFullIn(series: string, own: number): boolean {
+    return this.isFullWithin(this.quota.series.of(this.owner, series), own)
+  }
+
+  /** `isFullIn` for a caller that counts the series itself. */
+  isFullWithin(ofSeries: number, own: number): boolean {
     const { limit, used } = this
-    const ofSeries = this.quota.series.of(this.owner, series)
     return used < limit ? own >= sessionShareOf(sessionShareOf(limit, used, ofSeries), ofSeries, own) : this.isFull
   }
 

@@ -1,8 +1,10 @@
-// A series is a set of items that no session holds, but that probably come from one program: the queues whose names differ only
+// A series is a set of items that probably come from one program: the queues whose names differ only
 // in an id, or all that the connections with one client id and address have. Like a session, it has a share of its owner's share.
 import { ownText } from '../message/own-text.ts'
 
 const maxNameChars = 64
+/** Such as `v1`, `eu1` and `k8s` before further words. */
+const fixedWord = /\b[a-z]{1,2}\d[a-z]?(?=[.-])/g
 /** A long id in mixed case can contain `-` and `_`, and may lack a digit. So only the first word before it is certainly fixed. */
 const base64Id = /(?<![\w-])([a-z]+[-_])?(?=[\w-]*[a-z])(?=[\w-]*[A-Z][A-Z\d_-])[\w-]{16,}$/
 
@@ -16,7 +18,7 @@ export function namedSeries(kind: 'queues' | 'streams' | 'exchanges' | 'consumer
   return pattern === '*' ? `the ${kind} that are named by an id` : `the ${kind} ${JSON.stringify(pattern)}`
 }
 
-/** The series of a clean MQTT session. Undefined: its client id has no counted or random part. */
+/** The series of an MQTT session. Undefined: its client id has no counted or random part. */
 export function sessionSeries(clientId: string): string | undefined {
   const pattern = patternOf(clientId.slice(0, maxNameChars))
   return pattern === undefined ? undefined : `the clients ${JSON.stringify(pattern)}`
@@ -24,8 +26,13 @@ export function sessionSeries(clientId: string): string | undefined {
 
 /** A name with `*` in place of its id. Undefined: it has no id. */
 function patternOf(name: string): string | undefined {
-  if (base64Id.test(name)) return name.replace(base64Id, '$1*').replace(/\d.*/s, '*')
-  const digitAt = name.search(/\d/)
+  if (!base64Id.test(name)) return digitPatternOf(name)
+  const pattern = name.replace(base64Id, '$1*')
+  return digitPatternOf(pattern) ?? pattern
+}
+
+function digitPatternOf(name: string): string | undefined {
+  const digitAt = name.replace(fixedWord, (word) => 'x'.repeat(word.length)).search(/\d/)
   if (digitAt < 0) return undefined
   const beforeDigit = name.slice(0, digitAt)
   // The id is the first word with a digit. In the first word of the name, only letters of a hexadecimal number belong to it.
@@ -36,7 +43,8 @@ function patternOf(name: string): string | undefined {
 
 /** The series of items that end with a connection whose client id need not be unique. */
 export function clientSeries(clientId: string, host: string): string {
-  return `the clients ${JSON.stringify(clientId.slice(0, maxNameChars))} at ${host}`
+  const start = clientId.slice(0, maxNameChars)
+  return `the clients ${JSON.stringify(patternOf(start) ?? start)} at ${host}`
 }
 
 /** What each series uses of one quota. */

@@ -15,6 +15,8 @@ test.for([
   ['reply-4711', 'reply-*'],
   ['app.reply.xk3j9', 'app.reply.*'],
   ['reply-fa3c01d2-77aa', 'reply-*'],
+  ['acme.v1.reply.7f3a', 'acme.v1.reply.*'],
+  ['acme.v1.invoices', 'acme.v1.invoices'],
   ['workerfa3c', 'worker*'],
   ['fa3c01d2-77aa.reply.celery.pidbox', '*.reply.*'],
   ['amq.gen-ab_cDEfgh-IjkLmnOPqrst', 'amq.gen-*'],
@@ -83,6 +85,7 @@ test.for<[string, Step, named: string]>([
   ['bindings', (amqp, name, id) => amqp.queue(name).bind(name, 'amq.topic', id), 'the queues "leak"'],
   ['exchanges', (amqp, _, id) => amqp.exchange(id), 'the exchanges "leak-*"'],
   ['connections with a channel', (_, name, _id, { open }) => open(name), 'the clients "leak" at'],
+  ['numbered connections', (_, _name, id, { open }) => temporary(open(id)), 'the clients "leak-*" at'],
   ['connections with a queue', (_, name, _id, { open }) => temporary(open(name)), 'the clients "leak" at'],
   [
     'consumer groups',

@@ -55,7 +55,7 @@ describe('when limits.sessionBytes is reached', () => {
     ['from the index', { keeps: { checkpointBytes: 1 } }],
   ])('the oldest abandoned sessions give way, with their offline times %s', (_, options) => {
     const { parts, connect, leave, wait, removed } = setUp({ sessionBytes: 10_100 }, options)
-    leave(names('old-', 10))
+    leave(names('old-', 9))
     wait(dayMs)
     // These two are the newest from now on, although they were created first.
     leave(['old-0', 'old-1'])
@@ -66,7 +66,7 @@ describe('when limits.sessionBytes is reached', () => {
     expect(removed()).toEqual(['old-2', 'old-3', 'old-4'])
     expect([parts().ledger.abandonedSessions, parts().sessions.counts.expired]).toEqual([3, 0])
     wait(1000)
-    expect([parts().sessions.size, connect('old-0')?.present, connect('old-2')?.present]).toEqual([10, true, false])
+    expect([parts().sessions.size, connect('old-0')?.present, connect('old-2')?.present]).toEqual([9, true, false])
   })
 
   test.each([
@@ -74,7 +74,9 @@ describe('when limits.sessionBytes is reached', () => {
     ['must be kept by overflow: reject', 100 * dayMs, { keeping: rejecting }],
   ])('sessions that %s stay, and leave room for clean sessions only', (_, offlineMs, options) => {
     const { cluster, connect, leave, wait, removed } = setUp({ sessionBytes: 40_000 }, options)
-    expect(leave(names('app-', 50))).toHaveLength(39)
+    // Ids without a digit form no series, so they can fill the total.
+    const ids = names('app-', 50).map((id) => id.replace(/\d/g, (digit) => 'abcdefghij'[Number(digit)]!))
+    expect(leave(ids)).toHaveLength(39)
     wait(offlineMs)
     expect(connect('persistent')).toBeUndefined()
     const clean = names('device-', 20).flatMap((id) => connect(id, {}) ?? [])
@@ -86,9 +88,9 @@ describe('when limits.sessionBytes is reached', () => {
 
   test('a client that returns before its removal is complete gets a new session', () => {
     const { cluster, parts, leave, wait } = setUp({ sessionBytes: 2100 })
-    leave(['old-0', 'old-1'])
+    leave(['old-a', 'old-b'])
     wait(8 * dayMs)
-    const clients = ['new-0', 'old-0'].map((id) => cluster.dial('a', id, endless))
+    const clients = ['new-a', 'old-a'].map((id) => cluster.dial('a', id, endless))
     cluster.run(1000)
     expect(clients.map(({ state, present }) => [state, present])).toEqual([
       ['connected', false],
@@ -124,9 +126,9 @@ describe('when limits.sessionBytes is reached', () => {
     wait(dayMs)
     leave(names('app-', 50))
     wait(30 * dayMs)
-    expect(leave(['app-new'])).toHaveLength(1)
+    expect(leave(['app-50'])).toHaveLength(1)
     expect(removed()).toEqual(['app-0'])
-    expect(leave(names('eve-', 6), { username: 'eve' })).toHaveLength(6)
+    expect(leave(names('eve-', 9), { username: 'eve' })).toHaveLength(9)
     expect(removed().slice(1, 3)).toEqual(['meter', 'app-1'])
   })
 })
@@ -142,9 +144,20 @@ test('abandoned queues give way to the messages of a backend, and sessions witho
   const billing = connect('billing')!
   cluster.run(1000)
   expect(billing.received.map(({ text }) => text)).toEqual(names('', 40))
-  expect(removed()).toEqual(names('app-', 3))
-  expect(parts().ledger.lost['session-ended']).toBeGreaterThan(40)
+  expect(removed()).toEqual(names('app-', 2))
+  expect(parts().ledger.lost['session-ended']).toBeGreaterThan(25)
   cluster.audit()
+})
+
+test('leaked sessions leave room for another persistent session and its messages', () => {
+  const { cluster, connect, leave } = setUp({ queueBytesTotal: 200_000, sessionBytes: 40_000 })
+  expect(leave(names('app-', 40), {}, 'site/#').length).toBeLessThan(40)
+  cluster.publish(connect('site', {})!, 'site/1', names('', 100))
+  expect(leave(['billing'], {}, 'meter/#')).toEqual(['billing'])
+  cluster.publish(connect('meter', {})!, 'meter/1', names('', 40))
+  const billing = connect('billing')!
+  cluster.run(1000)
+  expect(billing.received.map(({ text }) => text)).toEqual(names('', 40))
 })
 
 test('full queues of offline sessions leave room for the queue of a clean session', () => {
