@@ -146,10 +146,10 @@ export function withoutFullGroups(
     const turn = ((ledger.copies + ledger.copiesElsewhere) * goldenRatio) % 1
     const isRemoteTurn = outbox !== undefined && outbox.waiting > 0 && turn * (remote + group.members) < remote
     const qos = Math.min(message.qos, member.qos)
-    // A connected member pauses the publisher before it drops messages, and the other nodes may have only offline ones.
-    const mayBeFull = qos > 0 && (!online || limits.overflow === 'reject')
-    const isFull = mayBeFull && outbox?.isFullFor(qos, isPersistent) === true
-    if ((isFull || !online || isRemoteTurn) && cluster.forwarding.hasCapacityIn(group.name, durability, !isFull))
+    const isFull = qos > 0 && outbox?.isFullFor(qos, isPersistent) === true
+    // A connected member pauses the publisher before it drops messages, which is better than an offline one on another node.
+    const mustBeOnline = !isFull || (online && limits.overflow !== 'reject')
+    if ((isFull || !online || isRemoteTurn) && cluster.forwarding.hasCapacityIn(group.name, durability, mustBeOnline))
       groups = groups.toSpliced(i, 1)
   }
   return groups === match.groups ? match : { ...match, groups }

@@ -121,10 +121,11 @@ test('an evicted node refuses nothing', () => {
 })
 
 test.each([
-  ['keeps up gets everything', true, 0],
-  ['is behind shares equally with those of other nodes', false, 10],
-])('a member on the node of the publisher that %s', (_, acks, tens) => {
-  const cluster = new TestCluster(['a', 'b', 'c'])
+  ['keeps up gets everything', true, {}, 0],
+  ['is behind shares equally with those of other nodes', false, {}, 10],
+  ['is full leaves the rest to them', false, { queueMessages: 3, inflightMessages: 20 }, 15],
+])('a member on the node of the publisher that %s', (_, acks, limits, tens) => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { limits })
   const members = ['a', 'b', 'c'].map((node) => cluster.client(node, node, { acks: acks || node !== 'a' }))
   for (const member of members) cluster.subscribe(member, '$share/g/t', 1)
   const publisher = cluster.client('a', 'publisher')
