@@ -84,7 +84,7 @@ export class HostedDestination extends InternalSubscriber {
   readonly #context: HostContext
   #creator: Peer | undefined = undefined
   #series: string
-  /** Only for a declared queue. It has no size limit, so it must leave space for the other queues of its owner. */
+  /** Only for a queue of a client. It may be forgotten, so it must leave space for the other queues of its owner. */
   #spaceSeries: string | undefined = undefined
   #row: StoredState
   #life: Life
@@ -433,8 +433,9 @@ export class HostedDestination extends InternalSubscriber {
   #takeShares(): void {
     const { space, clientDestinations } = this.#context
     this.destination.shareOwner = this.shareOwner
+    const { origin, definition } = this.state
     this.#spaceSeries =
-      this.state.origin === 'client' && declarationOf(this.state.definition) ? this.#series : undefined
+      origin === 'client' && (definition.kind === 'queue' || declarationOf(definition)) ? this.#series : undefined
     this.#share = space.take(this.shareOwner, this.#countedBytes, this.#spaceSeries)
     this.#isOfClient = this.state.origin === 'client'
     const owner = this.#isOfClient ? this.shareOwner : undefined
