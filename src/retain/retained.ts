@@ -363,11 +363,17 @@ export class RetainedStore {
     return kept && this.#packer.peek(kept)
   }
 
+  /** Grows with each message that is set. */
+  get lastSerial(): number {
+    return this.#lastSerial
+  }
+
   /**
    * Yields the matching messages in the order of their names. Messages that are set after this call are skipped, as the
    * subscriber gets them when they are published. Removes messages that have expired at `nowMs`.
    * @param stride yields undefined after so many names without a match, so that the caller can pause a long search
    * @param after only topics behind this one
+   * @param lastSerial as it was at an earlier time, to skip what was set since then too
    */
   matching(filter: TopicFilter, nowMs: number): Generator<Message, void, void>
   matching(
@@ -375,18 +381,18 @@ export class RetainedStore {
     nowMs: number,
     stride: number,
     after?: string,
+    lastSerial?: number,
   ): Generator<Message | undefined, void, void>
   matching(
     filter: TopicFilter,
     nowMs: number,
     stride = Infinity,
     after = '',
+    lastSerial = this.#lastSerial,
   ): Generator<Message | undefined, void, void> {
     const scan = new FilterScan(filter)
     // The state at the time of this call counts, but the body of a generator runs only with its first step.
-    return this.#walk(scan, scan.startAfter(after), nowMs, stride, this.#lastSerial, (kept) =>
-      this.#packer.unpack(kept),
-    )
+    return this.#walk(scan, scan.startAfter(after), nowMs, stride, lastSerial, (kept) => this.#packer.unpack(kept))
   }
 
   /**

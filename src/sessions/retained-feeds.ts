@@ -8,7 +8,7 @@ import { isBacklogged, type Lsn } from '../store/port.ts'
 import type { RetainedSource, SessionContext } from './session-context.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
-import { retainedFeedSize } from './session-size.ts'
+import { markerSize, retainedFeedSize } from './session-size.ts'
 import type { FeedPosition, FeedProgress } from './stored-feeds.ts'
 
 /** Retained messages that one step of a search examines: about 0.2 ms. Then other events are handled. */
@@ -52,8 +52,11 @@ interface RetainedFeed {
   /** The feed's messages go to the queue, without a client. */
   isQueued?: true
   readonly delivery: Delivery<LocalSubscriber>
-  /** Yields undefined when the search should continue in another turn. */
-  messages: Iterator<Message | undefined, void>
+  readonly retained: RetainedSource
+  /** That of `retained` at the time of the subscription. */
+  readonly lastSerial: number
+  /** Yields undefined when the search should continue in another turn. It is made late, because thousands of feeds can wait. */
+  messages: Iterator<Message | undefined, void> | undefined
 }
 
 /**
@@ -87,7 +90,7 @@ export class RetainedFeeds {
 
   /** The feed's size in `limits.sessionBytes`. */
   get bytes(): number {
-    return this.#updatedBytes + retainedFeedSize * (this.#feeds.length + this.#markers.length)
+    return this.#updatedBytes + retainedFeedSize * this.#feeds.length + markerSize * this.#markers.length
   }
 
   get isDone(): boolean {
@@ -128,14 +131,35 @@ export class RetainedFeeds {
   }
 
   #open(position: FeedPosition, retained: RetainedSource, isDurable: boolean, isResumed: boolean): void {
-    const { id, filter, grant, after } = position
+    const { id, grant, after } = position
     const delivery = new MergedDelivery(this.#session).add(grant)
-    const messages = retained.matching(parseFilter(filter).filter, this.#context.now(), searchStride, after)
-    this.#feeds.push({ position, reached: after, isDurable, isResumed, delivery, messages })
+    const { lastSerial } = retained
+    this.#feeds.push({
+      position,
+      reached: after,
+      isDurable,
+      isResumed,
+      delivery,
+      retained,
+      lastSerial,
+      messages: undefined,
+    })
     if (isDurable) this.#durableFeeds++
     this.#lastId = id
     this.#endSeq = undefined
     this.#context.charges.resized(this.#session)
+  }
+
+  #nextOf(feed: RetainedFeed): IteratorResult<Message | undefined, void> {
+    const { filter, after } = feed.position
+    feed.messages ??= feed.retained.matching(
+      parseFilter(filter).filter,
+      this.#context.now(),
+      searchStride,
+      after,
+      feed.lastSerial,
+    )
+    return feed.messages.next()
   }
 
   /** A message was added to the session's queue. Call it while its record is open, so that both are stored atomically. */
@@ -204,7 +228,7 @@ export class RetainedFeeds {
   addMarker(marker: EndMarker): boolean {
     if (this.#markers[0]?.connection !== marker.connection) this.#markers = []
     if (this.#markers.length >= maxMarkers) return false
-    if (this.#markers.length > 0 && !this.#context.charges.mayGrow(this.#session, retainedFeedSize)) return false
+    if (this.#markers.length > 0 && !this.#context.charges.mayGrow(this.#session, markerSize)) return false
     this.#markers.push(marker)
     this.#context.charges.resized(this.#session)
     return true
@@ -229,7 +253,7 @@ export class RetainedFeeds {
       if (feed.isDurable && isBacklogged(this.#context.store)) return this.#context.scheduler.pumpWhenDurable(session)
       // Messages that are not sent (too large, expired, the client's own) take time as well.
       if (++steps > stepsPerTurn) return this.#continueLater()
-      const next = feed.messages.next()
+      const next = this.#nextOf(feed)
       if (next.done === true) this.#close([this.#feeds.shift()!])
       else if (next.value === undefined) return this.#continueLater()
       else if (this.#isDue(feed, next.value, nowMs)) this.#deliver(next.value, feed)
@@ -253,7 +277,7 @@ export class RetainedFeeds {
       feed.isResumed = feed.isQueued = true
     }
     for (let steps = 0, bytes = 0; steps < stepsPerTurn && bytes < queuedBytesPerTurn; steps++) {
-      const { done, value: message } = feed.messages.next()
+      const { done, value: message } = this.#nextOf(feed)
       if (done === true) this.#close([this.#feeds.shift()!])
       if (message === undefined) break
       if (!this.#isDue(feed, message, nowMs)) continue

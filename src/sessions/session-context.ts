@@ -80,5 +80,12 @@ export type SessionSubscriptions = Pick<PackedSubscriptions, 'size' | 'get' | 'h
 
 /** The retained messages of the broker; see `RetainedStore.matching`. */
 export interface RetainedSource {
-  matching(filter: TopicFilter, nowMs: number, stride: number, after?: string): Iterator<Message | undefined, void>
+  readonly lastSerial: number
+  matching(
+    filter: TopicFilter,
+    nowMs: number,
+    stride: number,
+    after?: string,
+    lastSerial?: number,
+  ): Iterator<Message | undefined, void>
 }

@@ -39,8 +39,11 @@ export function conditionsSize(conditions: Conditions | undefined): number {
   return properties.reduce((sum, [name, value]) => sum + 250 + 4 * Buffer.byteLength(name + value), fixedBytes)
 }
 
-/** The search for the retained messages of a new subscription, or the marker of their end, until they are sent. */
-export const retainedFeedSize = 1000
+/** The search for the retained messages of a new subscription, until they are sent. */
+export const retainedFeedSize = 400
+
+/** The marker of their end. */
+export const markerSize = 1000
 
 /** The stored position of a reader or a consumer group in a stream. */
 export const offsetSize = 3500

@@ -34,8 +34,19 @@ test('searches for retained messages and their markers count until they are sent
   for (const name of numbers(0, 3)) broker.publisher.publish(`r/${name}`, 'x', { qos: 1, messageId: 1, retain: true })
   for (let count = 0; count < 20; count++) reader.subscribe('r/#', 1, { 'retained-end': 'end' })
   expect(reader.suback.properties?.userProperties).toBeUndefined()
-  expect(reader.drain().filter((text) => text === 'end')).toHaveLength(6)
+  expect(reader.drain().filter((text) => text === 'end')).toHaveLength(7)
   expect(sessionQuota.used).toBe(before)
+})
+
+test('a client can make many subscriptions while retained messages wait, and gets each value once', () => {
+  const broker = DestinationBroker.stream({}, { limits: { sessionBytes: 100_000 } })
+  const retain = (name: string, text: string) =>
+    broker.publisher.publish(`r/${name}`, text, { qos: 1, messageId: 1, retain: true })
+  for (const name of numbers(0, 100)) retain(name, name)
+  const reader = broker.consumer('a', { filter: 'other', prefetch: 1 })
+  for (const name of numbers(0, 100)) reader.subscribe(`r/${name}`, 1)
+  retain('99', 'new')
+  expect(reader.drain().sort()).toEqual([...numbers(0, 99), 'new'].sort())
 })
 
 test('the topic of a will counts as a string of two bytes for each character', () => {
