@@ -252,8 +252,7 @@ export class DeviceConnections {
     watched.refused = refused
     if (wasDenied) change.firstDeniedMs ||= seenMs
     if (hasRefusal) {
-      const detail = `${cutText(refusal.topic ?? '', maxReasonChars / 2)}: ${refusal.detail}`
-      change.refusal = rowRefusalOf(client, { ...refusal, detail }, Math.max(seenMs, watched.atMs), false)
+      change.refusal = rowRefusalOf(client, refusal, Math.max(seenMs, watched.atMs), false)
       watched.refusal = undefined
       watched.refusalPeriod = period
     }
@@ -287,11 +286,12 @@ export class DeviceConnections {
 
 export function rowRefusalOf(
   { remote }: Client,
-  { detail, remedy }: RefusalReport,
+  { detail, remedy, topic }: RefusalReport,
   atMs: number,
   isOwn: boolean,
 ): RowRefusal {
-  const reason = rowText(cutText(detail, maxReasonChars))
+  const text = topic === undefined ? detail : `${cutText(topic, maxReasonChars / 2)}: ${detail}`
+  const reason = rowText(cutText(text, maxReasonChars))
   return { atMs, remote: rowText(remote), reason, remedy: rowText(cutText(remedy, 2 * maxReasonChars)), isOwn }
 }
 
