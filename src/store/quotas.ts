@@ -45,6 +45,8 @@ function shareOf(limit: number, used: number, own: number, percent: number): num
  */
 const sessionPercent = 90
 
+const smallItemsInFreeSpace = 100
+
 /** The most that a session may have of a limit. Its owner has `used`, of which the session has `own`. */
 export function sessionShareOf(limit: number, used: number, own: number): number {
   return shareOf(limit, used, own, sessionPercent)
@@ -285,7 +287,10 @@ export class Share {
   /** `isFullIn` for a caller that counts the series itself. */
   isFullWithin(ofSeries: number, own: number): boolean {
     const { limit, used } = this
-    return used < limit ? own >= sessionShareOf(sessionShareOf(limit, used, ofSeries), ofSeries, own) : this.isFull
+    if (used >= limit) return this.isFull
+    // An item that is small beside the free space is probably in use, whereas the rest of its series may be forgotten.
+    if (own * smallItemsInFreeSpace < limit - used) return false
+    return own >= sessionShareOf(sessionShareOf(limit, used, ofSeries), ofSeries, own)
   }
 
   hasSpace(amount: number): boolean {

@@ -52,6 +52,11 @@ test.for([
   expect([...new LimitAlarms({ ...parts, destinations }).problems(0)].map(({ reason }) => reason)).toEqual(reasons)
 })
 
+test('a small queue goes on in a series that is full', () => {
+  const share = new Quotas({ sharePercent: 100 }).create('total', () => 100_000).take(anonymous, 95_000, 'the pods')
+  expect([0, 49, 50].map((own) => share.isFullIn('the pods', own))).toEqual([false, false, true])
+})
+
 test('a series that has filled a quota counts as the cause when room is made', () => {
   const quota = new Quotas({ sharePercent: 100 }).create('total', () => 100)
   const asked: number[] = []
