@@ -44,6 +44,8 @@ export class ExportedSession {
   unreachable: readonly NodeId[] = []
   /** Nodes that may not know the receiver yet, and so send messages for the session to this node only. */
   uninformed: readonly NodeId[] = []
+  /** The node that a drain had invited when the export began. Its request may still come, and has no client. */
+  invited: NodeId | undefined = undefined
   /** The last message of each node that the session had received when the export began. */
   receivedUpTo: ReadonlyMap<NodeId, number> = new Map<NodeId, number>()
   #next: number

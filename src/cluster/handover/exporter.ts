@@ -176,6 +176,7 @@ export class SessionExporter {
     const current = this.#bySession.get(known)
     if (this.#isFull || this.#effects.isBusy(known) || current?.isComplete || current?.isOffer)
       return this.#context.refuse(from, id, HandoverRefusal.notNow)
+    if (current?.invited === from && current.to !== from) return this.#context.refuse(from, id, HandoverRefusal.notNow)
     // The client has connected to yet another node.
     if (current) this.preempt(current)
     const session = this.#context.sessions.startHandover(clientId, clean, from)
@@ -193,6 +194,7 @@ export class SessionExporter {
 
   #export(session: Session, to: NodeId, id: number): void {
     this.resume(session)
+    const invited = this.#invitations.get(session)?.to
     this.#invitations.delete(session)
     const { duplicates, now, parts } = this.#context
     const receivedUpTo = this.#receivedUpTo(session)
@@ -203,6 +205,7 @@ export class SessionExporter {
     if (heldIds.length > 0) this.#context.send(to, handoverFrames.heldIds, { id, heldIds })
     const exported = new ExportedSession({ to, id, session, isOffer: false }, this.#context, this.#storeResult)
     exported.receivedUpTo = receivedUpTo
+    exported.invited = invited
     this.add(exported)
   }
 

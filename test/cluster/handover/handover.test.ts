@@ -1,5 +1,6 @@
 // @run slow
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Handover } from '../../../src/cluster/handover/handover.ts'
 import { crashMoments } from '../support/crash-moments.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 import { remedies } from '../../../src/message/remedies.ts'
@@ -366,4 +367,20 @@ describe.each(['a', 'b'])('%s crashes during the handover', (victim) => {
     },
     600_000,
   )
+})
+
+test('the invitation of a drain does not take a session from the client that asks for it on a third node', () => {
+  const locate = vi.spyOn(Handover.prototype, 'locateSession')
+  onTestFinished(() => locate.mockRestore())
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  cluster.persistentSubscriber('a', 's', 't').disconnect()
+  cluster.publish(cluster.client('a', 'p'), 't', numbers(5))
+  const owner = locate.mock.contexts[0] as Handover
+  const { process, broker } = cluster.machine('a')
+  locate.mockClear()
+  const client = cluster.dial('b', 's', persistent)
+  cluster.until(() => locate.mock.calls.length > 0)
+  process.enter(() => expect(owner.invite(broker.sessions.get('s')!, 'c')).toBe(true))
+  cluster.run(2000)
+  expect([client.state, client.texts]).toEqual(['connected', numbers(5)])
 })
