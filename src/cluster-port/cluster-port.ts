@@ -146,6 +146,8 @@ export interface BrokerSide {
 
 /** An authenticated client that needs its session. */
 export interface SessionRequest {
+  /** The connection that asks, which can close while it waits. */
+  readonly client: { readonly state: string }
   readonly clientId: string
   readonly clean: boolean
   /** Increases with each CONNECT. */

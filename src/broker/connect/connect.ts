@@ -113,7 +113,7 @@ export class ConnectHandshake {
     const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
     holdWhileConnected<SessionDecision>(
       client,
-      (answer) => cluster.locateSession({ clientId, clean, connectNumber, claimant }, answer),
+      (answer) => cluster.locateSession({ client, clientId, clean, connectNumber, claimant }, answer),
       (decision) => {
         if (!('epoch' in decision)) return client.close(decision.refused, decision.why, decision.options)
         const sessionId = peers.sessionIdOf(client)

@@ -18,6 +18,7 @@ import {
   refusedOtherUser,
   refusedOwnerUnreachable,
   refusedTakenOver,
+  refusedTimeout,
   refusedUnknownOwner,
   refusedUnmerged,
   type WaitingClient,
@@ -231,6 +232,8 @@ export class Handover implements ClusterModule {
 
   /** The client waits for a current import of its session, or gets a decision. */
   #waitOrDecide(waiting: WaitingClient): void {
+    // A client that has given up may wait at another node by now, where this request would end its connection.
+    if (waiting.request.client.state === 'closed') return waiting.decide(refusedTimeout)
     if (!this.#importer.wait(waiting.request.clientId, waiting)) this.#decide(waiting)
   }
 

@@ -62,7 +62,10 @@ test('a session survives an earlier clean start if it is resumed before its node
   cluster.restart('b')
   cluster
     .node('b')
-    .handover.locateSession({ clientId: 's', clean: true, connectNumber: 1, claimant: undefined }, () => {})
+    .handover.locateSession(
+      { client: { state: 'new' }, clientId: 's', clean: true, connectNumber: 1, claimant: undefined },
+      () => {},
+    )
   cluster.run(10)
   expect(cluster.node('a').nodes.isCurrent('b')).toBe(true)
   visit(cluster, 'a')
