@@ -15,7 +15,8 @@ export const remedies = {
   // Log-in.
   password: 'correct the password in the client, or set a new one with godwit users passwd USER',
   unknownUser: 'correct the user name in the client; godwit users ls lists the users, and godwit users add adds one',
-  missingUser: 'restore the file or the database row that had the user, and run godwit config reload; adding the user again deletes its sessions',
+  missingUser:
+    'restore the file or the database row that had the user, and run godwit config reload; adding the user again deletes its sessions',
   noCredentials: 'give the client a user and a password (godwit users add), or set listeners.allowAnonymous',
   token: 'give the client a new token, or correct auth.jwt',
   certificate: 'give the client a new certificate, or correct auth.certificate',

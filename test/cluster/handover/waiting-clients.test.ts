@@ -22,7 +22,7 @@ test.each([1, 2, 3])(
         const deadlineMs = nowMs + random.below(60_000)
         const decide = (decision: unknown) => void (decision === refusedTimeout && refused.push(clientId))
         waiting.enqueue({
-          request: { clientId, clean: false, connectNumber: nowMs, claimant: undefined },
+          request: { client: { state: 'new' }, clientId, clean: false, connectNumber: nowMs, claimant: undefined },
           decide,
           deadlineMs,
         })
