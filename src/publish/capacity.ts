@@ -121,7 +121,7 @@ export class Capacity {
   }
 }
 
-/** Its multiples are spread evenly between 0 and 1, also if only every n-th is used. */
+/** The fractional parts of this number's multiples are spread evenly, so they divide messages without a counter for each group. */
 const goldenRatio = (Math.sqrt(5) - 1) / 2
 
 /**

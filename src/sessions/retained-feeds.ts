@@ -53,7 +53,7 @@ interface RetainedFeed {
   isQueued?: true
   readonly delivery: Delivery<LocalSubscriber>
   readonly retained: RetainedSource
-  /** That of `retained` at the time of the subscription. */
+  /** The serial number of the newest retained message at the time of the subscription. */
   readonly lastSerial: number
   /** Yields undefined when the search should continue in another turn. It is made late, because thousands of feeds can wait. */
   messages: Iterator<Message | undefined, void> | undefined

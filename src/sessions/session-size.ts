@@ -42,7 +42,7 @@ export function conditionsSize(conditions: Conditions | undefined): number {
 /** The search for the retained messages of a new subscription, until they are sent. */
 export const retainedFeedSize = 400
 
-/** The marker of their end. */
+/** The marker that follows the retained messages of a subscription. */
 export const markerSize = 1000
 
 /** The stored position of a reader or a consumer group in a stream. */

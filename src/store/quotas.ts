@@ -177,7 +177,7 @@ export class Quota {
   /**
    * Why the owner may not take so much more. Undefined: it may.
    * @param ofSession what the session that asks has already; undefined: the item belongs to no session
-   * @param series that of the item. With it, `ofSession` is what one connection or queue has of the series
+   * @param series the series of the item. With it, `ofSession` is what one connection or queue has of the series
    */
   refusal(owner: string, amount = 1, ofSession?: number, series?: string): string | undefined {
     const { limit } = this

@@ -3,7 +3,7 @@
 import { ownText } from '../message/own-text.ts'
 
 const maxNameChars = 64
-/** Such as `v1`, `eu1` and `k8s` before further words. */
+/** A short word such as `v1`, `eu1` or `k8s` is not an id if further words follow it. */
 const fixedWord = /\b[a-z]{1,2}\d[a-z]?(?=[.-])/g
 /** A long id in mixed case can contain `-` and `_`, and may lack a digit. So only the first word before it is certainly fixed. */
 const base64Id = /(?<![\w-])([a-z]+[-_])?(?=[\w-]*[a-z])(?=[\w-]*[A-Z][A-Z\d_-])[\w-]{16,}$/
