@@ -107,6 +107,7 @@ export function createParts(
   })
   const tenants = new Tenants(options.tenants ?? noTenants)
   const memory: MemoryGuard = new MemoryGuard(options.memory?.limitBytes ?? Infinity, {
+    topics,
     gauge: options.memory?.gauge,
     held: () => heldMemory({ sessions, retained, tree, watchdogs }),
     clients: () => watchdogs.keys(),

@@ -1,5 +1,6 @@
 import type { Log, MemoryGauge } from '../host.ts'
 import { MqttError, Reason } from '../message/reason.ts'
+import type { TopicTable } from '../message/topic.ts'
 import type { OutputTurn } from '../mqtt/output-turn.ts'
 import type { Ledger } from '../sessions/ledger.ts'
 import { guardedPart } from '../sessions/memory-for-clients.ts'
@@ -24,6 +25,7 @@ export interface MemoryParts {
   /** Undefined: memory is not measured or limited. */
   readonly gauge: MemoryGauge | undefined
   readonly turn: Pick<OutputTurn, 'lowMemory' | 'input' | 'backlog'>
+  readonly topics: Pick<TopicTable, 'clear'>
   readonly ledger: Ledger
   readonly events: Pick<EventLog, 'limitReached'>
   readonly log: Log
@@ -46,6 +48,8 @@ const unfinishedShare = 0.125
 const backlogShare = 0.25
 /** Garbage collection stops the process, so it may take only this share of the time. */
 const collectingShare = 0.05
+/** Clients notice a slower broker less than a refusal. */
+const beforeRefusalShare = 0.25
 /** V8 lets about this much of unused buffers pile up. They are collected earlier if that would reach the first step. */
 const uncollectedBytes = 64 * 2 ** 20
 /**
@@ -96,6 +100,7 @@ export class MemoryGuard {
   /** Early collections have a pause of their own, so that they never prevent the collection before a step. */
   #collectEarlyAtMs = -Infinity
   #collectOnRequestAtMs = -Infinity
+  #collectBeforeRefusalAtMs = -Infinity
   #garbageBytes = 0
   /** The least memory in use since the last collection. */
   #leastUsefulBytes = Infinity
@@ -185,6 +190,11 @@ export class MemoryGuard {
         this.#collectAtMs = this.#collect(gauge)
         share = this.#share(gauge.read())
       }
+      // Garbage from the pause after a collection must not cause refusals.
+      if (!this.refusesNew && share >= stepShares[2] && this.#parts.now() >= this.#collectBeforeRefusalAtMs) {
+        this.#collectBeforeRefusalAtMs = this.#collect(gauge, beforeRefusalShare)
+        share = this.#share(gauge.read())
+      }
       this.#enter(stepOf(share, this.step))
       if (this.step === 4 && collects) this.#disconnectLargest((share - stepShares[3]) * this.#limitBytes)
     } else {
@@ -221,7 +231,9 @@ export class MemoryGuard {
   /** @returns the earliest time for the next collection */
   #collect(gauge: MemoryGauge, timeShare = collectingShare): number {
     const beganMs = this.#parts.now()
-    gauge.collect(this.#share(gauge.read()) >= stepShares[1])
+    const isShort = this.#share(gauge.read()) >= stepShares[1]
+    if (isShort) this.#parts.topics.clear()
+    gauge.collect(isShort)
     this.#leastUsefulBytes = Infinity
     const endedMs = this.#parts.now()
     return endedMs + Math.max(250, (endedMs - beganMs) / timeShare)

@@ -249,6 +249,13 @@ export class TopicTable {
     this.#limitBytes = Math.min(generationBytes, Math.floor(memoryBytes / 128))
   }
 
+  /** Frees the memory of all names. Those in use are added again. */
+  clear(): void {
+    this.#young = new Generation(1024)
+    this.#old = new Generation(16)
+    this.#youngBytes = 0
+  }
+
   /**
    * The topic whose name is `bytes[start, end)`.
    * @throws MqttError 0x81 for invalid UTF-8, 0x90 for an invalid name

@@ -171,6 +171,25 @@ test('garbage right after an early collection sheds no load', () => {
   expect([gauge.collected, steps()]).toEqual([2, []])
 })
 
+test('garbage in the pause after a collection refuses no client', () => {
+  const { gauge, at, steps } = setup()
+  gauge.live = 0.6
+  for (const share of [0.76, 0.81]) at(share)
+  expect([gauge.collected, steps()]).toEqual([2, []])
+})
+
+test.each([
+  [0.66, false],
+  [0.76, true],
+])('a collection at %d of the limit compacts the heap and frees cached topics: %s', (share, isShort) => {
+  const { gauge, server, at } = setup()
+  const collect = vi.spyOn(gauge, 'collect')
+  const { topics } = server.broker.parts
+  const cached = topics.named('a')
+  for (const next of [0.55, share]) at(next)
+  expect([collect.mock.calls, topics.named('a') !== cached]).toEqual([[[isShort]], isShort])
+})
+
 test('growth far from a large limit is left to V8', () => {
   const use = { residentBytes: 2 ** 30, usefulBytes: 2 ** 29, heapShare: 0 }
   const gauge = { read: () => use, collect: vi.fn<() => void>() }
