@@ -19,8 +19,9 @@ import { filesOf, has, overlap, pathsOf, secretsOf, sectionsOf, type UserFile } 
 //   in a file ──┤                         │
 //               └◀── the same hash ───────┘
 //
-// A user that the database of `auth.sql` has is not missing: it has moved there, and keeps its account. The broker cannot always tell
-// whether a user has moved to such a kind of log-in, so where there is one, the end of the week only ends the alarm.
+// A user that the database of `auth.sql` has, or the store with the same hash, is not missing: it has moved there, and keeps its account.
+// The broker cannot always tell whether a user has moved to an external kind of log-in, so where there is one, the end of the week only
+// ends the alarm.
 //
 // The table `file-users` tells a start what has changed in the files while the node was stopped:
 //
@@ -85,6 +86,7 @@ export class FileUsers {
     accounts.isFirstStart = role === 'member' && this.#known.size === 0
     accounts.onFileLogIn = (user) => this.#remember(user)
     accounts.onStoredLogIn = (user) => this.#compareWithStored(user)
+    this.#stored.onChange((user) => this.#storedChanged(user))
     accounts.onEnd((user) => this.#missing.has(user) && this.#forgetIfEnded(user))
   }
 
@@ -261,6 +263,7 @@ export class FileUsers {
 
   #miss(user: string): void {
     if (this.#forgetIfEnded(user)) return
+    if (this.#followToStore(user)) return
     if (this.database() === undefined) return this.#keepMissing(user)
     this.#toLookUp.add(user)
     this.#lookUps ??= this.#lookUpAll()
@@ -292,9 +295,24 @@ export class FileUsers {
   #compareWithStored(user: string): void {
     if (!this.#known.has(user) || has(this.#files, user)) return
     if (this.#files.length === 0 && !this.#missing.has(user)) return
-    const { password, oldPassword } = this.#stored.get(user) ?? {}
-    const hashes = [password, oldPassword].filter((hash) => hash !== undefined)
-    if (!overlap(this.#rowOf(user).secrets, hashes.map(fingerprint))) this.#end(user)
+    if (!this.#followToStore(user)) this.#end(user)
+  }
+
+  #storedChanged(user: string): void {
+    if (this.#state === 'started' && this.#files.length > 0 && !has(this.#files, user)) this.#review(user)
+  }
+
+  /** Whether the user has moved to the store. Its row then gets the stored account, which identifies it after a change of password. */
+  #followToStore(user: string): boolean {
+    const stored = this.#stored.get(user)
+    if (stored === undefined) return false
+    const account = fingerprint(this.#accounts.ofStored(user))
+    const hashes = [stored.password, stored.oldPassword].filter((hash) => hash !== undefined)
+    const { secrets } = this.#rowOf(user)
+    if (!overlap(secrets, [account, ...hashes.map(fingerprint)])) return false
+    if (!secrets.includes(account)) this.#known.set(user, `${this.#known.get(user)} ${account}`)
+    this.#missing.delete(user)
+    return true
   }
 
   *#endAll(users: Iterable<string>): Steps<void> {

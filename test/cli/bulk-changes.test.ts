@@ -1,5 +1,5 @@
 // @run slow
-import { writeFileSync } from 'node:fs'
+import { copyFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { passwordLine } from '../node/kit.ts'
@@ -50,10 +50,29 @@ test('users import --stored says how users of a file keep their sessions', async
   const csv = join(data, '../users.csv')
   writeFileSync(csv, 'name,password\nlamp,x\n')
   const importing = async () => (await run('users', 'import', csv, '--stored', '--dry-run')).err
-  expect(await importing()).toContain('remove the whole file from the configuration')
+  expect(await importing()).toContain('move their entries to a new file')
   writeUsers('door', 'fan')
   await run('config', 'reload')
   expect(await importing()).toContain('warning: the broker has 1 missing user (lamp)')
+})
+
+test('users move from a file to the store with their entries', async () => {
+  const { run, writeUsers, data } = await fleet('users file')
+  const moved = join(data, '../moved.yaml')
+  copyFileSync(join(data, '../list'), moved)
+  writeUsers('ann')
+  await run('config', 'reload')
+  const importing = () => run('users', 'import', moved, '--stored')
+  expect(await importing()).toMatchObject({ code: 0, err: containing('3 users imported into the store') })
+  expect((await run('check', 'alarms')).out).not.toContain('missing')
+  expect((await importing()).err).toContain('0 users imported')
+  writeFileSync(moved, `users:\r\n  lamp: { password: "${hashOf('y')}" }\r\n`)
+  expect(await importing()).toMatchObject({ code: 5, err: containing('"lamp": --replace') })
+  for (const field of ['disabled', 'clientId']) {
+    const user = { password: hashOf('y'), [field]: field === 'disabled' || 'panel' }
+    writeFileSync(moved, `users:\n  new: ${JSON.stringify(user)}\n`)
+    expect((await importing()).err).toMatch(new RegExp(`nothing was imported, as the user "new" .*${field}`))
+  }
 })
 
 test('users rm deletes a user of the file at once, also the last one', async () => {

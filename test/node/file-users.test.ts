@@ -79,6 +79,18 @@ permissions:
     await site.connect(0, lamp)
     expect(site.node.broker.sessions.get('panel')!.subscriptions.size > 0).toBe(isSame)
   })
+
+  test.each([false, true])('knows a moved user with a new password, unless it was deleted: %s', async (isDeleted) => {
+    const { site, write, hash } = await startWithLamp()
+    write('ann')
+    await site.reload()
+    await site.node.stored.change({ users: [['lamp', { password: hash }]] })
+    expect(await site.node.deleteMissingUsers(undefined, true)).toMatchObject({ users: 0 })
+    if (isDeleted) await site.node.stored.change({ users: [['lamp', undefined]] })
+    await site.node.stored.change({ users: [['lamp', { password: await quickHash('x') }]] })
+    await site.connect(0, lamp)
+    expect(site.node.broker.sessions.get('panel')!.subscriptions.size === 0).toBe(isDeleted)
+  })
 })
 
 describe('the members of a cluster', () => {

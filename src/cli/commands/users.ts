@@ -267,7 +267,7 @@ Attributes need a running broker, also with a users file. Changing them needs no
 
 function importCommand(io: Io): Command {
   return changingCommand('import', 'import the users of a CSV file, or of a password_file of Mosquitto')
-    .argument('<file>', 'CSV file, or password_file of Mosquitto')
+    .argument('<file>', 'CSV file, password_file of Mosquitto, or with --stored a users file')
     .option('--generate <new-file>', 'CSV: generate the missing passwords, and write them to this new CSV file')
     .option('--scram', `CSV: ${scramHelp}`)
     .option('--replace', 'replace the passwords of users who exist already, and the tenants and groups that are given')
@@ -296,5 +296,10 @@ async function importUsers(path: string, flags: ImportUsersFlags, io: Io): Promi
       Exit.config,
       `${path} is JSON, not a password_file of Mosquitto: for JSON, see godwit defs import, which also takes a dynamic-security.json with its rules`,
     )
+  if (file.format === 'users-file') {
+    if (flags.keepOld !== undefined || !(await isStored(flags, io)))
+      throw usageError(`${path} is a users file: import it with --stored, and without --keep-old`)
+    return (await import('./users/import-users-file.ts')).importUsersFile(file, flags, io)
+  }
   return (await ((await isStored(flags, io)) ? stored() : import('./users/actions.ts'))).importUsers(file, flags, io)
 }

@@ -64,12 +64,17 @@ async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
   }
 }
 
-function withTexts({ password, scram, oldPassword, oldPasswordUntil, tenant, groups }: FileUser): StoredUser {
+export function withTexts({ password, scram, oldPassword, oldPasswordUntil, tenant, groups }: FileUser): StoredUser {
   const secrets = { password: password?.text, scram: scram && verifierText(scram), oldPassword: oldPassword?.text }
   return definedOnly({ ...secrets, oldPasswordUntil, tenant, groups })
 }
 
-export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
+export async function storeTarget(
+  names: ReadonlySet<string>,
+  flags: ImportUsersFlags,
+  io: Io,
+  hashes: 'new' | 'copied' = 'new',
+): Promise<UsersTarget> {
   const call = await storeCalls(flags, io)
   const read = async (): Promise<UsersByName> => {
     const all = await allOf((page) => call(api.access.exportUsers, page))
@@ -92,9 +97,9 @@ export async function storeTarget(names: ReadonlySet<string>, flags: ImportUsers
   if (inFile)
     throw new CliError(
       Exit.refused,
-      `the user "${inFile.name}" is in a file: change it there. To move its users to the store with their sessions, first remove the whole file from the configuration`,
+      `the user "${inFile.name}" is in a file: change it there. To move users to the store with their sessions, move their entries to a new file, reload, and import that file`,
     )
-  await warnOfMissing(names, call, io)
+  if (hashes === 'new') await warnOfMissing(names, call, flags, io)
   const before = await read()
   return {
     name: 'the store',

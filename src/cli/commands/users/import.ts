@@ -11,7 +11,7 @@ import { plural } from '../../support/text.ts'
 export interface ImportedFile {
   readonly path: string
   readonly text: string
-  readonly format: 'csv' | 'json' | 'mosquitto'
+  readonly format: 'csv' | 'json' | 'mosquitto' | 'users-file'
 }
 
 /** @throws CliError */
@@ -26,6 +26,7 @@ export function readImport(path: string, io: Io): ImportedFile {
 
 function formatOf(path: string, text: string): ImportedFile['format'] {
   if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text)) return 'json'
+  if (/^users:[ \t]*(#|\{|$)/m.test(text)) return 'users-file'
   if (/:[ \t]*(\$(6|7|2[aby]|argon2id)|PBKDF2)\$/.test(text)) return 'mosquitto'
   return /\.[ct]sv$/i.test(path) || hasCsvHeader(text) ? 'csv' : 'mosquitto'
 }

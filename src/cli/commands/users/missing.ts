@@ -3,7 +3,7 @@ import type { RemovedUsers } from '../../../api/configuration.ts'
 import { located } from '../../support/access/store.ts'
 import { nodeOf, usersChange } from '../../support/admin/apply.ts'
 import { AdminClient } from '../../support/admin/client.ts'
-import { confirm } from '../../support/confirm.ts'
+import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
@@ -46,14 +46,20 @@ export async function deleteRemoved(name: string, client: AdminClient | undefine
 }
 
 /** Call it before users are imported into the store. */
-export async function warnOfMissing(names: ReadonlySet<string>, call: ApiCall, io: Io): Promise<void> {
+export async function warnOfMissing(
+  names: ReadonlySet<string>,
+  call: ApiCall,
+  flags: FileFlags,
+  io: Io,
+): Promise<void> {
   // A broker of an earlier release lacks the route.
   const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
   if (!found?.names.some((name) => names.has(name))) return
   note(
     io,
-    `warning: the broker has ${summaryText(found)}. A stored user with such a name is a new one, whose first log-in deletes these sessions. To keep them, restore the file, reload, and then remove the file from the configuration`,
+    `warning: the broker has ${summaryText(found)}. A stored user with such a name is a new one, whose first log-in deletes these sessions. To keep them, import the former entries of the file instead`,
   )
+  if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }
 
 /** @throws CliError, also if the broker does not use the file */
