@@ -129,7 +129,7 @@ test(
     await ui.follow('Outputs')
     await shows(rows(ui.main), /^archive degraded most messages cannot be converted.* 12 letters$/)
     await ui.follow('archive')
-    await ui.inspect('output-degraded', /Missing fields .* payload.nmae no message 12/)
+    await ui.inspect('output-degraded', /Missing fields .* payload.nmae no recent message 12/)
     await ui.follow('12 letters')
     await expect.poll(() => rows(ui.main).count()).toBe(12)
     await submit(ui.main, 'Search', { 'Topic filter': 'doors/south', Since: '2020-01-31T14:00' })
