@@ -159,7 +159,7 @@ export class Destinations {
       bindings: this.bindings,
       partitions: this.partitions,
       space,
-      clientDestinations: this.clientLimits.quota,
+      clientDestinations: this.clientLimits,
     }
     this.declared = new DeclaredQueues(parts, this.#context, this)
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)

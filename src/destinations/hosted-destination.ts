@@ -54,7 +54,7 @@ export interface HostContext {
   /** The bytes of all destinations. */
   readonly space: Quota
   /** The number of destinations that clients have created. */
-  readonly clientDestinations: Quota
+  readonly clientDestinations: { readonly quota: Quota; movedHere: number }
   readonly directory: Directory
   readonly knownReaders: KnownReaders
   readonly earlyMessages: EarlyMessages
@@ -442,7 +442,8 @@ export class HostedDestination extends InternalSubscriber {
     if (this.destination instanceof WorkQueue)
       this.#backlog = new BacklogCharge(this.destination.context.backlogMemory, owner, this.#series)
     if (!this.#isOfClient) return
-    clientDestinations.take(this.shareOwner, 1, this.#series)
+    clientDestinations.quota.take(this.shareOwner, 1, this.#series)
+    if (this.state.lastMove !== undefined) clientDestinations.movedHere++
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(this.shareOwner)
   }
 
@@ -450,7 +451,8 @@ export class HostedDestination extends InternalSubscriber {
     if (this.#share === undefined) return
     const { space, clientDestinations } = this.#context
     space.release(this.#share.owner, this.#countedBytes, this.#spaceSeries)
-    if (this.#isOfClient) clientDestinations.release(this.#share.owner, 1, this.#series)
+    if (this.#isOfClient) clientDestinations.quota.release(this.#share.owner, 1, this.#series)
+    if (this.#isOfClient && this.state.lastMove !== undefined) clientDestinations.movedHere--
     if (this.destination instanceof WorkQueue) this.destination.dispatcher.chargeTo(undefined)
     this.#backlog?.release()
     this.#share = this.#backlog = undefined

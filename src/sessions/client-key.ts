@@ -32,7 +32,12 @@ export function clientIdOf(key: string): string {
   return key.charCodeAt(0) === 1 ? key.slice(key.indexOf(separator, 1) + 1) : key
 }
 
+/** A connect asks several times for the same key. */
+const last: { key: string; series: string | undefined } = { key: '', series: undefined }
+
 /** Sessions whose client ids differ only in an id have one share together. */
 export function seriesOf(key: string): string | undefined {
-  return sessionSeries(clientIdOf(key))
+  if (key === last.key) return last.series
+  last.key = key
+  return (last.series = sessionSeries(clientIdOf(key)))
 }

@@ -19,7 +19,7 @@ export class SessionMemory {
     return this.total.refuse(owner, bytes, ofSession, series)
   }
 
-  /** `refuse` for an MQTT session. Its series is not the cause, because the abandoned sessions may be part of that series. */
+  /** `refuse` for an MQTT session. Only the clean sessions of its series count as the cause, because the others may be abandoned. */
   refuseSession(
     owner: string,
     usesReserve: boolean,
@@ -28,7 +28,8 @@ export class SessionMemory {
     series?: string,
   ): string | undefined {
     if (usesReserve && this.#reserve.refusal(owner, bytes, ofSession, series) === undefined) return undefined
-    return this.total.refuse(owner, bytes, ofSession, series, ofSession)
+    const ofCause = Math.max(ofSession, this.#reserve.series.of(owner, series))
+    return this.total.refuse(owner, bytes, ofSession, series, ofCause)
   }
 
   /** @returns the text of `owner` that all its items share */

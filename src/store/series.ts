@@ -65,6 +65,10 @@ export class SeriesUses {
     else this.#byOwner.delete(owner)
   }
 
+  visit(visitor: (series: string, amount: number) => void): void {
+    for (const uses of this.#byOwner.values()) for (const [series, amount] of uses) visitor(series, amount)
+  }
+
   /** Visits all series, or those of one owner. */
   largest(owner?: string): { readonly series: string; readonly amount: number } {
     let largest = { series: '', amount: 0 }

@@ -1,6 +1,5 @@
 import { expect, test, vi } from 'vitest'
 import { largestClients } from '../../src/admin/alarms/largest-clients.ts'
-import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
 import { methods } from '../../src/amqp/wire/methods.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
@@ -39,17 +38,6 @@ test('leaked MQTT connections leave room for other clients, and free their share
   expect(refusalOf('pump-1')).toBeUndefined()
   for (const { connection } of sessions.values()) connection?.destroy()
   expect(sessions.sessionQuota.series.largest().amount).toBe(0)
-})
-
-test.for([
-  [undefined, []],
-  [{}, ['limits.clientQueues']],
-])('half of the queues raise an alarm only with a replica (%#)', ([replica, reasons]) => {
-  const { parts, destinations } = DestinationBroker.stream({}, { limits: { clientQueues: 10 } }).broker
-  const { sessions } = parts
-  for (const quota of sessions.quotas.all) if (quota.key === 'limits.clientQueues') quota.take(anonymous, 5)
-  Object.defineProperty(sessions.store, 'replica', { value: replica })
-  expect([...new LimitAlarms({ ...parts, destinations }).problems(0)].map(({ reason }) => reason)).toEqual(reasons)
 })
 
 test('a small queue goes on in a series that is full', () => {
@@ -162,4 +150,42 @@ test('a loop of delayed messages leaves room for those of another client', () =>
   expect(server.broker.parts.delayed.size).toBe(18)
   server.client('other').publish('$delayed/600/t')
   expect(server.broker.parts.delayed.size).toBe(19)
+})
+
+test.for([
+  ['delayed messages from one id', 'limits.delayedMessages', '$delayed/600/t', false],
+  ['delayed messages from new ids', 'limits.delayedMessages', '$delayed/600/t', true],
+  ['transactions from one id', 'limits.transactions', '$tx/ID/t', false],
+  ['transactions from new ids', 'limits.transactions', '$tx/ID/t', true],
+] as const)('leaked %s leave room for another client', ([, key, topic, changesId]) => {
+  const { server } = startAmqp({ limits: { delayedMessages: 20, transactionsPerUser: 20 } })
+  const quota = server.broker.sessions.quotas.all.find((one) => one.key === key)!
+  for (let at = 0; at < 30; at++) server.client(`cron-${changesId ? at : 0}`).publish(topic.replace('ID', `${at}`))
+  const { used, refused } = quota
+  expect([used, refused]).toEqual(changesId ? [18, 12] : [17, 13])
+  expect(largestClients(quota)).toContain(changesId ? '"cron-*"' : '"cron-0"')
+  server.client(changesId ? 'shop' : 'cron-1').publish(topic)
+  expect(quota.used).toBe(used + 1)
+})
+
+test('idle connections of other protocols than MQTT have a share', () => {
+  const { server, connect } = startAmqp({ limits: { sessionBytes: 20_000 } })
+  const open = (name: string) => connect({ clientProperties: { connection_name: name } })
+  expect(() => Array.from({ length: 20 }, () => open('leak'))).toThrow(/the share of the clients "leak"/)
+  open('other').close()
+  expect(server.broker.sessions.sessionQuota.used).toBe(18_000)
+})
+
+test('queues that have moved here raise the limit by up to half, until they are deleted', () => {
+  const { server, open } = start()
+  const { hosted, clientLimits } = server.broker.destinations
+  const amqp = open('app')
+  const queues = Array.from({ length: 50 }, (_, at) => `moved-${at}`)
+  for (const queue of queues) {
+    amqp.queue(queue)
+    hosted.get(`$queue/${queue}`)!.update({ lastMove: queue })
+  }
+  expect(clientLimits.quota.limit).toBe(60)
+  for (const queue of queues) amqp.channel.call(methods.queueDelete, { queue })
+  expect(clientLimits.quota.limit).toBe(40)
 })

@@ -50,6 +50,14 @@ function setUp(limits: Partial<Limits>, options: TestClusterOptions = {}) {
 }
 
 describe('when limits.sessionBytes is reached', () => {
+  test('leaked connections remove no session', () => {
+    const { connect, leave, wait, removed } = setUp({ sessionBytes: 20_000 })
+    leave(names('meter-', 3))
+    wait(8 * dayMs)
+    expect(names('leak-', 20).map((id) => connect(id, { clean: true, version: 4 }))).toContain(undefined)
+    expect(removed()).toEqual([])
+  })
+
   test.each([
     ['from the log', {}],
     ['from the index', { keeps: { checkpointBytes: 1 } }],

@@ -12,9 +12,6 @@ const nearlyFull = 0.75
 const diskKey = 'limits.sourceDiskPercent'
 /** Earlier than for other limits, because more disk space takes longer to get. */
 const diskFilling = 0.5
-const queuesKey = 'limits.clientQueues'
-/** After a takeover, each of two remaining nodes has half as many queues again. */
-const queuesFilling = 0.5
 /** Finding the largest clients of a quota visits all of them, so the result is used for this time. */
 const clientsMs = 30_000
 const limitRemedy = 'raise the limit in the configuration and reload, or remove what its users no longer need'
@@ -41,7 +38,7 @@ export class LimitAlarms {
     for (const quota of sessions.quotas.all) {
       this.#countRefusals(quota)
       const { key, used, limit } = quota
-      if (used === 0 || used < limit * this.#alarmPartOf(key)) continue
+      if (used === 0 || used < limit * (key === diskKey ? diskFilling : nearlyFull)) continue
       const percent = limit > 0 ? Math.floor((100 * used) / limit) : 100
       yield key === diskKey ? this.#diskFilling(percent) : nearlyReached(quota, percent, this.#clientsText(quota))
     }
@@ -69,11 +66,6 @@ export class LimitAlarms {
       remedy: 'start or evict the missing node, then check the retained messages (godwit retained ls)',
     }))
     yield* this.#refusals.problems(nowMs)
-  }
-
-  #alarmPartOf(key: string): number {
-    if (key === queuesKey && this.#services.sessions.store.replica !== undefined) return queuesFilling
-    return key === diskKey ? diskFilling : nearlyFull
   }
 
   #countRefusals(quota: Quota): void {

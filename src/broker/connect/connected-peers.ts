@@ -62,7 +62,10 @@ export class ConnectedPeers {
     this.identify(peer, request, (data) => {
       const sessionId = this.sessionIdOf(peer)
       if (this.refuses(peer, sessionId)) return
-      this.attach(peer, new TransientSession(sessionId, peer, this.#parts))
+      const session = new TransientSession(sessionId, peer, this.#parts)
+      const why = session.refuse()
+      if (why !== undefined) return peer.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why))
+      this.attach(peer, session)
       events.connected(peer)
       accept(data)
       watchdogs.get(peer)?.connectAccepted(now())

@@ -3,6 +3,7 @@ import type { Peer, PeerSession } from '../../connections/peer.ts'
 import type { BrokerServices } from '../../broker-services.ts'
 import { assert } from '../../message/reason.ts'
 import { SessionRights } from '../../sessions/session-rights.ts'
+import { sessionSize } from '../../sessions/session-size.ts'
 import type { Rights } from '../../sessions/rights.ts'
 import type { Tenant } from '../../sessions/tenant.ts'
 import { PackedSubscriptions } from '../../store/records/subscriptions.ts'
@@ -10,6 +11,9 @@ import { ownerOf } from '../../store/quotas.ts'
 import { clientSeries } from '../../store/series.ts'
 
 type TransientParts = Pick<BrokerServices, 'sessions' | 'tenants' | 'permissions' | 'host'>
+
+/** What a connection counts in `limits.sessionBytes`: as much as an MQTT session. */
+const sessionBytes = sessionSize('', undefined)
 
 /** The session of a peer whose protocol has none. It is not in `Sessions`, so no other client takes it over. */
 export class TransientSession extends SessionRights implements PeerSession {
@@ -47,7 +51,13 @@ export class TransientSession extends SessionRights implements PeerSession {
     this.owner = ownerOf(peer.topicPrefix?.tenant, parts.sessions.quotas.verifiesUsers() ? peer.username : undefined)
   }
 
+  /** Why there is no room for it. The refusal is counted. */
+  refuse(): string | undefined {
+    return this.#parts.sessions.sessionMemory.refuse(this.owner, true, sessionBytes, 0, this.series)
+  }
+
   begin(): void {
+    this.#parts.sessions.sessionMemory.take(this.owner, true, sessionBytes, this.series)
     this.tenant = this.#parts.tenants.join(this.clientId)
     if (this.tenant) this.tenant.connections++
     this.#parts.sessions.charges.tenantShares.count(this.tenant, this.owner, 1, 0)
@@ -62,6 +72,7 @@ export class TransientSession extends SessionRights implements PeerSession {
   end(): void {
     assert(this.connection !== undefined, 'a peer is closed once')
     this.connection = undefined
+    this.#parts.sessions.sessionMemory.release(this.owner, true, sessionBytes, this.series)
     if (this.tenant === undefined) return
     this.tenant.connections--
     this.#parts.sessions.charges.tenantShares.count(this.tenant, this.owner, -1, 0)

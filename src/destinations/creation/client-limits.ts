@@ -18,13 +18,18 @@ interface Creator {
 /** How many queues and streams clients may create on this node. */
 export class ClientLimits {
   readonly quota: Quota
+  /** Those in `quota` that have moved here. They raise the limit by up to half, so that a takeover or drain leaves room for new ones. */
+  movedHere = 0
   readonly #parts: DestinationParts
   readonly #hosted: ReadonlyMap<string, HostedDestination>
 
   constructor(parts: DestinationParts, hosted: ReadonlyMap<string, HostedDestination>) {
     this.#parts = parts
     this.#hosted = hosted
-    this.quota = parts.sessions.quotas.create('limits.clientQueues', () => parts.limits.clientQueues)
+    this.quota = parts.sessions.quotas.create('limits.clientQueues', () => {
+      const { clientQueues } = parts.limits
+      return clientQueues + Math.min(this.movedHere, Math.floor(clientQueues / 2))
+    })
   }
 
   /** The limits of the tenant and of the node. @throws MqttError */
@@ -40,6 +45,6 @@ export class ClientLimits {
     const share = this.quota.refuse(owner, 1, creator?.queues, creator?.series ?? seriesOfAddress(address))
     if (share === undefined) return
     const total = `clients may create ${limits.clientQueues} queues and streams (limits.clientQueues)`
-    throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', this.quota.used < limits.clientQueues ? share : total)
+    throw new MqttError(Reason.quotaExceeded, 'MQTT-3.9.3', this.quota.used < this.quota.limit ? share : total)
   }
 }

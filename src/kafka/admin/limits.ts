@@ -90,7 +90,13 @@ function keysOf(node: string, address: string, owner: string | undefined): strin
   return scopes.map((scope) => JSON.stringify([node, ...scope]))
 }
 
-function nodeRefusal({ parts }: Broker, base: string, owner: string, used: Used, added: number): string | undefined {
+function nodeRefusal(
+  { parts, destinations }: Broker,
+  base: string,
+  owner: string,
+  used: Used,
+  added: number,
+): string | undefined {
   const refusal = (key: string, limit: number | undefined, total: number, own: number): string | undefined => {
     if (limit === undefined) return undefined
     if (total + added > limit) return `clients may create ${limit} queues, streams and partitions on a node (${key})`
@@ -100,7 +106,7 @@ function nodeRefusal({ parts }: Broker, base: string, owner: string, used: Used,
     return isAllowed ? undefined : sessionShareUsedUp(key, seriesOfAddress(base))
   }
   const tenant = topicPrefixOf(base)?.tenant
-  const { clientQueues } = parts.limits
+  const clientQueues = destinations.clientLimits.quota.limit
   if (tenant === undefined) return refusal('limits.clientQueues', clientQueues, used.all, used.owner)
   const ofTenant = parts.sessions.quotas.shareInTenant(clientQueues, used.all, used.tenant)
   if (used.all + added > clientQueues) return refusal('limits.clientQueues', clientQueues, used.all, used.owner)

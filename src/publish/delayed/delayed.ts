@@ -3,7 +3,8 @@ import { itemsPerStep, type Steps } from '../../util/steps.ts'
 import { Message } from '../../message/message.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../../message/topic.ts'
-import { clientIdOf, sessionKey } from '../../sessions/client-key.ts'
+import { sessionKey } from '../../sessions/client-key.ts'
+import { ClientShares } from '../../sessions/client-shares.ts'
 import { anonymous, type Quota, type Quotas } from '../../store/quotas.ts'
 import { dropSeconds } from '../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
@@ -22,10 +23,10 @@ const minimumSlots = 4096
 /** Whose shares a message uses. */
 interface Sender {
   readonly owner: string
-  readonly series: string | undefined
+  readonly client: string | undefined
 }
 
-const noSender: Sender = { owner: anonymous, series: undefined }
+const noSender: Sender = { owner: anonymous, client: undefined }
 
 export interface DelayedContext
   extends StoredContext, Pick<BrokerServices, 'topics' | 'wheel' | 'clock' | 'tenants' | 'limits'> {
@@ -59,6 +60,8 @@ export interface DelayedMessage {
 export class DelayedMessages extends StoredMessages {
   readonly countQuota: Quota
   readonly bytesQuota: Quota
+  readonly #counts: ClientShares
+  readonly #bytes: ClientShares
   readonly #context: DelayedContext
   readonly #schedule: DelayedSchedule
   readonly #entries: ScheduleEntries
@@ -71,6 +74,8 @@ export class DelayedMessages extends StoredMessages {
     const { wheel, clock, quotas, limits } = (this.#context = context)
     this.countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
     this.bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
+    this.#counts = new ClientShares(this.countQuota)
+    this.#bytes = new ClientShares(this.bytesQuota)
     const { store } = this.context
     const entries = (this.#entries = new ScheduleEntries(store))
     const messages: ScheduleContext['messages'] = {
@@ -92,8 +97,8 @@ export class DelayedMessages extends StoredMessages {
 
   /** Why a further message does not fit. The refusal is counted. */
   refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
-    const { owner, series } = this.#senderOf(publisher)
-    return this.countQuota.refuse(owner, 1, 0, series) ?? this.bytesQuota.refuse(owner, message.bytes, 0, series)
+    const { owner, client } = this.#senderOf(publisher)
+    return this.#counts.refuse(owner, client, 1) ?? this.#bytes.refuse(owner, client, message.bytes)
   }
 
   /** As `refusal`, but only to explain. */
@@ -241,22 +246,22 @@ export class DelayedMessages extends StoredMessages {
   #senderOf(publisher: StoredPublisher | undefined): Sender {
     if (publisher === undefined) return noSender
     const owner = ownerOfPublisher(publisher)
-    const series = `the messages of client ${JSON.stringify(clientIdOf(publisher.client).slice(0, 64))}`
-    if (owner !== this.#lastSender.owner || series !== this.#lastSender.series) this.#lastSender = { owner, series }
+    const { client } = publisher
+    if (owner !== this.#lastSender.owner || client !== this.#lastSender.client) this.#lastSender = { owner, client }
     return this.#lastSender
   }
 
   #take(seq: number, sender: Sender): void {
-    this.bytesQuota.take(sender.owner, this.bytesOf(seq), sender.series)
-    this.countQuota.take(sender.owner, 1, sender.series)
+    this.#bytes.take(sender.owner, sender.client, this.bytesOf(seq))
+    this.#counts.take(sender.owner, sender.client, 1)
     if (sender !== noSender) this.#senders.set(seq, sender)
   }
 
   #release(seq: number): void {
-    const { owner, series } = this.#senders.get(seq) ?? noSender
+    const { owner, client } = this.#senders.get(seq) ?? noSender
     this.#senders.delete(seq)
-    this.bytesQuota.release(owner, this.bytesOf(seq), series)
-    this.countQuota.release(owner, 1, series)
+    this.#bytes.release(owner, client, this.bytesOf(seq))
+    this.#counts.release(owner, client, 1)
   }
 
   #assign(seq: number, publisher: StoredPublisher | undefined): void {

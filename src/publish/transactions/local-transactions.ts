@@ -12,7 +12,7 @@ import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { Deduplication } from '../deduplication/deduplication.ts'
 import { convertTransactions } from '../older-formats/message-ids-and-transactions.ts'
-import { OwnerCounts } from '../../util/owner-counts.ts'
+import { ClientShares } from '../../sessions/client-shares.ts'
 import { type RecentKey, RecentKeys } from '../deduplication/recent-keys.ts'
 import { type StoredContext, StoredMessages } from '../../sessions/stored/stored-messages.ts'
 import {
@@ -58,10 +58,10 @@ interface TransactionContext extends TransactionalParts, StoredContext {
  */
 export class LocalTransactions {
   readonly byKey = new Map<string, Transaction>()
-  readonly byScope = new OwnerCounts()
   readonly countQuota: Quota
   readonly bytesQuota: Quota
   readonly movableOutcomes: MovableKeys
+  readonly #counts: ClientShares
   readonly #context: TransactionContext
   readonly #states: Table<TransactionState>
   /** Keys of ended transactions, behind "+" if they were committed and "-" if not. Behind "?": publishing may have begun. */
@@ -75,6 +75,7 @@ export class LocalTransactions {
     const { sessions, limits } = context
     this.countQuota = sessions.quotas.create('limits.transactions', () => limits.transactions)
     this.bytesQuota = sessions.quotas.create('limits.transactionBytesTotal', () => limits.transactionBytesTotal)
+    this.#counts = new ClientShares(this.countQuota)
     this.#states = context.store.table('transactions', jsonCodec<TransactionState>())
     this.#outcomes = new RecentKeys('transaction-outcomes', context, () => maxOutcomes)
     const nouns = ['outcome of a transaction', 'outcomes of transactions'] as const
@@ -195,8 +196,7 @@ export class LocalTransactions {
     this.#context.wheel.cancel(transaction)
     transaction.releaseReservation?.()
     this.byKey.delete(key)
-    this.byScope.remove(current.scope)
-    this.countQuota.release(current.scope, 1)
+    this.#counts.release(current.scope, current.client, 1)
     this.bytesQuota.release(current.scope, transaction.countedBytes)
     transaction.delete()
     this.#states.delete(key)
@@ -270,8 +270,7 @@ export class LocalTransactions {
     assert(!this.byKey.has(key), 'a transaction begins once')
     const transaction = new Transaction(key, state, this.#states, this.#context, this.#timedOut)
     this.byKey.set(key, transaction)
-    this.byScope.add(state.scope)
-    this.countQuota.take(state.scope, 1)
+    this.#counts.take(state.scope, state.client, 1)
     this.bytesQuota.take(state.scope, 0)
     return transaction
   }
@@ -290,14 +289,21 @@ export class LocalTransactions {
     topicBytes: number,
   ): TransactionOutcome | undefined {
     const { limits, store } = this.#context
-    if (size === 0 && this.countQuota.refuse(current.scope, 0) !== undefined) return TransactionOutcome.tooMany
-    if (size === 0 && this.byScope.of(current.scope) > limits.transactionsPerUser) return TransactionOutcome.tooMany
+    if (size === 0 && this.#isOneTooMany(current)) return TransactionOutcome.tooMany
     if (size >= limits.transactionMessages || bytes + message.bytes > limits.transactionBytes)
       return TransactionOutcome.tooLarge
     const more = message.bytes + Math.max(0, topicBytes - checkTopicBytes(current))
     return store.full || this.bytesQuota.refuse(current.scope, more) !== undefined
       ? TransactionOutcome.storeFull
       : undefined
+  }
+
+  /** For a new transaction, which is counted already. */
+  #isOneTooMany({ scope, client }: TransactionState): boolean {
+    if (!this.#counts.exceeds(scope, client, this.#context.limits.transactionsPerUser))
+      return this.countQuota.refuse(scope, 0) !== undefined
+    this.countQuota.countRefusal(scope)
+    return true
   }
 
   #commit(transaction: Transaction, count: number): TransactionOutcome {

@@ -77,7 +77,7 @@ export class MovableTransactions implements MovableState {
       const isAllowed = ({ owner, count, bytes }: (typeof items)[number]): boolean =>
         count <= limits.transactionMessages &&
         bytes <= limits.transactionBytes &&
-        this.#local.byScope.of(owner) + arriving.of(owner) <= limits.transactionsPerUser
+        this.#local.countQuota.of(owner) + arriving.of(owner) <= limits.transactionsPerUser
       return items.every(isAllowed) && fitQuotas(this.#local, items)
     }
     const add = (): void => {
