@@ -70,7 +70,7 @@ test('users move from a file to the store with their entries', async () => {
   expect(await importing()).toMatchObject({ code: 5, err: containing('"lamp": --replace') })
   for (const field of ['disabled', 'clientId']) {
     const user = { password: hashOf('y'), [field]: field === 'disabled' || 'panel' }
-    writeFileSync(moved, `users:\n  new: ${JSON.stringify(user)}\n`)
+    writeFileSync(moved, JSON.stringify({ users: { new: user } }))
     expect((await importing()).err).toMatch(new RegExp(`nothing was imported, as the user "new" .*${field}`))
   }
 })

@@ -25,8 +25,8 @@ export function readImport(path: string, io: Io): ImportedFile {
 }
 
 function formatOf(path: string, text: string): ImportedFile['format'] {
+  if (/^users:[ \t]*(#|\{|$)/m.test(text) || /^\s*\{\s*"users"\s*:\s*\{/.test(text)) return 'users-file'
   if (/^\s*(\[\s*[{"\]]|\{\s*")/.test(text)) return 'json'
-  if (/^users:[ \t]*(#|\{|$)/m.test(text)) return 'users-file'
   if (/:[ \t]*(\$(6|7|2[aby]|argon2id)|PBKDF2)\$/.test(text)) return 'mosquitto'
   return /\.[ct]sv$/i.test(path) || hasCsvHeader(text) ? 'csv' : 'mosquitto'
 }
