@@ -156,8 +156,11 @@ test('a stand-in is listed, and ends when it leaves the cluster', { ...slow, tag
   const other = on(/^c\t.*\ta$/m.test(await a('replica status')) ? 'b' : 'a')
   await expect.poll(() => other('queues ls --no-headers'), patient).toMatch(/^[^\n]*jobs\t[^\n]*\t[ab]\t0\n?$/)
   expect(await other('cluster leave --node c --yes')).toContain('has left the cluster')
+  await expect.poll(() => a('replica status'), patient).toContain('c\toffline')
+  await expect.poll(() => other('cluster status'), patient).toMatch(/^c\t.*left/m)
+  // The alarm stays until the failed node returns or is evicted.
+  await expect.poll(() => a('status'), patient).toContain('stand-in')
+  await a('cluster evict c --yes')
   await expect.poll(() => a('status'), patient).not.toContain('stand-in')
-  expect(await a('replica status')).toContain('c\toffline')
-  expect(await other('cluster status')).toMatch(/^c\t.*left/m)
   await a('replica rm --node c --yes')
 })
