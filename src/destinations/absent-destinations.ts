@@ -13,7 +13,7 @@ import { Tasks } from '../util/tasks.ts'
 import { clientIdOf } from '../sessions/client-key.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import { type Lsn, type RecoveredSession, whyFull } from '../store/port.ts'
-import { destinationKey, filtersOf, partitionIndex, publicFilters } from './address.ts'
+import { destinationKey, filtersOf, partitionIndex, partitionTopic, publicFilters } from './address.ts'
 import { hasOwnCopy, unwrap, wrappedFor } from './partitions/envelope.ts'
 import { Backlog } from './backlog.ts'
 import type { Definition } from './definition.ts'
@@ -350,6 +350,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const why = `${address} does not have this filter yet: its node ${node} is not reachable`
     const isUnsubscribed = this.#context.cluster.missedBy(node, filters)
     if (isUnsubscribed) absences.push({ ...known, why, isMissed: ({ topic }) => isUnsubscribed(topic) })
+    else if (this.#awaitsSubscription(address, node)) absences.push({ ...known, why: undefined })
     const inFile = partitions.inFile.get(address)
     if (inFile?.partitions === undefined) return absences
     const isMissed = partitions.missedBy(node, address, inFile)
@@ -361,6 +362,14 @@ export class AbsentDestinations implements DestinationBacklog {
         isMissed,
       })
     return absences
+  }
+
+  /** When a queue or stream gets partitions, its layout can arrive before the gossip with the new subscription of partition 0. */
+  #awaitsSubscription(address: string, node: string): boolean {
+    const { partitions, self } = this.#broker.destinations
+    const { cluster, topics } = this.#context
+    if (node === self || partitions.definitionOf(address) === undefined) return false
+    return !cluster.forwarding.isSubscribed(topics.named(partitionTopic(address)), () => false)
   }
 
   #whyNoSpace(address: string): string | undefined {
