@@ -249,8 +249,8 @@ export class Commands implements CommandList, OpenRecipients {
     if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) !== 'answered') return undefined
     const key = rowKey(recipient.command.id, rowKinds.answer, recipient.index)
     const row = this.#catalog.rows.get(key) ?? chunk.answers?.get(offset)
-    // A node that catches up can get the state before the answer, which must not show as cut.
-    return row === undefined && this.#sync?.isCatchingUp === true ? undefined : decodeAnswer(row)
+    // Another node can send the state, and be cut off before it sends the answer. That answer must not show as cut.
+    return row === undefined && this.#writer.hasRoomFor(2 * commandLimits.answerBytes) ? undefined : decodeAnswer(row)
   }
 
   whenFinished({ id }: Command, then: () => void): () => void {

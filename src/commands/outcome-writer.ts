@@ -69,6 +69,10 @@ export class OutcomeWriter {
     return this.#advanced.size > 0 || this.#batch.size > 0
   }
 
+  hasRoomFor(answerBytes: number): boolean {
+    return this.#catalog.roomBytes - answerBytes >= this.#catalog.limitBytes * reservedPart
+  }
+
   /** @param outcome must win over the present one */
   record(chunk: Chunk, offset: number, outcome: string): void {
     chunk.record(offset, outcome)
@@ -167,7 +171,7 @@ export class OutcomeWriter {
     const catalog = this.#catalog
     const command = chunk.owner.header!
     const answerRow = chunk.answers?.get(offset)
-    if (answerRow !== undefined && catalog.roomBytes - rowBytes(answerRow) >= catalog.limitBytes * reservedPart)
+    if (answerRow !== undefined && this.hasRoomFor(rowBytes(answerRow)))
       catalog.rows.merge(rowKey(command.id, rowKinds.answer, chunk.number * chunkSize + offset), answerRow)
     chunk.answers?.delete(offset)
     const before = outcomeAt(chunk.row, offset)

@@ -232,6 +232,13 @@ test('the oldest finished command gives way to a new one, and an open one never 
   expect(sent.map(({ id }) => commands.get(id) !== undefined)).toEqual([true, true, true, false, true, true])
 })
 
+test('an answer that has not arrived with its state does not show as cut', () => {
+  const { broker, commands } = start()
+  const recipient = { command: send(broker, [pump], { expectsAnswer: true }), index: 0 }
+  commands.advance(recipient, 'answered')
+  expect([commands.progressOf(recipient).state, commands.answerOf(recipient)]).toEqual(['answered', undefined])
+})
+
 test('answers without room are only in their events, and leave room for new commands', () => {
   const { site, broker, commands, watch } = start(128 * MiB)
   const command = send(broker, fleet(201), { expectsAnswer: true })

@@ -64,7 +64,7 @@ export class CommandChecker {
   /** Describes what must not remain when the cluster is whole, and the devices in `awake` are subscribed. */
   problem(machines: readonly Machine[], awake: readonly SimulatedDevice[]): string | undefined {
     for (const sent of this.sent.values()) {
-      const problem = this.#loss(sent, machines, awake) ?? disagreement(sent, machines)
+      const problem = this.#loss(sent, machines, awake) ?? disagreement(sent, machines) ?? lostAnswer(sent, machines)
       if (problem !== undefined) return problem
     }
     return undefined
@@ -103,4 +103,11 @@ function disagreement({ command: { id }, text }: SentCommand, machines: readonly
   if (at < 0) return undefined
   const shown = [0, at].map((one) => `${machines[one]!.name} shows ${JSON.stringify(views[one])}`)
   return `the nodes disagree on ${text}: ${shown.join('\n')}`
+}
+
+function lostAnswer({ command, text }: SentCommand, machines: readonly Machine[]): string | undefined {
+  const machine = machines.find(({ broker }) =>
+    outcomesOf(broker, command.id).some(({ state, answer }) => state === 'answered' && answer === undefined),
+  )
+  return machine && `wrong answer: ${machine.name} lacks an answer to ${text}`
 }
