@@ -225,9 +225,9 @@ async function mixedWebhook(): Promise<void> {
   const { url } = await receiver((response, { body }) => {
     const items = [JSON.parse(body.toString()) as Item | Item[]].flat()
     const status = typeof outage === 'number' ? outage : items.find(({ payload }) => payload.status)?.payload.status
-    if (status !== undefined) return response.writeHead(status).end()
-    for (const { id, payload } of items) byId.set(id, payload.n)
-    return outage === 'lost' ? response.destroy() : response.end()
+    if (status === undefined) for (const { id, payload } of items) byId.set(id, payload.n)
+    // The answer to a bad message is lost too, because it would show that the receiver works.
+    return outage === 'lost' ? response.destroy() : response.writeHead(status ?? 200).end()
   })
   const answers = (status: typeof outage) => () => (outage = status)
   const { reloads, ...options } = mixed(
