@@ -240,8 +240,23 @@ class PermissionSimulation {
     if (waits === undefined) return
     const { refused } = this.#broker.ledger
     for (const _ of this.#clock.pass(10_000)) this.#settle()
+    for (const client of this.#clients) this.#expectMoved(client)
     this.#fired(waits, waits.will!, this.#broker.ledger.refused === refused)
     this.#compare('will')
+  }
+
+  /** A shared message that waits for an offline member may move to a connected one that is allowed to receive it. */
+  #expectMoved(to: SimulatedClient): void {
+    for (const got of to.got) {
+      const [key, filter] = got.split(' by ')
+      if (filter === undefined || !to.filters.has(filter)) continue
+      const isCopy = (owed: PendingMessage): boolean => owed.key === got || owed.key === `${key} by ?`
+      const from = this.#clients.find(
+        (one) => !one.online && one.owed.some(isCopy) && this.#pending(one) < one.owed.length,
+      )
+      const [moved] = from?.owed.splice(from.owed.findIndex(isCopy), 1) ?? []
+      if (moved && this.#allows(to, 'receive', moved.topic)) to.isDue(got, moved.topic, moved.qos)
+    }
   }
 
   #fired(client: SimulatedClient, will: Will, fired: boolean): void {
