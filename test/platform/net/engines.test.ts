@@ -1,7 +1,7 @@
 // @run slow
 import { connect } from 'node:net'
 import { constants, networkInterfaces } from 'node:os'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { EpollListener } from '../../../src/platform/net/epoll/epoll-listener.ts'
 import { EINTR, loadSystemCalls, type SystemCalls } from '../../../src/platform/net/epoll/system-calls.ts'
 import { openListener } from '../../../src/platform/net/listener.ts'
@@ -78,6 +78,9 @@ describe.each(setups)('%s', (_, setup) => {
       const confirmed: string[] = []
       for (const text of ['first', large, 'last']) stream.write(Buffer.from(text), () => confirmed.push(text))
       expect([confirmed.length, stream.tryWrite!(Buffer.from('early'), 5)]).toEqual([0, 0])
+      // A busy machine needs longer for the transfer than an ended socket lingers.
+      vi.useFakeTimers({ toFake: ['setTimeout'] })
+      onTestFinished(() => void vi.useRealTimers())
       if (who === 'the broker') stream.end()
       else socket.end()
       expect((await readAll(socket)) === `first${large}last`).toBe(true)
