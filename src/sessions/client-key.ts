@@ -32,7 +32,7 @@ export function clientIdOf(key: string): string {
   return key.charCodeAt(0) === 1 ? key.slice(key.indexOf(separator, 1) + 1) : key
 }
 
-/** A connect asks several times for the same key. */
+/** The last result of `seriesOf`, because each connect needs it several times. */
 const last: { key: string; series: string | undefined } = { key: '', series: undefined }
 
 /** Sessions whose client ids differ only in an id have one share together. */

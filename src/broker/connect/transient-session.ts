@@ -51,7 +51,7 @@ export class TransientSession extends SessionRights implements PeerSession {
     this.owner = ownerOf(peer.topicPrefix?.tenant, parts.sessions.quotas.verifiesUsers() ? peer.username : undefined)
   }
 
-  /** Why there is no room for it. The refusal is counted. */
+  /** Why there is no room for this session. The refusal is counted. */
   refuse(): string | undefined {
     return this.#parts.sessions.sessionMemory.refuse(this.owner, true, sessionBytes, 0, this.series)
   }

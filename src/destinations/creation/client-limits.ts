@@ -18,7 +18,7 @@ interface Creator {
 /** How many queues and streams clients may create on this node. */
 export class ClientLimits {
   readonly quota: Quota
-  /** Those in `quota` that have moved here. They raise the limit by up to half, so that a takeover or drain leaves room for new ones. */
+  /** The queues and streams that have moved here raise the limit by up to half, so that a takeover leaves room for new ones. */
   movedHere = 0
   readonly #parts: DestinationParts
   readonly #hosted: ReadonlyMap<string, HostedDestination>

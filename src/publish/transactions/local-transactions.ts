@@ -298,7 +298,7 @@ export class LocalTransactions {
       : undefined
   }
 
-  /** For a new transaction, which is counted already. */
+  /** Whether a new transaction exceeds a limit. The counts include it already. */
   #isOneTooMany({ scope, client }: TransactionState): boolean {
     if (!this.#counts.exceeds(scope, client, this.#context.limits.transactionsPerUser))
       return this.countQuota.refuse(scope, 0) !== undefined
