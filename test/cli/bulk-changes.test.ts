@@ -56,6 +56,19 @@ test('users import --stored says how users of a file keep their sessions', async
   expect(await importing()).toContain('warning: the broker has 1 missing user (lamp)')
 })
 
+test('users import --stored also warns of a missing user that the broker does not list', async () => {
+  const { run, writeUsers, data } = await fleet('users file')
+  const plugs = Array.from({ length: 25 }, (_, at) => `plug-${10 + at}`)
+  for (const names of [plugs, ['ann']]) {
+    writeUsers(...names)
+    await run('config', 'reload')
+  }
+  const csv = join(data, '../users.csv')
+  writeFileSync(csv, `name,password\n${plugs.at(-1)},x\n`)
+  const { err } = await run('users', 'import', csv, '--stored', '--dry-run')
+  expect(err).toContain('warning: the broker has 28 missing users')
+})
+
 test('users move from a file to the store with their entries', async () => {
   const { run, writeUsers, data } = await fleet('users file')
   const moved = join(data, '../moved.yaml')

@@ -54,7 +54,9 @@ export async function warnOfMissing(
 ): Promise<void> {
   // A broker of an earlier release lacks the route.
   const found = await call(api.config.deleteMissingUsers, { dryRun: true }).catch(() => undefined)
-  if (!found?.names.some((name) => names.has(name))) return
+  if (!found) return
+  const listsAll = found.names.length === found.users
+  if (listsAll && !found.names.some((name) => names.has(name))) return
   note(
     io,
     `warning: the broker has ${summaryText(found)}. A stored user with such a name is a new one, whose first log-in deletes these sessions. To keep them, import the former entries of the file instead`,
