@@ -177,11 +177,12 @@ const causes: Record<AlarmKind, Cause> = {
     const state = async () => JSON.stringify(await node.ask('GET', '/v1/cluster'))
     await expect.poll(state, patient).toContain('"alive"')
     await other.broker.node.close()
+    await expect.poll(() => node.ask('GET', '/v1/status'), patient).toMatchObject({ nodes: [{ unlinked: ['node-b'] }] })
+    expect(await godwit(['check', 'alarms', '--data', node.data])).toMatchObject({ code: 0 })
     await vi.waitFor(async () => {
       pass(0.5)
       expect(await state()).toContain('"dead"')
     }, patient)
-    expect(await godwit(['check', 'alarms', '--data', node.data])).toMatchObject({ code: 0 })
     pass(10)
     const end = () => godwit(['cluster', 'evict', 'node-b', '--yes', '--data', node.data])
     return { node, names: { node: 'node-b' }, end }
