@@ -340,7 +340,8 @@ test('an absent static member stays until its session ends, and does not lead', 
   const other = new Consumer(cluster)
   expect(other.join({ rebalanceMs: 1000 })().members).toHaveLength(2)
   expect([other.sync(other), other.beat()]).toEqual(['part 0', ErrorCode.none])
-  cluster.run(6000)
+  // The session ends in five seconds, and the rebalance one second later.
+  cluster.run(5500)
   expect(other.beat()).toBe(ErrorCode.rebalanceInProgress)
   expect(other.join()().members).toHaveLength(1)
 })

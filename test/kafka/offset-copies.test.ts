@@ -153,6 +153,18 @@ test('while a node is down, the tools get the lag in the other partitions, and c
   expect(topics).toMatchObject([{ partitions: [{ errorCode: none, offset: 3 }] }])
 })
 
+test.each([0, 100, 200, 300, 400])('a node fails just after creating two streams %i ms apart', (pauseMs) => {
+  const cluster = startFilled()
+  const { destinations } = cluster.machine(host).broker
+  onHost(cluster, () => destinations.declare('$stream/earlier', streamDefaults, 'configuration'))
+  cluster.run(pauseMs)
+  onHost(cluster, () => destinations.declare('$stream/t', streamDefaults, 'configuration'))
+  const client = new Consumer(cluster, first)
+  expect(client.commit(0, '', 't')).toBe(none)
+  stop(cluster, host)
+  expect(inspect(client)).toMatchObject({ errors: [none, none, none], offsets: ['t 0'] })
+})
+
 test('a node without a majority lists no groups, because its copies may be outdated', () => {
   const cluster = startFilled()
   const client = new Consumer(cluster, first)

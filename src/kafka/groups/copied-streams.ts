@@ -27,6 +27,8 @@ export class CopiedStreams {
   readonly #channel: Channel
   /** The hashes of streams, by address and node. */
   readonly #announced = new Map<string, Map<string, number>>()
+  /** The addresses that the end of this turn reviews. */
+  readonly #changed = new Set<string>()
   #reviewedVersion = -1
   #reviewedMs = 0
   #sweptMs = 0
@@ -36,6 +38,13 @@ export class CopiedStreams {
     this.#destinations = broker.destinations
     this.#channel = channel
     this.copies = new OffsetCopies(broker.parts, channel.self, (place) => this.#received(place))
+    // If this node failed before it had announced a new stream, the others could list no groups until its return.
+    const reviewSoon = this.#destinations.tasks.create(() => this.#reviewChanged())
+    this.#destinations.directory.onChange((address) => {
+      if (broker.parts.cluster.alone || !address.startsWith('$stream/')) return
+      this.#changed.add(address)
+      reviewSoon()
+    })
   }
 
   announced(node: string, address: string, streamHash: number): void {
@@ -104,14 +113,25 @@ export class CopiedStreams {
     const { hosted, self } = this.#destinations
     // A stream that was moving has not applied the rows that have arrived meanwhile.
     for (const place of this.copies.places()) if (hosted.has(place.address)) this.#received(place)
-    for (const [address, { state }] of hosted) {
-      const stream = servedStream(this.#destinations, address)
-      if (stream === undefined) continue
-      for (const { group } of stream.readers) if (group !== undefined) this.compare(stream, group)
-      this.#announce(address, hashOfStream(state.id ?? ''))
-    }
+    for (const address of hosted.keys()) this.#reviewStream(address)
     for (const [address, nodes] of this.#announced)
       if (nodes.has(self) && !hosted.has(address)) this.#announce(address, 0)
+  }
+
+  #reviewChanged(): void {
+    for (const address of this.#changed) this.#reviewStream(address)
+    this.#changed.clear()
+  }
+
+  #reviewStream(address: string): void {
+    const stream = servedStream(this.#destinations, address)
+    if (stream === undefined) return
+    for (const { group } of stream.readers) if (group !== undefined) this.compare(stream, group)
+    this.#announce(address, this.#hashOf(address))
+  }
+
+  #hashOf(address: string): number {
+    return hashOfStream(this.#destinations.hosted.get(address)?.state.id ?? '')
   }
 
   #announce(address: string, streamHash: number): void {
@@ -140,6 +160,6 @@ export class CopiedStreams {
   #placeHere(stream: MessageStream, group: string): Place | undefined {
     const { address } = stream
     if (this.#broker.parts.cluster.alone || servedStream(this.#destinations, address) !== stream) return undefined
-    return { address, streamHash: hashOfStream(this.#destinations.hosted.get(address)?.state.id ?? ''), group }
+    return { address, streamHash: this.#hashOf(address), group }
   }
 }
