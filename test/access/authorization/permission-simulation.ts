@@ -13,6 +13,7 @@ import { oracleAllows, type OracleClient, oracleSubscribes } from '../oracle.ts'
 import { ManualClock } from '../../fuzz/manual-clock.ts'
 import { naiveMatches } from '../../routing/naive.ts'
 import { SeededRandom } from '../../support/random.ts'
+import { filterOf, idOf } from './subscription-ids.ts'
 
 // Runs a broker with random rules, clients, messages and reloads, without sockets. Compares what each client receives, and what is queued
 // for it, with a model that uses test/access/oracle.ts.
@@ -581,17 +582,6 @@ function assignSharedMessages(
     if (others) return [client, ...others]
   }
   return undefined
-}
-
-const shared: string[] = []
-
-function idOf(filter: string): number {
-  if (!shared.includes(filter)) shared.push(filter)
-  return shared.indexOf(filter) + 1
-}
-
-function filterOf(id: number): string {
-  return shared[id - 1]!
 }
 
 function names(clients: readonly SimulatedClient[]): string {
