@@ -298,6 +298,7 @@ export class RunningNode {
   async start(): Promise<void> {
     try {
       if (this.#parts.role === 'node') this.#fileUsers.check(this.#config)
+      else this.#answerRecall()
       await this.#parts.cluster?.start()
       const caughtUp = this.#catchUp()
       if (this.#parts.role === 'node') {
@@ -332,6 +333,15 @@ export class RunningNode {
       this.#host.log.error({ err: error }, `${what}: all clients are disconnected, as nothing can be stored`)
       void this.#clientListeners.close()
       this.#clientListeners.disconnectAll()
+    })
+  }
+
+  #answerRecall(): void {
+    this.#parts.replication!.answerRecall({
+      clock: this.#host.clock,
+      store: this.#parts.store,
+      settleOutputs: (done) => void this.#outputs.settle().then(done),
+      end: this.#leave,
     })
   }
 

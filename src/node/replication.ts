@@ -28,6 +28,7 @@ import { type Copy, type LogBranch, DivergedError, ReplicaError } from '../store
 import { openReplica } from '../store/replica/open.ts'
 import { PostgresDatabase } from '../store/replica/postgres.ts'
 import { call, promiseOf } from '../store/replica/procedure.ts'
+import { answerRecall, type RecalledStandIn } from '../store/replica/recall.ts'
 import type { Replicator } from '../store/replica/replicator.ts'
 import { sealedListName } from '../store/replica/sealed-files.ts'
 import { WarmCopies } from '../store/replica/warm-copies.ts'
@@ -65,6 +66,7 @@ export class Replication {
   #failover: Failover | undefined = undefined
   #absentCopies: AbsentCopies | undefined = undefined
   #room: TakeoverRoom | undefined = undefined
+  #stopAnswering = (): void => {}
   readonly #running = new Map<string, StandInNode>()
   /** The end of each stand-in, and the function that stops it. A promise that all shared would keep the ended ones in memory. */
   readonly #ends = new Map<Promise<void>, () => void>()
@@ -137,6 +139,12 @@ export class Replication {
     return this.#room?.shortage()
   }
 
+  /** For a stand-in, before its outputs start. */
+  answerRecall(standIn: RecalledStandIn): void {
+    const { database, replicator } = this
+    this.#stopAnswering = answerRecall({ ...standIn, database, replicator, node: this.#config.replica!.node })
+  }
+
   /** The node serves clients. @param open undefined: it takes over no other nodes */
   start(open: OpenCluster | undefined, broker: Broker, start: StartStandIn, tune?: () => () => void): void {
     const { host, memory } = broker.parts
@@ -199,6 +207,7 @@ export class Replication {
   /** Call it while the cluster still runs. Another node then takes over. */
   async stopStandIns(): Promise<void> {
     this.#failover?.stop()
+    this.#stopAnswering()
     this.#absentCopies?.stop()
     this.#room?.stop()
     this.#successors?.stop()

@@ -107,6 +107,14 @@ export class SimulatedOutputs {
     return isUp ? this.#nodes.get(broker)?.readers.get(name) : undefined
   }
 
+  /** As `Outputs.settle`. */
+  readonly settle = (broker: Broker, done: () => void): void => {
+    const { readers } = this.#nodes.get(broker)!
+    let left = readers.size
+    if (left === 0) done()
+    for (const reader of readers.values()) reader.use(undefined, () => --left === 0 && done())
+  }
+
   readonly attach = (broker: Broker, machine: Machine): void => {
     const definitions = this.definitionsOf(machine.name)
     if (definitions === undefined) return

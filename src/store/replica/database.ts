@@ -33,6 +33,10 @@ export interface LogBranch {
   readonly claims?: number
   /** See `CopyState.isClosed`. Only in a copy. */
   readonly isClosed?: boolean | undefined
+  /** The outputs of a stand-in; see recall.ts. Undefined: they cannot be recalled, as in release 0.6. */
+  readonly outputs?: 'running' | 'recalled' | 'settled' | undefined
+  /** With settled outputs: for how long an earlier holder may still run them. */
+  readonly inheritedLeaseMs?: number | undefined
 }
 
 /** Who writes a copy. */
@@ -89,6 +93,12 @@ export interface Copy extends CopyState {
   readonly history?: readonly LogBranch[] | undefined
 }
 
+/** Undefined: the files of the copy were not published by this holder. */
+export function branchOf({ history }: Pick<Copy, 'history'>, holder: string): LogBranch | undefined {
+  const last = history?.at(-1)
+  return last?.id === holder ? last : undefined
+}
+
 export interface Claim extends CopyOwner {
   readonly node: string
   /** The claim fails unless the copy has this epoch; 0: unless there is no copy. */
@@ -142,6 +152,8 @@ export interface ReplicaDatabase {
    * call is a repetition, which succeeds when the commit is durable. False in all other cases.
    */
   commit(commit: Commit, done: Done<boolean>): void
+  /** Changes `LogBranch.outputs` of this holder from `running` to `recalled`. In any other state, it does nothing. */
+  recall(node: string, holder: string, done: Done<void>): void
   /** The next published chunks of a file after a commit, in order: some megabytes, and none at the end. */
   chunks(node: string, file: string, after: number, done: Done<readonly (Chunk & { readonly commit: number })[]>): void
 }

@@ -2,6 +2,7 @@ import type { Disk, DiskError } from '../../base/host.ts'
 import { restoreMarkerName } from '../../base/platform/files/restore-marker.ts'
 import { format } from '../../base/platform/files/store-format.ts'
 import {
+  branchOf,
   bytesOf,
   type LogBranch,
   type Claim,
@@ -104,7 +105,8 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
       }
     }
     const owner = restores ? { ...own, folder: newId(), storeId: found!.storeId } : own
-    const isComplete = restores && (yield* isKnownComplete(options, found!, comparedHolder))
+    const isConfirmed = restores && (yield* awaitStandIn(options, files, found!, comparedHolder))
+    const isComplete = restores && isKnownComplete(options, found!, comparedHolder, isConfirmed)
     if (!restores) folder.setMarker(owner.folder, folder.history)
     const copy = yield* claim(options, owner, found?.epoch ?? 0)
     if (copy === undefined) continue
@@ -124,7 +126,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
         copy: yield* restore(options, files, copy, found!),
         offsetMs,
         isIdentical: true,
-        wasInUse: found!.leaseLeftMs > 0 && !found!.isClosed,
+        inheritedLeaseMs: inheritedLeaseMs(found!, copy, isConfirmed),
         aheadMs: copy.history?.at(-1)?.aheadMs,
         restore: { isFailover, completeMs },
       }
@@ -145,26 +147,64 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
   }
 }
 
-/** A running stand-in commits several times a second. */
-const standInCommit = { waitMs: 1000, pollMs: 25 }
+/** A running stand-in commits several times a second. Its outputs wait up to two seconds for their answers. */
+const standInMs = { commit: 1000, settle: 3000, poll: 25 }
+
+/**
+ * A returning node recalls the outputs of its stand-in, and waits until they are settled; see recall.ts.
+ * True: the stand-in has just committed, which succeeds only if the database has all its earlier commits.
+ */
+function* awaitStandIn(
+  options: OpenOptions,
+  files: RestoredFiles,
+  found: Copy,
+  comparedHolder: string | undefined,
+): Procedure<boolean> {
+  const { database, node, standIn, host } = options
+  const { holder } = found
+  const outputsOf = (copy: Copy): LogBranch['outputs'] => (copy.isClosed ? undefined : branchOf(copy, holder)?.outputs)
+  if (standIn !== undefined || found.standIn === undefined || found.isClosed) return false
+  if (holder !== comparedHolder && outputsOf(found) === undefined) return false
+  const settleEndMs = host.clock.now() + standInMs.settle
+  let last = found
+  for (let endMs = host.clock.now() + standInMs.commit; host.clock.now() < endMs;) {
+    if (outputsOf(last) === 'running') yield* ask<void>(options, (done) => database.recall(node, holder, done))
+    yield* pause(host.clock, standInMs.poll)
+    const copy = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
+    if (copy?.epoch !== found.epoch) return false
+    const hasCommitted = copy.commit > last.commit && copy.isCurrent
+    last = copy
+    if (!hasCommitted) continue
+    if ((outputsOf(copy) ?? 'settled') === 'settled' || host.clock.now() >= settleEndMs) return true
+    // Clients wait for all that is fetched after the claim.
+    files.compare(copy)
+    if (files.missingBytes(copy.files) >= ahead.smallBytes)
+      yield* reportingSpace(options, copy, files.follow(copy, chunkReader(options)))
+    endMs = host.clock.now() + standInMs.commit
+  }
+  return false
+}
 
 /**
  * Whether the database has lost no commit of the copy, so that the store continues as after a restart, without a gap in its offsets.
  * For a stand-in, `Failover` has compared the copy with the node's last start. A returning node has compared it with its directory.
+ * @param isConfirmed the result of `awaitStandIn`
  */
-function* isKnownComplete(options: OpenOptions, found: Copy, comparedHolder: string | undefined): Procedure<boolean> {
-  const { database, node, standIn, host } = options
+function isKnownComplete(
+  { standIn }: OpenOptions,
+  found: Copy,
+  comparedHolder: string | undefined,
+  isConfirmed: boolean,
+): boolean {
   if (standIn !== undefined) return found.isClosed
   if (found.standIn === undefined || found.holder !== comparedHolder) return false
-  if (found.isClosed) return found.isCurrent
-  // A commit succeeds only if the database has all earlier ones.
-  for (const endMs = host.clock.now() + standInCommit.waitMs; host.clock.now() < endMs;) {
-    yield* pause(host.clock, standInCommit.pollMs)
-    const copy = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
-    if (copy?.epoch !== found.epoch) return false
-    if (copy.commit > found.commit && copy.isCurrent) return true
-  }
-  return false
+  return found.isClosed ? found.isCurrent : isConfirmed
+}
+
+/** See `ClaimedCopy`. Without a confirmation, the database may have lost a claim that has followed the settled stand-in. */
+function inheritedLeaseMs(found: Copy, claimed: Copy, isConfirmed: boolean): number {
+  if (isConfirmed) return branchOf(claimed, found.holder)?.inheritedLeaseMs ?? leaseMs.serving
+  return found.leaseLeftMs > 0 && !found.isClosed ? leaseMs.serving : 0
 }
 
 /** A time of the database at which the copy had all that was acknowledged. -Infinity: its lease does not show one. */
@@ -239,7 +279,6 @@ const ahead = { spareRounds: 8, smallBytes: 4 * 1024 * 1024, repairMs: 1000 }
 /** Fetches most of the copy before the claim, while a stand-in can still serve the clients. */
 function* fetchAhead(options: OpenOptions, files: RestoredFiles, first: Copy): Procedure<void> {
   const { database, node, host } = options
-  const read: ReadChunks = (file, after) => ask(options, (done) => database.chunks(node, file, after, done))
   for (let round = 0; round < ahead.spareRounds + bytesOf(first.files) / roundBytes; round++) {
     const copy = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
     if (copy === undefined) return
@@ -250,8 +289,12 @@ function* fetchAhead(options: OpenOptions, files: RestoredFiles, first: Copy): P
     }
     files.compare(copy)
     if (round > 0 && files.missingBytes(copy.files) < ahead.smallBytes) return
-    yield* files.follow(copy, read)
+    yield* files.follow(copy, chunkReader(options))
   }
+}
+
+function chunkReader(options: OpenOptions): ReadChunks {
+  return (file, after) => ask(options, (done) => options.database.chunks(options.node, file, after, done))
 }
 
 /** Undefined: another process was faster. */

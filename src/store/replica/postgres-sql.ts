@@ -186,6 +186,11 @@ export const lockCopy = `select set_config('godwit.checked_lease', 'on', true) f
 
 export const setHistory = 'update replica_copies set history = $2 where node = $1'
 
+/** $2: the holder. */
+export const recall = `
+  update replica_copies set history = jsonb_set(history, '{-1,outputs}', '"recalled"')
+  where node = $1 and holder = $2 and history -> -1 @> jsonb_build_object('id', holder, 'outputs', 'running')`
+
 const claimColumns = 'epoch, holder, folder, stand_in, address, store_id, format, fails_over, lease_end'
 const claimValues = `$2::bigint + 1, $3, $4, $5::text, $6, $7, $8, $9, clock_timestamp() + $10 * interval '1 ms'`
 

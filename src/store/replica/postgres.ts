@@ -128,6 +128,14 @@ export class PostgresDatabase implements ReplicaDatabase {
     }, done)
   }
 
+  recall(node: string, holder: string, done: Done<void>): void {
+    const work = this.#transaction(async (client) => {
+      await client.query(sql.limitIdleTime)
+      await client.query(sql.recall, [node, holder])
+    })
+    this.#writer.run(work).then(() => done(undefined), done)
+  }
+
   chunks(node: string, file: string, after: number, done: Done<readonly StoredChunk[]>): void {
     this.#reader
       .run(this.#transaction((client) => copyOut(client, sql.chunks(node, file, after))))

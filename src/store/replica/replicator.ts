@@ -68,8 +68,8 @@ interface ClaimedCopy {
   readonly restore?: StoreReplica['restore']
   /** It has exactly the files of the disk. */
   readonly isIdentical: boolean
-  /** It was taken from a process whose lease had not ended. */
-  readonly wasInUse?: boolean
+  /** For how long an earlier holder may still run its outputs. */
+  readonly inheritedLeaseMs?: number
 }
 
 interface CopyWriter extends CopyOwner {
@@ -107,6 +107,8 @@ export class Replicator implements StoreReplica {
   readonly #history: readonly LogBranch[]
   /** It was published since the last claim. */
   #hasSentHistory = false
+  #outputs: LogBranch['outputs'] = undefined
+  #sentOutputs: LogBranch['outputs'] = undefined
   readonly #snapshots: Snapshots
   readonly #outage = new OutageDetector()
   #store!: Parameters<StoreReplica['start']>[0]
@@ -163,7 +165,7 @@ export class Replicator implements StoreReplica {
     this.isStandIn = owner.standIn !== undefined
     this.#snapshots = new Snapshots(disk)
     this.#history = history
-    this.#soleFromMs = claimed?.wasInUse ? context.host.clock.now() + leaseMs.serving : -Infinity
+    this.#soleFromMs = context.host.clock.now() + (claimed?.inheritedLeaseMs ?? 0)
     if (claimed === undefined) return
     this.#offsetMs = claimed.offsetMs
     this.restore = claimed.restore
@@ -205,6 +207,7 @@ export class Replicator implements StoreReplica {
   get replacementRisk(): string | undefined {
     const nowMs = this.#context.host.clock.now()
     if (this.#isFenced) return 'another process has taken over the replica'
+    if (this.#outputs === 'settled') return 'the node of this stand-in is returning'
     if (nowMs < this.#soleFromMs) return 'the process that this one replaces may still run'
     const isUnchecked = this.#wasPaused || nowMs - this.#tickedMs > leaseMs.serving
     if (!isUnchecked || nowMs < this.#leaseEndMs || this.#outage.isUnreachable) return undefined
@@ -252,6 +255,12 @@ export class Replicator implements StoreReplica {
   /** Commits a lease of this length now, and with each later commit. */
   renewLease(ms: number): void {
     this.#leaseMs = ms
+    this.#wake()
+  }
+
+  /** See `LogBranch.outputs`. */
+  publishOutputs(state: 'running' | 'settled'): void {
+    this.#outputs = state
     this.#wake()
   }
 
@@ -327,26 +336,31 @@ export class Replicator implements StoreReplica {
     this.#copied = Math.min(this.#copied, end)
     // A start that has failed may not have stored the gap in the offsets that its restore needs.
     const isClosed = this.#stopped !== undefined && this.#hasServed && this.#inheritedLeaseMs === 0
+    const outputs = this.#outputs
+    const sendsHistory = !this.#hasSentHistory || isClosed || outputs !== this.#sentOutputs
     snapshots.take()
     for (let isLast = false; !isLast;) {
       const chunk = yield* snapshots.next(this.#isCurrent)
       if (!snapshots.isValid || (this.#stopped && this.#isLagging)) return
       isLast = snapshots.isRead
-      const history = this.#hasSentHistory && !isClosed ? undefined : this.#publishedHistory(isClosed)
+      const history = sendsHistory ? this.#publishedHistory(isClosed, outputs) : undefined
       const publish = isLast ? { ...snapshots.publish(), synced: durable, history } : undefined
       if (!(yield* this.#commit({ chunk, publish, isCurrent: !this.#isLagging && (isLast || this.#isCurrent) }))) return
     }
     this.#hasSentHistory = true
+    this.#sentOutputs = outputs
     this.#copied = end
   }
 
-  #publishedHistory(isClosed: boolean): readonly LogBranch[] {
+  #publishedHistory(isClosed: boolean, outputs: LogBranch['outputs']): readonly LogBranch[] {
     const aheadMs = this.#store.offsetMs - this.#offsetMs
     return this.#history.with(-1, {
       ...this.#history.at(-1)!,
       aheadMs,
       claims: this.#claims,
       ...(isClosed && { isClosed }),
+      ...(outputs && { outputs }),
+      ...(outputs === 'settled' && { inheritedLeaseMs: this.#inheritedLeaseMs }),
     })
   }
 

@@ -1,4 +1,5 @@
 import {
+  branchOf,
   type Chunk,
   type Claim,
   type Commit,
@@ -61,6 +62,7 @@ export class SimulatedDatabase {
         if (sendMs > 0) this.time.after(sendMs, send)
         else send()
       },
+      recall: (node, holder, done) => call(done, () => this.#recall(node, holder)),
       chunks: (node, id, after, done) =>
         call(done, () => {
           const { chunks = [], published = 0 } = this.rows.get(node) ?? {}
@@ -109,6 +111,13 @@ export class SimulatedDatabase {
     const isClosed = branch?.id === row.holder && branch.isClosed === true
     const isConnected = this.#isConnected.get(row.holder)?.() ?? false
     return { ...row, isClosed, isConnected, readMs: this.time.wall(), leaseLeftMs: row.leaseEndMs - this.time.now() }
+  }
+
+  #recall(node: string, holder: string): void {
+    const row = this.rows.get(node)
+    const branch = row && branchOf(row, holder)
+    if (row?.holder !== holder || branch?.outputs !== 'running') return
+    this.rows.set(node, { ...row, history: row.history!.with(-1, { ...branch, outputs: 'recalled' }) })
   }
 
   #claim({ leaseMs, resumes, finalCommit, ...claim }: Claim): Copy | undefined {

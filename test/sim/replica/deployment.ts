@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import type { Broker } from '../../../src/broker/broker.ts'
 import { queueDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/store/replica/replicator.ts'
 import { WatchedDisk } from '../../../src/store/replica/watched-disk.ts'
@@ -22,6 +23,8 @@ export class Deployment extends TestCluster {
   settings: ReplicaSettings = { whenUnreachable: 'reject', timeoutSeconds: 2 }
   /** How long a process is blocked while its stand-in reads the store. */
   standInReadMs = 0
+  /** Undefined: stand-ins do not answer a recall, as in release 0.6. */
+  settleOutputs: ((standIn: Broker, done: () => void) => void) | undefined = (_standIn, done) => done()
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {

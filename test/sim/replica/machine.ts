@@ -13,6 +13,7 @@ import { TopicTable } from '../../../src/base/message/topic.ts'
 import { type ReplicaDatabase, ReplicaError } from '../../../src/store/replica/database.ts'
 import { openReplica, type OpenOptions } from '../../../src/store/replica/open.ts'
 import { run } from '../../../src/store/replica/procedure.ts'
+import { answerRecall } from '../../../src/store/replica/recall.ts'
 import type { Replicator } from '../../../src/store/replica/replicator.ts'
 import { WarmCopies } from '../../../src/store/replica/warm-copies.ts'
 import { openDiskStore } from '../../../src/store/disk-store.ts'
@@ -178,6 +179,9 @@ export class ReplicatedMachine extends Machine {
         cluster = served.cluster
         broker = served.broker
         this.#standIns.set(process, { broker, cluster: cluster!, replicator })
+        const settleOutputs = this.deployment.settleOutputs?.bind(undefined, broker)
+        const parts = { node: request.node, clock: process, database: this.#connect(process), replicator }
+        if (settleOutputs) answerRecall({ ...parts, store: served.store, settleOutputs, end: stop })
         this.#block([this.process, process], this.deployment.standInReadMs)
         if (isStopped) stop()
       } catch (error) {

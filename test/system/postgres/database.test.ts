@@ -29,6 +29,7 @@ function open(url: string, settings: Partial<PostgresSettings> = {}, on = patien
     list: () => ask<readonly CopyState[]>((done) => database.list(done)),
     read: () => ask<Copy | undefined>((done) => database.read('a', done)),
     warnings: () => ask<readonly DatabaseWarning[]>((done) => database.warnings(done)),
+    recall: (holder: string) => ask<void>((done) => database.recall('a', holder, done)),
     remove: () => ask<boolean>((done) => database.remove('a', done)),
     chunks: (file: string, after = 0) =>
       ask<readonly (Chunk & { commit: number })[]>((done) => database.chunks('a', file, after, done)),
@@ -110,6 +111,25 @@ test('a copy is closed until the next claim, which need not wait for the lease',
   expect(await list()).toMatchObject([{ isConnected: true, isClosed: true }])
   const standIn = { standIn: 'b', holder: 'other', finalCommit: { holder: 'h', commit: 1 } }
   expect(await claim(1, standIn)).toMatchObject({ epoch: 2, isClosed: false })
+})
+
+test('a recall changes only the running outputs of the holder, and outlasts its commits', async () => {
+  const { claim, commit, recall, read } = open((await startPostgres()).url)
+  const first = { id: 'first', folder: 'f', from: 0 }
+  const publish = { changed: [], removed: [], synced: 0 }
+  let commits = 0
+  await claim(0)
+  for (const [holder, outputs, expected] of [
+    ['h', undefined, undefined],
+    ['first', 'running', 'running'],
+    ['h', 'running', 'recalled'],
+    ['h', 'settled', 'settled'],
+  ] as const) {
+    await commit(++commits, { publish: { ...publish, history: [first, { ...first, id: 'h', outputs }] } })
+    await recall(holder)
+    expect(await commit(++commits, { publish })).toBe(true)
+    expect((await read())!.history).toEqual([first, { ...first, id: 'h', outputs: expected }])
+  }
 })
 
 test('chunks are read in parts, and deleted when they are not published or their file is removed', async () => {
