@@ -3,7 +3,6 @@ import type { Message } from '../base/message/message.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 import { noSuchDestination, outputOfAddress } from './address.ts'
 import { Bindings } from './bindings/bindings.ts'
-import { OutputBuffer } from './buffer/output-buffer.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
@@ -24,13 +23,13 @@ import {
   queueDefaults,
   streamDefaults,
 } from './definition.ts'
-import type { Destination } from './destination.ts'
 import { FormerFilters } from './former-filters.ts'
 import { rankedNodes } from '../base/util/hash.ts'
 import { ProducerSequences } from './log/producer-sequences.ts'
 import { LaterAttachment } from './later-attachment.ts'
 import { type StoredState, withLife } from './life/codec.ts'
 import { Life } from './life/life.ts'
+import { OutrankedParts } from './outranked-parts.ts'
 import { Moves } from './move/moves.ts'
 import { attachReader } from './stream/identity.ts'
 import { KnownReaders } from './stream/known-readers.ts'
@@ -97,9 +96,10 @@ export class Destinations {
   readonly #remote: RemoteDestinations
   readonly #votes: StreamVotes
   readonly #positions: SessionPositions
-  /** Since when a configured destination is missing, or a hosted one is outranked. */
-  readonly #conditionSinceMs = new Map<string, number>()
+  /** Since when a configured destination is missing. */
+  readonly #missingSinceMs = new Map<string, number>()
   readonly #missing: MissingDestinations
+  readonly #outranked: OutrankedParts
   #isRestored = false
   #ids = 0
   #rotation = this.hosted.values()
@@ -131,6 +131,7 @@ export class Destinations {
     this.directory = new Directory(channel, (kind, listener) => parts.cluster.channel(kind, listener), parts.fullQueues)
     this.directory.onChange((address) => parts.absentDestinations.changed(address))
     this.#missing = new MissingDestinations(this)
+    this.#outranked = new OutrankedParts(this, channel)
     const votes = (this.#votes = new StreamVotes(parts, this.directory))
     this.formerHosts = votes.formerHosts
     this.voters = votes.voters
@@ -268,7 +269,7 @@ export class Destinations {
     if (hosted) this.declared.deleted(hosted)
     hosted?.delete()
     this.earlyMessages.deleted(address)
-    this.#conditionSinceMs.delete(address)
+    this.#missingSinceMs.delete(address)
     return this.hosted.delete(address)
   }
 
@@ -348,7 +349,7 @@ export class Destinations {
         this.restored.confirm(hosted, nowMs)
         this.moves.follow(hosted)
         this.partitions.returned.follow(hosted)
-        this.#resolveRank(hosted)
+        this.#outranked.review(hosted, this.#parts.now())
       }
     }
     this.onTick()
@@ -471,7 +472,7 @@ export class Destinations {
     const { alone, ready } = this.#parts.cluster
     for (const address of addresses) {
       const definition = this.#missing.review(address) ? this.configured.get(address) : undefined
-      if (definition === undefined && !this.hosted.has(address)) this.#conditionSinceMs.delete(address)
+      if (definition === undefined) this.#missingSinceMs.delete(address)
       if (definition === undefined || this.moves.has(address) || !this.partitions.mayCreate(address)) continue
       const { node } = definition
       const [former] = this.formerHosts.of(address)
@@ -522,31 +523,13 @@ export class Destinations {
     return definition?.node !== this.self && !this.#channel.knowsAll()
   }
 
-  /** Two nodes have a destination after an evicted node has returned with it, or if its store is from before format 7. */
-  #resolveRank(hosted: HostedDestination): void {
-    const { destination, life } = hosted
-    const isOutranked = this.directory.isOutranked(destination.address, hosted)
-    const mayRetire = isOutranked && life.is('current') && this.#channel.reachesAll()
-    if (this.#hasHeldFor(destination.address, mayRetire, announceMs)) this.#retire(hosted)
-    else if (life.is('retired') && !isOutranked) hosted.advance('reinstate')
-    else if (life.is('retired') && isSpent(destination)) this.delete(destination.address)
-  }
-
-  /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
-  #retire(hosted: HostedDestination): void {
-    const { address } = hosted.destination
-    this.#channel.whenForwarded(() => {
-      if (this.hosted.get(address) === hosted && this.directory.isOutranked(address, hosted)) hosted.advance('retire')
-    })
-  }
-
   /** Whether a condition has been true for some time. */
   #hasHeldFor(address: string, condition: boolean, ms: number): boolean {
     const nowMs = this.#parts.now()
-    const sinceMs = this.#conditionSinceMs.get(address) ?? nowMs
+    const sinceMs = this.#missingSinceMs.get(address) ?? nowMs
     const isOver = condition && nowMs - sinceMs >= ms
-    if (condition && !isOver) this.#conditionSinceMs.set(address, sinceMs)
-    else this.#conditionSinceMs.delete(address)
+    if (condition && !isOver) this.#missingSinceMs.set(address, sinceMs)
+    else this.#missingSinceMs.delete(address)
     return isOver
   }
 
@@ -594,8 +577,4 @@ export class Destinations {
     this.#isRestored = true
     this.#configure()
   }
-}
-
-function isSpent(destination: Destination): boolean {
-  return destination instanceof OutputBuffer ? !destination.hasUnsent : destination.messages === 0
 }

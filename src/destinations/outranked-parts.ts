@@ -1,0 +1,53 @@
+import type { Channel } from '../coordination/port/channel.ts'
+import { OutputBuffer } from './buffer/output-buffer.ts'
+import { announceMs } from './creation/missing-destinations.ts'
+import type { Destination } from './destination.ts'
+import type { HostedDestination } from './hosted-destination.ts'
+import type { Directory } from './remote/directory.ts'
+
+interface OwnParts {
+  readonly hosted: ReadonlyMap<string, HostedDestination>
+  readonly directory: Directory
+  delete(address: string): boolean
+}
+
+/**
+ * Retires the parts of this node that come after the part of another node, and deletes them when they are empty. Two nodes have a
+ * destination after an evicted node has returned with it, or if its store is from before format 7.
+ */
+export class OutrankedParts {
+  readonly #own: OwnParts
+  readonly #channel: Channel
+  /** Since when a current part is outranked while all nodes are reachable. */
+  readonly #sinceMs = new WeakMap<HostedDestination, number>()
+
+  constructor(own: OwnParts, channel: Channel) {
+    this.#own = own
+    this.#channel = channel
+  }
+
+  review(hosted: HostedDestination, nowMs: number): void {
+    const { destination, life } = hosted
+    const isOutranked = this.#own.directory.isOutranked(destination.address, hosted)
+    const sinceMs = this.#sinceMs.get(hosted) ?? nowMs
+    this.#sinceMs.delete(hosted)
+    if (isOutranked && life.is('current') && this.#channel.reachesAll()) {
+      if (nowMs - sinceMs >= announceMs) this.#retire(hosted)
+      else this.#sinceMs.set(hosted, sinceMs)
+    } else if (life.is('retired') && !isOutranked) hosted.advance('reinstate')
+    else if (life.is('retired') && isSpent(destination)) this.#own.delete(destination.address)
+  }
+
+  /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
+  #retire(hosted: HostedDestination): void {
+    const { address } = hosted.destination
+    this.#channel.whenForwarded(() => {
+      if (this.#own.hosted.get(address) === hosted && this.#own.directory.isOutranked(address, hosted))
+        hosted.advance('retire')
+    })
+  }
+}
+
+function isSpent(destination: Destination): boolean {
+  return destination instanceof OutputBuffer ? !destination.hasUnsent : destination.messages === 0
+}
