@@ -2,7 +2,8 @@ import { expect, test } from 'vitest'
 import { clusterControl } from '../../src/admin/cluster/cluster-control.ts'
 import { clusterRoutes } from '../../src/admin/routes/cluster.ts'
 import type { ClusterStatus } from '../../src/admin/api/cluster.ts'
-import { shownState } from '../../src/admin/api/node-state.ts'
+import { shownState, shownSuccessor } from '../../src/admin/api/node-state.ts'
+import { LiveSampler } from '../../src/admin/dashboard/live-sample.ts'
 import { evictionLines, watchLosses } from '../../src/cli/commands/cluster/eviction-losses.ts'
 import { rankedNodes } from '../../src/base/util/hash.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
@@ -179,6 +180,18 @@ test('the figures of each node are true through the failure and the replacement 
     site.run(4000)
     expect(() => expectFigures(site, state, lacking), `after ${event}`).not.toThrow()
   }
+})
+
+test('the dashboard gets the successor of each node', () => {
+  const site = deployed()
+  const unused = { measured: {}, outputs: { hosted: new Map() }, alarms: { read: () => [] } }
+  const cells = [...site.machines.values()].map(({ name, broker }) => {
+    const sampler = new LiveSampler({ ...unused, broker, control: controlOf(site, name) } as never)
+    const { successor } = sampler.read()
+    sampler.stop()
+    return `${name}: ${shownSuccessor(successor)}`
+  })
+  expect(cells).toEqual(['a: b (ready)', 'b: c (ready)', 'c: a (ready)'])
 })
 
 test('a node that is killed during its drain is dead, and does not drain', () => {
