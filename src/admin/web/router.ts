@@ -1,3 +1,4 @@
+import type { VNode } from 'preact'
 import { useLayoutEffect, useState } from 'preact/hooks'
 
 type PageQuery = Readonly<Record<string, string | undefined>>
@@ -5,6 +6,8 @@ type PageQuery = Readonly<Record<string, string | undefined>>
 export interface PageProps {
   readonly query: PageQuery
 }
+
+export type PageView = (props: PageProps) => VNode
 
 /** Names are always in the query, as they may contain any character: `#/client?id=a%2Fb`. */
 export function linkTo(page: string, query: PageQuery = {}): string {

@@ -7,71 +7,101 @@ import { Actions } from './components/action.tsx'
 import { distinctAlarms } from './components/alarms.tsx'
 import { Empty, Problem } from './components/display.tsx'
 import { Icon } from './components/icon.tsx'
+import { onDemand } from './components/on-demand.tsx'
 import { many, visible } from './format.ts'
 import { useLive } from './live.tsx'
 import { useLogin, useScope } from './login.tsx'
-import { Access } from './pages/access.tsx'
 import { Bans } from './pages/bans.tsx'
 import { Client } from './pages/client.tsx'
 import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
 import { Command, Commands } from './pages/commands.tsx'
-import { Configuration } from './pages/configuration.tsx'
 import { DeadLetters } from './pages/dead-letters.tsx'
 import { Delayed } from './pages/delayed.tsx'
 import { Device } from './pages/device.tsx'
 import { Devices } from './pages/devices.tsx'
 import { Diagnostics } from './pages/diagnostics.tsx'
-import { OutputForm } from './pages/output-form.tsx'
 import { Output, Outputs } from './pages/outputs.tsx'
 import { Overview } from './pages/overview.tsx'
 import { Queues } from './pages/queues.tsx'
 import { Retained } from './pages/retained.tsx'
 import { Subscriptions } from './pages/subscriptions.tsx'
 import { DestinationPage } from './pages/destination.tsx'
-import { TestClient } from './pages/test-client.tsx'
 import { Topic } from './pages/topic.tsx'
 import { Topics } from './pages/topics.tsx'
-import { linkTo, type PageProps, useRoute } from './router.ts'
+import { linkTo, type PageView, useRoute } from './router.ts'
 import { ThemeButton } from './theme.tsx'
 
 interface Page {
   readonly path: string
   readonly title: string
-  readonly View: (props: PageProps) => VNode
+  readonly View: PageView
   /** For a page of details: the entry of the menu that it belongs to. */
   readonly parent?: string
   readonly scope?: Scope
 }
 
-const pages: readonly Page[] = [
-  { path: '', title: 'Overview', View: Overview },
-  { path: 'devices', title: 'Devices', View: Devices },
-  { path: 'device', title: 'Device', View: Device, parent: 'devices' },
-  { path: 'commands', title: 'Commands', View: Commands },
-  { path: 'command', title: 'Command', View: Command, parent: 'commands' },
-  { path: 'clients', title: 'Clients', View: Clients },
-  { path: 'client', title: 'Client', View: Client, parent: 'clients' },
-  { path: 'subscriptions', title: 'Subscriptions', View: Subscriptions },
-  { path: 'topics', title: 'Topics', View: Topics },
-  { path: 'topic', title: 'Topic', View: Topic, parent: 'topics' },
-  { path: 'retained', title: 'Retained messages', View: Retained },
-  { path: 'cluster', title: 'Cluster', View: Cluster },
-  { path: 'queues', title: 'Queues and streams', View: Queues },
-  { path: 'queue', title: 'Queue', View: (props) => <DestinationPage kind="queue" {...props} />, parent: 'queues' },
-  { path: 'stream', title: 'Stream', View: (props) => <DestinationPage kind="stream" {...props} />, parent: 'queues' },
-  { path: 'delayed', title: 'Delayed messages', View: Delayed },
-  { path: 'outputs', title: 'Outputs', View: Outputs },
-  { path: 'output', title: 'Output', View: Output, parent: 'outputs' },
-  { path: 'new-output', title: 'New output', View: OutputForm, parent: 'outputs', scope: 'admin' },
-  { path: 'change-output', title: 'Change output', View: OutputForm, parent: 'outputs', scope: 'admin' },
-  { path: 'dead-letters', title: 'Dead letters', View: DeadLetters },
-  { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
-  { path: 'bans', title: 'Bans', View: Bans },
-  { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
-  { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },
-  { path: 'test-client', title: 'Test client', View: TestClient },
+// Most visits do not need these pages.
+const Access = onDemand(async () => (await import('./pages/access.tsx')).Access)
+const Configuration = onDemand(async () => (await import('./pages/configuration.tsx')).Configuration)
+const OutputForm = onDemand(async () => (await import('./pages/output-form.tsx')).OutputForm)
+const TestClient = onDemand(async () => (await import('./pages/test-client.tsx')).TestClient)
+
+const menu: readonly { readonly heading?: string; readonly pages: readonly Page[] }[] = [
+  { pages: [{ path: '', title: 'Overview', View: Overview }] },
+  {
+    heading: 'Fleet',
+    pages: [
+      { path: 'devices', title: 'Devices', View: Devices },
+      { path: 'device', title: 'Device', View: Device, parent: 'devices' },
+      { path: 'commands', title: 'Commands', View: Commands },
+      { path: 'command', title: 'Command', View: Command, parent: 'commands' },
+      { path: 'clients', title: 'Clients', View: Clients },
+      { path: 'client', title: 'Client', View: Client, parent: 'clients' },
+      { path: 'subscriptions', title: 'Subscriptions', View: Subscriptions },
+    ],
+  },
+  {
+    heading: 'Messages',
+    pages: [
+      { path: 'topics', title: 'Topics', View: Topics },
+      { path: 'topic', title: 'Topic', View: Topic, parent: 'topics' },
+      { path: 'retained', title: 'Retained messages', View: Retained },
+      { path: 'delayed', title: 'Delayed messages', View: Delayed },
+      { path: 'test-client', title: 'Test client', View: TestClient },
+    ],
+  },
+  {
+    heading: 'Delivery',
+    pages: [
+      { path: 'queues', title: 'Queues and streams', View: Queues },
+      { path: 'queue', title: 'Queue', View: (props) => <DestinationPage kind="queue" {...props} />, parent: 'queues' },
+      {
+        path: 'stream',
+        title: 'Stream',
+        View: (props) => <DestinationPage kind="stream" {...props} />,
+        parent: 'queues',
+      },
+      { path: 'outputs', title: 'Outputs', View: Outputs },
+      { path: 'output', title: 'Output', View: Output, parent: 'outputs' },
+      { path: 'new-output', title: 'New output', View: OutputForm, parent: 'outputs', scope: 'admin' },
+      { path: 'change-output', title: 'Change output', View: OutputForm, parent: 'outputs', scope: 'admin' },
+      { path: 'dead-letters', title: 'Dead letters', View: DeadLetters },
+    ],
+  },
+  {
+    heading: 'Administration',
+    pages: [
+      { path: 'cluster', title: 'Cluster', View: Cluster },
+      { path: 'diagnostics', title: 'Diagnostics', View: Diagnostics },
+      { path: 'access', title: 'Users and permissions', View: Access, scope: 'admin' },
+      { path: 'bans', title: 'Bans', View: Bans },
+      { path: 'configuration', title: 'Configuration', View: Configuration, scope: 'admin' },
+    ],
+  },
 ]
+
+const pages = menu.flatMap((group) => group.pages)
 
 const notFound: Page = { path: '?', title: 'Page not found', View: () => <Empty>Choose a page from the menu.</Empty> }
 
@@ -142,14 +172,19 @@ function Sidebar({ current }: { current: string }): VNode {
         Menu
       </button>
       <nav aria-label="Pages" onClick={close}>
-        {pages
-          .filter(({ parent }) => parent === undefined)
-          .map(({ path, title }) => (
-            <a href={linkTo(path)} aria-current={path === current ? 'page' : undefined}>
-              <Icon page={path} />
-              {title}
-            </a>
-          ))}
+        {menu.map(({ heading, pages }) => (
+          <div role={heading === undefined ? undefined : 'group'} aria-label={heading}>
+            {heading && <p aria-hidden="true">{heading}</p>}
+            {pages
+              .filter(({ parent }) => parent === undefined)
+              .map(({ path, title }) => (
+                <a href={linkTo(path)} aria-current={path === current ? 'page' : undefined}>
+                  <Icon page={path} />
+                  {title}
+                </a>
+              ))}
+          </div>
+        ))}
       </nav>
       <Problem text={error} />
       <div class="account">

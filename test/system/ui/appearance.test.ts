@@ -10,12 +10,30 @@ import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
 
 useBrowser()
 
+const loadedOnDemand = /^(mqtt|csv-import|access|configuration|output-form|test-client)\b/
+
 test('the bundle has less than 90 kB gzipped without the parts that are loaded on demand, and the licences of its libraries', () => {
   const folder = join(root, 'dist/dashboard')
-  const assets = readdirSync(join(folder, 'assets')).filter((name) => !/^(mqtt|csv-import)/.test(name))
+  const assets = readdirSync(join(folder, 'assets')).filter((name) => !loadedOnDemand.test(name))
   const sizes = ['../index.html', ...assets].map((name) => gzipSync(readFileSync(join(folder, 'assets', name))).length)
   expect(sizes.reduce((a, b) => a + b)).toBeLessThan(90_000)
   expect(readFileSync(join(folder, 'licenses.txt'), 'utf8')).toMatch(/## mqtt .*## preact .*## uplot /s)
+})
+
+test('the first page loads none of those parts, and a part that is missing asks for a reload', async () => {
+  const ui = await Dashboard.open((await startBroker()).data)
+  const { page, main } = ui
+  const urls = await page.evaluate<string[]>(`performance.getEntriesByType('resource').map(({ name }) => name)`)
+  const assets = urls.flatMap((url) => url.split('/assets/').slice(1))
+  expect(assets).not.toEqual([])
+  expect(assets.filter((name) => loadedOnDemand.test(name))).toEqual([])
+
+  ui.expectedErrors = /status of 404/
+  await page.route('**/assets/configuration-*', (route) => route.fulfill({ status: 404 }), { times: 1 })
+  await ui.follow('Configuration')
+  await shows(main.getByRole('alert'), 'Reload the page.')
+  await page.reload()
+  await shows(main, 'listeners')
 })
 
 test('the pages of a single node are accessible, and fit narrow screens', async () => {

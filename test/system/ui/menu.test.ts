@@ -10,6 +10,9 @@ test('the menu and alarms lead to subscriptions, retained messages and dead lett
   const [gateway, ui] = await Promise.all([populate(url), Dashboard.open(data)])
   const { page, main } = ui
   const current = page.getByRole('navigation', { name: 'Pages' }).locator('[aria-current]')
+  const groups = page.getByRole('navigation', { name: 'Pages' }).getByRole('group')
+  await shows(groups, /^Fleet Devices .* Messages Topics .* Delivery Queues .* Administration Cluster /)
+  await shows(page.getByRole('group', { name: 'Fleet' }).getByRole('link'), /^Devices Commands Clients Subscriptions$/)
   await ui.inspect('alarms', 'new dead letter of client billing')
   await ui.follow('Replay or remove dead letters')
   expect(page.url()).toMatch(/#\/dead-letters\?client=billing$/)
