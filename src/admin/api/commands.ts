@@ -6,7 +6,7 @@ import {
   recipientResults,
   recipientStates,
 } from '../../fleet/commands/states.ts'
-import { deviceSearch } from './devices.ts'
+import { deviceSearch, oneDevice } from './devices.ts'
 import { duration, int, wholeNumber } from './fields.ts'
 import { pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -70,6 +70,7 @@ const completeness = {
 
 const command = z.object({
   id: z.string(),
+  sender: z.string().optional().describe('Such as `the user ann`. Absent if 0.6.0 has accepted the command.'),
   selection: z.string().describe('Describes how the recipients were selected.'),
   ...completeness,
   topic: z.string(),
@@ -103,6 +104,8 @@ const preview = z.object({
   ...completeness,
 })
 
+const deviceCommand = recipient.extend({ command })
+
 const recipientFilter = { state: z.enum(recipientStates).optional(), result: z.enum(recipientResults).optional() }
 
 const parameters = z.object({ id: z.string() })
@@ -135,11 +138,19 @@ export const commandContract = contractOf(paths.commands, () => ({
     query: pageQuery.extend(recipientFilter),
     answer: pageSchema(recipient),
   },
+  ofDevice: {
+    summary: 'The commands for one device: the open ones, then the others, each with the latest first',
+    scope: 'read',
+    parameters: oneDevice.parameters,
+    query: pageQuery.extend(oneDevice.query.shape),
+    answer: pageSchema(deviceCommand),
+  },
   cancel: { summary: 'Stops sending a command', scope: 'command', parameters, answer: command },
 }))
 
 export type CommandRequest = Infer<typeof request>
 export type CommandItem = Infer<typeof command>
+export type DeviceCommand = Infer<typeof deviceCommand>
 export type SentCommand = Infer<typeof sent>
 export type RecipientFilter = Infer<typeof recipientFilter>
 export type CommandPreview = Infer<typeof preview>

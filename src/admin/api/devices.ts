@@ -116,7 +116,7 @@ export const attributeValues = z
     additionalProperties: { anyOf: [{ type: 'string', maxLength: valueChars }, { type: 'null' }] },
   })
 
-const one = {
+export const oneDevice = {
   parameters: z.object({ id: z.string() }),
   query: z.object({
     user: z.string().optional().describe('Needed only if several users have a device with this id. Empty: no user.'),
@@ -150,18 +150,22 @@ export const deviceContract = contractOf(paths.devices, () => ({
     }),
     answer: summary,
   },
-  show: { ...one, summary: 'One device', scope: 'read' },
+  show: { ...oneDevice, summary: 'One device', scope: 'read' },
   set: {
-    ...one,
+    ...oneDevice,
     summary: 'Sets attributes of a device, and leaves its others as they are',
     scope: 'operate',
     body: z.strictObject({ attributes: attributeValues }),
   },
-  delete: { ...one, summary: 'Forgets a device until it connects again. Its session and user stay', scope: 'operate' },
+  delete: {
+    ...oneDevice,
+    summary: 'Forgets a device until it connects again. Its session and user stay',
+    scope: 'operate',
+  },
 }))
 
 export type DeviceOrder = (typeof deviceOrders)[number]
-export type DeviceChoice = Infer<typeof one.parameters> & Infer<typeof one.query>
+export type DeviceChoice = Infer<typeof oneDevice.parameters> & Infer<typeof oneDevice.query>
 export type DeviceItem = Infer<typeof device>
 export type DeviceFilter = Infer<typeof filterFields>
 export type DeviceSummary = Infer<typeof summary>

@@ -65,6 +65,7 @@ export const paths = {
     list: get('/v1/commands'),
     show: get('/v1/commands/:id'),
     devices: get('/v1/commands/:id/devices'),
+    ofDevice: get('/v1/devices/:id/commands'),
     cancel: post('/v1/commands/:id/cancel'),
   },
   config: {

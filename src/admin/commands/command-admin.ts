@@ -1,6 +1,6 @@
-import type { CommandItem, RecipientItem, RecipientFilter } from '../api/commands.ts'
+import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from '../api/commands.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
-import type { Command, CommandList, Progress } from '../../fleet/commands/command.ts'
+import type { Command, CommandList, Progress, Recipient } from '../../fleet/commands/command.ts'
 import type { Device, DeviceName } from '../../fleet/devices/device.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
@@ -82,6 +82,11 @@ export class CommandAdmin {
     return this.#read(() => this.#recipientPage(command, request))
   }
 
+  /** The open commands first, so that later ones do not hide a command that still waits. */
+  ofDevice(device: Device, request: PageRequest): Promise<ListPage<DeviceCommand>> {
+    return this.#read(() => this.#devicePage(device, request))
+  }
+
   /** A finished command stays as it is. @throws AdminProblem */
   async cancel(id: string): Promise<CommandItem> {
     const { commands, store } = this.#services
@@ -97,6 +102,27 @@ export class CommandAdmin {
 
   #read<T>(steps: () => Steps<T>): Promise<T> {
     return this.#inTurn(() => inSlices(steps(), this.#services.clock))
+  }
+
+  *#devicePage(device: Device, request: PageRequest): Steps<ListPage<DeviceCommand>> {
+    const { commands } = this.#services
+    const { user, tenant, naming } = device
+    // A command from before the first connection of a user is stored under the name of that user.
+    const anyClientKey = user !== undefined && naming === 'id' ? deviceKey({ id: user, user, tenant }) : undefined
+    const selection = new PageSelection<ListedRecipient & Recipient>({ ...request, descending: true })
+    const steps = commands.visitDevice({ key: deviceKey(device), anyClientKey }, (name, progress, recipient) => {
+      selection.total++
+      selection.offer(Number(progress.result === 'open'), recipient.command.id, { name, progress, ...recipient })
+    })
+    while (!steps.next().done) {
+      if (selection.isOverfull) yield* selection.trim()
+      yield
+    }
+    const page = showPage(yield* selection.page(), ({ name, progress, command, index }) => ({
+      ...recipientItem(name, progress, commands.answerOf({ command, index })),
+      command: commandItem(command, commands.countsOf(command)),
+    }))
+    return mergePages([page], request.limit) as ListPage<DeviceCommand>
   }
 
   *#recipientPage(command: Command, request: PageRequest & RecipientFilter): Steps<ListPage<RecipientItem>> {

@@ -17,6 +17,7 @@ export function commandItem(command: Command, { states, results, reasons }: Comm
   const { id, selection, topic, answerTopic, devicesPerMinute, cancelledMs } = command
   return {
     id,
+    ...(command.sender !== undefined && { sender: command.sender }),
     selection,
     incomplete: [...command.incomplete],
     isMissingDevices: command.isMissingDevices,

@@ -70,13 +70,13 @@ export class DeviceAdmin {
 
   /** @throws AdminProblem unless exactly one device matches */
   async show(choice: DeviceChoice): Promise<DeviceItem> {
-    return itemOf(await this.#find(choice))
+    return itemOf(await this.find(choice))
   }
 
   /** @returns the device with its new attributes @throws AdminProblem */
   async set(choice: DeviceChoice, attributes: AttributeValues): Promise<DeviceItem> {
     const { devices, store } = this.#services
-    const device = await this.#find(choice)
+    const device = await this.find(choice)
     refuseNameless(device, 'set the attributes of its user with an import')
     refuseStalled(store)
     const fault = devices.setAttributes(device, attributeChanges(attributes))
@@ -88,7 +88,7 @@ export class DeviceAdmin {
   /** @returns the device as it was @throws AdminProblem */
   async remove(choice: DeviceChoice): Promise<DeviceItem> {
     const { devices, store } = this.#services
-    const device = await this.#find(choice)
+    const device = await this.find(choice)
     if (device.state === 'never-seen')
       throw new AdminProblem(
         409,
@@ -110,7 +110,8 @@ export class DeviceAdmin {
     return incomplete.length === 0 ? {} : { incomplete }
   }
 
-  async #find({ id, ...owner }: DeviceChoice): Promise<Device> {
+  /** @throws AdminProblem unless exactly one device matches */
+  async find({ id, ...owner }: DeviceChoice): Promise<Device> {
     const found: Device[] = []
     await this.#scans.read({
       names: [id],

@@ -120,6 +120,11 @@ export interface CommandList {
     visitor: (name: RecipientName, progress: Progress, index: number) => void,
     leastIndex?: number,
   ): Steps<void>
+  /** Visits the recipients with these keys in all commands, also in finished ones, which have no index. */
+  visitDevice(
+    keys: DeviceKeys,
+    visitor: (name: RecipientName, progress: Progress, recipient: Recipient) => void,
+  ): Steps<void>
   answerOf(recipient: Recipient): CommandAnswer | undefined
   /** Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait */
   whenFinished(command: Command, then: () => void): () => void

@@ -261,6 +261,25 @@ export class Commands implements CommandList, OpenRecipients {
     }
   }
 
+  *visitDevice(
+    keys: DeviceKeys,
+    visitor: (name: RecipientName, progress: Progress, recipient: Recipient) => void,
+  ): Steps<void> {
+    const wanted = new Set([keys.key, keys.userKey, keys.anyClientKey].filter((key) => key !== undefined))
+    for (const stored of this.#catalog.byId.values()) {
+      for (const chunk of stored.chunks) {
+        if (!stored.isInUse) break
+        for (const key of wanted) {
+          const place = chunk.names.find(key)
+          if (place === undefined || !isNamed(place.name, keys)) continue
+          const recipient = { command: stored.header!, index: chunk.number * chunkSize + place.offset }
+          visitor(place.name.name, this.#progressAt(chunk, place.offset), recipient)
+        }
+        yield
+      }
+    }
+  }
+
   answerOf(recipient: Recipient): CommandAnswer | undefined {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) !== 'answered') return undefined

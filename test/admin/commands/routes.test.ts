@@ -119,6 +119,26 @@ test('lists commands and recipients in pages, cancels, and sends again to those 
   await expect(commands.cancel('other')).rejects.toMatchObject({ code: 'no-such-command' })
 })
 
+test('lists the commands of one device with their senders, the open ones first', async () => {
+  const { ask, commands } = await fleet()
+  const waiting = await ask('POST', '/v1/commands', off)
+  const earlier = await commands.cancel((await commands.send(off)).id)
+  const later = await commands.cancel((await commands.send({ ...off, to: { devices: ['b'] } })).id)
+  await commands.send({ ...off, to: { devices: ['a', 'c'] } })
+  const first = await ask('GET', '/v1/devices/b/commands?limit=2')
+  expect(first).toMatchObject({
+    total: 3,
+    items: [
+      { id: 'b', state: 'waiting', command: { id: waiting['id'], sender: containing('the token') } },
+      { id: 'b', state: 'cancelled', command: { id: later.id, sender: 'the host program' } },
+    ],
+  })
+  const second = await ask('GET', `/v1/devices/b/commands?cursor=${first['next'] as string}`)
+  expect(second['items']).toMatchObject([{ command: { id: earlier.id } }])
+  for (const target of ['x/commands', 'b/commands?user=other', 'b/commands?tenant=other'])
+    expect(await ask('GET', `/v1/devices/${target}`)).toMatchObject({ status: 404 })
+})
+
 test('wait returns the answer, which the scope read does not see', async () => {
   const { ask, askAsReader, clients } = await fleet()
   await clients.a.subscribe('d/a/set', 1)
@@ -131,8 +151,9 @@ test('wait returns the answer, which the scope read does not see', async () => {
   expect(sent).toMatchObject({ finished: true, answer: true, devices: [{ id: 'a', state: 'answered', answer }] })
 
   const path = `/v1/commands/${sent['id'] as string}`
-  for (const target of [path, `${path}/devices`]) expect(JSON.stringify(await ask('GET', target))).toContain('secret')
-  for (const target of [path, `${path}/devices`, '/v1/commands']) {
+  for (const target of [path, `${path}/devices`, '/v1/devices/a/commands'])
+    expect(JSON.stringify(await ask('GET', target))).toContain('secret')
+  for (const target of [path, `${path}/devices`, '/v1/commands', '/v1/devices/a/commands']) {
     const shown = await askAsReader('GET', target)
     expect([shown['status'], JSON.stringify(shown).includes('secret')]).toEqual([200, false])
   }
