@@ -58,7 +58,9 @@ export function storeFiles(disk: Disk, prefix = ''): string[] {
 export function checkRestored(disk: Disk, database: SimulatedDatabase, node: string, holder: string): void {
   const row = database.rows.get(node)
   if (row?.holder !== holder) return
-  assert.deepEqual(storeFiles(disk).sort(), row.files.map(({ name }) => name).sort())
+  const names = row.files.map(({ name }) => name).sort()
+  assert.equal(new Set(names).size, names.length, `the copy of ${node} keeps deleted files under their names`)
+  assert.deepEqual(storeFiles(disk).sort(), names)
   for (const { id, name, size } of row.files) {
     const copied = Buffer.alloc(size)
     for (const { file, position, bytes } of row.chunks) if (file === id) Buffer.from(bytes).copy(copied, position)
