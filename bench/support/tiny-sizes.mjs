@@ -54,6 +54,7 @@ export const tinySizes = {
   run: {
     runs: ['--quick --contenders godwit,relay --only qos1-10-10,durable-10-10,work-queue,subscriptions'],
   },
+  search: { runs: ['--messages 1000'] },
   startup: { runs: ['--sessions 20 --subscriptions 40 --queued 40 --retained 40 --rounds 1'] },
   stomp: { runs: [oneQueue], needs: compiler },
   'stored-users': { runs: ['--users 2000'] },

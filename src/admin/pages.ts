@@ -1,6 +1,15 @@
 import { z } from 'zod'
 import { finish, type Steps } from '../base/util/steps.ts'
-import { cursorOf, keySchema, type Page, type PageRequest, type SortKey } from './api/pages.ts'
+import {
+  cursorOf,
+  keySchema,
+  type Page,
+  type PageRequest,
+  searchReport,
+  type SearchReport,
+  type SortKey,
+} from './api/pages.ts'
+import { sum } from './api/units.ts'
 import { KeyedHash } from '../base/util/keyed-hash.ts'
 import { type Compare, comparisonOf, PageSelection } from './page-selection.ts'
 import { AdminProblem } from './http/problem.ts'
@@ -22,7 +31,7 @@ export function textBytes(item: unknown): number {
   if (typeof item === 'string') return item.length
   if (typeof item !== 'object' || item === null) return 0
   if (!Array.isArray(item) && item.constructor !== Object) return 0
-  return Object.values(item).reduce((sum: number, value) => sum + textBytes(value), 0)
+  return Object.values(item).reduce((bytes: number, value) => bytes + textBytes(value), 0)
 }
 
 /** Converts the items of a page, and ends it at `pageBytes`. */
@@ -107,7 +116,7 @@ export function mergePages(
   limit: number,
   natural?: boolean,
   mergeItems?: (a: never, b: never) => object,
-): { items: unknown[]; total: number; isPartial?: true; next?: string } {
+): { items: unknown[]; total: number; isPartial?: true; search?: SearchReport; next?: string } {
   const sign = pages[0]?.descending ? -1 : 1
   const byId = new Map<string, { readonly item: unknown; readonly key: SortKey }>()
   let total = 0
@@ -131,7 +140,19 @@ export function mergePages(
   // A full page may be the last one. Then the next page is empty.
   const last = shown.length === limit ? shown.at(-1)!.key : end
   const partial = pages.some(({ isPartial }) => isPartial) && ({ isPartial: true } as const)
-  return { items: shown.map(({ item }) => item), total, ...partial, ...(last && { next: cursorOf(last) }) }
+  const search = pages.some((page) => page.search) && { search: sumOfSearches(pages) }
+  return { items: shown.map(({ item }) => item), total, ...partial, ...search, ...(last && { next: cursorOf(last) }) }
+}
+
+export function sumOfSearches(pages: readonly { readonly search?: SearchReport | undefined }[]): SearchReport {
+  const reports = pages.flatMap(({ search }) => search ?? [])
+  return {
+    ...reports.find(({ problem }) => problem !== undefined),
+    scanned: sum(reports, ({ scanned }) => scanned),
+    remaining: sum(reports, ({ remaining }) => remaining),
+    unknownPublisher: sum(reports, ({ unknownPublisher }) => unknownPublisher),
+    unreadable: sum(reports, ({ unreadable }) => unreadable),
+  }
 }
 
 interface Movable {
@@ -162,5 +183,6 @@ const wirePageSchema = z.object({
   total: z.number(),
   descending: z.boolean(),
   isPartial: z.boolean().exactOptional(),
+  search: searchReport.exactOptional(),
   searchedTo: keySchema.exactOptional(),
 })

@@ -48,6 +48,7 @@ export const alone: Cluster = {
   forwarding: {
     assignSerial() {},
     refusal: () => undefined,
+    subscriptions: { hasPersistent: () => false },
     isSubscribed: () => false,
     membersOf: () => 0,
     hasCapacityIn: () => false,

@@ -12,6 +12,7 @@ import { timeText } from '../base/platform/host.ts'
 import { type Topic, topicMatches, type TopicTable } from '../base/message/topic.ts'
 import {
   type FirstArrival,
+  isSearchablePublisher,
   noOrigin,
   type Origin,
   originAbout,
@@ -31,7 +32,7 @@ import { LetterCounts } from './letter-counts.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
-import { checkedJson, object, string } from '../coordination/port/wire/shapes.ts'
+import { checkedJson, object, optional, string } from '../coordination/port/wire/shapes.ts'
 import { quantity, storedField } from './shapes.ts'
 
 /** Which lost deliveries are kept, and for how long. */
@@ -64,9 +65,9 @@ export interface DeadLetter extends LetterCause {
   readonly topic: string
   /** How often this delivery has failed. */
   readonly count: number
-  /** Who has published a message that an output has rejected. */
+  /** Who has published the message. Undefined: that is not known. */
   readonly publisher?: PublisherFacts | undefined
-  /** What a replay restores of such a message. Letters of earlier releases do not have it. */
+  /** What a replay restores of a message that an output has rejected. Letters of earlier releases do not have it. */
   readonly birthNote?: string | undefined
   readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
   readonly amqpProperties?: Uint8Array | undefined
@@ -81,9 +82,11 @@ export interface LetterDetails {
   readonly seconds: number | undefined
   /** The origin of the message, if an output has rejected it. Otherwise only what an AMQP client has sent. */
   readonly origin: Origin
+  /** For the other letters. In their origin, it would mark them as those of an output. */
+  readonly publisher?: PublisherFacts | undefined
 }
 
-type OwnedLetter = readonly [letter: Message, owner: string]
+type OwnedLetter = readonly [letter: Message, owner: string, lost: Origin]
 
 /** For the messages that queues send to their dead-letter exchanges. These are not kept in `DeadLetters`. */
 export interface LetterExchanges {
@@ -138,6 +141,8 @@ export class DeadLetters extends StoredMessages {
   onLetter: ((loss: string, key: string, isOfSource: boolean) => void) | undefined = undefined
   /** Whose share the dead letters of a queue or of `$share/GROUP/ADDRESS` use. */
   ownerOfDestination = (destination: string): string => destination
+  /** `Definition.key` of a queue or stream. Undefined: this node does not know it. */
+  keyOfDestination = (_address: string): string | undefined => undefined
   readonly exchanges: LetterExchanges
   #policy: DeadLetterPolicy | undefined = undefined
   /** By holder, which is the source of a letter, a line feed, and its owner. */
@@ -211,8 +216,8 @@ export class DeadLetters extends StoredMessages {
     this.onLetter?.(loss, key, false)
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
-    if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner])
-    else this.#keep([letter, owner])
+    if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner, message.origin])
+    else this.#keep([letter, owner, message.origin])
     if (this.#unpublished.push(publishedLetter(letter, owner, message)) === 1)
       this.#context.clock.endOfTurn(() => this.#publishNew())
     this.#unpublishedBytes += letter.bytes
@@ -264,7 +269,7 @@ export class DeadLetters extends StoredMessages {
   addOrphan(filter: string, message: Message, detail: string): void {
     this.onLetter?.('session-ended', filter, false)
     const letter = this.#letter('session-ended', filter, message, undefined, { detail })
-    this.#keep([letter, anonymous])
+    this.#keep([letter, anonymous, message.origin])
     if (!isDeadLetter(message.topic)) this.#context.publish(publishedLetter(letter, anonymous, message))
   }
 
@@ -282,7 +287,7 @@ export class DeadLetters extends StoredMessages {
     const letter = this.#letter(loss, source, message, failures, cause)
     const owner = isRejected ? this.#ownerOfRejected(destination, message) : this.ownerOfDestination(destination)
     if (isRejected) letter.origin = message.origin
-    this.#keep([letter, owner])
+    this.#keep([letter, owner, message.origin])
     // A queue for `$dlq/#` would get its own dead letters without end.
     if (!isDeadLetter(message.topic)) this.#context.publish(publishedLetter(letter, owner, message))
   }
@@ -302,10 +307,10 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Stores a dead letter of another node, without making space for it or publishing it. */
-  adopt(letter: Message, { owner, seconds, origin }: LetterDetails): void {
+  adopt(letter: Message, { owner, seconds, origin, publisher }: LetterDetails): void {
     letter.origin = origin
     letter.persistent = this.context.store.hasDisk
-    this.#append(letter, owner, seconds)
+    this.#append(letter, { owner, seconds, publisher })
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -321,7 +326,7 @@ export class DeadLetters extends StoredMessages {
     const copy = this.copyOf(seq, true)
     if (copy === undefined) return undefined
     const stored = copy.message
-    const { origin } = letterDetailsOf(copy)
+    const { origin, publisher } = letterDetailsOf(copy)
     const { birth, firstArrival, wasRetained } = origin
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
@@ -343,6 +348,7 @@ export class DeadLetters extends StoredMessages {
       count: Number(valueOf(names.count)),
       ...(valueOf(names.detail) !== '' && { detail: valueOf(names.detail) }),
       ...(valueOf(names.worker) !== '' && { worker: valueOf(names.worker) }),
+      ...(publisher && { publisher: publisherFactsIn(publisher) }),
       ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: birth }),
       amqpProperties: origin.amqpProperties,
       ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
@@ -391,7 +397,7 @@ export class DeadLetters extends StoredMessages {
     return topic instanceof MqttError ? topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`) : topic
   }
 
-  #keep([letter, owner]: OwnedLetter): void {
+  #keep([letter, owner, lost]: OwnedLetter): void {
     const { store } = this.context
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
@@ -402,13 +408,14 @@ export class DeadLetters extends StoredMessages {
     // An output removes the original. It may use the reserve, because it frees space when it goes on.
     // An outage of the replica leaves the disk usable.
     letter.persistent = store.hasDisk && (!(skipsWaiting(store) || store.stalled) || isOfOutput(letter.origin))
-    this.#append(letter, owner, seconds)
+    const hasPublisher = !isOfOutput(letter.origin) && isSearchablePublisher(lost.client, lost.user)
+    this.#append(letter, { owner, seconds, publisher: hasPublisher ? publisherFactsIn(lost) : undefined })
   }
 
-  #append(letter: Message, owner: string, seconds: number | undefined): void {
+  #append(letter: Message, { owner, seconds, publisher }: Omit<LetterDetails, 'origin'>): void {
     const { store } = this.context
     const seq = this.next
-    const details = JSON.stringify({ owner, seconds })
+    const details = JSON.stringify({ owner, seconds, publisher })
     if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details))
       this.#lastLsn = store.endMessage(letter)
     this.#charge(seq, owner, letter)
@@ -471,6 +478,7 @@ export class DeadLetters extends StoredMessages {
 const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
   owner: storedField(string),
   seconds: storedField(quantity),
+  publisher: optional(object<PublisherFacts>({ client: storedField(string), user: storedField(string) })),
 })
 
 /** @param copy a result of `DeadLetters.copyOf`, here or on another node */
@@ -482,8 +490,8 @@ export function letterDetailsOf({
   annotation: string | undefined
 }): LetterDetails {
   if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
-  const { owner, seconds } = checkedJson(letterAnnotation, annotation)
-  return { owner, seconds, origin: message.origin }
+  const { owner, seconds, publisher } = checkedJson(letterAnnotation, annotation)
+  return { owner, seconds, origin: message.origin, ...(publisher && { publisher }) }
 }
 
 /** In the buffer of an output, a letter counts for its owner. If that is no user, it counts as the lost message did. */

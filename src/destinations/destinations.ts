@@ -167,6 +167,11 @@ export class Destinations {
     }
     this.declared = new DeclaredQueues(parts, this.#context, this)
     parts.deadLetters.ownerOfDestination = (destination) => this.#ownerOf(destination)
+    parts.deadLetters.keyOfDestination = (address) => {
+      const definition = this.hosted.get(address)?.state.definition ?? this.partitions.definitionOf(address)
+      return definition?.kind === 'buffer' ? undefined : definition?.key
+    }
+    this.directory.onChange(() => (parts.publisherOrigins.hasDestinations = !this.directory.isEmpty))
     this.#remote = new RemoteDestinations(channel, this.#context.destinations)
     const outputNodes = (this.outputNodes = new OutputNodes(
       cluster.channel,

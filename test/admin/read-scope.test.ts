@@ -127,6 +127,14 @@ test('no route shows text of a payload to the scope read, and the scope inspect 
   expect(unanswered).toEqual(['GET /v1/cluster/routes', 'POST /v1/login'])
   expect((await asReader(contracts.outputs.show, { name: 'x' })).text).toContain('"lastError":"HTTP 500"')
 
+  // Whether a search finds something tells what a message contains.
+  for (const route of [contracts.queues.peek, contracts.streams.peek, contracts.deadLetters.list])
+    for (const filter of ['where', 'key', 'messageId', 'publisher']) {
+      const input = { ...inputOf(route), [filter]: 'true' }
+      expect((await asReader(route, input)).status, filter).toBe(filter === 'publisher' ? 200 : 403)
+      expect((await asInspector(route, input)).status, filter).toBe(200)
+    }
+
   const showing: string[] = []
   for (const route of routes.filter(({ method, payloadScope }) => method === 'GET' || payloadScope)) {
     const input = {

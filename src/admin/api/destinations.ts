@@ -1,12 +1,13 @@
 import { z } from 'zod'
 import { isDestinationName, destinationNameRule } from '../../destinations/address.ts'
 import { parseStart, startRule } from '../../destinations/stream/start.ts'
-import { int, partitionQuery, payloadFlag } from './fields.ts'
+import { int, partitionQuery, payloadFlag, plainFilter } from './fields.ts'
 import { amqpPropertiesField, bodyBytes, messageContent, shownContent } from './messages.ts'
 import { listOf, naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
-import { waitingLetterFields } from './stored-messages.ts'
+import { contentFilters, messageFilters, time, timeRule } from './search.ts'
+import { publisherFields, waitingLetterFields } from './stored-messages.ts'
 import { type DestinationKind, maxBindings, maxConsumers, requestSchemas } from './destination-settings.ts'
 
 // Queues, streams and consumer groups as the admin API shows them.
@@ -139,6 +140,21 @@ export type SourceSummary = z.output<typeof destinationSummary>
 export type SourceDetails = z.output<typeof destinationDetails>
 export type GroupSummary = z.output<typeof groupSummary>
 
+/** A text, so that the request can be passed on to each partition. */
+const arrivalTime = time.transform(({ ms }) => new Date(ms).toISOString()).optional()
+
+const peekFilters = {
+  filter: plainFilter.optional().describe('Topic filter.'),
+  since: arrivalTime.describe(`Arrived at or after ${timeRule}.`),
+  until: arrivalTime.describe('Arrived before this time.'),
+  ...messageFilters,
+}
+export type PeekFilters = Readonly<z.input<z.ZodObject<typeof peekFilters>>>
+
+export function isSearch(query: PeekFilters): boolean {
+  return Object.keys(peekFilters).some((name) => query[name as keyof PeekFilters] !== undefined)
+}
+
 export const peekQuery = partitionQuery.extend({
   limit: pageQuery.shape.limit,
   cursor: z
@@ -148,6 +164,7 @@ export const peekQuery = partitionQuery.extend({
     .describe('`next` of the previous page.'),
   payload: payloadFlag.describe('Include payloads and properties.'),
   newest: z.stringbool().optional().describe('The newest first, within each priority.'),
+  ...peekFilters,
 })
 
 const item = z.object({
@@ -157,6 +174,7 @@ const item = z.object({
   topic: z.string(),
   qos: int,
   bytes: int.describe('Size of the payload.'),
+  publisher: z.object(publisherFields).optional().describe('Absent: it is not known.'),
   expiresAt: z.iso.datetime().optional(),
   priority: int.optional().describe('In a queue.'),
   failures: int.optional().describe('In a queue: failed deliveries.'),
@@ -167,7 +185,9 @@ const item = z.object({
     .optional()
     .describe('If it was published with AMQP, or to a dead-letter exchange.'),
 })
-export const peekPage = pageSchema(item)
+export const peekPage = pageSchema(item).extend({
+  nextAt: z.iso.datetime().optional().describe('In a search of one partition: when the message at `next` arrived.'),
+})
 export type DestinationItem = z.output<typeof item>
 
 const parameters = z.object({ name: z.string().refine(isDestinationName, `must be ${destinationNameRule}`) })
@@ -203,7 +223,7 @@ export const rewind = z
 const read = { parameters, query: partitionQuery, nodes: 'first', scope: 'read' } as const
 const changeAll = { parameters, nodes: 'first', scope: 'operate' } as const
 const change = { ...changeAll, query: partitionQuery } as const
-const peek = { ...read, payloadScope: 'inspect', answer: peekPage } as const
+const peek = { ...read, payloadScope: 'inspect', contentFilters, answer: peekPage } as const
 
 /** The routes that queues and streams have in common. */
 function commonSpecs<Kind extends DestinationKind>(kind: Kind) {
@@ -270,7 +290,8 @@ export const streamContract = contractOf(paths.streams, () => ({
         last: z.coerce.number().int().min(1).optional().describe('Begin with the last so many messages.'),
       })
       .refine(({ from, last }) => from === undefined || last === undefined, 'give from or last, not both')
-      .refine(({ from, last, newest }) => !newest || (from ?? last) === undefined, 'newest excludes from and last'),
+      .refine(({ from, last, newest }) => !newest || (from ?? last) === undefined, 'newest excludes from and last')
+      .refine((query) => query.last === undefined || !isSearch(query), 'last: with a filter, use newest and limit'),
   },
   trim: {
     ...change,

@@ -29,6 +29,17 @@ export const naturalQuery = {
 
 export type PageRequest = z.output<typeof pageQuery> & { readonly natural?: boolean | undefined }
 
+export const searchReport = z
+  .object({
+    scanned: int.describe('Messages that were read.'),
+    remaining: int.describe('About so many are still to be read.'),
+    unknownPublisher: int.describe('Messages that are left out because their publisher is not known.'),
+    unreadable: int.describe('Messages that are left out because `where` or `key` could not be tested.'),
+    problem: z.string().optional().describe('Why one of them could not be tested.'),
+  })
+  .describe('Only in a search for messages: the work for this page. The next page may count a message again.')
+export type SearchReport = z.output<typeof searchReport>
+
 /** The part of a sorted list that one node has. */
 export interface Page<Item> {
   readonly items: readonly Item[]
@@ -41,6 +52,7 @@ export interface Page<Item> {
   readonly isPartial?: boolean
   /** A search or a large page has ended after this key. Further items may follow it. */
   readonly searchedTo?: SortKey
+  readonly search?: SearchReport
 }
 
 export function pageSchema<Item extends z.ZodType>(item: Item) {
@@ -53,6 +65,7 @@ export function pageSchema<Item extends z.ZodType>(item: Item) {
       .describe(
         'A search has seen a part of the list: `total` counts only its matches, and a short or empty page may have `next`.',
       ),
+    search: searchReport.optional(),
     next: z.string().optional().describe('The cursor of the next page; absent on the last one.'),
     unreachable: z.array(z.string()).optional().describe('Nodes that did not answer: their items are missing.'),
   })
@@ -73,6 +86,8 @@ export interface ListPage<Item> {
   readonly total: number
   /** A search has seen a part of the list: `total` counts only its matches, and a short or empty page may have `next`. */
   readonly isPartial?: boolean
+  /** The progress of a search for messages, and what it could not test. */
+  readonly search?: SearchReport
   /** `cursor` of the next page; absent on the last one. */
   readonly next?: string
   /** Nodes of the cluster that did not answer: their items are missing. */
@@ -83,9 +98,10 @@ export interface ListPage<Item> {
 export function listOf<Item extends z.ZodType, Query extends z.ZodRawShape>(list: {
   readonly summary: string
   readonly scope: Scope
+  readonly contentFilters?: readonly string[]
   readonly query: Query
   readonly item: Item
 }) {
-  const { summary, scope, query, item } = list
-  return { summary, scope, nodes: 'pages', query: pageQuery.extend(query), answer: item } as const
+  const { summary, scope, contentFilters, query, item } = list
+  return { summary, scope, contentFilters, nodes: 'pages', query: pageQuery.extend(query), answer: item } as const
 }

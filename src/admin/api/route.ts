@@ -19,6 +19,8 @@ export interface RouteSpec {
   readonly scope: Scope
   /** The parameter `payload` is accepted only from tokens with this scope. */
   readonly payloadScope?: Scope
+  /** Query parameters that test payloads or properties, and so need the scope `inspect`. */
+  readonly contentFilters?: readonly string[] | undefined
   /** Default: `this`. */
   readonly nodes?: Nodes
   /** With `all`: the answers of the nodes are combined to one with the same schema. */

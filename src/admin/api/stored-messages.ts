@@ -1,13 +1,13 @@
 import { z } from 'zod'
 import type { PublisherFacts } from '../../base/message/origin.ts'
 import { destinationNameRule, isDestinationName } from '../../destinations/address.ts'
-import { isInYearRange, parseTime } from '../../base/platform/text/parse-time.ts'
 import { int, plainFilter } from './fields.ts'
 import { letterReasons } from './letter-reasons.ts'
 import { amqpPropertiesField, shownContent, tenantName } from './messages.ts'
 import { listOf } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
+import { contentFilters, messageFilters, time, timeRule } from './search.ts'
 
 // Requests for many messages. All nodes answer, unless `node` names one.
 
@@ -117,19 +117,11 @@ const deadLetterItem = z.object({
       'The last error of a job, or why the target of an output has rejected the message. It may quote the payload, so it needs the scope `inspect`.',
     ),
   worker: z.string().optional().describe('Client id of the consumer at which the last attempt of a job has failed.'),
-  publisher: z.object(publisherFields).optional().describe('Who has published a message that an output has rejected.'),
+  publisher: z.object(publisherFields).optional().describe('Who has published the message, if that is known.'),
   arrival: firstArrival.optional(),
 })
 export type DeadLetterItem = z.output<typeof deadLetterItem>
 
-const timeRule = 'a time like 2030-01-31T14:00:00Z (UTC without a zone), or a Unix time'
-const time = z.union([z.string(), z.number()], `must be ${timeRule}`).transform((given, context) => {
-  const instant = parseTime(given)
-  // A year such as 2030 would be read as a time in 1970.
-  if (instant !== undefined && instant.ms >= 1e11 && isInYearRange(instant.ms)) return instant
-  context.addIssue(`must be ${timeRule}`)
-  return z.NEVER
-})
 const name = z.string().refine(isDestinationName, `must be ${destinationNameRule}`).optional()
 
 const letterFilters = {
@@ -183,8 +175,10 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   list: listOf({
     summary: 'Messages that did not reach a client, the latest first; all, or those that match filters',
     scope: 'read',
+    contentFilters,
     query: {
       ...letterFilters,
+      ...messageFilters,
       reason: z.enum(letterReasons, `must be ${letterReasons.join(', ')}`).optional(),
       olderSeconds: z.coerce.number().int().min(0).optional().describe(letterFilters.olderSeconds.description!),
       newerSeconds: z.coerce.number().int().min(0).optional().describe(letterFilters.newerSeconds.description!),

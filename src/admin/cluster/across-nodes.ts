@@ -108,6 +108,9 @@ export class AcrossNodes {
     const { problem, value } = answer
     if (problem?.code === 'not-found' || problem?.code === 'method')
       throw new AdminProblem(504, 'no-answer', `node ${node} has an older release, which does not know this request`)
+    // This node has accepted the parameter.
+    if (problem?.detail.startsWith('this path has no parameter'))
+      throw new AdminProblem(problem.status, problem.code, `node ${node} has an older release: ${problem.detail}`)
     if (problem) throw new AdminProblem(problem.status, problem.code, problem.detail)
     return value
   }

@@ -1,7 +1,7 @@
 import { api, type ApiCall } from '../api/index.ts'
 import type { ListPage } from '../api/pages.ts'
 import type { Settings, DestinationKind } from '../api/destination-settings.ts'
-import type { GroupSummary, SourceDetails, DestinationItem, SourceSummary } from '../api/destinations.ts'
+import type { GroupSummary, SourceDetails, DestinationItem, PeekFilters, SourceSummary } from '../api/destinations.ts'
 import type { PageOptions } from '../methods.ts'
 import { unlessMissing } from '../http/requests.ts'
 
@@ -26,9 +26,10 @@ interface DestinationMethods<Kind extends DestinationKind> {
   set(name: string, settings?: Settings<Kind>): Promise<SourceDetails>
   /** Deletes it with its messages. */
   delete(name: string): RemovalResult
+  /** With a filter, a page can be short or empty although it has `next`. */
   peek(
     name: string,
-    options?: PageOptions & PartitionOption & { readonly newest?: boolean },
+    options?: PageOptions & PeekFilters & PartitionOption & { readonly newest?: boolean },
   ): Promise<ListPage<SourceMessage>>
 }
 
@@ -38,10 +39,11 @@ export interface WorkQueueMethods extends DestinationMethods<'queue'> {
 }
 
 export interface StreamMethods extends DestinationMethods<'stream'> {
-  /** Begins at `from`, or with the `last` so many messages. */
+  /** Begins at `from`, or with the `last` so many messages. With a filter, use `newest` in place of `last`. */
   peek(
     name: string,
     options?: PageOptions &
+      PeekFilters &
       PartitionOption & { readonly from?: GivenPosition; readonly last?: number; readonly newest?: boolean },
   ): Promise<ListPage<SourceMessage>>
   trim(name: string, before: GivenPosition, options?: PartitionOption): RemovalResult

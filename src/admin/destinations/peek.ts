@@ -4,85 +4,81 @@ import type { peekPage, peekQuery, DestinationItem } from '../api/destinations.t
 import type { Clock } from '../../base/host.ts'
 import { timeText } from '../../base/platform/host.ts'
 import type { OpenMessage } from '../../destinations/dispatch/lane.ts'
-import type { MessageLog } from '../../destinations/log/message-log.ts'
+import type { LogEntry } from '../../destinations/log/tail.ts'
+import { publisherFactsIn } from '../../base/message/origin.ts'
 import type { Destination } from '../../destinations/destination.ts'
 import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { contentOf, expiryField } from '../messages/messages.ts'
 import { malformed } from '../http/problem.ts'
 import { amqpField } from './amqp.ts'
-import { partitionPoint } from '../../base/util/search.ts'
+import { cursorAt, type LogRange, offsetOfLast, positions } from './positions.ts'
+
+export type PeekQuery = z.output<typeof peekQuery> & { readonly last?: number | undefined }
+export type PeekPage = z.output<typeof peekPage>
 
 /** A page ends when messages of this size were read. */
 const pageBytes = 512 * 1024
 
 /** Reads messages without changing anything: the highest priority first, then the oldest or newest. @param first offset in a stream */
-export async function peek(
-  clock: Clock,
-  destination: Destination,
-  { limit, cursor, payload, last, newest }: z.output<typeof peekQuery> & { readonly last?: number | undefined },
-  first = 0,
-): Promise<z.output<typeof peekPage>> {
-  if (cursor?.includes('.')) throw malformed('cursor: it is that of all partitions')
+export async function peek(clock: Clock, destination: Destination, query: PeekQuery, first = 0): Promise<PeekPage> {
   const slices = new Slices(clock, 1)
-  const deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
-  const items: DestinationItem[] = []
-  let bytes = 0
-  const start = newest ? Infinity : last === undefined ? first : offsetOfLast(destination.logs[0]!, last)
-  const from = cursor ?? `${destination.logs.length - 1}-${start}`
-  for (const { log, priority, offset } of positions(destination.logs, from, newest)) {
-    if (items.length === limit || bytes >= pageBytes)
-      return { items, total: destination.messages, next: `${priority}-${offset}` }
-    const entry = log.read(offset, true)
-    if (entry === undefined) continue
-    bytes += entry.message.bytes
-    items.push({
-      offset,
-      at: timeText(entry.atMs),
-      topic: entry.message.topic.name,
-      qos: entry.message.qos,
-      bytes: entry.message.payloadLength,
-      ...expiryField(clock, entry.message.expiresAtMs),
-      ...deliveryOf?.(priority, offset),
-      ...(payload && contentOf(entry.message)),
-      ...amqpField(entry.message, payload),
-    })
+  const found = new PeekedItems(clock, destination, query)
+  for (const position of positions(destination.logs, rangeOf(destination, query, first), query.cursor)) {
+    if (found.isFull) return { items: found.items, total: destination.messages, next: cursorAt(position) }
+    const entry = position.log.read(position.offset, true)
+    if (entry !== undefined) found.add(entry, position.priority)
     if (slices.isOver()) await slices.next()
   }
-  return { items, total: destination.messages }
+  return { items: found.items, total: destination.messages }
 }
 
-/** Offsets have gaps after a compaction or an expiry, so the messages are counted. */
-function offsetOfLast(log: MessageLog, count: number): number {
-  let skipped = log.messages - count
-  let offset = 0
-  for (const { summary } of log.segments) {
-    if (summary.messages > skipped) break
-    skipped -= summary.messages
-    offset = summary.end
+/** A stream finds a time without a scan. @param from offset in a stream @throws AdminProblem */
+export function rangeOf({ logs, arrivals }: Destination, query: PeekQuery, from: number): LogRange {
+  const { cursor, last, since, until, newest = false } = query
+  if (cursor?.includes('.')) throw malformed('cursor: it is that of all partitions')
+  const offsetAt = (time: string | undefined): number | undefined =>
+    time === undefined ? undefined : arrivals?.offsetAt(Date.parse(time))
+  // New messages move the start that `last` or `latest` gives, so a cursor replaces it.
+  const start = cursor !== undefined ? 0 : last === undefined ? from : offsetOfLast(logs[0]!, last)
+  return { first: Math.max(start, offsetAt(since) ?? 0), end: offsetAt(until) ?? Infinity, newest }
+}
+
+/** Collects the items of one page. */
+export class PeekedItems {
+  readonly items: DestinationItem[] = []
+  readonly #clock: Clock
+  readonly #query: PeekQuery
+  readonly #deliveryOf: ReturnType<typeof deliveriesOf> | undefined
+  #bytes = 0
+
+  constructor(clock: Clock, destination: Destination, query: PeekQuery) {
+    this.#clock = clock
+    this.#query = query
+    this.#deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
   }
-  for (; skipped > 0; skipped--) offset = log.seek(offset) + 1
-  return offset
-}
 
-/** @param cursor `PRIORITY-OFFSET` */
-function* positions(logs: readonly MessageLog[], cursor: string, newest = false) {
-  const [highest, first] = cursor.split('-').map(Number) as [number, number]
-  for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
-    const log = logs[priority]!
-    const from = priority === highest ? first : newest ? Infinity : 0
-    if (newest)
-      for (let offset = previous(log, Math.min(log.end, from + 1)); offset >= 0; offset = previous(log, offset))
-        yield { log, priority, offset }
-    else
-      for (let offset = log.seek(from); offset < log.end; offset = log.seek(offset + 1)) yield { log, priority, offset }
+  get isFull(): boolean {
+    return this.items.length === this.#query.limit || this.#bytes >= pageBytes
   }
-}
 
-/** The offset of the last message before `end`, or -1. A log only seeks forwards, so a gap needs a binary search. */
-function previous(log: MessageLog, end: number): number {
-  if (end > 0 && log.seek(end - 1) < end) return end - 1
-  return partitionPoint(end, (offset) => log.seek(offset) < end) - 1
+  add({ offset, atMs, message }: LogEntry, priority: number): void {
+    const { payload } = this.#query
+    const { origin } = message
+    this.#bytes += message.bytes + origin.client.length + origin.user.length
+    this.items.push({
+      offset,
+      at: timeText(atMs),
+      topic: message.topic.name,
+      qos: message.qos,
+      bytes: message.payloadLength,
+      ...(origin.client !== '' && { publisher: publisherFactsIn(origin) }),
+      ...expiryField(this.#clock, message.expiresAtMs),
+      ...this.#deliveryOf?.(priority, offset),
+      ...(payload && contentOf(message)),
+      ...amqpField(message, payload),
+    })
+  }
 }
 
 function deliveriesOf({ dispatcher }: WorkQueue) {

@@ -288,9 +288,10 @@ function routerOf(routes: readonly Route[]): Router {
 
 const flag = z.stringbool()
 
-function scopeOf({ route: { scope, payloadScope }, query }: FoundRoute): Scope {
+function scopeOf({ route: { scope, payloadScope, contentFilters }, query }: FoundRoute): Scope {
   const hasPayloads = query.getAll('payload').some((value) => flag.safeParse(value).data !== false)
-  return payloadScope !== undefined && hasPayloads ? payloadScope : scope
+  const needed = payloadScope !== undefined && hasPayloads ? payloadScope : scope
+  return contentFilters?.some((name) => query.has(name)) && !includes(needed, 'inspect') ? 'inspect' : needed
 }
 
 const noSuchPath = new AdminProblem(404, 'not-found', 'this path does not exist')

@@ -46,11 +46,13 @@ export function openApi(routes: readonly Route[], version: string) {
 function operation(route: Route) {
   const { summary, scope, payloadScope, nodes = 'this', parameters, query, body, answer, type, path, method } = route
   const withPayload = payloadScope === undefined ? '' : `; with \`payload=true\`: ${payloadScope}`
+  const filters = route.contentFilters?.map((name) => `\`${name}\``).join(' or ')
+  const withFilters = filters === undefined ? '' : `; with ${filters}: inspect`
   const json = type ?? 'application/json'
   return {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-zA-Z0-9]+([a-zA-Z0-9]?)/g, (_, next: string) => next.toUpperCase())}`,
     summary,
-    description: `Scope: ${scope}${withPayload}. ${nodesTexts[nodes]}`,
+    description: `Scope: ${scope}${withPayload}${withFilters}. ${nodesTexts[nodes]}`,
     ...(scope === 'public' ? {} : { security: [{ token: [scope] }, { password: [scope] }] }),
     parameters: [...parametersOf('path', parameters), ...parametersOf('query', query), ...(route.direct ? [] : [node])],
     ...(body && {

@@ -6,7 +6,7 @@ import {
 } from '../api/destinations.ts'
 import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { bind, type Handlers, type Route } from '../http/route.ts'
-import { peek } from '../destinations/peek.ts'
+import { LogSearch } from '../destinations/search.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import { AllPartitions } from '../destinations/all-partitions.ts'
 import { mergedPeek } from '../destinations/merged-peek.ts'
@@ -76,15 +76,16 @@ export function commonHandlers(admin: DestinationAdmin): Handlers<CommonDestinat
 
 /** `$queue/NAME`. For the queue of a session see `queue.ts`. */
 export function workQueueRoutes(admin: DestinationAdmin<WorkQueue>): readonly Route[] {
+  const search = new LogSearch(admin)
   return bind(workQueueContract, {
     ...commonHandlers(admin),
     peek: {
       hosts: activeNode(admin),
       delegate: (request) => {
         const all = allPartitions(admin, request)
-        return all && mergedPeek(all, request.query)
+        return all && mergedPeek(all, request.query, admin.services.clock)
       },
-      handle: (request) => peek(admin.services.clock, admin.find(admin.nameOf(request)), request.query),
+      handle: (request) => search.page(admin.find(admin.nameOf(request)), request.query),
     },
     purge: {
       hosts: (request) => admin.nodesOf(admin.nameOf(request)),

@@ -10,7 +10,7 @@ import { AdminProblem, malformed, missing, parseField } from '../http/problem.ts
 import { bind, type Route } from '../http/route.ts'
 import type { SessionAdmin } from '../sessions/sessions.ts'
 import { groupsOf, groupSummaryOf } from '../destinations/stats.ts'
-import { peek } from '../destinations/peek.ts'
+import { LogSearch } from '../destinations/search.ts'
 import { api } from '../api/index.ts'
 import { needsPartition } from '../destinations/all-partitions.ts'
 import { mergedPeek } from '../destinations/merged-peek.ts'
@@ -20,6 +20,7 @@ import { activeNode, allPartitions, commonHandlers } from './destinations.ts'
 /** `$stream/NAME`. */
 export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: SessionAdmin): readonly Route[] {
   const hosts = activeNode(admin)
+  const search = new LogSearch(admin)
   const changeGroup = (request: PartitionRequest, apply: (stream: MessageStream) => GroupSummary) =>
     admin.change(admin.nameOf(request), (stream) => admin.groupWithPartition(stream, apply(stream)))
   return bind(streamContract, {
@@ -29,11 +30,11 @@ export function streamRoutes(admin: DestinationAdmin<MessageStream>, sessions: S
       delegate: (request) => {
         const all = allPartitions(admin, request)
         const { from } = request.query
-        return all && mergedPeek(all, { ...request.query, from: from && commonPosition(from) })
+        return all && mergedPeek(all, { ...request.query, from: from && commonPosition(from) }, admin.services.clock)
       },
       handle: ({ path, query }) => {
         const stream = admin.find(admin.nameOf({ path, query }))
-        return peek(admin.services.clock, stream, query, stream.offsetOf(query.from ?? 'earliest'))
+        return search.page(stream, query, stream.offsetOf(query.from ?? 'earliest'))
       },
     },
     trim: {

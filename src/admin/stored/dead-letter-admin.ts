@@ -18,7 +18,14 @@ import { untilDurable } from '../messages/publishing.ts'
 import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
 import { type FullLetter, recipientOf, resend } from '../api/resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
-import { inSlices } from '../../base/util/steps.ts'
+import type { MessageFilters } from '../api/search.ts'
+import { MessageTest } from './message-test.ts'
+import { noOrigin } from '../../base/message/origin.ts'
+import { sourceOfRecipient } from '../../destinations/letter-counts.ts'
+import { outputOfAddress } from '../../destinations/address.ts'
+import { keyFunction } from '../../destinations/message-key.ts'
+import { recordKeyOf } from '../../payloads/formats/kafka-record.ts'
+import { inSlices, type Steps } from '../../base/util/steps.ts'
 import type { AdminServices } from '../services.ts'
 
 /** Letters that are sent together, so that they share a sync of the disk. */
@@ -43,7 +50,7 @@ export class DeadLetterAdmin {
     this.#node = node
   }
 
-  async list(request: PageRequest & LetterFilters): Promise<Page<DeadLetterItem>> {
+  async list(request: PageRequest & LetterFilters & MessageFilters): Promise<Page<DeadLetterItem>> {
     const { limit: _, cursor, ...filters } = request
     // All letters are kept for the same time, so their expiry tells their order.
     const value = (id: number): number => this.#letters.expiryOf(id)
@@ -51,16 +58,35 @@ export class DeadLetterAdmin {
     const order = { value, id: tie, descending: true }
     if (Object.values(filters).every((filter) => filter === undefined))
       return selectPage(this.#letters.numbers(), request, order, (id) => this.#item(id))
-    const { clock } = this.#services
+    const { clock, formats } = this.#services
+    const test = new MessageTest(filters, formats)
+    const where =
+      cursor && ((id: number) => (value(id) === cursor[0] ? tie(id) < cursor[1] : value(id) < Number(cursor[0])))
     const part = await inSlices(
-      pageSteps(this.#letters.numbers(), { limit: searchedLetters, cursor }, order, (id) => id),
+      pageSteps(this.#letters.numbers(), { limit: searchedLetters, cursor }, { ...order, where }, (id) => id),
       clock,
     )
     const examine = (id: number) => {
-      const letter = this.#item(id)
-      return [letter, this.#matches(letter, filters)] as const
+      const letter = this.#letters.letter(id)
+      // A test of its age reads from the store again.
+      if (filters.where !== undefined) letter?.message.keep()
+      const item = this.#item(id, letter)
+      return [item, letter !== undefined && this.#matches(item, filters) && this.#passes(test, id, letter)] as const
     }
-    return searchPart(part, searchedLetters, request, examine, clock)
+    return searchPart(part, searchedLetters, request, examine, clock, test.untested)
+  }
+
+  #passes(test: MessageTest, id: number, letter: DeadLetter): boolean | Steps<boolean> {
+    const { message, publisher, birthNote, amqpProperties, arrival, at } = letter
+    message.origin = { ...noOrigin, ...publisher, birth: birthNote, amqpProperties }
+    return test.matches({ message, offset: id, atMs: arrival?.atMs ?? Date.parse(at) }, () => this.#keyOf(letter))
+  }
+
+  /** Undefined: this node no longer has the definition of its queue or stream. */
+  #keyOf({ message, client, isOfSource }: DeadLetter): string | undefined {
+    const source = sourceOfRecipient(client)
+    const key = isOfSource && outputOfAddress(source) === undefined ? this.#letters.keyOfDestination(source) : 'topic'
+    return key === undefined ? recordKeyOf(message) : keyFunction(key)(message)
   }
 
   totals(): LetterTotals {

@@ -1,4 +1,4 @@
-import { type SliceClock, Slices } from '../../base/util/steps.ts'
+import { inSlices, type SliceClock, Slices, type Steps } from '../../base/util/steps.ts'
 import type { Page, PageRequest, SortKey } from '../api/pages.ts'
 import type { DeadLetterItem, LetterFilters } from '../api/stored-messages.ts'
 import { bufferAddress } from '../../destinations/address.ts'
@@ -7,10 +7,13 @@ import { encodeName } from '../../base/message/amqp/names.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { topicMatches } from '../../base/message/topic.ts'
 import { pageBytes, textBytes } from '../pages.ts'
+import type { MessageTest } from './message-test.ts'
 
 /** One request searches so many letters of a node. Each of them may have to be read from the disk. */
 export const searchedLetters = 5000
 const searchedBytes = 32 * 2 ** 20
+/** An expression can be slow, and another node waits only a few seconds for the answer. */
+const searchedMs = 2000
 
 type SearchedLetter = Omit<DeadLetterItem, 'id' | 'node'>
 
@@ -41,17 +44,20 @@ export function matchesFilters(letter: SearchedLetter, filters: LetterFilters, a
 
 /**
  * The matches in one part of a list. If the part ends before the page is full, the page says where the search continues.
- * @param part what follows the cursor of the request, with at most `size` entries
+ * @param part what follows the cursor of the request, with at most `size` entries. Its `total` counts all that follow
  * @param examine gives the letter, and whether it matches
+ * @param untested what `examine` counts
  */
 export async function searchPart<Entry>(
   part: Page<Entry>,
   size: number,
   { limit, cursor }: PageRequest,
-  examine: (entry: Entry) => readonly [letter: DeadLetterItem, isMatch: boolean],
+  examine: (entry: Entry) => readonly [letter: DeadLetterItem, isMatch: boolean | Steps<boolean>],
   clock: SliceClock,
+  untested: MessageTest['untested'],
 ): Promise<Page<DeadLetterItem>> {
   const slices = new Slices(clock, 1)
+  const endMs = clock.now() + searchedMs
   const items: DeadLetterItem[] = []
   const keys: SortKey[] = []
   let [total, bytes, shownBytes, count] = [0, 0, 0, 0]
@@ -59,10 +65,12 @@ export async function searchPart<Entry>(
   while (
     count < part.items.length &&
     bytes < searchedBytes &&
+    (count === 0 || clock.now() < endMs) &&
     shownBytes < pageBytes &&
     (cursor === undefined || total < limit)
   ) {
-    const [letter, isMatch] = examine(part.items[count]!)
+    const [letter, outcome] = examine(part.items[count]!)
+    const isMatch = typeof outcome === 'boolean' ? outcome : await inSlices(outcome, clock)
     if (isMatch && total++ < limit) {
       items.push(letter)
       shownBytes += textBytes(letter)
@@ -78,6 +86,7 @@ export async function searchPart<Entry>(
     keys,
     total,
     descending: part.descending,
+    search: { scanned: count, remaining: part.total - count, ...untested },
     ...((hasMore || cursor !== undefined) && { isPartial: true }),
     ...(hasMore && { searchedTo: part.keys[count - 1]! }),
   }

@@ -108,7 +108,7 @@ export class Message {
     if (serial !== this.serial) (this.#rare ??= new RareFields()).serial = serial
   }
 
-  /** Who has published the message, and what has happened to it since. The origin names a client only while the cluster has an output. */
+  /** Who has published the message, and what has happened to it since. `PublisherOrigins` decides whether it names a client. */
   get origin(): Origin {
     return this.#rare === undefined ? noOrigin : this.#rare.origin
   }

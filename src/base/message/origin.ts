@@ -130,12 +130,30 @@ export function deletesRetained({ origin, retain, payloadLength }: WithOrigin): 
   return payloadLength === 0 && (retain || origin.wasRetained || origin.isDeletion)
 }
 
-/** The part of its origin that a queue or a named stream keeps of a message. */
+/** The part of its origin that the readers of a queue or a named stream get with a message. */
 export function originInStream(message: WithOrigin): Origin {
   const { birth, isKafkaCopy } = message.origin
   const isDeletion = deletesRetained(message)
   const base = amqpOriginOf(message.origin)
   return birth === undefined && !isDeletion && !isKafkaCopy ? base : { ...base, birth, isDeletion, isKafkaCopy }
+}
+
+/** The facts do not count for the size of a message, so a client with a very long name must not add it to each one. */
+export function isSearchablePublisher(client: string, user: string): boolean {
+  return client !== '' && client.length + user.length <= 512
+}
+
+let lastInLog = { base: noOrigin, result: noOrigin }
+
+/** What a queue or a named stream stores: `originInStream`, and the publisher for searches. */
+export function originInLog(message: WithOrigin): Origin {
+  const base = originInStream(message)
+  const { client, user } = message.origin
+  if (!isSearchablePublisher(client, user)) return base
+  const { result } = lastInLog
+  if (base !== lastInLog.base || client !== result.client || user !== result.user)
+    lastInLog = { base, result: { ...base, client, user } }
+  return lastInLog.result
 }
 
 // Messages come in runs with one origin, and the store encodes an origin only if it is another object than the last one.

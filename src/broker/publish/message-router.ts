@@ -11,7 +11,7 @@ import type { Message } from '../../base/message/message.ts'
 import { assert } from '../../base/message/reason.ts'
 import { parseFilter, type Topic } from '../../base/message/topic.ts'
 import type { Delivery, Match } from '../../routing/delivery.ts'
-import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { SparkplugBirths } from '../../fleet/sparkplug/births.ts'
@@ -165,6 +165,12 @@ export class MessageRouter {
 
     // Deliver.
     let match = tree.match(message.topic)
+    if (
+      publisherOrigins.hasDestinations &&
+      !publisherOrigins.areNeeded &&
+      this.#mayReachDestination(message.topic, match)
+    )
+      publisherOrigins.setOriginForDestination(message)
     if (clustered) {
       if (match.groups.length > 0) match = withoutFullGroups(parts, match, message, durability)
       if (parts.absentDestinations.keepPublished(message, repeatedBy === 'publisher')) outcome |= matched | recorded
@@ -200,6 +206,12 @@ export class MessageRouter {
     delivery.countPublished(message, outcome, copiesBefore)
     if (deadLetters.hasNew) lsn = this.#recordDeadLetters(lsn)
     return wait === undefined ? lsn : wait.including(lsn)
+  }
+
+  /** Other nodes announce a queue as they announce a persistent session. */
+  #mayReachDestination(topic: Topic, { deliveries }: Match<LocalSubscriber>): boolean {
+    for (let i = 0; i < deliveries.length; i++) if (deliveries[i]!.subscriber instanceof InternalSubscriber) return true
+    return this.#clustered && this.#parts.cluster.forwarding.subscriptions.hasPersistent(topic)
   }
 
   /** Stores the record of the message and those of its copies for partitions atomically. */

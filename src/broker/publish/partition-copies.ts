@@ -23,7 +23,7 @@ export class PartitionCopies {
   /** Call it before the message goes to its other recipients. */
   addToOrigin(message: Message, targets: readonly PartitionTarget[]): void {
     const { cluster, publisherOrigins } = this.#parts
-    publisherOrigins.setOrigin(message)
+    publisherOrigins.setOriginForDestination(message)
     // Partition 0 may still get the message itself, by the filters that it had without partitions.
     if (!cluster.alone) message.origin = { ...message.origin, partitioned: targets.map(({ base }) => base) }
   }

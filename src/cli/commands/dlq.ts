@@ -8,6 +8,8 @@ import { letterReasons } from '../../admin/api/letter-reasons.ts'
 import { type BulkFlags, bulkFlags, changeSelected, checkSelection } from '../support/admin/bulk.ts'
 import { type AdminClient, adminCommand, type AdminFlags } from '../support/admin/client.ts'
 import { clientForItems, listFlags, showList, type ListFlags } from '../support/admin/list.ts'
+import { searchFiltersOf, searchFlags } from '../support/admin/search.ts'
+import type { MessageFilters } from '../../admin/api/search.ts'
 import { formatOf, type Column, shortened } from '../support/output.ts'
 import { confirm } from '../support/confirm.ts'
 import { parseMoment, timeRule } from '../support/destinations/position.ts'
@@ -62,10 +64,11 @@ into that queue. That of a consumer group is appended to the stream, so all its 
 export function dlqCommand(io: Io): Command {
   return commandGroup('dlq', 'list, replay and remove messages that did not reach a client (dead letters)')
     .addCommand(
-      listFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first')))
+      listFlags(searchFlags(filterFlags(adminCommand('ls', 'list or search dead letters, the latest first'))))
         .addHelpText('after', listHelp)
-        .action((flags: ListFlags & LetterFilterFlags) => {
-          return showList(api.deadLetters.list, filtersOf(flags), listColumns(flags), flags, io)
+        .action((flags: ListFlags & LetterFilterFlags & MessageFilters) => {
+          const filters = { ...filtersOf(flags), ...searchFiltersOf(flags) }
+          return showList(api.deadLetters.list, filters, listColumns(flags), flags, io)
         }),
     )
     .addCommand(

@@ -241,6 +241,12 @@ export class RemoteSubscriptions<P extends RemoteNode> {
     return this.#tree.match(topic)
   }
 
+  hasPersistent(topic: Topic): boolean {
+    const { deliveries } = this.match(topic)
+    for (let i = 0; i < deliveries.length; i++) if (deliveries[i]!.isPersistent) return true
+    return false
+  }
+
   group(name: string): RemoteGroup<P> | undefined {
     return this.#groups.get(name)
   }

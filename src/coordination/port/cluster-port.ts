@@ -307,6 +307,10 @@ export interface Cluster {
       local: Match<LocalSubscriber>,
       ahead?: ReservedAhead,
     ): string | undefined
+    readonly subscriptions: {
+      /** Whether a queue, a stream or a persistent session of another node has subscribed to the topic. */
+      hasPersistent(topic: Topic): boolean
+    }
     /** Whether another node has a subscription for the topic. @param isIgnored selects nodes of which only shared ones count */
     isSubscribed(topic: Topic, isIgnored: (node: string) => boolean): boolean
     /** How many members other nodes have of this shared subscription (`$share/group/filter`). */

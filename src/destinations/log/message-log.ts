@@ -3,7 +3,7 @@ import { type Message, overheadBytes } from '../../base/message/message.ts'
 import type { Topic, TopicTable } from '../../base/message/topic.ts'
 import type { Lsn, RecoveredSession, Store } from '../../store/port.ts'
 import type { AddedProperties } from '../../base/message/added-properties.ts'
-import { originInStream } from '../../base/message/origin.ts'
+import { originInLog } from '../../base/message/origin.ts'
 import type { PacketRun } from '../consumer.ts'
 import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import type { Tasks } from '../../base/util/tasks.ts'
@@ -522,7 +522,7 @@ export class MessageLog {
     if (this.#owner.keepsSenders) return encoder.addWithOrigin(offset - first, message, atMs)
     const addedBytes = this.#owner.addProperties?.(offset, atMs).bytes ?? 0
     encoder.add(offset - first, this.#context.properties.to(message, 0), atMs, addedBytes)
-    encoder.addOrigin(offset - first, originInStream(message))
+    encoder.addOrigin(offset - first, originInLog(message))
   }
 
   #write(segment: LogSegment, encoder: SegmentEncoder): void {

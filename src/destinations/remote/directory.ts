@@ -81,6 +81,11 @@ export class Directory {
     return this.#standingsOf(address).some(({ rank }) => rank !== 'retired')
   }
 
+  /** Temporary queues do not count. */
+  get isEmpty(): boolean {
+    return this.#standings.size === 0
+  }
+
   addresses(): Iterable<string> {
     return this.#standings.keys()
   }

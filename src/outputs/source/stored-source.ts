@@ -276,7 +276,7 @@ export class StoredSource implements OutputSource, PositionHolder {
     return this.#log.has(offset) ? this.#log.read(offset, true) : undefined
   }
 
-  /** A named stream keeps no publishers, so its messages are shown without them, wherever they are stored. */
+  /** A named stream does not know the publisher of every message, so an output gets none of them. */
   #record({ offset, atMs, message: stored }: LogEntry): StoredRecord {
     const { topic, qos, source, payloadStart, payloadEnd, properties, expiresAtMs } = stored
     const { keepsSenders } = this.#stream

@@ -82,6 +82,15 @@ test('peek shows the route of a message, and its properties only with the payloa
   })
 })
 
+test('a search finds a message by its AMQP property message-id, and shows its publisher', async () => {
+  const { call, channel, settled } = start()
+  channel.call(methods.confirmSelect)
+  for (const messageId of ['m1', 'm2']) channel.publish('', queue, 'job', { properties: { messageId } })
+  channel.waitForConfirms()
+  const { items } = await settled(call(api.queues.peek, { name, messageId: 'm2' }))
+  expect(items).toMatchObject([{ offset: 1, publisher: { client: expect.stringMatching(/./) as string } }])
+})
+
 test('temporary queues are listed, can be purged and deleted, and share one label in the metrics', async () => {
   const { call, cluster, channel, settled } = start()
   const names = [1, 2].map(() => channel.call(methods.queueDeclare, { exclusive: true }).queue)

@@ -387,7 +387,8 @@ export class LocalTransactions {
       owner: ownerOfScope(scope),
     }
     const message = withTopic(half, half.topic, half.expiresAtMs, publisher)
-    const stored = publisherOrigins.areNeeded ? parsePublisher(annotation) : undefined
+    const stored =
+      publisherOrigins.areNeeded || publisherOrigins.hasDestinations ? parsePublisher(annotation) : undefined
     if (stored) publisherOrigins.setStoredOrigin(message, stored)
     return message
   }

@@ -1,16 +1,20 @@
 import type { Command } from 'commander'
 import { api, type ApiRoute } from '../../../admin/api/index.ts'
-import type { ListPage } from '../../../admin/api/pages.ts'
+import type { ListPage, SearchReport } from '../../../admin/api/pages.ts'
 import { integer } from '../flags.ts'
 import { CliError, Exit, note, usageError, whenClosed, type Io } from '../io.ts'
 import { type Column, csvOption, isForScreen, jsonLines, rowsText, type ShowFlags } from '../output.ts'
+import { Progress } from '../progress.ts'
 import { escapeControls } from '../terminal.ts'
 import { countText } from '../text.ts'
 import { AdminClient, type AdminFlags } from './client.ts'
+import { untestedNotes } from './search.ts'
 
 /** Flags of commands that show a list. */
 export interface ListFlags extends AdminFlags, ShowFlags {
   readonly limit?: number
+  /** Reads so many items, and prints them in reverse order. */
+  readonly reversed?: number
 }
 
 /** For a list whose lines or columns depend on its items. */
@@ -49,9 +53,13 @@ export async function showList<Input extends object, Row extends object>(
   const textOf: ListText<Row> =
     typeof columns === 'function' ? columns : (rows, how) => rowsText(rows, columns, how, io)
   const isTable = isForScreen(flags, io)
+  const linesOf: ListText<Row> = (rows, how) => (flags.json ? jsonLines(rows) : textOf(rows, how))
   // The columns of a table depend on all of its rows.
+  const printsAtEnd = isTable || flags.reversed !== undefined
   const tableRows: Row[] = []
-  const limit = flags.limit ?? (isTable ? shownOnTerminal : Infinity)
+  const searches: SearchReport[] = []
+  const progress = new Progress(io)
+  const limit = flags.reversed ?? flags.limit ?? (isTable ? shownOnTerminal : Infinity)
   const closed = whenClosed(io.stdout)
   const missing = new Set<string>()
   let shown = 0
@@ -60,27 +68,36 @@ export async function showList<Input extends object, Row extends object>(
   let isPartial = false
   let incomplete: readonly string[] = []
   do {
+    const remaining = searches.at(-1)?.remaining
+    if (remaining)
+      progress.show(() => `searching: ${countText(shown)} found, about ${countText(remaining)} left to read`)
     const pageQuery = { ...query, node: flags.node, limit: Math.min(limit - shown, pageItems), cursor }
-    const page = await client.call(route, pageQuery)
+    const page = await client.call(route, pageQuery).catch((error: unknown) => {
+      progress.end()
+      throw error
+    })
+    if (!printsAtEnd && page.items.length > 0) progress.end()
     if (flags.node !== undefined && page.unreachable?.includes(flags.node)) throw noAnswer(flags.node)
     const headers = flags.headers && shown === 0 && (page.items.length > 0 || page.next === undefined)
-    const lines = (): string => (flags.json ? jsonLines(page.items) : textOf(page.items, { ...flags, headers }))
-    if (isTable) tableRows.push(...page.items)
+    const lines = (): string => linesOf(page.items, { ...flags, headers })
+    if (printsAtEnd) tableRows.push(...page.items)
     else if (!io.stdout.write(lines()) && (await Promise.race([closed, drained(io)]))) return
     for (const node of page.unreachable ?? []) missing.add(node)
     shown += page.items.length
     total = Math.max(total, page.total ?? 0)
     if (cursor === undefined) isPartial = page.isPartial === true
     incomplete = page.incomplete ?? []
+    if (page.search) searches.push(page.search)
     cursor = page.next
   } while (cursor !== undefined && shown < limit)
-  if (isTable) io.stdout.write(textOf(tableRows, flags))
-  if (isPartial && cursor !== undefined && io.stdout.isTTY)
-    note(io, `the first ${countText(shown)}; --limit shows more`)
-  else if (shown < total && cursor !== undefined && io.stdout.isTTY)
-    note(io, `${countText(shown)} of ${countText(total)}; --limit shows more`)
+  progress.end()
+  if (printsAtEnd)
+    io.stdout.write(linesOf(flags.reversed ? tableRows.toReversed().slice(0, flags.limit) : tableRows, flags))
+  const offersMore = cursor !== undefined && io.stdout.isTTY && flags.reversed === undefined
+  if (isPartial && offersMore) note(io, `the first ${countText(shown)}; --limit shows more`)
+  else if (shown < total && offersMore) note(io, `${countText(shown)} of ${countText(total)}; --limit shows more`)
   for (const node of missing) note(io, `node ${node} did not answer: its items are missing`)
-  for (const sentence of incomplete) note(io, sentence)
+  for (const sentence of [...incomplete, ...untestedNotes(searches)]) note(io, sentence)
   afterTable?.(tableRows)
 }
 

@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { declarationText } from '../../../admin/api/declaration-text.ts'
 import { api } from '../../../admin/api/index.ts'
 import type { DestinationKind } from '../../../admin/api/destination-settings.ts'
@@ -9,6 +9,10 @@ import type {
   PartitionSummary,
   SourceSummary,
 } from '../../../admin/api/destinations.ts'
+import type { MessageFilters } from '../../../admin/api/search.ts'
+import { searchFiltersOf, searchFlags } from '../admin/search.ts'
+import { topicFilter } from '../flags.ts'
+import { parseMoment, timeRule } from './position.ts'
 import { adminCommand, callAdmin } from '../admin/client.ts'
 import { listFlags, type ListFlags, showList } from '../admin/list.ts'
 import {
@@ -140,21 +144,36 @@ export function showCommand(kind: DestinationKind, io: Io): Command {
     })
 }
 
-interface PeekMessageFlags extends ListFlags, PartitionFlags {
+interface PeekMessageFlags extends ListFlags, PartitionFlags, MessageFilters {
+  readonly topic?: string
+  readonly since?: string
+  readonly until?: string
+  readonly newest?: true
   readonly payload?: true
   readonly from?: string
   readonly last?: number
 }
 
 export function peekCommand(kind: DestinationKind, io: Io): Command {
-  const example = `${exampleNames[kind]} --payload --limit 10`
-  return listFlags(partitionFlag(destinationCommand(kind, 'peek', 'list messages without consuming them', example)))
+  const examples = [
+    '--payload --limit 10',
+    '--topic meters/7 --newest --limit 5',
+    "--where 'payload.order == 17' --since 2h",
+  ].map((flags) => `${exampleNames[kind]} ${flags}`)
+  const command = destinationCommand(kind, 'peek', 'list or search messages without consuming them', ...examples)
+  const moment = (text: string): string => parseMoment(text)
+  return searchFlags(listFlags(partitionFlag(command)))
+    .option('-t, --topic <filter>', 'only messages that match this topic filter', topicFilter)
+    .option('--since <time>', `only messages from this time on: ${timeRule}`, moment)
+    .option('--until <time>', 'only messages from before this time', moment)
+    .addOption(new Option('--newest', 'the newest first').conflicts(['from', 'last']))
     .option('--payload', 'also show the payloads')
     .action((name: string, flags: PeekMessageFlags) => {
-      const { payload, from, last, limit = last } = flags
+      const { payload, from, last, newest, limit = last } = flags
+      const filters = { ...searchFiltersOf(flags), filter: flags.topic, since: flags.since, until: flags.until }
       const shown = [...messageColumns, ...(kind === 'queue' ? deliveryColumns : [])]
       if (payload) shown.push(shortened('PAYLOAD', (item) => item.payload))
-      const query = { name, payload, partition: flags.partition, ...(kind === 'stream' && { from, last }) }
+      const query = { name, payload, partition: flags.partition, ...filters }
       const text = (items: readonly DestinationItem[], how: ShowFlags): string =>
         rowsText(
           items,
@@ -166,7 +185,12 @@ export function peekCommand(kind: DestinationKind, io: Io): Command {
           how,
           io,
         )
-      return showList(api[`${kind}s`].peek, query, text, { ...flags, ...(limit !== undefined && { limit }) }, io)
+      const route = api[`${kind}s`].peek
+      // Only a search from the end can tell where the last matches begin.
+      if (last !== undefined && Object.values(filters).some((value) => value !== undefined))
+        return showList(route, { ...query, newest: true }, text, { ...flags, reversed: last }, io)
+      const order = { newest, ...(kind === 'stream' && { from, last }) }
+      return showList(route, { ...query, ...order }, text, { ...flags, ...(limit !== undefined && { limit }) }, io)
     })
 }
 

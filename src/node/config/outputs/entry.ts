@@ -114,7 +114,10 @@ export class Entry implements EntryContext {
     const { timezone } = this.#values
     const expression = compileExpression(source, timezone === undefined ? undefined : findTimeZone(timezone))
     if (expression.usesPublisher && this.#values.stream !== undefined)
-      this.wrong(key, `a stream does not store ${publisherVariables.join(' and ')}: use filter in place of stream`)
+      this.wrong(
+        key,
+        `a stream does not store ${publisherVariables.join(' and ')} for outputs: use filter in place of stream`,
+      )
     if (expression.usesElement && (key === 'when' || key === 'each'))
       this.wrong(
         key,

@@ -8,7 +8,7 @@ import type { OutputRecord } from '../record.ts'
 interface CelVariable {
   readonly type: string
   readonly read: (record: OutputRecord) => Value | undefined
-  /** It is one of the `PublisherFacts`, which a named stream does not store. */
+  /** It is one of the `PublisherFacts`, which an output does not get from a named stream. */
   readonly isOfPublisher?: true
 }
 

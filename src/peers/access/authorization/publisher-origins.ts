@@ -2,6 +2,7 @@ import { type LeftBy, publisherFactsOf } from './stored-publisher.ts'
 import type { Message } from '../../../base/message/message.ts'
 import {
   amqpOriginOf,
+  isSearchablePublisher,
   noOrigin,
   type Origin,
   type PublisherFacts,
@@ -17,10 +18,12 @@ interface Births {
 /** The type of this value has no `PublisherFacts`, so an origin that is made from it must name each of them. */
 const withoutPublisher: Omit<Origin, keyof PublisherFacts> = noOrigin
 
-/** Gives each message of a client the facts about its publisher, while the cluster has an output. */
+/** Gives the facts about their publisher to the messages for queues and streams, and to all while the cluster has an output. */
 export class PublisherOrigins {
   /** `setOriginAndBirth` has work. A field, because each PUBLISH reads it. */
   isActive = false
+  /** The cluster has a queue or a stream. */
+  hasDestinations = false
   #areNeeded = false
   #births: Births | undefined = undefined
   // Messages come in runs from one client, and share its origin.
@@ -60,6 +63,16 @@ export class PublisherOrigins {
       message.origin = this.#joined(origin, this.#originOf(session.clientId, session.username))
   }
 
+  /** As `setOrigin`, for a message that a queue or stream gets. Other messages are spared the cost. */
+  setOriginForDestination(message: Message): void {
+    if (this.#areNeeded) return this.setOrigin(message)
+    const { origin, publisher } = message
+    if (publisher?.clientId === undefined || origin.client !== '') return
+    const facts = this.#originOf(publisher.clientId, publisher.username)
+    if (isSearchablePublisher(facts.client, facts.user))
+      message.origin = origin === noOrigin ? facts : this.#joined(origin, facts)
+  }
+
   /** The facts to store with a message that is published later. An output may exist by then, so they are always needed. */
   factsToStore(key: string, peer: Peer): PublisherFacts {
     return publisherFactsIn(this.#originOf(key, peer.username))
@@ -70,7 +83,8 @@ export class PublisherOrigins {
    * its session may have another connection by now, or none.
    */
   setStoredOrigin(message: Message, by: LeftBy): void {
-    if (this.#areNeeded) message.origin = { ...amqpOriginOf(message.origin), ...publisherFactsOf(by) }
+    if (this.#areNeeded || this.hasDestinations)
+      message.origin = { ...amqpOriginOf(message.origin), ...publisherFactsOf(by) }
   }
 
   #joined(sent: Origin, publisher: Origin): Origin {

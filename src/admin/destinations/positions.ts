@@ -1,0 +1,70 @@
+import { partitionPoint } from '../../base/util/search.ts'
+import type { MessageLog } from '../../destinations/log/message-log.ts'
+
+export interface LogPosition {
+  readonly log: MessageLog
+  readonly priority: number
+  readonly offset: number
+}
+
+/** The offsets [first, end) of each log, and the direction in which they are read. */
+export interface LogRange {
+  readonly first: number
+  readonly end: number
+  readonly newest: boolean
+}
+
+/** A gap of up to so many offsets is faster to step through than to search. */
+const shortGap = 64
+
+export function cursorAt({ priority = 0, offset }: { priority?: number | undefined; offset: number }): string {
+  return `${priority}-${offset}`
+}
+
+/** The messages from the cursor on, the highest priority first. The logs may change between two of them. */
+export function* positions(
+  logs: readonly MessageLog[],
+  { first, end, newest }: LogRange,
+  cursor: string | undefined,
+): Generator<LogPosition, void> {
+  const [highest = Infinity, start = 0] = cursor?.split('-').map(Number) ?? []
+  for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
+    const log = logs[priority]!
+    const from = priority === highest ? start : newest ? Infinity : 0
+    let offset = newest ? previous(log, Math.min(log.end, end, from + 1)) : log.seek(Math.max(first, from))
+    while (offset >= first && offset < Math.min(end, log.end)) {
+      yield { log, priority, offset }
+      offset = newest ? previous(log, offset) : log.seek(offset + 1)
+    }
+  }
+}
+
+/** How many messages `positions` gives from this one on. */
+export function countFrom(
+  logs: readonly MessageLog[],
+  range: LogRange,
+  { log, priority, offset }: LogPosition,
+): number {
+  const [first, end] = range.newest ? [range.first, offset + 1] : [offset, range.end]
+  const inLog = log.sizeFrom(first).messages - log.sizeFrom(end).messages
+  return logs.slice(0, priority).reduce((sum, { messages }) => sum + messages, inLog)
+}
+
+/** Offsets have gaps after a compaction or an expiry, so the messages are counted. */
+export function offsetOfLast(log: MessageLog, count: number): number {
+  let skipped = log.messages - count
+  let offset = 0
+  for (const { summary } of log.segments) {
+    if (summary.messages > skipped) break
+    skipped -= summary.messages
+    offset = summary.end
+  }
+  for (; skipped > 0; skipped--) offset = log.seek(offset) + 1
+  return offset
+}
+
+/** The offset of the last message before `end`, or -1. A log only seeks forwards, so a long gap needs a binary search. */
+function previous(log: MessageLog, end: number): number {
+  for (let offset = end - 1; offset >= Math.max(0, end - shortGap); offset--) if (log.has(offset)) return offset
+  return partitionPoint(end, (offset) => log.seek(offset) < end) - 1
+}
