@@ -4,9 +4,13 @@ import { misleadingSpelling, usualSpelling } from './fleet.ts'
 import { IdentitySimulation } from './simulation.ts'
 
 /** Even seeds have one node, and odd ones three. */
-function run(seed: number, print?: (line: string) => void, { isPlain = false, spelling = usualSpelling } = {}) {
+function run(
+  seed: number,
+  print?: (line: string) => void,
+  { isPlain = false, spelling = usualSpelling, awaitsCommands = false } = {},
+) {
   const nodes = seed % 2 === 0 ? ['a'] : ['a', 'b', 'c']
-  return new IdentitySimulation(seed, { nodes, isPlain, spelling }, print).run()
+  return new IdentitySimulation(seed, { nodes, isPlain, spelling, awaitsCommands }, print).run()
 }
 
 searchSeeds('a command reaches the real devices, or says that its selection is incomplete', [8, 200], run)
@@ -16,5 +20,7 @@ searchSeeds('a command for devices with fixed ids succeeds without a doubt', [2,
 )
 
 searchSeeds('other client ids change no outcome and no state', [2, 50], async (seed, print) => {
-  expect(await run(seed, print, { spelling: misleadingSpelling })).toEqual(await run(seed))
+  // The simulated times of the two runs differ by milliseconds.
+  const usual = await run(seed, undefined, { awaitsCommands: true })
+  expect(await run(seed, print, { spelling: misleadingSpelling, awaitsCommands: true })).toEqual(usual)
 })

@@ -18,6 +18,8 @@ interface Scenario {
   /** All ids are fixed, nobody watches, and the fleet has been running before the first command. */
   readonly isPlain: boolean
   readonly spelling: Spelling
+  /** A client stays until its waiting commands have arrived. Otherwise a millisecond can decide whether it gets them. */
+  readonly awaitsCommands: boolean
 }
 
 interface SentCommand {
@@ -105,6 +107,7 @@ export class IdentitySimulation {
     const node = this.#random.pick(this.#scenario.nodes)
     this.#log(`${client.name} connects to ${node}`)
     client.connect(node)
+    if (this.#scenario.awaitsCommands) this.#cluster.run(deliveryMs)
     if (this.#random.chance(0.7)) client.report()
   }
 
