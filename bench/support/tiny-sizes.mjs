@@ -34,6 +34,7 @@ export const tinySizes = {
   connects: { runs: ['--rounds 1'] },
   cycles: { runs: ['--cycles 400 --rounds 2'] },
   devices: { runs: ['--devices 200 --rounds 1'], node: '--expose-gc' },
+  gateways: { runs: ['--devices 200 --seconds 1'] },
   'disk-writes': { runs: [`--seconds 1 ${tmpdir()}`], needs: [blockDevice] },
   explorer: { runs: ['--topics 1000'], node: '--expose-gc' },
   fairness: { runs: ['--rounds 1'] },

@@ -70,13 +70,15 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
 
 /** Earlier releases cannot have these settings, and `accessIfBoth` is the only effect with which they ignore them. */
 function deviceRows({ devices }: Config): SettingRow[] {
-  const { silentAfterMs, identifyBy, groups } = devices ?? defaultDeviceSettings
+  const { silentAfterMs, identifyBy, groups, topics } = devices ?? defaultDeviceSettings
   const attributes = devices?.attributes.map(({ name, filter, source }) => [name, filter, source])
   return [
     ['devices.silentAfter', accessIfBoth, silentAfterMs],
     ['devices.identifyBy', accessIfBoth, identifyBy],
     ['devices.groups', accessIfBoth, setOf([...groups]) ?? []],
     ['devices.attributes', accessIfBoth, setOf(attributes ?? []) ?? []],
+    // A node of 0.6.0 counts no reports, so this difference must show.
+    ['devices.topics', other, topics.length > 0 && topics.map((one) => [one.pattern, one.groups, one.silentAfterMs])],
   ]
 }
 

@@ -8,6 +8,7 @@ import type { DeviceItem } from '../../src/admin/api/devices.ts'
 import { listColumns, summarySentence } from '../../src/cli/commands/devices/text.ts'
 import { formatOf } from '../../src/cli/support/output.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
+import { load } from '../node/config/given.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
@@ -57,6 +58,17 @@ test('lists, counts and shows devices, with the reason and the remedy of a refus
   expect((await run(['show', 'boxed'])).out).toContain('state\tnever-seen')
   expect(await run(['show', 'ann'])).toMatchObject({ code: 4, err: containing('has the device "lamp"') })
   expect(await run(['show', 'nobody'])).toMatchObject({ code: 4, err: containing('no device "nobody"') })
+})
+
+test('shows the gateway of a device by topic, and says when it has left', async () => {
+  const { devices } = load({ file: "devices: { topics: ['z/%d'] }" })
+  const broker = await startAdministered({ config: { devices } })
+  const out = async (...args: string[]): Promise<string> => (await broker.run(['devices', ...args])).out
+  const gateway = await RawClient.connect(broker, 5, { clientId: 'hub' })
+  gateway.send({ cmd: 'publish', topic: 'z/front door', payload: 'x', qos: 0, dup: false, retain: false })
+  await expect.poll(() => out('show', 'front door')).toContain('connected\tyes\ngateway\thub\ntopic\tz/front door\n')
+  gateway.send({ cmd: 'disconnect' })
+  await expect.poll(() => out('ls')).toMatch(/^front door\tactive\tno\t.*its gateway hub is not connected/m)
 })
 
 test('changes only the chosen device, and escapes its text', async () => {

@@ -1,8 +1,8 @@
-import type { Outage } from '../../fleet/devices/census.ts'
+import type { LostGateway, Outage } from '../../fleet/devices/census.ts'
 import type { ListGap } from '../../fleet/devices/device.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { connectedText, gapRemedy, gapSubject } from '../devices/gaps.ts'
-import { type AlarmCause, maxPerKind, namesText, shortened } from './alarm.ts'
+import { type AlarmCause, counted, maxPerKind, namesText, shortened } from './alarm.ts'
 
 const remedy =
   'check what they share (godwit devices summary --state silent --by ATTRIBUTE); ' +
@@ -25,6 +25,20 @@ export function deviceAlarms(outages: readonly Outage[]): AlarmCause[] {
       ...(flags.length > 0 && { names }),
       text: `${who} have fallen silent: see godwit devices ls --state silent${flags.join('')}`,
       remedy,
+    }
+  })
+}
+
+export function gatewayAlarms(gateways: readonly LostGateway[]): AlarmCause[] {
+  return gateways.slice(0, maxPerKind + 2).map(({ client, user, tenant, reason, silent }) => {
+    const names = definedOnly({ client: shortened(client), user: user && shortened(user), tenant })
+    const why = reason === undefined ? '' : ` (${reason})`
+    return {
+      alarm: 'devices-silent',
+      reason: 'gateway',
+      names,
+      text: `${namesText(names)} is the gateway of ${counted(silent, 'silent device')}, and is not connected${why}`,
+      remedy: 'check the gateway and its network; godwit events --type refused shows whether it is locked out',
     }
   })
 }

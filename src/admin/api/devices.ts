@@ -43,7 +43,11 @@ export const deviceSearch = {
 const ending = { at: z.iso.datetime(), address: z.string(), reason: z.string() }
 
 const device = z.object({
-  id: z.string().describe('Client id; user name if that identifies devices, or if no client id of the user is known.'),
+  id: z
+    .string()
+    .describe(
+      'Client id or name in the topic; user name if that identifies devices, or if no client id of the user is known.',
+    ),
   user: z.string().optional(),
   tenant: z.string().optional(),
   nameless: z
@@ -53,7 +57,17 @@ const device = z.object({
   groups: z.array(z.string()),
   state: z.enum(deviceStates),
   connected: z.boolean(),
-  client: z.string().optional().describe('Client id of the last connection.'),
+  gateway: z
+    .object({ client: z.string(), connected: z.boolean() })
+    .optional()
+    .describe(
+      'Only for a device by topic: the client that speaks for it. The fields about connections are those of this client.',
+    ),
+  topics: z.array(z.string()).optional().describe('Only for a device by topic: the topic filters for its reports.'),
+  client: z
+    .string()
+    .optional()
+    .describe('Client id of the last connection, or of the last report for a device by topic.'),
   node: z.string().optional().describe('Node of the last connection.'),
   address: z.string().nullable().describe('Address and port of the last connection.'),
   firstConnect: time,

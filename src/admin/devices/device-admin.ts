@@ -165,6 +165,7 @@ function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
 
 function itemOf(device: Device): DeviceItem {
   const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal, oldPasswordUntil } = device
+  const { gateway, topics } = device
   const remedy = lastRefusal?.remedy
   return {
     id,
@@ -174,6 +175,8 @@ function itemOf(device: Device): DeviceItem {
     groups: [...device.groups],
     state,
     connected: device.isConnected,
+    ...(gateway && { gateway: { client: gateway.client, connected: gateway.isConnected } }),
+    ...(topics && { topics: [...topics] }),
     ...(client !== undefined && { client }),
     ...(node !== undefined && { node }),
     address: device.remote ?? null,

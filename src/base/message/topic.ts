@@ -43,6 +43,8 @@ export class Topic {
   lastReceiverToken: object | undefined = undefined
   /** The attributes of devices, if none of their filters matches. */
   withoutAttributes: object | undefined = undefined
+  /** The entries of `devices.topics`, if none of them matches. */
+  withoutDevice: object | undefined = undefined
   /** Length of the tenant prefix; 0 when the topic belongs to no tenant. */
   readonly hiddenBytes: number
   /** The name as clients send and receive it, without the tenant prefix. */

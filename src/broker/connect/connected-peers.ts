@@ -192,6 +192,7 @@ export class ConnectedPeers {
     if (session instanceof TransientSession) {
       session.begin()
       this.transient.add(session)
+      this.#parts.devices.sourceConnected(peer)
     }
     throttle.begin(peer)
   }
@@ -214,6 +215,7 @@ export class ConnectedPeers {
     const report = refusals.closed(peer, error)
     if (!(session instanceof TransientSession)) return report
     this.#consumers.closed(peer, error !== undefined && !(error instanceof ClosedByBroker))
+    this.#parts.devices.sourceClosed(peer, error?.message ?? 'disconnected')
     session.end()
     this.transient.delete(session)
     events.disconnected(peer, error?.message ?? 'disconnected', report)

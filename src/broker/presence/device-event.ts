@@ -19,6 +19,7 @@ export function deviceEventMessage(event: DeviceEvent, device: Device, topics: T
     groups,
     state,
     connected: isConnected,
+    gateway: device.gateway?.client,
     lastMessage: lastMessageMs === undefined ? null : new Date(lastMessageMs).toISOString(),
     attributes: Object.fromEntries(attributes),
     time: new Date(wallMs).toISOString(),

@@ -145,6 +145,7 @@ function attributeOf(pair: string): [name: string, value: string | null] {
 
 const removeHelp = `
 The session and the user of the device stay. The device is listed again when it connects, or at once if it is connected.
+A device behind a gateway is listed again with its next report, which may come from another user.
 A user without any device is listed as never-seen.`
 
 /** `godwit devices rm ID`. */
@@ -167,5 +168,7 @@ async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> 
   }
   const removed = await client.call(api.devices.delete, choice)
   if (flags.json) return printJson(io, removed)
+  if (removed.gateway)
+    return note(io, `${escapeControls(id)} was forgotten, and belongs to the user who next reports for it`)
   note(io, `${escapeControls(id)} was forgotten${removed.connected ? ', and is listed anew as it is connected' : ''}`)
 }

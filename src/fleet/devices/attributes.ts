@@ -35,12 +35,17 @@ export function withAttributes(context: DeviceContext, row: DeviceRow, changes: 
   return { ...row, removedMs, attributes: attributes.filter(({ value }) => value !== undefined) }
 }
 
+/** Whether the entry is that of a user that has never connected, whose devices may come with any id. */
+export function meansUser({ table }: DeviceContext, name: DeviceName): boolean {
+  if (name.id !== name.user) return false
+  const { connection, report } = table.get(deviceKey(name)) ?? emptyRow
+  return connection === undefined && report === undefined
+}
+
 /** See `DeviceList.setAttributes`. */
 export function setAttributes(context: DeviceContext, name: DeviceName, changes: AttributeChanges): string | undefined {
   const key = deviceKey(name)
-  // The devices of a user that has never connected may come with any id.
-  const isUser = name.id === name.user && context.table.get(key)?.connection === undefined
-  return change(context, isUser ? userKey(name.id, name.tenant) : key, changes)
+  return change(context, meansUser(context, name) ? userKey(name.id, name.tenant) : key, changes)
 }
 
 /** See `DeviceList.setUserAttributes`. */

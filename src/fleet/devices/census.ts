@@ -1,5 +1,7 @@
 import type { Clock } from '../../base/host.ts'
-import type { Device, DeviceObserver, ListGap } from './device.ts'
+import { MultiMap } from '../../base/util/multi-map.ts'
+import type { Device, DeviceObserver, DeviceOwner, ListGap } from './device.ts'
+import { gatewayKey, userDeviceKey } from './keys.ts'
 import { type DeviceState, deviceStates } from './states.ts'
 
 export type StateCounts = Record<DeviceState, number>
@@ -23,12 +25,21 @@ export interface Outage {
   readonly of: number
 }
 
+/** A gateway that is not connected, and of whose devices some have fallen silent since it has left. */
+export interface LostGateway extends DeviceOwner {
+  readonly client: string
+  readonly reason: string | undefined
+  silent: number
+}
+
 /** Each has four time series. */
 export const maxCountedGroups = 100
 /** Further groups count only as a part of all devices. */
 const maxTallies = 10_000
 const maxOverdue = 100
 
+/** A gateway counts as lost for at least this time after the last of its devices has fallen silent. */
+const lostGatewayMs = 86_400_000
 const minSilent = 3
 const unusualShare = 0.05
 /** A device that reports daily, with a limit of one day, is often a few minutes late. */
@@ -85,6 +96,9 @@ export class Census implements DeviceObserver {
   outages: readonly Outage[] = []
   /** The first users of the last complete scan that have fewer nameless clients than they had. */
   overdue: readonly ListGap[] = []
+  /** Of the last complete scan, the largest first. Their devices make no outage, so that one failure is one alarm. */
+  lostGateways: readonly LostGateway[] = []
+  readonly #lostGateways = new Map<string, LostGateway>()
   readonly #clock: Pick<Clock, 'wall'>
   #all = new Tally()
   #overdue: ListGap[] = []
@@ -99,7 +113,8 @@ export class Census implements DeviceObserver {
 
   visited(device: Device): void {
     const { state, tenant, groups } = device
-    const period = periodOf(device, (this.#scanMs ??= this.#clock.wall()))
+    const nowMs = (this.#scanMs ??= this.#clock.wall())
+    const period = this.#addToGateway(device, nowMs) ? undefined : periodOf(device, nowMs)
     this.#all.add(state, period)
     if (groups.length === 0) this.#tallyOf(undefined, tenant)?.add(state, period)
     for (const group of groups.length > 1 ? new Set(groups) : groups) this.#tallyOf(group, tenant)?.add(state, period)
@@ -111,7 +126,11 @@ export class Census implements DeviceObserver {
   }
 
   scanEnded(): void {
-    this.overdue = this.#overdue
+    this.lostGateways = [...this.#lostGateways.values()].sort((one, other) => other.silent - one.silent)
+    this.#lostGateways.clear()
+    const lost = new MultiMap<LostGateway>()
+    for (const gateway of this.lostGateways) lost.add(userDeviceKey(gateway), gateway)
+    this.overdue = this.#overdue.filter((gap) => gap.most - gap.connected > lost.count(userDeviceKey(gap)))
     this.#overdue = []
     const tallies = [...this.#tallies.values()].flatMap((byGroup) => [...byGroup.values()])
     this.counts = { all: this.#all.states, groups: largestGroups(tallies) }
@@ -120,6 +139,23 @@ export class Census implements DeviceObserver {
     this.#tallies = new Map()
     this.#tallyCount = 0
     this.#scanMs = undefined
+  }
+
+  /** @returns whether the loss of its gateway explains the silence of the device */
+  #addToGateway(device: Device, nowMs: number): boolean {
+    const { silentSinceMs, user, tenant } = device
+    if (silentSinceMs === undefined || device.isConnected) return false
+    const { gateway } = device
+    // A client that reports for a single device is that device, as in a fleet with random ids.
+    if (gateway === undefined || gateway.devices < 2) return false
+    const { atMs = 0, reason } = device.lastDisconnect ?? {}
+    const isRecent = nowMs - silentSinceMs < lostGatewayMs || periodOf(device, nowMs) === 0
+    if (silentSinceMs < atMs || !isRecent) return false
+    const key = gatewayKey(device, gateway.client)
+    const lost = this.#lostGateways.get(key) ?? { client: gateway.client, user, tenant, reason, silent: 0 }
+    this.#lostGateways.set(key, lost)
+    lost.silent++
+    return true
   }
 
   #tallyOf(group: string | undefined, tenant: string | undefined): Tally | undefined {

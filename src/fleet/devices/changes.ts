@@ -64,6 +64,12 @@ export class PendingChanges {
     return change
   }
 
+  /** As `openConnection`, but beyond the limit, because no sweep repeats the change. The rows of gateways limit their number. */
+  openGateway(key: string): DeviceChange {
+    if (!this.#changes.has(key)) this.#changes.set(key, new DeviceChange())
+    return this.openConnection(key)!
+  }
+
   discard(key: string): void {
     this.#changes.delete(key)
     this.#connections.delete(key)

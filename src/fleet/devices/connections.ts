@@ -21,7 +21,7 @@ import type { DeviceSettings } from './settings.ts'
 const maxReasonChars = 200
 const maxGroups = 32
 /** A device that reports all the time is written once in this time, or four times in its `silentAfter`. */
-const maxPeriodMs = 45_000
+export const maxPeriodMs = 45_000
 /** One connection of this length establishes a device, as does one of half its `silentAfter`. */
 const establishedAfterMs = 3_600_000
 
@@ -135,6 +135,17 @@ export class DeviceConnections {
       takesAnyClient: isListed && (role !== 'nameless' || standsForUser),
       endsWithConnection: isAssignedId(client.clientId) && !client.session!.persistent,
     }
+  }
+
+  /** The Unix time of CONNACK. From now on the changes have the connection. */
+  startOf(client: Client): number | undefined {
+    const watched = this.#clients.get(client)
+    if (watched) this.#begin(client, watched)
+    return watched?.atMs
+  }
+
+  keysChanged(client: Client): void {
+    for (const listener of this.keyListeners) listener(client)
   }
 
   /** The clients with this `deviceKey`. For the key of a user, all clients of that user. */
@@ -254,7 +265,7 @@ export class DeviceConnections {
     if (watched.key === before[0]!.key) return
     for (const one of before) this.#noteEnd(client, one, 'the settings of the list have changed')
     watched.isEstablished = false
-    this.#keysChanged(client)
+    this.keysChanged(client)
   }
 
   /** A nameless client leaves the row of its user alone if a client has the name of that user as its id. */
@@ -300,7 +311,7 @@ export class DeviceConnections {
     const isSingleCall = watched.role === 'nameless' && !isEvidence(change)
     if (isSingleCall && table.rows.get(watched.key!) === undefined) return this.#changes.discard(watched.key!)
     const atMs = Math.floor(clock.wall())
-    const disconnect = { atMs, remote: rowText(client.remote), reason: rowText(cutText(reason, maxReasonChars)) }
+    const disconnect = { atMs, remote: rowText(client.remote), reason: reasonText(reason) }
     change.disconnects = mergeDisconnects(change.disconnects, [disconnect])
   }
 
@@ -394,13 +405,13 @@ export class DeviceConnections {
     watched.isEstablished = isEstablished
     if (!connection || !runs.isLive(connection) || (isDue && !isEstablished)) {
       this.#noteConnection(client, watched, true)
-      if (watched.role === 'shared') this.#keysChanged(client)
+      if (watched.role === 'shared') this.keysChanged(client)
     } else if (connection.node === runs.node) watched.checkedRow = text
   }
+}
 
-  #keysChanged(client: Client): void {
-    for (const listener of this.keyListeners) listener(client)
-  }
+export function reasonText(reason: string): string {
+  return rowText(cutText(reason, maxReasonChars))
 }
 
 export function rowRefusalOf(
@@ -410,7 +421,7 @@ export function rowRefusalOf(
   isOwn: boolean,
 ): RowRefusal {
   const text = topic === undefined ? detail : `${cutText(topic, maxReasonChars / 2)}: ${detail}`
-  const reason = rowText(cutText(text, maxReasonChars))
+  const reason = reasonText(text)
   return { atMs, remote: rowText(remote), reason, remedy: rowText(cutText(remedy, 2 * maxReasonChars)), isOwn }
 }
 

@@ -8,7 +8,7 @@ export interface DeviceOwner {
 
 /** What identifies a device. */
 export interface DeviceName extends DeviceOwner {
-  /** The client id; the user name if its `naming` is `user` or `assumed`. */
+  /** The client id; the user name if its `naming` is `user` or `assumed`; a topic level if it is `topic`. */
   readonly id: string
 }
 
@@ -19,8 +19,22 @@ export interface DeviceName extends DeviceOwner {
  *   user         by its user, because `devices.identifyBy` says so
  *   assumed      by its user, whose clients are nameless, or who has never connected
  *   connection   it is a nameless client that does not stand for its user, and is listed only while it is connected
+ *   topic        by a level of the topics on which a gateway reports for it
  */
-export type DeviceNaming = 'id' | 'user' | 'assumed' | 'connection'
+export type DeviceNaming = 'id' | 'user' | 'assumed' | 'connection' | 'topic'
+
+/** An MQTT client, a bridge of this broker, or a client of another protocol. */
+export type GatewayKind = 'mqtt' | 'bridge' | 'other'
+
+/** The client that speaks for a device by topic. */
+export interface DeviceGateway {
+  /** The client id of its last connection. */
+  readonly client: string
+  readonly isConnected: boolean
+  readonly kind: GatewayKind
+  /** The number of devices that it speaks for. */
+  readonly devices: number
+}
 
 /** The nameless clients of a user, or those without one, of which the list cannot tell who is missing. */
 export interface ListGap extends DeviceOwner {
@@ -60,7 +74,11 @@ export interface Device extends DeviceName {
   /** It is offline, and its user connects with other ids, as a device with a random id does. Costs some lookups. */
   readonly hasOtherIds: boolean
   readonly groups: readonly string[]
-  /** The client id of the last connection. */
+  /** Only for a device by topic. The fields about connections are then those of the gateway. */
+  readonly gateway?: DeviceGateway
+  /** Only for a device by topic: the filters for its reports. The first is one that it has used. */
+  readonly topics?: readonly string[]
+  /** The client id of the last connection, or of the last report for a device by topic. */
   readonly client: string | undefined
   readonly isConnected: boolean
   /** The node of the last connection. Undefined without a cluster. */

@@ -10,9 +10,9 @@ import { isLeader } from '../../coordination/quorum/leader.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
-import { setAttributes, setUserAttributes, userAttributes } from './attributes.ts'
+import { meansUser, setAttributes, setUserAttributes, userAttributes } from './attributes.ts'
 import { PendingChanges } from './changes.ts'
-import { type DeviceConnection, DeviceConnections, type Urgency } from './connections.ts'
+import { type DeviceConnection, DeviceConnections, maxPeriodMs, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
 import type {
   AttributeChanges,
@@ -23,8 +23,12 @@ import type {
   DeviceObserver,
   ListGap,
 } from './device.ts'
+import { Gateways } from './gateways/gateways.ts'
+import type { BridgeSource, ReportSource } from './gateways/reporter.ts'
+import { TopicReports } from './gateways/topic-reports.ts'
 import { shortestSilenceMs } from './groups.ts'
-import { boundedName, deviceKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
+import { boundedName, deviceKey, gatewayKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
+import { gatewayIn } from './lazy-row.ts'
 import { noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
 import { acceptsRow, fills } from './retention.ts'
@@ -59,6 +63,7 @@ const warningPauseMs = 3_600_000
  *
  *   CONNECT, refusal, disconnect ──┬─▶ PendingChanges ─▶ DeviceTable ◀─▶ other nodes
  *   sweep of the connected clients ┘                         └─▶ DeviceView ─▶ admin API; DeviceScan ─▶ events, observers
+ *   message that matches `devices.topics` ─▶ TopicReports ─▶ DeviceTable
  */
 export class Devices implements DeviceList {
   /** `published` has work. A field, because each PUBLISH reads it. */
@@ -67,9 +72,11 @@ export class Devices implements DeviceList {
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
   readonly #connections: DeviceConnections
+  readonly #gateways: Gateways
+  readonly #reports: TopicReports
   readonly #view: DeviceView
   readonly #scan: DeviceScan
-  readonly #rounds: Record<'sweep' | 'write' | 'scan', Rounds>
+  readonly #rounds: Record<'sweep' | 'write' | 'reports' | 'scan', Rounds>
   #sync: LargeTableSync | undefined = undefined
   #calls: RowCalls | undefined = undefined
   #silenceMs = 0
@@ -78,6 +85,8 @@ export class Devices implements DeviceList {
   #calmMs: number
   #counted = { connections: 0, copies: 0 }
   #warnAtMs = 0
+  /** Until then it counts that the share of a user had no room for a new name. */
+  #crowdedUntilMs = -Infinity
   #takesRefusals = true
   #isStopped = false
 
@@ -89,6 +98,8 @@ export class Devices implements DeviceList {
     this.#context = context
     const changes = (this.#changes = new PendingChanges(context))
     const connections = (this.#connections = new DeviceConnections(context, changes))
+    this.#gateways = new Gateways(context, changes, connections, parts.host.random)
+    const reports = (this.#reports = new TopicReports(context, changes, this.#gateways))
     this.#view = new DeviceView(context)
     parts.collections.of('stored-users').onChange((user) => this.#view.users.changed(user))
     const scan = (this.#scan = new DeviceScan(context, this.#view, connections, {
@@ -104,8 +115,13 @@ export class Devices implements DeviceList {
       ),
       write: new Rounds(
         clock,
-        () => changes.writeAll(),
-        () => changes.size,
+        () => this.#writeWaiting(),
+        () => changes.size + reports.urgent,
+      ),
+      reports: new Rounds(
+        clock,
+        () => reports.sweep('due'),
+        () => reports.size,
       ),
       scan: new Rounds(
         clock,
@@ -124,7 +140,12 @@ export class Devices implements DeviceList {
   configure(settings = defaultDeviceSettings): void {
     this.#context.settings = settings
     this.#silenceMs = shortestSilenceMs(settings)
-    this.readsPayloads = settings.attributes.length > 0
+    this.readsPayloads = settings.attributes.length + settings.topics.length > 0
+  }
+
+  /** They tell which messages of a bridge are copies. */
+  useRetained(retained: BrokerServices['retained']): void {
+    this.#gateways.retained = retained
   }
 
   useUsers(users: UserDirectory): void {
@@ -165,11 +186,14 @@ export class Devices implements DeviceList {
 
   /** A client has got CONNACK. */
   connected(client: Client): void {
-    if (!this.#isStopped) this.#connections.connected(client)
+    if (this.#isStopped) return
+    this.#connections.connected(client)
+    this.sourceConnected(client)
   }
 
   closed(client: Client, reason: string): void {
     this.#connections.closed(client, reason)
+    this.sourceClosed(client, reason)
   }
 
   /** The keys are the MQTT clients that have got CONNACK. */
@@ -186,7 +210,7 @@ export class Devices implements DeviceList {
     return this.#connections.withKey(key)
   }
 
-  /** Calls the listener when a connected client may have become another device. It must only queue work. */
+  /** Calls the listener when a connected client may have become another device, or has succeeded a gateway. It must only queue work. */
   onKeysChanged(listener: (client: Client) => void): void {
     this.#connections.keyListeners.push(listener)
   }
@@ -199,7 +223,9 @@ export class Devices implements DeviceList {
 
   /** A message of a peer is accepted. Call it only while `readsPayloads`. */
   published(peer: Peer | undefined, message: Message): void {
-    const values = peer && readValues(this.#context.settings.attributes, message)
+    if (peer === undefined || this.#reports.published(peer, message)) return
+    const { attributes } = this.#context.settings
+    const values = attributes.length > 0 && readValues(attributes, message)
     if (values && isMqttClient(peer)) for (const [name, value] of values) this.#connections.reported(peer, name, value)
   }
 
@@ -218,10 +244,43 @@ export class Devices implements DeviceList {
     return isLast ? ofUser : deviceKey(name)
   }
 
+  // ── gateways ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** A bridge of this broker, or a client of any protocol, has connected. */
+  sourceConnected(source: ReportSource): void {
+    if (this.#context.settings.topics.length > 0) this.#gateways.connected(source)
+  }
+
+  sourceClosed(source: ReportSource, reason: string): void {
+    this.#gateways.closed(source, reason)
+  }
+
+  /** A bridge of this broker has brought a message that is no copy of a retained one. Call it only while `readsPayloads`. */
+  imported(source: BridgeSource, message: Message): void {
+    source.lastSeenMs = this.#parts.clock.now()
+    this.#reports.published(source, message)
+  }
+
+  /** The MQTT client of this node that speaks for a device by topic. It always has the user and the tenant of the device. */
+  gatewayOf(name: DeviceName): Client | undefined {
+    return this.#reports.gatewayOf(name)
+  }
+
+  /** The last client id of the gateway of a device by topic, also while it is not connected. */
+  gatewayIdOf(name: DeviceName): string | undefined {
+    const gateway = gatewayIn(this.#context.table.rows.get(deviceKey(name)))
+    return gateway === '' ? undefined : this.#changes.lastConnection(gatewayKey(name, gateway))?.client
+  }
+
+  /** Calls the listener when a report may have made a client the gateway of a device, which `gatewayOf` tells. */
+  onGatewayChanged(listener: (name: DeviceName, client: Client) => void): void {
+    this.#reports.listeners.push(listener)
+  }
+
   // ── `DeviceList` ───────────────────────────────────────────────────────────────────────────────────────────────
 
   get isFull(): boolean {
-    return this.#context.table.fill >= fills.seenOnce
+    return this.#context.table.fill >= fills.seenOnce || this.#parts.clock.now() < this.#crowdedUntilMs
   }
 
   *refresh(names?: readonly string[]): Steps<void> {
@@ -266,8 +325,9 @@ export class Devices implements DeviceList {
     const { table } = this.#context
     const key = deviceKey(device)
     // `setAttributes` gives the attributes of a user that has never connected to the user.
-    const isUser = device.id === device.user && table.get(key)?.connection === undefined
+    const isUser = meansUser(this.#context, device)
     this.#changes.discard(key)
+    this.#reports.discard(key)
     for (const one of isUser ? [key, userKey(device.id, device.tenant)] : [key]) {
       const row = table.get(one)
       if (row && !isTombstone(row)) table.set(one, table.tombstoneOf(row))
@@ -287,7 +347,7 @@ export class Devices implements DeviceList {
 
   tick(nowMs: number): void {
     if (this.#isStopped) return
-    const { sweep, write, scan } = this.#rounds
+    const { sweep, write, reports, scan } = this.#rounds
     const part = (divisor: number, maxMs: number): number => Math.max(100, Math.min(maxMs, this.#silenceMs / divisor))
     const isBusy = this.#wasBusy()
     if (!isBusy) this.#calmMs = nowMs
@@ -305,7 +365,14 @@ export class Devices implements DeviceList {
       sliceMs,
     })
     write.tick(nowMs, { everyMs: part(16, 2000), withinMs: part(4, 20_000), ...writes })
+    reports.tick(nowMs, {
+      everyMs: part(4, maxPeriodMs),
+      withinMs: part(4, 15_000),
+      stepsPerTick: isBusy ? 16 : 400,
+      sliceMs,
+    })
     this.#warnIfFull(nowMs)
+    this.#warnIfCrowded(nowMs)
     scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32, sliceMs })
   }
 
@@ -342,8 +409,14 @@ export class Devices implements DeviceList {
       if (changes.fill > 0.5) yield* inGroups(changes.writeAll())
       yield
     }
-    yield* inGroups(changes.writeAll())
+    yield* inGroups(this.#writeWaiting())
+    yield* inGroups(this.#reports.sweep(urgency))
     this.#updateTimes()
+  }
+
+  *#writeWaiting(): Steps<void> {
+    yield* this.#changes.writeAll()
+    yield* this.#reports.writeUrgent()
   }
 
   *#catchUpWith(names: readonly string[]): Steps<void> {
@@ -353,11 +426,12 @@ export class Devices implements DeviceList {
       for (const client of clients) seen.add(client)
       yield* this.#connections.sweep('values', clients)
       this.#changes.write(key)
+      this.#reports.write(key)
       yield
     }
   }
 
-  /** Takes time only for the connects and disconnects since the last write. */
+  /** Takes time only for the connects, disconnects and first reports since the last write. */
   *#writeConnections(): Steps<void> {
     if (this.#isStopped) return
     this.#updateTimes()
@@ -366,6 +440,7 @@ export class Devices implements DeviceList {
       yield
     }
     yield* inGroups(this.#changes.writeConnections())
+    yield* inGroups(this.#reports.writeUrgent())
     this.#updateTimes()
   }
 
@@ -390,6 +465,17 @@ export class Devices implements DeviceList {
     this.#parts.host.log.warn(
       { rows: rows.size, limitBytes: Math.floor(limitBytes) },
       'the list of devices is full, so new ids may be missing: set devices.identifyBy for random ids, or raise memory.limitBytes',
+    )
+  }
+
+  #warnIfCrowded(nowMs: number): void {
+    const owner = this.#reports.crowded
+    if (owner === undefined || nowMs < this.#crowdedUntilMs) return
+    this.#reports.crowded = undefined
+    this.#crowdedUntilMs = nowMs + warningPauseMs
+    this.#parts.host.log.warn(
+      { ...owner },
+      'a user has filled its share of the list of devices, so new names are missing: check that devices.topics matches only devices, or raise memory.limitBytes',
     )
   }
 

@@ -1,3 +1,4 @@
+import type { DeviceTopic } from './gateways/device-topic.ts'
 import type { DeviceSettings, GroupSettings } from './settings.ts'
 
 /** The settings for a device with these groups. */
@@ -19,7 +20,12 @@ export function settingsFor(settings: DeviceSettings, groups: readonly string[])
   }
 }
 
+/** The time of the entry of `devices.topics` for which a device reports precedes that of its groups. */
+export function silenceOf(settings: DeviceSettings, groups: readonly string[], entry: DeviceTopic | undefined): number {
+  return entry?.silentAfterMs ?? settingsFor(settings, groups).silentAfterMs
+}
+
 /** The background work must be fast enough for the group with the shortest time. */
-export function shortestSilenceMs({ silentAfterMs, groups }: DeviceSettings): number {
-  return [...groups.values()].reduce((ms, group) => Math.min(ms, group.silentAfterMs ?? ms), silentAfterMs)
+export function shortestSilenceMs({ silentAfterMs, groups, topics }: DeviceSettings): number {
+  return [...groups.values(), ...topics].reduce((ms, group) => Math.min(ms, group.silentAfterMs ?? ms), silentAfterMs)
 }

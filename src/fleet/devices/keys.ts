@@ -7,17 +7,19 @@ import { rowText } from './row.ts'
 //
 //   d tenant · user · id     a device
 //   d tenant · user          a device whose id is its user name, or that is known only by its user
+//   g tenant · user · id     a gateway, with its first client id
 //   n tenant · user · id     the connection of a nameless client
 //   s tenant · user          a `NamelessRecord`
 //   u tenant · user          the attributes of a user
 //   r node · run · from      a time in which a node was running
 
 const separator = '\u0001'
-const maxNameChars = 256
+export const maxNameChars = 256
 
-export type KeyKind = 'device' | 'nameless' | 'nameless-user' | 'user' | 'run'
+export type KeyKind = 'device' | 'gateway' | 'nameless' | 'nameless-user' | 'user' | 'run'
 const kinds = new Map<string, KeyKind>([
   ['d', 'device'],
+  ['g', 'gateway'],
   ['n', 'nameless'],
   ['s', 'nameless-user'],
   ['u', 'user'],
@@ -45,6 +47,10 @@ export function deviceKey({ id, user = '', tenant = '' }: DeviceName): string {
 /** The key of the device that has the name of its user. */
 export function userDeviceKey({ user, tenant }: DeviceOwner): string {
   return deviceKey({ id: user ?? '', user, tenant })
+}
+
+export function gatewayKey({ user = '', tenant = '' }: DeviceOwner, clientId: string): string {
+  return [`g${tenant}`, boundedName(user), boundedName(clientId)].join(separator)
 }
 
 export function namelessKey({ id, user = '', tenant = '' }: DeviceName): string {

@@ -6,11 +6,13 @@ import {
   readDisconnect,
   readPresence,
   readRefusal,
+  readReport,
   readValue,
   type RowAttribute,
   type RowConnection,
   type RowPresence,
   type RowRefusal,
+  type RowReport,
 } from './row.ts'
 
 /** As the result of `decodeRow`, but the getters decode what a walk over all devices rarely reads. A spread omits those. */
@@ -19,6 +21,7 @@ export class LazyRow implements DeviceRow {
   readonly lastMessageMs: number
   readonly connection: RowConnection | undefined
   readonly refusal: RowRefusal | undefined
+  readonly report: RowReport | undefined
   readonly #text: string
   readonly #accountAt: number
   readonly #firstConnectAt: number
@@ -42,6 +45,9 @@ export class LazyRow implements DeviceRow {
     reader.skipField()
     this.refusal = reader.skipEmptyField() ? undefined : readRefusal(reader)
     this.#attributesAt = reader.at
+    // The attributes, `newPasswordOf` and the presence.
+    for (let left = 3; left > 0 && reader.at < text.length; left--) reader.skipField()
+    this.report = readReport(reader)
   }
 
   get removedMs(): number {
@@ -94,6 +100,24 @@ export class LazyRow implements DeviceRow {
     } while (reader.hasPart)
     return undefined
   }
+}
+
+const fieldsBefore = { connection: 8, report: 14 } as const
+
+/** The `RowReport.gateway` of a row. Empty: it has none. */
+export function gatewayIn(text = ''): string {
+  return fieldAt(text, fieldsBefore.report).text()
+}
+
+/** Whether a row has a gateway, and no connection of its own. */
+export function isOnlyReported(text: string): boolean {
+  return fieldAt(text, fieldsBefore.connection).skipEmptyField() && gatewayIn(text) !== ''
+}
+
+function fieldAt(text: string, skipped: number): RowReader {
+  const reader = new RowReader(text, 0)
+  for (let left = skipped; left > 0 && reader.at < text.length; left--) reader.skipField()
+  return reader
 }
 
 class LazyConnection implements RowConnection {

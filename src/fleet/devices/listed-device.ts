@@ -8,7 +8,7 @@ import { type DeviceRow, lastContactMs } from './row.ts'
 import type { Runs } from './runs.ts'
 import type { DeviceState } from './states.ts'
 
-interface DeviceFacts {
+export interface DeviceFacts {
   readonly runs: Runs
   isValid(user: string, rotation: Rotation): boolean
   inheritedAttributes(name: DeviceName, naming: DeviceNaming): Map<string, string> | undefined
@@ -107,20 +107,11 @@ export class ListedDevice implements Device {
   }
 
   get lastDisconnect(): DeviceDisconnect | undefined {
-    const row = this.#row
-    const { connection } = row
-    if (!connection?.isOpen || this.isConnected) return row.disconnects[0]
-    // The node of the connection could not record its end.
-    return {
-      atMs: Math.max(this.#facts.runs.endOf(connection), lastContactMs(row)),
-      remote: connection.remote,
-      reason: connection.node === '' ? 'the broker has stopped' : `node ${connection.node} was lost or has restarted`,
-    }
+    return lastDisconnectOf(this.#facts.runs, this.#row, this.isConnected)
   }
 
   get lastRefusal(): DeviceRefusal | undefined {
-    const { refusal } = this.#row
-    return refusal && { atMs: refusal.atMs, remote: refusal.remote, reason: refusal.reason, remedy: refusal.remedy }
+    return lastRefusalOf(this.#row)
   }
 
   get oldPasswordUntil(): string | undefined {
@@ -141,9 +132,7 @@ export class ListedDevice implements Device {
     const row = this.#row
     // A client that only subscribes is silent when it has been away for the time.
     const heardMs = row.lastMessageMs || row.firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
-    if (heardMs === undefined || heardMs + silentAfterMs > nowMs) return undefined
-    const sinceMs = this.#facts.runs.after(heardMs, silentAfterMs)
-    return sinceMs > nowMs ? undefined : sinceMs
+    return heardMs === undefined ? undefined : silentSince(this.#facts.runs, heardMs, silentAfterMs, nowMs)
   }
 
   #findState(): DeviceState {
@@ -159,4 +148,26 @@ export class ListedDevice implements Device {
     const wasLast = refusal.atMs >= Math.max(lastContactMs(row), this.lastDisconnect?.atMs ?? 0)
     return wasLast && (refusal.isOwn || state !== 'active') ? 'refused' : state
   }
+}
+
+/** See `Device.silentSinceMs`. */
+export function silentSince(runs: Runs, heardMs: number, silentAfterMs: number, nowMs: number): number | undefined {
+  if (heardMs + silentAfterMs > nowMs) return undefined
+  const sinceMs = runs.after(heardMs, silentAfterMs)
+  return sinceMs > nowMs ? undefined : sinceMs
+}
+
+export function lastDisconnectOf(runs: Runs, row: DeviceRow, isConnected: boolean): DeviceDisconnect | undefined {
+  const { connection } = row
+  if (!connection?.isOpen || isConnected) return row.disconnects[0]
+  // The node of the connection could not record its end.
+  return {
+    atMs: Math.max(runs.endOf(connection), lastContactMs(row)),
+    remote: connection.remote,
+    reason: connection.node === '' ? 'the broker has stopped' : `node ${connection.node} was lost or has restarted`,
+  }
+}
+
+export function lastRefusalOf({ refusal }: DeviceRow): DeviceRefusal | undefined {
+  return refusal && { atMs: refusal.atMs, remote: refusal.remote, reason: refusal.reason, remedy: refusal.remedy }
 }

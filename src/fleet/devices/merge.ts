@@ -6,6 +6,7 @@ import {
   type DeviceRow,
   disconnectText,
   refusalText,
+  reportText,
   type RowAttribute,
   type RowConnection,
   type RowPresence,
@@ -17,6 +18,7 @@ const keptDisconnects = 3
 export function mergeRows(one: DeviceRow, other: DeviceRow): DeviceRow {
   if (one.removedMs !== other.removedMs) return one.removedMs > other.removedMs ? one : other
   const presence = mergePresence(one.presence, other.presence)
+  const report = later(one.report, other.report, timeOf, reportText)
   return {
     removedMs: one.removedMs,
     account: one.account > other.account ? one.account : other.account,
@@ -31,6 +33,7 @@ export function mergeRows(one: DeviceRow, other: DeviceRow): DeviceRow {
     refusal: later(one.refusal, other.refusal, timeOf, refusalText),
     attributes: mergeAttributes(one.attributes, other.attributes),
     ...(presence && { presence }),
+    ...(report && { report }),
   }
 }
 

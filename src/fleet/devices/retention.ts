@@ -1,8 +1,9 @@
 import type { DeviceContext } from './context.ts'
-import { settingsFor } from './groups.ts'
+import { entryFor } from './gateways/device-topic.ts'
+import { settingsFor, silenceOf } from './groups.ts'
 import { kindOf, nameOf, userDeviceKey } from './keys.ts'
 import { decodeRecord, isValidRecord, type NamelessRecord } from './nameless-record.ts'
-import { decodeRow, type DeviceRow, isTombstone, isValidRow, lastContactMs } from './row.ts'
+import { decodeRow, type DeviceRow, isByTopic, isTombstone, isValidRow, lastContactMs } from './row.ts'
 import { isValidRun } from './runs.ts'
 
 // Which rows the list keeps. Each node forgets rows by these rules, and does not take such rows from the others.
@@ -10,7 +11,7 @@ import { isValidRun } from './runs.ts'
 const dayMs = 86_400_000
 const tombstoneMs = 7 * dayMs
 const toolMs = 10 * 60_000
-/** A nameless connection that has ended stays until each node has scanned it. */
+/** A nameless connection that has ended, or a gateway without devices, stays until each node has scanned it. */
 const namelessMs = 2 * 60_000
 /** When the list is full, an established device gives way after this time without contact. */
 const abandonedMs = 7 * dayMs
@@ -29,19 +30,28 @@ export const fills = {
 /** In the order in which rows give way. `last-of-user`: it has expired, but see `LastRows`. */
 export type Worth = 'expired' | 'last-of-user' | 'seen-once' | 'abandoned' | 'kept'
 
-export function worthOf({ runs, settings }: DeviceContext, key: string, row: DeviceRow, nowMs: number): Worth {
-  const { connection, refusal } = row
-  if (kindOf(key) === 'nameless' && !(connection && runs.isLive(connection)))
+export function worthOf({ runs, settings, table }: DeviceContext, key: string, row: DeviceRow, nowMs: number): Worth {
+  const { connection, refusal, report } = row
+  const kind = kindOf(key)
+  if (kind === 'gateway' && table.gateways.devicesOf(key) > 0) return 'kept'
+  if ((kind === 'nameless' || kind === 'gateway') && !(connection && runs.isLive(connection)))
     return nowMs > runs.after(Math.max(lastContactMs(row), row.removedMs), namelessMs) ? 'expired' : 'seen-once'
   if (isTombstone(row)) return nowMs - row.removedMs > tombstoneMs ? 'expired' : 'seen-once'
-  if (connection ? runs.isLive(connection) : row.isEstablished) return 'kept'
+  if (connection ? runs.isLive(connection) : row.isEstablished && !report) return 'kept'
+  if (row.isEstablished && nowMs - row.lastMessageMs < abandonedMs) return 'kept'
   const contactMs = Math.max(lastContactMs(row), refusal?.atMs ?? 0)
+  const entry = report && entryFor(settings.topics, report.topic)
   // A device that sleeps between its reports must still be there at the second one.
-  const waitMs = Math.max(dayMs, 2 * settingsFor(settings, connection?.groups ?? []).silentAfterMs)
+  const waitMs = Math.max(dayMs, 2 * silenceOf(settings, connection?.groups ?? entry?.groups ?? [], entry))
   const isOlder = (ms: number): boolean => nowMs - contactMs > ms && nowMs > runs.after(contactMs, ms)
   if (row.isEstablished) return isOlder(Math.max(abandonedMs, waitMs)) ? 'abandoned' : 'kept'
   if (!isOlder(connection?.isTool ? toolMs : waitMs)) return 'seen-once'
   return connection?.isTool === false && row.account !== '' ? 'last-of-user' : 'expired'
+}
+
+/** Whether a device by topic gives way to the new names of its own user, whose share is nearly used up. */
+export function exceedsShare({ table }: DeviceContext, key: string, row: DeviceRow, worth: Worth): boolean {
+  return worth !== 'kept' && isByTopic(row) && table.shareFillOf(nameOf(key)) > fills.evictFrom
 }
 
 /** How long it counts that nameless clients were there. Their absence raises an alarm for what exceeds `silentAfterMs`. */
@@ -70,7 +80,8 @@ export function acceptsRow(context: DeviceContext, key: string, text: string): b
   if (kind === 'run') return isValidRun(key, text)
   if (kind === 'nameless-user') return isValidRecord(text) && keepsRecord(context, key, decodeRecord(text))
   if (kind === undefined || !isValidRow(text)) return false
-  const worth = worthOf(context, key, decodeRow(text), clock.wall())
-  if (worth === 'expired') return false
+  const row = decodeRow(text)
+  const worth = worthOf(context, key, row, clock.wall())
+  if (worth === 'expired' || (exceedsShare(context, key, row, worth) && table.rows.get(key) === undefined)) return false
   return table.fill < (worth === 'kept' ? 1 : fills.evictTo) || table.rows.get(key) !== undefined
 }

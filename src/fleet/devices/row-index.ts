@@ -2,6 +2,7 @@ import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
 import type { DeviceOwner } from './device.ts'
 import { boundedName, deviceKey, kindOf, nameOf, namelessUserKey, userDeviceKey } from './keys.ts'
+import { isOnlyReported } from './lazy-row.ts'
 
 /** A map entry, and the header of its key. */
 const bytesPerName = 70
@@ -11,12 +12,15 @@ export class RowIndex {
   /** Keys by the id and by the user in them. Keys that follow from a single name are left out. */
   readonly #devices = new MultiMap<string>()
   readonly #nameless = new MultiMap<string>()
+  /** By user: the devices that have only reported through gateways. They say nothing about the client ids of that user. */
+  readonly #reported = new MultiMap<string>()
 
   constructor(rows: ReplicatedTable<string>) {
-    for (const [key] of rows) this.#change(key, 'add')
+    for (const [key, row] of rows) this.#change(key, 'add', row)
     rows.onChange(({ key, row, before }) => {
-      if (row === undefined) this.#change(key, 'delete')
-      else if (before === undefined) this.#change(key, 'add')
+      if (row !== undefined && before !== undefined && isOnlyReported(row) === isOnlyReported(before)) return
+      if (before !== undefined) this.#change(key, 'delete', before)
+      if (row !== undefined) this.#change(key, 'add', row)
     })
   }
 
@@ -30,9 +34,18 @@ export class RowIndex {
     for (const name of names) {
       const owner = { user: name, tenant: undefined }
       const single = [deviceKey({ id: name, user: undefined, tenant: undefined }), userDeviceKey(owner)]
-      const indexed = [this.#devices, this.#nameless].flatMap((keys) => [...keys.get(boundedName(name))])
+      const indexed = [this.#devices, this.#nameless, this.#reported].flatMap((keys) => [
+        ...keys.get(boundedName(name)),
+      ])
       for (const key of [...single, namelessUserKey(owner), ...indexed]) if (seen.size < seen.add(key).size) yield key
     }
+  }
+
+  /** Includes the keys of all devices with this id. Some of them may have no row. */
+  *keysWithId(id: string): Iterable<string> {
+    yield deviceKey({ id, user: undefined, tenant: undefined })
+    yield userDeviceKey({ user: id, tenant: undefined })
+    yield* this.#devices.get(id)
   }
 
   /** The keys of the devices of a user, except the one whose id is the name of the user. */
@@ -49,14 +62,15 @@ export class RowIndex {
     return keys.filter((key) => kindOf(key) === 'nameless' && isOf(nameOf(key), owner))
   }
 
-  #change(key: string, action: 'add' | 'delete'): void {
+  #change(key: string, action: 'add' | 'delete', row: string): void {
     const kind = kindOf(key)
-    if (kind === undefined || kind === 'run' || kind === 'user') return
+    if (kind === undefined || kind === 'run' || kind === 'user' || kind === 'gateway') return
     const { id, user, tenant } = nameOf(key)
     if (kind !== 'nameless' && tenant === undefined && (user === undefined || user === id)) return
     const keys = kind === 'device' ? this.#devices : this.#nameless
     keys[action](id, key)
-    if (user !== undefined || kind === 'nameless') keys[action](user ?? '', key)
+    if (user !== undefined && kind === 'device' && isOnlyReported(row)) this.#reported[action](user, key)
+    else if (user !== undefined || kind === 'nameless') keys[action](user ?? '', key)
   }
 }
 

@@ -1,4 +1,4 @@
-import type { DeviceDisconnect, DeviceRefusal } from './device.ts'
+import type { DeviceDisconnect, DeviceRefusal, GatewayKind } from './device.ts'
 import { RowReader } from './row-reader.ts'
 
 // A row is one flat string, because objects would take three times the memory. U+0001 separates the fields in the order of
@@ -42,7 +42,19 @@ export interface RowPresence {
   readonly hasSubscribed: boolean
 }
 
-/** A device, the connection of a nameless client, or the attributes of a user. */
+/** The last message whose topic has named the device. */
+export interface RowReport {
+  /** The id in the key of its gateway. Empty: the device has a connection of its own. */
+  readonly gateway: string
+  /** The later version wins. */
+  readonly atMs: number
+  readonly kind: GatewayKind
+  readonly client: string
+  /** It selects the entry of `devices.topics`, so that a change of that entry applies at once. */
+  readonly topic: string
+}
+
+/** A device, a gateway, the connection of a nameless client, or the attributes of a user. */
 export interface DeviceRow {
   /** When it was last removed. A row with a later time replaces the other completely. */
   readonly removedMs: number
@@ -62,8 +74,10 @@ export interface DeviceRow {
   readonly refusal: RowRefusal | undefined
   /** Sorted by name. */
   readonly attributes: readonly RowAttribute[]
-  /** Only in the row of a nameless connection, which 0.6.0 does not take. */
+  /** Only in the row of a nameless connection or a gateway, which 0.6.0 does not take. */
   readonly presence?: RowPresence | undefined
+  /** 0.6.0 does not take a row that has one. */
+  readonly report?: RowReport | undefined
 }
 
 export const emptyRow: DeviceRow = {
@@ -106,9 +120,11 @@ export function encodeRow(row: DeviceRow): string {
     row.refusal ? refusalText(row.refusal) : '',
     row.attributes.map(attributeText).join(betweenParts),
   ]
-  const { presence } = row
-  if (row.connection?.newPasswordOf || presence) fields.push(row.connection?.newPasswordOf ?? '')
+  const { presence, report } = row
+  if (row.connection?.newPasswordOf || presence || report) fields.push(row.connection?.newPasswordOf ?? '')
   if (presence) fields.push(timeText(presence.aliveMs) + betweenParts + flagText(presence.hasSubscribed))
+  else if (report) fields.push('')
+  if (report) fields.push(reportText(report))
   return fields.join(betweenFields)
 }
 
@@ -116,6 +132,10 @@ export function connectionText(connection: RowConnection): string {
   const { stampMs, atMs, node, run, isOpen, isTool, client, remote, groups } = connection
   const times = [timeText(stampMs), timeText(atMs), timeText(run)]
   return [...times, node, flagText(isOpen), flagText(isTool), client, remote, ...groups].join(betweenParts)
+}
+
+export function reportText({ gateway, atMs, kind, client, topic }: RowReport): string {
+  return [gateway, timeText(atMs), kind, client, topic].join(betweenParts)
 }
 
 export function disconnectText({ atMs, remote, reason }: DeviceDisconnect): string {
@@ -162,12 +182,29 @@ export function decodeRow(text: string): DeviceRow {
   }
   const newPasswordOf = reader.text()
   const presence = readPresence(reader)
-  const whole = presence ? { ...row, presence } : row
+  const report = readReport(reader)
+  const whole: DeviceRow = Object.assign(row, presence && { presence }, report && { report })
   return row.connection && newPasswordOf !== '' ? { ...whole, connection: { ...row.connection, newPasswordOf } } : whole
 }
 
 export function readPresence(reader: RowReader): RowPresence | undefined {
   return reader.skipEmptyField() ? undefined : { aliveMs: reader.time(), hasSubscribed: reader.flag() }
+}
+
+export function readReport(reader: RowReader): RowReport | undefined {
+  if (reader.skipEmptyField()) return undefined
+  return {
+    gateway: reader.text(),
+    atMs: reader.time(),
+    kind: readKind(reader),
+    client: reader.text(),
+    topic: reader.text(),
+  }
+}
+
+function readKind(reader: RowReader): GatewayKind {
+  const kind = reader.text()
+  return kind === 'mqtt' || kind === 'bridge' ? kind : 'other'
 }
 
 function readConnection(reader: RowReader): RowConnection {
@@ -219,5 +256,12 @@ export function lastContactMs({ connection, lastMessageMs, disconnects }: Device
 
 /** Whether the row only records a removal. */
 export function isTombstone(row: DeviceRow): boolean {
-  return row.connection === undefined && row.refusal === undefined && row.attributes.length === 0
+  return (
+    row.connection === undefined && row.refusal === undefined && row.report === undefined && row.attributes.length === 0
+  )
+}
+
+/** Whether a gateway has reported for the device since it last had a connection of its own. */
+export function isByTopic({ report, connection }: DeviceRow): boolean {
+  return report !== undefined && report.gateway !== '' && report.atMs > (connection?.atMs ?? 0)
 }

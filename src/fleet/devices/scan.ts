@@ -6,7 +6,7 @@ import { kindOf, namelessUserKey } from './keys.ts'
 import { LastRows } from './last-rows.ts'
 import { decodeRecord, encodeRecord } from './nameless-record.ts'
 import type { NamelessUser } from './nameless-user.ts'
-import { fills, keepsRecord, type Worth, worthOf } from './retention.ts'
+import { exceedsShare, fills, keepsRecord, type Worth, worthOf } from './retention.ts'
 import { type DeviceRow, lastContactMs } from './row.ts'
 import type { DeviceView } from './view.ts'
 
@@ -103,10 +103,11 @@ export class DeviceScan {
     const worth = worthOf(context, key, row, clock.wall())
     if (worth === 'last-of-user' && users.get(user!)) return this.#lastRows.expired(user!, key, lastContactMs(row))
     if (kindOf(key) === 'nameless') this.#connections.endIfGone(key, row)
-    else if (user !== undefined && row.connection?.isTool === false) this.#lastRows.hasDevice(user)
+    else if (kindOf(key) === 'device' && user !== undefined && row.connection?.isTool === false)
+      this.#lastRows.hasDevice(user)
     const victims = this.#victims
     const givesWay = worth === victims?.worth && table.fill > fills.evictTo && victims.candidates.isAmongLargest(user)
-    if (worth === 'expired' || worth === 'last-of-user' || givesWay) {
+    if (worth === 'expired' || worth === 'last-of-user' || givesWay || exceedsShare(context, key, row, worth)) {
       table.rows.forget(key)
       return false
     }

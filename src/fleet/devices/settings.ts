@@ -1,5 +1,6 @@
 import type { Message } from '../../base/message/message.ts'
 import type { TopicFilter } from '../../base/message/topic.ts'
+import type { DeviceTopic } from './gateways/device-topic.ts'
 
 /** The settings that a group of users can have for itself. */
 export interface GroupSettings {
@@ -22,6 +23,8 @@ export interface DeviceSettings extends Omit<GroupSettings, 'isListed'> {
   /** With several of these groups, a device is left out or identified by its user if one says so, and has the longest time. */
   readonly groups: ReadonlyMap<string, Partial<GroupSettings>>
   readonly attributes: readonly PayloadAttribute[]
+  /** The first entry that matches a topic applies. */
+  readonly topics: readonly DeviceTopic[]
 }
 
 export const defaultDeviceSettings: DeviceSettings = {
@@ -29,4 +32,5 @@ export const defaultDeviceSettings: DeviceSettings = {
   silentAfterMs: 86_400_000,
   groups: new Map(),
   attributes: [],
+  topics: [],
 }

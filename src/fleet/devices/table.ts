@@ -2,6 +2,8 @@ import type { Clock } from '../../base/host.ts'
 import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
+import type { DeviceOwner } from './device.ts'
+import { GatewayIndex } from './gateways/gateway-index.ts'
 import { kindOf } from './keys.ts'
 import { mergeRows } from './merge.ts'
 import { decodeRecord, encodeRecord, mergeRecords } from './nameless-record.ts'
@@ -10,12 +12,15 @@ import { decodeRow, type DeviceRow, emptyRow, encodeRow } from './row.ts'
 
 /** The headers of two strings, and the entries in the maps of the store and of `UserIndex`. */
 const overheadBytes = 150
+/** `GatewayIndex` also keeps the row of a gateway as objects. */
+const gatewayBytes = 900
 const twoByteCharacter = /[\u0100-\uffff]/
 
 /** The rows of the list, and the memory that they take. */
 export class DeviceTable {
   readonly rows: ReplicatedTable<string>
   readonly index: RowIndex
+  readonly gateways = new GatewayIndex()
   #rowBytes = 0
   readonly #clock: Pick<Clock, 'wall'>
   readonly #memory: { readonly limitBytes: number }
@@ -24,8 +29,8 @@ export class DeviceTable {
     this.#clock = clock
     this.#memory = memory
     this.rows = new ReplicatedTable(store, { name: 'devices', isStored: true, codec: textCodec, merge: mergeTexts })
-    for (const [key, row] of this.rows) this.#rowBytes += bytesOf(key, row)
-    this.rows.onChange(({ key, row, before }) => (this.#rowBytes += bytesOf(key, row) - bytesOf(key, before)))
+    for (const [key, row] of this.rows) this.#changed(key, undefined, row)
+    this.rows.onChange(({ key, row, before }) => this.#changed(key, before, row))
     this.index = new RowIndex(this.rows)
   }
 
@@ -45,6 +50,11 @@ export class DeviceTable {
     return this.bytes / this.limitBytes
   }
 
+  /** The part of its share for devices by topic that a user has taken. */
+  shareFillOf(owner: DeviceOwner): number {
+    return this.gateways.fillOf(owner, this.limitBytes - this.bytes)
+  }
+
   get(key: string): DeviceRow | undefined {
     const text = this.rows.get(key)
     return text === undefined ? undefined : decodeRow(text)
@@ -60,6 +70,12 @@ export class DeviceTable {
   tombstoneOf({ removedMs }: DeviceRow): DeviceRow {
     return { ...emptyRow, removedMs: Math.max(Math.floor(this.#clock.wall()), removedMs + 1) }
   }
+
+  #changed(key: string, before: string | undefined, row: string | undefined): void {
+    const [bytesBefore, bytes] = [bytesOf(key, before), bytesOf(key, row)]
+    this.#rowBytes += bytes - bytesBefore
+    this.gateways.replace(key, before, row, bytesBefore, bytes)
+  }
 }
 
 function mergeTexts(known: string, other: string, key: string): string {
@@ -69,7 +85,8 @@ function mergeTexts(known: string, other: string, key: string): string {
 }
 
 function bytesOf(key: string, row: string | undefined): number {
-  return row === undefined ? 0 : overheadBytes + textBytes(key) + textBytes(row)
+  if (row === undefined) return 0
+  return (kindOf(key) === 'gateway' ? gatewayBytes : overheadBytes) + textBytes(key) + textBytes(row)
 }
 
 function textBytes(text: string): number {

@@ -3,17 +3,19 @@ import type { Steps } from '../../base/util/steps.ts'
 import { valuesOf } from './attributes.ts'
 import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
 import type { Device, DeviceName, DeviceNaming, ListGap } from './device.ts'
-import { settingsFor } from './groups.ts'
+import { entryFor } from './gateways/device-topic.ts'
+import { TopicDevice } from './gateways/topic-device.ts'
+import { settingsFor, silenceOf } from './groups.ts'
 import { boundedName, type KeyKind, kindOf, nameOf, userDeviceKey, userKey } from './keys.ts'
 import { LazyRow } from './lazy-row.ts'
 import { ListedDevice } from './listed-device.ts'
 import { NamelessUser } from './nameless-user.ts'
-import { type DeviceRow, isTombstone, lastContactMs } from './row.ts'
+import { type DeviceRow, isByTopic, isTombstone, lastContactMs } from './row.ts'
 import type { Runs } from './runs.ts'
 import { UserIndex } from './user-index.ts'
 
 export interface ListVisitor {
-  /** Called for each row of a device, a user or a nameless connection, before `device`. False: the row is left out. */
+  /** Called for each row of a device, a gateway, a user or a nameless connection, before `device`. False: the row is left out. */
   row?(key: string, row: DeviceRow, name: DeviceName): boolean
   /** @param key undefined: the device has never connected */
   device(device: Device, key: string | undefined, row: DeviceRow): void
@@ -146,19 +148,28 @@ export class DeviceView {
     nowMs: number,
   ): void {
     const name = nameOf(key)
-    if (visitor.row?.(key, row, name) === false || kind === 'user' || isTombstone(row)) return
+    if (visitor.row?.(key, row, name) === false || kind === 'user' || kind === 'gateway' || isTombstone(row)) return
     if (kind === 'nameless') return void rest.nameless.add(userDeviceKey(name))
     const { id, user, tenant } = name
     const number = users.numberFor(key, user)
     const known = number < 0 ? undefined : users.affiliations[number]
     const listed = known?.tenant === tenant ? known : undefined
     if (!listed && hasEnded(this.#context, user, row.account)) return
+    if (isByTopic(row)) return this.#visitByTopic(visitor, key, name, row, nowMs)
     if (listed && id === user && !row.connection) return void rest.refused.set(id, row)
     const device = this.#deviceOf(name, row, listed, nowMs, id === user && row.connection?.client ? 'assumed' : 'id')
     if (device === undefined) return
     if (device.naming === 'assumed') return void rest.nameless.add(key)
     if (listed && !device.hasLeftForGood) rest.hasDevice[number] = 1
     visitor.device(device, row.connection && key, row)
+  }
+
+  /** A device whose topic matches no entry any more is left out. */
+  #visitByTopic(visitor: ListVisitor, key: string, name: DeviceName, row: LazyRow, nowMs: number): void {
+    const context = this.#context
+    const entry = entryFor(context.settings.topics, row.report!.topic)
+    if (entry === undefined || !settingsFor(context.settings, entry.groups).isListed) return
+    visitor.device(new TopicDevice(context, this, name, row, entry, Math.min(nowMs, this.frozenMs)), key, row)
   }
 
   /** Lists the row of the user if its nameless clients are one device, and each further one that is connected. */
@@ -214,8 +225,13 @@ export class DeviceView {
     naming: DeviceNaming,
     nameless?: NamelessUser,
   ): Device | undefined {
-    const groups = (listed ?? row.connection ?? nameless)?.groups ?? []
-    const { isListed, identifyBy, silentAfterMs } = settingsFor(this.#context.settings, groups)
+    const { settings } = this.#context
+    const ofUser = (listed ?? row.connection ?? nameless)?.groups ?? []
+    const { isListed, identifyBy, silentAfterMs: ofUserMs } = settingsFor(settings, ofUser)
+    // A client that reports under its own id also has the settings of that entry.
+    const entry = row.report && entryFor(settings.topics, row.report.topic)
+    const groups = entry ? [...new Set([...ofUser, ...entry.groups])] : ofUser
+    const silentAfterMs = entry ? silenceOf(settings, groups, entry) : ofUserMs
     const isByUser = identifyBy === 'user' && name.user !== undefined
     if (!isListed || (isByUser && name.id !== name.user)) return undefined
     const facts = { groups, listed, naming: isByUser ? 'user' : naming, nameless, silentAfterMs } as const

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { durationWithUnit } from '../../admin/api/fields.ts'
+import { DeviceTopic, maxDeviceTopics, nameLevel } from '../../fleet/devices/gateways/device-topic.ts'
 import { attributeReader } from '../../fleet/devices/payload-attributes.ts'
 import type { DeviceSettings, GroupSettings, PayloadAttribute } from '../../fleet/devices/settings.ts'
 import { attributeLimits } from '../../fleet/devices/states.ts'
@@ -10,7 +11,7 @@ import { expression } from './expression.ts'
 import type { ParsedFile } from './file.ts'
 import { outputFilter } from './outputs/entry.ts'
 import type { Problem } from './problem.ts'
-import { flag, object } from './schema-parts.ts'
+import { flag, nonEmptyText, object } from './schema-parts.ts'
 
 export interface DevicesConfig extends DeviceSettings {
   /** With their expressions, which the nodes of a cluster compare. */
@@ -41,6 +42,34 @@ const attributeSchema = object(
   'a map with filter and value',
 )
 
+/** A check instead of a transformation, so that a union shows its message. */
+const topicPattern = z.string('must be a topic like zigbee2mqtt/%d').superRefine((text, context) => {
+  const fault = outputFilter.safeParse(text).error?.issues[0]?.message ?? placeholderFault(text)
+  if (fault !== undefined) context.addIssue({ code: 'custom', message: fault })
+})
+
+function placeholderFault(pattern: string): string | undefined {
+  const levels = pattern.split('/')
+  if (pattern.split(nameLevel).length !== 2 || !levels.includes(nameLevel))
+    return 'must have %d once, as the whole level that names the device, as in zigbee2mqtt/%d'
+  return levels.includes('%c') || levels.includes('%u') ? 'cannot have %c or %u; use + for such a level' : undefined
+}
+
+const topicSchema = z.union(
+  [
+    topicPattern,
+    object(
+      {
+        topic: topicPattern.describe('Topic filter in which the level `%d` names a device.'),
+        group: nonEmptyText.optional().describe('The group of these devices.'),
+        silentAfter: silentAfter.optional().describe('Replaces `devices.silentAfter`, and the time of the group.'),
+      },
+      'a map with topic, group and silentAfter',
+    ),
+  ],
+  'must be a topic like zigbee2mqtt/%d, or a map with topic, group and silentAfter',
+)
+
 function byName<Entry extends z.ZodType>(what: string, maxChars: number, entry: Entry) {
   const error: z.core.$ZodErrorMap = ({ code }) => {
     if (code === 'invalid_key') return `must be a name of 1 to ${maxChars} characters`
@@ -65,8 +94,15 @@ export const devicesSchema = object(
       )
       .optional()
       .describe('Attributes that devices report in their messages, by name.'),
+    topics: z
+      .array(topicSchema, "must be a list, like ['zigbee2mqtt/%d']")
+      .max(maxDeviceTopics, `must have at most ${maxDeviceTopics} entries`)
+      .optional()
+      .describe(
+        'Topics on which gateways report for devices, like `zigbee2mqtt/%d`. The level `%d` names the device. The first match applies, within each tenant.',
+      ),
   },
-  'a map with silentAfter, identifyBy, groups or attributes',
+  'a map with silentAfter, identifyBy, groups, attributes or topics',
 )
 
 /** Adds mistakes to `problems`. */
@@ -98,7 +134,13 @@ export function devicesOf(
     silentAfterMs: values.silentAfter * 1000,
     groups: new Map(groups),
     attributes,
+    topics: values.topics?.map(topicOf) ?? [],
   }
+}
+
+function topicOf(entry: z.output<typeof topicSchema>): DeviceTopic {
+  if (typeof entry === 'string') return new DeviceTopic(entry)
+  return new DeviceTopic(entry.topic, entry.group, entry.silentAfter && entry.silentAfter * 1000)
 }
 
 function settingsOf(group: z.output<typeof groupSchema>): Partial<GroupSettings> {

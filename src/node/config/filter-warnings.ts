@@ -13,6 +13,8 @@ const filterKeys = [
   ...['queues', 'streams'].map((section) => [section, '*', 'filter', 'topic']),
   ['deadLetters', 'filters'],
   ['devices', 'attributes', '*', 'filter'],
+  ['devices', 'topics'],
+  ['devices', 'topics', 'topic'],
   ['durabilityByTopic', 'filter'],
   ['formats', 'filter'],
 ]

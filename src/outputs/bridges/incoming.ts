@@ -17,6 +17,8 @@ import { allowedReason, MqttError, publishReasons, Reason } from '../../base/mes
 import { maxTopicBytes, type QoS, type Topic } from '../../base/message/topic.ts'
 import { noOrigin } from '../../base/message/origin.ts'
 import { invalidTopic } from '../../broker/publish/admission/address.ts'
+import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
+import { BridgeSource } from '../../fleet/devices/gateways/reporter.ts'
 import { bridgeClientId } from '../definition.ts'
 import type { OutputState } from '../states.ts'
 import { withoutRetain } from '../superseded.ts'
@@ -96,6 +98,9 @@ export class BridgeIncoming {
   /** Repeats come before new messages. Aedes, which has no MQTT 5, sends them without DUP. */
   #hasNewQos2 = false
   readonly #remote: RemoteBroker
+  readonly #source: BridgeSource
+  /** The last message that was read is no copy of a retained one. */
+  #isLive = false
   #lastTopic: MappedTopic | undefined = undefined
   #refusal: { readonly why: string; readonly atMs: number } | undefined = undefined
   #refused = 0
@@ -125,6 +130,10 @@ export class BridgeIncoming {
       this.#state.get(BridgeKey.births),
     )
     this.#state.set(BridgeKey.births, undefined)
+    const target = settings.in[0]?.target ?? ''
+    const tenant = hiddenPrefixLength(target) > 0 ? target.split('/')[1] : undefined
+    this.#source = new BridgeSource(bridgeClientId(settings.name), tenant)
+    broker.devices.sourceConnected(this.#source)
     imported.onReleased = () => host.clock.endOfTurn(() => this.resume())
     idleCheck.isBlocked = () => this.#waiting.length > 0
     idleCheck.heldAcks = () => this.#remote.heldAcks
@@ -172,6 +181,7 @@ export class BridgeIncoming {
   /** Takes no more messages, so the remote broker sends them again. @param done called when those taken are acknowledged */
   close(done: () => void): void {
     this.#isClosed = true
+    this.#broker.devices.sourceClosed(this.#source, 'the connection of the bridge has ended')
     this.#state.set(BridgeKey.births, this.#broker.parts.births.bridgeClosed(bridgeClientId(this.#settings.name)))
     this.#broker.parts.gate.sendWhenDurable(this.#remote, 0, done)
   }
@@ -300,6 +310,7 @@ export class BridgeIncoming {
     if (fault !== undefined)
       throw this.#keepAsLetter(fault === tooMany ? 'too-large' : 'output-rejected', message, kind !== 'live', fault)
     const form = imported.formOf(message, kind)
+    this.#isLive = kind === 'live'
     if (isRepeated) this.#broker.parts.births.setDuplicate(form)
     return kind === 'repeated' && !imported.hasCapacityFor(form) ? undefined : form
   }
@@ -340,12 +351,13 @@ export class BridgeIncoming {
   }
 
   #submit(message: Message): boolean {
-    const { ledger } = this.#broker.parts
+    const { ledger, devices } = this.#broker.parts
     const { notRetained } = ledger
     const result = this.#broker.publishing.submit('bridge', message)
     if (message.retain && !(result instanceof MqttError))
       this.#parts.sync.published(message, ledger.notRetained > notRetained)
     const refusal = result instanceof MqttError ? result : undefined
+    if (devices.readsPayloads && this.#isLive && refusal === undefined) devices.imported(this.#source, message)
     // A queue that does not exist may never be created, and all other topics would wait for it.
     const isFinal = refusal !== undefined && !refusal.isTemporary
     if (isFinal)

@@ -29,6 +29,7 @@ function randomRow(random: SeededRandom): DeviceRow {
       : undefined,
     disconnects: mergeDisconnects(some(ending), []),
     refusal: flag() ? { ...ending(), remedy: text() || undefined, isOwn: flag() } : undefined,
+    ...(flag() && { report: { gateway: text(), atMs: time(), kind: 'mqtt', client: text(), topic: text() } }),
     attributes: ['__proto__', 'fw', 'site']
       .filter(flag)
       .map((name) => ({ name, atMs: time(), value: flag() ? text() : undefined })),

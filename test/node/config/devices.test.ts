@@ -20,6 +20,7 @@ test('an empty section has the defaults, and a group only what it sets', () => {
       ['meters', { silentAfterMs: 172_800_000, identifyBy: 'client' }],
     ]),
     attributes: [],
+    topics: [],
   })
 })
 
@@ -32,6 +33,17 @@ test.for<[string, string]>([
   ["devices: { attributes: { fw: { filter: 'a/#/b', value: payload } } }", 'devices.attributes.fw.filter: '],
   ['devices: { attributes: { fw: { filter: a } } }', 'devices.attributes.fw.value: '],
   [`devices: { attributes: { ${'n'.repeat(65)}: { filter: a, value: text } } }`, 'a name of 1 to 64 characters'],
+  ...['a/+', 'a/%d/%d', 'a/dev-%d', 'a/%D'].map((topic): [string, string] => [
+    `devices: { topics: ['${topic}'] }`,
+    'must have %d once, as the whole level that names the device',
+  ]),
+  ["devices: { topics: [{ topic: 'a/b' }] }", 'devices.topics.0.topic: '],
+  ["devices: { topics: ['a/#/%d'] }", 'devices.topics.0: "a/#/%d": '],
+  ["devices: { topics: ['%u/%d'] }", 'cannot have %c or %u'],
+  ["devices: { topics: ['$tenant/a/%d'] }", 'must not name topics of tenants'],
+  ["devices: { topics: 'a/%d' }", 'must be a list'],
+  ["devices: { topics: [{ topic: 'a/%d', silentAfter: soon }] }", 'devices.topics.0.silentAfter: '],
+  ["devices: { topics: [{ topic: 'a/%d', grop: b }] }", 'grop'],
   [withValue('payload.'), 'devices.attributes.fw.value: "payload.": is not a valid expression'],
   [withValue('string(time)'), 'devices.attributes.fw.value: cannot use time, item or key'],
   [withValue('levels'), 'devices.attributes.fw.value: must give a text, number or boolean'],
@@ -44,6 +56,14 @@ test('the option of a program replaces the section, and its errors name the opti
   const given = (silentAfter: string) => loadConfig({ ...sources, sections: { devices: { silentAfter } } }).devices
   expect(given('1m')).toEqual({ ...defaultDeviceSettings, silentAfterMs: 60_000 })
   expect(() => given('soon')).toThrow('option devices.silentAfter: "soon": must be a time')
+})
+
+test('an entry of topics is a pattern, or a map with a group and a time', () => {
+  const file = "devices: { topics: ['a/%d', { topic: '+/%d/#', group: lora, silentAfter: 2h }] }"
+  expect(load({ file }).devices!.topics).toMatchObject([
+    { filter: 'a/+', groups: [], silentAfterMs: undefined },
+    { filter: '+/+/#', groups: ['lora'], silentAfterMs: 7_200_000 },
+  ])
 })
 
 const padded = (bytes: number): string => '{"fw":"1.2"}'.padEnd(bytes)

@@ -17,6 +17,7 @@ test(
       text
         .replace('0.0.0.0:1883', `127.0.0.1:${port}`)
         .replace('  listen: lan', '  listen: lan:0')
+        .replace('silentAfter: 25h', 'silentAfter: 12s')
         .replace('godwit sub ', `godwit sub -p ${port} `),
     )
     await pi.followSection('Configure the broker')
@@ -42,6 +43,9 @@ test(
       .toEqual(['homeassistant/status online', 'zigbee2mqtt/lamp/set {"state":"ON"}'])
     await zigbee.publishAsync('zigbee2mqtt/lamp', '{"state":"ON"}')
     await expect.poll(() => assistant.received).toContain('zigbee2mqtt/lamp {"state":"ON"}')
+    await pi.followSection('Be told of a dead sensor')
+    await assistant.subscribeAsync('$events/silent/#')
+    await expect.poll(() => assistant.received.join(), { timeout: 30_000 }).toContain('$events/silent/lamp {')
     zigbee.stream.destroy()
     await expect.poll(() => assistant.received).toContain(`${bridgeState} {"state":"offline"}`)
 

@@ -11,9 +11,11 @@ function agoText(time: string): string {
 }
 
 /** Why a device does not report. */
-function whyOf({ state, connected, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
+function whyOf({ state, connected, gateway, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
+  if (gateway?.connected === false) return `its gateway ${gateway.client} is not connected`
   if (state === 'refused') return lastRefusal?.reason
   if (state !== 'silent') return undefined
+  if (gateway) return `its gateway ${gateway.client} is connected, but reports nothing for it`
   return connected ? 'connected, but publishes nothing' : lastDisconnect?.reason
 }
 
@@ -91,7 +93,9 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
     ['tenant', device.tenant],
     ['groups', device.groups.join(', ') || undefined],
     ['password', oldPasswordUntil && `the old one, valid until ${untilText(oldPasswordUntil)}`],
-    ['client', device.client === device.id ? undefined : device.client],
+    ['gateway', device.gateway?.client],
+    ['topic', device.topics?.[0]],
+    ['client', device.client === (device.gateway?.client ?? device.id) ? undefined : device.client],
     ['node', device.node],
     ['address', device.address ?? undefined],
     ['first connect', timeText(device.firstConnect)],

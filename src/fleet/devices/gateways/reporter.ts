@@ -1,0 +1,97 @@
+import { deletesRetained } from '../../../base/message/origin.ts'
+import type { Message } from '../../../base/message/message.ts'
+import { canEnd } from '../../../peers/access/authorization/accounts.ts'
+import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
+import type { Peer } from '../../../peers/connections/peer.ts'
+import type { RetainedStore } from '../../../retain/retained.ts'
+import { bridgeIdOf, isCopyOf, isRetainedCopy, retainedCopyId, retainOnlyId } from '../../../routing/bridge-id.ts'
+import type { DeviceOwner, GatewayKind } from '../device.ts'
+import { boundedName, userDeviceKey } from '../keys.ts'
+import { rowText } from '../row.ts'
+
+/** One connection of a bridge of this broker. */
+export class BridgeSource {
+  /** The monotonic time of its last message. */
+  lastSeenMs = 0
+
+  constructor(
+    readonly clientId: string,
+    readonly tenant: string | undefined,
+  ) {}
+}
+
+export type ReportSource = Peer | BridgeSource
+
+export function ownerOfSource(source: ReportSource): DeviceOwner {
+  if (source instanceof BridgeSource) return { user: undefined, tenant: source.tenant }
+  return { user: source.session!.username || undefined, tenant: source.topicPrefix?.tenant }
+}
+
+/** A connection of this node that speaks for devices. Their reports still refer to it after it has ended. */
+export class Reporter {
+  readonly owner: DeviceOwner
+  readonly ownerKey: string
+  readonly id: string
+  readonly kind: GatewayKind
+  readonly remote: string
+  readonly account: string
+  /** Begins the hashes of names. It is the same for all connections of a user. */
+  readonly seed: number
+  /** Undefined: it is no MQTT client, or has ended. */
+  client: Client | undefined
+  /** The monotonic time of its last report. */
+  reportedMs = -Infinity
+  ending: { readonly atMs: number; readonly reason: string } | undefined = undefined
+  /** The keys of the gateways that it holds, and of those from which it has taken a device while they were connected. */
+  readonly held = new Set<string>()
+  readonly awaited = new Set<string>()
+  /** It has returned with the client id of a gateway. */
+  hasFixedId = false
+  #hadSubscribed = false
+  readonly #retained: RetainedStore
+  /** Only for the bridge of another broker: the retained messages up to this one are from before its first report. */
+  readonly #lastSerial: number | undefined
+
+  /** @param number counts the reporters of this process @param atMs the Unix time at which it has connected */
+  constructor(
+    source: ReportSource,
+    readonly number: number,
+    readonly atMs: number,
+    secret: number,
+    retained: RetainedStore,
+  ) {
+    const peer = source instanceof BridgeSource ? undefined : source
+    this.owner = ownerOfSource(source)
+    this.ownerKey = userDeviceKey(this.owner)
+    this.id = boundedName(source.clientId)
+    this.client = peer && isMqttClient(peer) ? peer : undefined
+    this.kind = this.client ? 'mqtt' : peer ? 'other' : 'bridge'
+    this.remote = rowText(peer?.remote ?? '')
+    this.account = peer && canEnd(peer.session!.account) ? peer.session!.account : ''
+    this.seed = Buffer.from(this.ownerKey).reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), secret)
+    this.#retained = retained
+    this.#lastSerial = peer?.bridge ? retained.lastSerial : undefined
+  }
+
+  get hasSubscribed(): boolean {
+    return this.client ? this.client.session!.subscriptions.size > 0 : this.#hadSubscribed
+  }
+
+  end(atMs: number, reason: string): void {
+    this.#hadSubscribed = this.hasSubscribed
+    this.client = undefined
+    this.ending = { atMs, reason }
+  }
+
+  /** Whether a message with the retain flag is a deletion, or a bridge's copy of an old message. Ask before it is retained. */
+  isStale(message: Message): boolean {
+    if (deletesRetained(message) || isRetainedCopy(message)) return true
+    const id = message.properties && bridgeIdOf(message)
+    if (id === retainedCopyId || id === retainOnlyId) return true
+    if (this.#lastSerial === undefined) return false
+    // Mosquitto does not mark its copies. It sends one for each topic after it has connected.
+    const { name } = message.topic
+    const isFirst = (this.#retained.serialOf(name) ?? Infinity) <= this.#lastSerial
+    return isFirst && isCopyOf(this.#retained.peek(name)!, message)
+  }
+}

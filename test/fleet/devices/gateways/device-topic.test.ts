@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import { topicMatches } from '../../../../src/base/message/topic.ts'
+import { DeviceTopic } from '../../../../src/fleet/devices/gateways/device-topic.ts'
+import { SeededRandom } from '../../../support/random.ts'
+
+test('a pattern matches the bytes of a topic as its filter matches the text, and finds the name', () => {
+  const random = new SeededRandom(1)
+  const levelsOf = (choices: string[], count: number): string[] =>
+    Array.from({ length: count }, () => choices[random.below(choices.length)]!)
+  const words = ['a', 'a', 'ab', 'ü', '', '$a']
+  let matches = 0
+  for (let round = 0; round < 10_000; round++) {
+    const [before, after] = [3, 2].map((most) => levelsOf([...words, '+', '+'], random.below(most)))
+    const entry = new DeviceTopic([...before!, '%d', ...after!, ...(random.once(3) ? ['#'] : [])].join('/'))
+    const levels = levelsOf(words, 1 + random.below(4))
+    const topic = levels.join('/')
+    const bytes = Buffer.from(topic)
+    const name = entry.find(bytes) ? bytes.toString('utf8', entry.nameStart, entry.nameEnd) : undefined
+    const wanted = (topicMatches(entry.filter, topic) && levels[before!.length]) || undefined
+    expect(name, `${entry.pattern} ${topic}`).toBe(wanted)
+    if (name !== undefined) matches++
+  }
+  expect(matches).toBeGreaterThan(1000)
+})
