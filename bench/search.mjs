@@ -1,18 +1,18 @@
 // How fast a search reads a stream, and how long it keeps the event loop from serving clients.
-//   npm run -s build && node bench/search.mjs [--messages 500000] [--partitions 3]
-// The broker runs in this process. 100 clients publish small readings, and the broker then restarts, so that it must read its files.
+//   npm run -s build && node bench/search.mjs [--messages 1000000] [--partitions 3]
+// The broker runs in this process. It stores the small readings of 1,000 meters, and then restarts, so that it must read its files.
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import mqtt from 'mqtt'
+import { Message } from '../dist/base/message/message.js'
 import { loadConfig } from '../dist/node/config/config.js'
 import { startNode } from '../dist/node/node.js'
 import { removeFolder, temporaryFolder } from './support/processes.mjs'
 
 const { values } = parseArgs({
-  options: { messages: { type: 'string', default: '500000' }, partitions: { type: 'string', default: '3' } },
+  options: { messages: { type: 'string', default: '1000000' }, partitions: { type: 'string', default: '3' } },
 })
-const meters = 100
+const meters = 1000
 const rounds = Math.ceil(Number(values.messages) / meters)
 const folder = temporaryFolder()
 const file = JSON.stringify({ streams: { history: { filter: 'meters/+', partitions: Number(values.partitions) } } })
@@ -27,21 +27,26 @@ await request({ where: 'true', limit: 1 })
 for (const newest of [false, true]) {
   await measure({ filter: 'meters/7', newest }, rounds)
   await measure({ publisher: 'meter-7', newest }, rounds)
-  await measure({ where: 'payload.order == "o-7-1"', newest }, 1)
+  await measure({ where: 'payload.order == "o-7-0"', newest }, 1)
 }
 await node.close()
 removeFolder(folder)
 
-/** Each client waits for its acknowledgement, so the publisher changes with each message, as in a fleet. */
+/** The publisher changes with each message, as in a fleet. */
 async function fill() {
   const first = await start()
-  const publish = async (meter) => {
-    const client = await mqtt.connectAsync(first.listeners[0].url, { clientId: `meter-${meter}` })
-    for (let round = 0; round < rounds; round++)
-      await client.publishAsync(`meters/${meter}`, `{"order":"o-${meter}-${round}","watts":21.5}`, { qos: 1 })
-    await client.endAsync()
+  const { publishing, parts } = first.broker
+  for (let round = 0; round < rounds; round++) {
+    for (let meter = 0; meter < meters; meter++) {
+      const topic = parts.topics.named(`meters/${meter}`)
+      const payload = Buffer.from(`{"order":"o-${meter}-${round}","watts":21.5}`)
+      const publisher = { clientId: `meter-${meter}` }
+      const message = new Message(topic, 1, false, payload, 0, payload.length, undefined, Infinity, publisher)
+      const result = publishing.submit('library', message)
+      if (result instanceof Error) throw result
+    }
+    await new Promise((resolve) => parts.store.whenDurable(parts.store.sync(), resolve))
   }
-  await Promise.all(Array.from({ length: meters }, (_, meter) => publish(meter)))
   await first.close()
 }
 

@@ -61,12 +61,12 @@ export class LogSearch {
     await this.#nextSlice(slices)
     for (const position of positions(destination.logs, range, query.cursor)) {
       const { log, priority, offset } = position
-      let entry = log.read(offset)
+      let entry = log.read(offset, false, test.needsOrigins)
       if (entry === undefined) {
         await this.#fetch(position)
         await this.#nextSlice(slices)
         isLate = scanned > 0 && clock.now() >= endMs
-        entry = log.has(offset) ? log.read(offset, true) : undefined
+        entry = wholeEntry(position)
         if (entry === undefined) continue
       }
       if (found.isFull || isLate || scanned === searchedMessages) {
@@ -74,9 +74,11 @@ export class LogSearch {
         return { ...pageWith(remaining), next: cursorAt(position), nextAt: timeText(entry.atMs) }
       }
       scanned++
-      const outcome = isCandidate(entry) && test.matches(entry, keyOf)
+      const outcome =
+        isCandidate(entry) && test.matches(test.decodes(entry.message) ? wholeEntry(position)! : entry, keyOf)
       const isInSteps = typeof outcome !== 'boolean'
-      if (isInSteps ? await this.#finish(outcome, slices) : outcome) found.add(entry, priority)
+      const match = (isInSteps ? await this.#finish(outcome, slices) : outcome) && wholeEntry(position)
+      if (match) found.add(match, priority)
       const isOver = slices.isOver()
       if (isOver) await this.#nextSlice(slices)
       if (isOver || isInSteps) isLate = clock.now() >= endMs
@@ -103,6 +105,11 @@ export class LogSearch {
     const lsn = segment ? segment.lsnOf(segment.head) : log.tail.lsnOf(offset)
     await new Promise((resolve) => this.#admin.services.store.fetch(lsn, resolve))
   }
+}
+
+/** With its origin. Undefined: it was removed during a pause. */
+function wholeEntry({ log, offset }: LogPosition): LogEntry | undefined {
+  return log.has(offset) ? log.read(offset, true) : undefined
 }
 
 function topicAndTimeTest(

@@ -36,9 +36,19 @@ export class MessageTest {
     this.#needsPublisher = (filters.publisher ?? filters.user) !== undefined || this.#where?.usesPublisher === true
   }
 
+  /** Whether `matches` reads the origin of each message. */
+  get needsOrigins(): boolean {
+    return this.#needsPublisher || this.#filters.messageId !== undefined
+  }
+
+  /** Whether it reads the origin of this one, where a format finds the Sparkplug birth and the mark of a deletion. */
+  decodes({ topic }: Message): boolean {
+    return this.#where !== undefined && this.#formats.ofTopic(topic.name) !== undefined
+  }
+
   /**
    * @param keyOf gives undefined if the key is not known
-   * @returns steps for a large payload. The message then stays valid after them
+   * @returns steps for a large payload
    */
   matches({ message, offset, atMs }: LogEntry, keyOf: OwnKeyOf): boolean | Steps<boolean> {
     const { key, messageId } = this.#filters
@@ -55,7 +65,6 @@ export class MessageTest {
       id: () => String(offset),
     }
     if (!isLarge(record)) return this.#meetsCondition(record)
-    message.keep()
     record.message.keep()
     return inTurns(() => this.#meetsCondition(record))
   }

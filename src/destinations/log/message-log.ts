@@ -262,13 +262,14 @@ export class MessageLog {
   /**
    * The message at an offset for which `has` is true. Its payload is valid until the next read.
    * @param blocks waits for the disk
+   * @param needsOrigin false may leave out the origin, which takes longer to decode than the rest
    * @returns undefined when it is being read from the disk, or was removed as damaged. `readable` follows in both cases
    */
-  read(offset: number, blocks = false): LogEntry | undefined {
+  read(offset: number, blocks = false, needsOrigin = true): LogEntry | undefined {
     if (offset >= this.tail.head) return this.#readTail(offset, blocks)
     const segment = this.#segmentOf(offset)!
     const content = segment.content ?? this.#load(segment, blocks)
-    return content && this.#entryOf(segment, content, offset)
+    return content && this.#entryOf(segment, content, offset, needsOrigin)
   }
 
   /** As `read`, for many messages without another use of the store between them. It copies no segment that the store has in memory. */
@@ -299,9 +300,9 @@ export class MessageLog {
     if (rest.length > 0) fetches.acquire(step)
   }
 
-  #entryOf(segment: LogSegment, content: SegmentContent, offset: number): LogEntry {
+  #entryOf(segment: LogSegment, content: SegmentContent, offset: number, needsOrigin = true): LogEntry {
     const index = offset - segment.summary.first
-    const message = content.message(index, this.#context.topics, this.#store.offsetMs)
+    const message = content.message(index, this.#context.topics, this.#store.offsetMs, needsOrigin)
     return { offset, atMs: content.atMs(index), message }
   }
 

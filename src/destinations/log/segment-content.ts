@@ -170,7 +170,7 @@ export class SegmentContent {
   }
 
   /** Without the properties that the broker added. */
-  message(index: number, topics: TopicTable, offsetMs: number): Message {
+  message(index: number, topics: TopicTable, offsetMs: number, needsOrigin = true): Message {
     const bytes = this.#bytes
     const reader = this.#reader
     const row = this.#rows[index]!
@@ -182,6 +182,7 @@ export class SegmentContent {
     const qos = (bytes[row + Row.qos]! & Flags.qos) as QoS
     const retain = (bytes[row + Row.qos]! & Flags.retain) !== 0
     const message = new Message(topic, qos, retain, bytes, payloadStart, this.#payloadEnd, properties, expiresAtMs)
+    if (!needsOrigin) return message
     reader.at = this.#payloadEnd
     if (reader.left > 0) message.origin = readOrigin(reader, parseSenderNote)
     const originAt = this.#origins?.[index]

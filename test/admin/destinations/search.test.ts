@@ -75,6 +75,7 @@ test.each([
       cluster.powerCycle(node)
     }
     await compare()
+    expect((await page({ where: 'payload.n == 5' })).items).toMatchObject([{ publisher: { client: 'c2', user: 'u0' } }])
     const { search } = await page({ where: 'payload.n == 99' })
     expect(search).toMatchObject({ scanned: 30, remaining: 0, unknownPublisher: 0, unreadable: 1 })
   },
@@ -124,6 +125,23 @@ test('wills and delayed messages have their publisher, and messages without one 
   await settled(operator.call(api.streams.add, { name: 's', topic: 't/a', payload: 'added' }))
   expect(await find({ publisher: 'pump', user: 'ann' })).toEqual(['will', 'delayed'])
   expect(await page({ where: 'client != "pump"' })).toMatchObject({ items: [], search: { unknownPublisher: 2 } })
+})
+
+test('a search tests large payloads in steps, and follows the priorities of a queue', async () => {
+  const { cluster, page } = start(queue, { partitions: 2, priorities: true })
+  const list = [...Array(20_000).keys()]
+  for (const n of [1, 7, 3, 5]) cluster.send('a', [JSON.stringify({ list, n })], { priority: String(n) }, `t/${n}`)
+  const { items } = await page({ where: 'payload.n != 3 && payload.list.all(x, x >= 0)', payload: false })
+  expect(items.map(({ topic }) => topic)).toEqual(['t/7', 't/5', 't/1'])
+})
+
+test('a search fails if its stream leaves the node meanwhile', async () => {
+  const { cluster, operator, settled } = start(stream, {}, 'a')
+  const { broker, process } = cluster.machine('a')
+  const answer = operator.call(api.streams.peek, { name: 's', filter: '#' })
+  await new Promise((resolve) => setImmediate(resolve))
+  process.enter(() => broker.destinations.delete(stream))
+  await expect(settled(answer)).rejects.toThrow('moved or deleted during the search')
 })
 
 test('a search names the node that it lacks', async () => {
