@@ -304,6 +304,15 @@ groups:
             godwit status names the group, and godwit devices ls --state silent lists the devices. Check what they
             share, such as a network or a firmware. All nodes of a cluster report the same devices.
 
+      - alert: GodwitCommandStopped
+        expr: godwit_alarms{kind="command-stopped"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A command for devices has stopped after too many failures, as {{ $labels.instance }} reports'
+          description: >-
+            godwit status names the command, and godwit commands show ID --result failed lists the answers. All nodes
+            of a cluster report the same command.
+
       - alert: GodwitUsersMissing
         expr: godwit_alarms{kind="users-missing"} > 0
         labels: { severity: warning }

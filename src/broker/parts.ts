@@ -52,6 +52,7 @@ import { Devices } from '../fleet/devices/devices.ts'
 import { commandEventMessage, deviceEventMessage } from './presence/device-event.ts'
 import { Commands } from '../fleet/commands/commands.ts'
 import { CommandDelivery } from '../fleet/commands/delivery/delivery.ts'
+import { isOrdinaryTopic } from './publish/ordinary-topic.ts'
 import { Refusals } from '../peers/monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
@@ -80,7 +81,7 @@ function defaultDurabilityPolicy({ highestDurability }: Store): DurabilityPolicy
 export function createParts(
   options: BrokerCoreOptions,
   effects: SessionEffects,
-  later: Pick<Broker, 'publishing' | 'destinations'>,
+  later: Pick<Broker, 'publishing' | 'destinations' | 'admission'>,
 ): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
@@ -207,7 +208,16 @@ export function createParts(
     options.devices,
   )
   const commands = new Commands(
-    { host, clock, store, cluster, accounts, memory, accountOf: (user) => devices.accountOf(user) },
+    {
+      host,
+      clock,
+      store,
+      cluster,
+      accounts,
+      memory,
+      accountOf: (user) => devices.accountOf(user),
+      isOrdinaryTopic: (name) => isOrdinaryTopic(topics.named(name), later.admission),
+    },
     (event) => void later.publishing.submit('presence', commandEventMessage(event, topics)),
   )
   const packetTrace = new Tracing({ clock, store })
@@ -248,6 +258,7 @@ export function createParts(
     devices,
     commands,
     commandDelivery: new CommandDelivery({
+      formats,
       commands,
       devices,
       sessions,

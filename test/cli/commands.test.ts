@@ -28,6 +28,7 @@ async function fleet() {
       pump.send({ cmd: 'puback', messageId: packet.messageId! })
       return packet
     },
+    stopped: () => broker.node.broker.commands.stopped.length,
     setSite: (id: string, site: string) => broker.run(['devices', 'set', id, `site=${site}`]),
     run: (...args: string[]) => broker.run(['commands', ...args]),
     start: (args: readonly string[], given?: Given) => broker.start(['commands', ...args], given),
@@ -181,7 +182,7 @@ test('a refusal names the flag', async () => {
     [['--group', 'fans', ...off], 5, 'error: no device matches group=fans'],
     [['--failed-in', 'x', ...off], 4, 'error: --failed-in: there is no command'],
     [['pump', '-t', 'd/#', '-n'], 5, 'error: --topic: '],
-    [['pump', ...off, '--answer-topic', '+'], 5, 'error: --answer-topic: '],
+    [['pump', ...off, '--answer-topic', 'a+'], 5, 'error: --answer-topic: '],
   ] as const)
     expect(await run('send', ...args)).toMatchObject({ code, out: '', err: containing(text) })
 })
@@ -222,4 +223,19 @@ test('a restore warns of the commands that were open', { tags: ['slow'] }, async
     code: 0,
     err: containing('has 1 open command,'),
   })
+})
+
+test('a roll-out stops itself, and sending to the remaining devices ends its alarm', async () => {
+  const { run, start, pump, acknowledge, setSite, stopped } = await fleet()
+  for (const [id, site] of Object.entries({ pump: '1.9', deaf: '1.2', lamp: '1.10' })) await setSite(id, site)
+  const conditions = ['--answer-topic', 'r', '--succeeds-if', 'payload.ok', '--stop-after-failures', '50%']
+  const command = start(['send', '--where', 'site>1,site<1.10', ...off, ...conditions, '--wait', '--json'])
+  await acknowledge()
+  pump.publish('r', '{"ok":false}')
+  expect(await command.code).toBe(1)
+  const sent = JSON.parse(command.out.text) as CommandItem
+  expect([sent, stopped()]).toMatchObject([{ total: 2, stopped: true, reasons: { 'error-answer': 1 } }, 1])
+  expect((await run('send', '--remaining-in', sent.id, ...off, '--dry-run')).out).toMatch(/1 device .* deaf/)
+  await run('send', '--remaining-in', sent.id, ...off)
+  expect(stopped()).toBe(0)
 })

@@ -16,6 +16,7 @@ import { type AlarmCause, maxPerKind } from './alarm.ts'
 import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
+import { commandAlarms } from './commands.ts'
 import { deviceAlarms, namelessAlarms } from './devices.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
@@ -84,6 +85,7 @@ export class Alarms {
       new ClockAlarms(node.broker.parts),
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => namelessAlarms(this.census.overdue) },
+      { problems: () => commandAlarms(node.broker.commands.stopped) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
       { problems: () => logInDatabaseAlarms(node.logIns?.sqlFault) },
       { problems: () => settingsAlarms(node.settings) },

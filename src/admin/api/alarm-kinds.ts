@@ -33,6 +33,7 @@ export const alarmKinds = {
   },
   'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
   'devices-silent': { severity: 'warning', summary: 'an unusual part of a group of devices has fallen silent' },
+  'command-stopped': { severity: 'warning', summary: 'a command for devices has stopped after too many failures' },
   'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {
     severity: 'warning',
@@ -55,7 +56,10 @@ interface Reported {
   readonly severity?: Severity | undefined
   readonly reason?: string | undefined
   readonly names?:
-    { readonly [Name in 'client' | 'tenant' | 'group' | 'source' | 'node' | 'output']?: string | undefined } | undefined
+    | {
+        readonly [Name in 'client' | 'command' | 'tenant' | 'group' | 'source' | 'node' | 'output']?: string | undefined
+      }
+    | undefined
   readonly remedy?: string | undefined
   readonly since?: string | undefined
 }

@@ -30,14 +30,33 @@ const recipients = z
       .optional()
       .describe('Exact ids. Add `user` or `tenant` if several devices have an id.'),
     failedIn: z.string().optional().describe('The id of a command: its recipients with the result `failed`.'),
+    remainingIn: z
+      .string()
+      .optional()
+      .describe(
+        'The id of a command: the recipients to which it was not sent before it stopped, expired or was cancelled.',
+      ),
     all: z.literal(true).optional().describe('Needed to select all devices without a condition.'),
     ...deviceSearch,
   })
   .describe('The devices that meet all conditions now. The conditions are those of `GET /v1/devices`.')
 
+const failuresRule = 'must be a number of devices from 1, or a part of them from 0.001% to 100%'
+const failures = z.union(
+  [
+    int.min(1, failuresRule).max(10_000_000, failuresRule),
+    z.string().regex(/^(?=.*[1-9])(\d{1,7}|(100|\d\d?(\.\d{1,3})?)%)$/, failuresRule),
+  ],
+  failuresRule,
+)
+
 const request = z.strictObject({
   to: recipients,
-  topic: z.string().describe('`%u` stands for the user, `%c` for the client id, and `%%` for a percent sign.'),
+  topic: z
+    .string()
+    .describe(
+      '`%u` stands for the user, `%c` for the client id, `%d` for the id of the device, and `%%` for a percent sign.',
+    ),
   payload: z.string(),
   encoding: encoding.default('utf8').describe('Encoding of the payload.'),
   expires: duration(1, commandLimits.expiresSeconds).default(86_400).describe('How long it waits for a device.'),
@@ -45,7 +64,14 @@ const request = z.strictObject({
   answerTopic: z
     .string()
     .optional()
-    .describe('Expect an answer on this topic, also from devices with MQTT 3.1.1. It may contain `%u` and `%c`.'),
+    .describe(
+      'Expect an answer on this topic, also from devices with MQTT 3.1.1. It may contain placeholders and wildcards.',
+    ),
+  answerIf: z.string().optional().describe('A CEL condition. Only a message that meets it is the answer.'),
+  succeedsIf: z.string().optional().describe('A CEL condition. An answer that does not meet it is a failure.'),
+  stopAfterFailures: failures
+    .optional()
+    .describe('Stop at this number of failed recipients, or at a part of all, such as `5%`.'),
   devicesPerMinute: wholeNumber(1, 10_000_000).optional(),
   idempotencyKey: z.string().min(1).max(200).optional().describe('A repeated request returns the first command.'),
   wait: duration(0, commandLimits.waitSeconds).optional().describe('Answer when it has finished, or after this time.'),
@@ -78,7 +104,11 @@ const command = z.object({
   encoding: encoding.optional(),
   answer: z.boolean(),
   answerTopic: z.string().optional(),
+  answerIf: z.string().optional(),
+  succeedsIf: z.string().optional(),
   devicesPerMinute: int.optional(),
+  stopAfterFailures: z.union([int, z.string()]).optional(),
+  stopped: z.boolean().optional().describe('With `stopAfterFailures`: the failures have cancelled the command.'),
   created: z.iso.datetime(),
   expires: z.iso.datetime(),
   cancelled: z.iso.datetime().nullable(),
@@ -145,7 +175,12 @@ export const commandContract = contractOf(paths.commands, () => ({
     query: pageQuery.extend(oneDevice.query.shape),
     answer: pageSchema(deviceCommand),
   },
-  cancel: { summary: 'Stops sending a command', scope: 'command', parameters, answer: command },
+  cancel: {
+    summary: 'Stops sending a command, or ends the alarm of one that has stopped itself',
+    scope: 'command',
+    parameters,
+    answer: command,
+  },
 }))
 
 export type CommandRequest = Infer<typeof request>

@@ -27,7 +27,8 @@ const filterFields = {
     .optional()
     .describe(
       'Attributes that must all match, such as `firmware=1.2,site!=north`. `*` in a value stands for any characters, ' +
-        'an empty value for a missing attribute, and `\\,` for a comma.',
+        'an empty value for a missing attribute, and `\\,` for a comma. `<`, `<=`, `>` and `>=` compare whole numbers ' +
+        'and versions, or decimal numbers if the bound has a sign.',
     ),
 }
 

@@ -67,6 +67,7 @@ const names = z.object({
   group: z.string().optional().describe('A consumer group of the stream, or a group of devices.'),
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
+  command: z.string().optional().describe('The id of a command for devices.'),
   owner: z.string().optional().describe('Whose share of a limit it is.'),
   file: z.string().optional().describe('The file of a certificate, or of users.'),
 })

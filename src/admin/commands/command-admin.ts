@@ -91,7 +91,7 @@ export class CommandAdmin {
   async cancel(id: string): Promise<CommandItem> {
     const { commands, store } = this.#services
     const command = this.find(id)
-    if (commands.countsOf(command).results.open > 0) {
+    if (commands.countsOf(command).results.open > 0 || command.stop === 'new') {
       refuseStalled(store)
       commands.cancel(command.id)
     }
@@ -107,10 +107,11 @@ export class CommandAdmin {
   *#devicePage(device: Device, request: PageRequest): Steps<ListPage<DeviceCommand>> {
     const { commands } = this.#services
     const { user, tenant, naming } = device
+    const key = deviceKey(device)
     // A command from before the first connection of a user is stored under the name of that user.
     const anyClientKey = user !== undefined && naming === 'id' ? deviceKey({ id: user, user, tenant }) : undefined
     const selection = new PageSelection<ListedRecipient & Recipient>({ ...request, descending: true })
-    const steps = commands.visitDevice({ key: deviceKey(device), anyClientKey }, (name, progress, recipient) => {
+    const steps = commands.visitDevice({ key, topicKey: key, anyClientKey }, (name, progress, recipient) => {
       selection.total++
       selection.offer(Number(progress.result === 'open'), recipient.command.id, { name, progress, ...recipient })
     })

@@ -14,7 +14,7 @@ export function payloadFields(bytes: Uint8Array): { payload: string; encoding: '
 
 /** Without the payload. */
 export function commandItem(command: Command, { states, results, reasons }: CommandCounts): CommandItem {
-  const { id, selection, topic, answerTopic, devicesPerMinute, cancelledMs } = command
+  const { id, selection, topic, answerTopic, answerIf, succeedsIf, stopAfter, devicesPerMinute, cancelledMs } = command
   return {
     id,
     ...(command.sender !== undefined && { sender: command.sender }),
@@ -25,6 +25,12 @@ export function commandItem(command: Command, { states, results, reasons }: Comm
     answer: command.expectsAnswer,
     ...(answerTopic !== undefined && { answerTopic }),
     ...(devicesPerMinute !== undefined && { devicesPerMinute }),
+    ...(answerIf !== undefined && { answerIf }),
+    ...(succeedsIf !== undefined && { succeedsIf }),
+    ...(stopAfter && {
+      stopAfterFailures: stopAfter.isPercent ? `${stopAfter.amount}%` : stopAfter.amount,
+      stopped: command.stop !== undefined,
+    }),
     created: timeText(command.createdMs),
     expires: timeText(command.expiresMs),
     cancelled: cancelledMs === undefined ? null : timeText(cancelledMs),

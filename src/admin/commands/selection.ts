@@ -1,9 +1,10 @@
 import type { CommandRequest } from '../api/commands.ts'
 import type { DeviceFilter } from '../api/devices.ts'
-import type { CommandList } from '../../fleet/commands/command.ts'
+import type { CommandList, Progress } from '../../fleet/commands/command.ts'
 import type { Device, DeviceName, ListGap } from '../../fleet/devices/device.ts'
 import { ShardedMap } from '../../base/util/sharded-map.ts'
 import { inSlices, type Steps, visitInSteps } from '../../base/util/steps.ts'
+import { isComparison } from '../devices/comparison.ts'
 import { gapTest } from '../devices/gaps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import {
@@ -37,23 +38,25 @@ export async function selectDevices(
   to: Selection,
   visit: (device: Device) => void,
 ): Promise<SelectionDoubts> {
-  const { devices, failedIn, all, ...filter } = to
-  if (!all && devices === undefined && failedIn === undefined && !hasCondition(filter))
+  const { devices, failedIn, remainingIn, all, ...filter } = to
+  if (!all && devices === undefined && (failedIn ?? remainingIn) === undefined && !hasCondition(filter))
     throw malformed('to: it has no condition; name devices or a group, or set all to true')
   const { where = '', ...others } = filter
   const meetsWhere = filterTest({ where }, parts.clock.wall())
   const meetsOthers = filterTest(others, parts.clock.wall())
   const named = devices && (await inSlices(NamedDevices.of(devices), parts.clock))
-  const hasFailed = failedIn === undefined ? undefined : await failureTest(parts, failedIn)
-  const conditions = conditionsIn(where).filter(({ value }) => value !== '')
+  const ofCommands: DeviceTest[] = []
+  if (failedIn !== undefined) ofCommands.push(await outcomeTest(parts, 'failedIn', failedIn))
+  if (remainingIn !== undefined) ofCommands.push(await outcomeTest(parts, 'remainingIn', remainingIn))
+  const conditions = conditionsIn(where).filter(({ value, operator }) => value !== '' && !isComparison(operator))
   const spellings = conditions.map((condition) => new ValueSpelling(condition))
   const isSelected: DeviceTest = (device) => {
-    if (!meetsOthers(device) || hasFailed?.(device) === false) return false
+    if (!meetsOthers(device) || !ofCommands.every((test) => test(device))) return false
     for (const spelling of spellings) spelling.compare(device)
     return meetsWhere(device)
   }
   // With `!=`, a misspelt name matches every device.
-  const unknown = new Set(named ? [] : conditions.filter(({ isNegated }) => isNegated).map(({ name }) => name))
+  const unknown = new Set(named ? [] : conditions.filter(({ operator }) => operator === '!=').map(({ name }) => name))
   const doubts = new Doubts()
   const ofList = await parts.scans.complete()
   if (!named) for (const why of ofList) doubts.ofList(why)
@@ -63,7 +66,7 @@ export async function selectDevices(
   await parts.scans.read({
     names: named?.ids ?? (isOneUser ? [user] : undefined),
     visitGap(gap) {
-      const isMeant = named ? named.offerGap(gap) : hasFailed === undefined
+      const isMeant = named ? named.offerGap(gap) : ofCommands.length === 0
       if (isMeant && mayBeSelected(gap)) doubts.gap(gap)
     },
     visit(device) {
@@ -127,18 +130,28 @@ function filterTest(filter: DeviceFilter, wallMs: number): DeviceTest {
   }
 }
 
-/** Whether a device is a failed recipient of a command. @throws AdminProblem */
-async function failureTest({ commands, clock }: SelectionParts, id: string): Promise<DeviceTest> {
+const outcomeConditions = {
+  failedIn: ({ result }: Progress): boolean => result === 'failed',
+  remainingIn: ({ state, reason }: Progress): boolean =>
+    (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement',
+}
+
+/** Whether a device is a recipient of a command, with the outcome that the field asks for. @throws AdminProblem */
+async function outcomeTest(
+  { commands, clock }: SelectionParts,
+  field: keyof typeof outcomeConditions,
+  id: string,
+): Promise<DeviceTest> {
   const command = commands.get(id)
   if (command === undefined)
-    throw new AdminProblem(404, 'no-such-command', `to.failedIn: there is no command ${quoted(id)}`)
+    throw new AdminProblem(404, 'no-such-command', `to.${field}: there is no command ${quoted(id)}`)
   const failed = new ShardedMap<true>()
   // Names in MQTT contain no U+0000.
   const ownerOf = ({ user = '', tenant = '' }: DeviceName): string => `${tenant}\0${user}`
   const keyOf = (name: DeviceName): string => `${ownerOf(name)}\0${name.id}`
-  const steps = commands.visit(command, (name, { result }) => {
+  const steps = commands.visit(command, (name, progress) => {
     // A user that had never connected may have a device with another id by now.
-    if (result === 'failed') failed.set(name.isAnyClient ? ownerOf(name) : keyOf(name), true)
+    if (outcomeConditions[field](progress)) failed.set(name.isAnyClient ? ownerOf(name) : keyOf(name), true)
   })
   await inSlices(steps, clock)
   return (device) => failed.has(keyOf(device)) || failed.has(ownerOf(device))

@@ -47,6 +47,11 @@ export class CommandSender {
     const draft = { ...draftOf(request), sender: senderText(sender) }
     if (wait) waits.checkRoom()
     const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to))
+    // Sending to its devices again ends the alarm of a command that has stopped itself.
+    for (const id of [request.to.failedIn, request.to.remainingIn]) {
+      const earlier = id === undefined || repeated ? undefined : commands.get(id)
+      if (earlier?.stop === 'new') commands.cancel(earlier.id)
+    }
     await this.#untilConfirmed(command)
     if (wait === undefined) return { ...admin.show(command), repeated }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
@@ -68,7 +73,7 @@ export class CommandSender {
       if (isConnected) connected++
       if (example !== null && example.id <= id) return
       // The client id of a user that has never connected is not known yet.
-      const resulting = topicFor(topic, user, client ?? '%c')
+      const resulting = topicFor(topic, user, client ?? '%c', id)
       if (resulting !== undefined) example = { id, topic: resulting }
     })
     return { total, connected, example, ...doubts, incomplete: [...doubts.incomplete] }
@@ -127,7 +132,20 @@ function draftOf(request: CommandRequest): CommandDraft {
     throw new AdminProblem(400, 'too-large', detail)
   }
   const expectsAnswer = request.answer || answerTopic !== undefined
-  const content = { topic, expiresSeconds: expires, expectsAnswer, answerTopic, devicesPerMinute }
+  const { answerIf, succeedsIf } = request
+  const failures = request.stopAfterFailures?.toString()
+  const stopAfter =
+    failures === undefined ? undefined : { amount: parseFloat(failures), isPercent: failures.endsWith('%') }
+  const content = {
+    topic,
+    expiresSeconds: expires,
+    expectsAnswer,
+    answerTopic,
+    devicesPerMinute,
+    answerIf,
+    succeedsIf,
+    stopAfter,
+  }
   // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
   const idempotency =
     key === undefined

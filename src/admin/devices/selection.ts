@@ -2,11 +2,12 @@ import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import type { Device } from '../../fleet/devices/device.ts'
 import { malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
+import { type Comparison, comparisonTest, isComparison } from './comparison.ts'
 
 export type DeviceTest = (device: Device) => boolean
 
 /**
- * Whether a device meets all conditions of a filter. The test runs for all devices, so it allocates nothing.
+ * Whether a device meets all conditions of a filter. The test runs for all devices, so only comparisons allocate.
  * @param wallMs the present Unix time
  * @throws AdminProblem when `where` is invalid
  */
@@ -45,11 +46,11 @@ function textTest(given: string, textOf: (device: Device) => string | undefined)
 /** Each condition is tested for each device. */
 const maxConditions = 32
 
-/** `NAME=VALUE` or `NAME!=VALUE`. */
+/** Such as `site=north` or `firmware<1.10`. */
 export interface AttributeCondition {
   readonly name: string
-  readonly isNegated: boolean
-  /** A pattern. The empty one matches a missing attribute. */
+  readonly operator: '=' | '!=' | Comparison
+  /** A bound, or a pattern. The empty pattern matches a missing attribute. */
   readonly value: string
 }
 
@@ -61,18 +62,26 @@ export function conditionsIn(where: string): AttributeCondition[] {
 }
 
 function conditionOf(text: string): AttributeCondition {
-  const at = text.indexOf('=')
-  const isNegated = text[at - 1] === '!'
-  const name = text.slice(0, isNegated ? at - 1 : at).trim()
-  // `firmware>=1.2` would ask for an attribute `firmware>`, and match nothing.
-  if (at < 0 || name === '' || /[<>~]$/.test(name) || text[at + 1] === '=')
-    throw malformed(`where: ${JSON.stringify(text)} is neither NAME=VALUE nor NAME!=VALUE`)
-  return { name, isNegated, value: text.slice(at + 1).trim() }
+  const found = /!=|[<>]=?|=/.exec(text)
+  const name = text.slice(0, found?.index).trim()
+  const value = found ? text.slice(found.index + found[0].length) : ''
+  // `firmware~=1.2` would ask for an attribute `firmware~`, and match nothing.
+  if (found === null || name === '' || name.endsWith('~') || value.startsWith('='))
+    throw malformed(
+      `where: ${JSON.stringify(text)} is neither NAME=VALUE, NAME!=VALUE nor a comparison such as NAME<VALUE`,
+    )
+  return { name, operator: found[0] as AttributeCondition['operator'], value: value.trim() }
 }
 
-function attributeTest({ name, isNegated, value }: AttributeCondition): DeviceTest {
+function attributeTest({ name, operator, value }: AttributeCondition): DeviceTest {
+  if (isComparison(operator)) {
+    const holds = comparisonTest(operator, value)
+    if (holds === undefined)
+      throw malformed(`where: ${operator} needs a number or a version, not ${JSON.stringify(value)}`)
+    return (device) => holds(device.attribute(name) ?? '')
+  }
   const matches = textTest(value, (device) => device.attribute(name))
-  return isNegated ? (device) => !matches(device) : matches
+  return operator === '!=' ? (device) => !matches(device) : matches
 }
 
 /** Whether a device has the user and the tenant, as far as they are given. An empty text stands for none. */

@@ -82,6 +82,11 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'devices-silent': ({ names: { group, tenant } = {} }) => [
     { text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant } },
   ],
+  'command-stopped': ({ names }) => [
+    names?.command === undefined
+      ? { text: 'All commands', page: 'commands' }
+      : { text: 'Failed devices', page: 'command', query: { id: names.command, result: 'failed' } },
+  ],
   'users-missing': toReload,
   'settings-differ': toReload,
   'clocks-differ': ({ names }) => [node(names?.node)],

@@ -4,6 +4,8 @@ import { textCodec } from '../../store/tables/codecs.ts'
 import { Heap } from '../../base/util/heap.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MiB } from '../../base/util/units.ts'
+import type { Command } from './command.ts'
+import { failureLimitOf } from './drafts.ts'
 import { IdOrder } from './id-order.ts'
 import { OpenIndex } from './open-index.ts'
 import { answerWaitMs, chunkSize, type Circumstances, outcomeChars } from './outcomes.ts'
@@ -17,6 +19,7 @@ import {
   partsOfKey,
   rowKey,
   rowKinds,
+  stopOf,
   timeOfId,
   tombstone,
 } from './rows.ts'
@@ -64,6 +67,8 @@ export class CommandCatalog {
   readonly order = new IdOrder((id) => this.byId.get(id)?.isInUse === true)
   /** The commands with endings that show and are not stored, each with the time since when that is so. */
   readonly unstored = new Map<StoredCommand, number>()
+  /** The commands whose `stop` is `new`. */
+  readonly stopped = new Set<StoredCommand>()
   /** The greatest time in an id. */
   latestIdMs = 0
   readonly #context: CatalogContext
@@ -138,10 +143,10 @@ export class CommandCatalog {
     return this.rows.get(rowKey(id, rowKinds.header)) !== tombstone
   }
 
-  cancel({ id, header }: StoredCommand): void {
+  cancel({ id, header }: StoredCommand, stop?: Command['stop']): void {
     const key = rowKey(id, rowKinds.header)
-    if (header?.cancelledMs === undefined)
-      this.rows.merge(key, cancelledHeader(this.rows.get(key)!, this.#context.wall()))
+    if (header?.cancelledMs === undefined || stop === 'handled')
+      this.rows.merge(key, cancelledHeader(this.rows.get(key)!, header?.cancelledMs ?? this.#context.wall(), stop))
   }
 
   /** Removes a command from all nodes. */
@@ -201,6 +206,13 @@ export class CommandCatalog {
     if (phase !== stored.phase) this.#setPhase(stored, phase)
     this.#charge(stored)
     if (phase !== 'open') release(stored)
+    else if (this.#hasTooManyFailures(stored)) this.cancel(stored, 'new')
+  }
+
+  /** Each node decides this for itself, so a command also stops in a part of the cluster that has no leader. */
+  #hasTooManyFailures(stored: StoredCommand): boolean {
+    const limit = stored.header!.cancelledMs === undefined ? failureLimitOf(stored.header!) : undefined
+    return limit !== undefined && stored.counts(this.#context).results.failed >= limit
   }
 
   #setPhase(stored: StoredCommand, phase: StoredCommand['phase']): void {
@@ -288,7 +300,10 @@ export class CommandCatalog {
   }
 
   #headerChanged(stored: StoredCommand, row: string): void {
-    if (stored.header) return void (stored.header.cancelledMs = cancelledMsOf(row))
+    const stop = stopOf(row)
+    if (stop === 'new') this.stopped.add(stored)
+    else this.stopped.delete(stored)
+    if (stored.header) return void Object.assign(stored.header, { cancelledMs: cancelledMsOf(row), stop })
     const header = (stored.header = decodeHeader(stored.id, row))
     if (header) this.#schedule(stored, Math.max(header.expiresMs + keptMs, this.#context.wall() + orphanMs))
     if (header?.idempotency === undefined) return
@@ -306,6 +321,7 @@ export class CommandCatalog {
     this.#setPhase(stored, 'removed')
     this.#loading.delete(stored)
     this.unstored.delete(stored)
+    this.stopped.delete(stored)
     this.#removing.add(stored)
     this.#context.wake()
     release(stored)

@@ -2,15 +2,21 @@ import type { Device, DeviceName } from '../devices/device.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import type { RecipientReason, RecipientResult, RecipientState } from './states.ts'
 
-/** What a sender decides. `%u` and `%c` in the topics stand for the user and the client id, and `%%` for a percent sign. */
+/** What a sender decides. `%u`, `%c` and `%d` in the topics stand for the user, the client id and the device, and `%%` for a percent sign. */
 export interface CommandDraft {
   /** As the devices see it, so without the prefix of a tenant. */
   readonly topic: string
   readonly payload: Uint8Array
   readonly expiresSeconds: number
   readonly expectsAnswer: boolean
-  /** The device's next message on this topic is its answer. Undefined: only correlation data identifies an answer. */
+  /** The device's next message that matches this filter is its answer. Undefined: only correlation data identifies an answer. */
   readonly answerTopic: string | undefined
+  /** A CEL condition. Messages that do not meet it are no answer. */
+  readonly answerIf?: string | undefined
+  /** A CEL condition. An answer that does not meet it is a failure. */
+  readonly succeedsIf?: string | undefined
+  /** The command cancels itself when so many recipients have failed. */
+  readonly stopAfter?: { readonly amount: number; readonly isPercent: boolean } | undefined
   readonly devicesPerMinute: number | undefined
   /** Describes the selection for people, such as `group=pumps`. */
   readonly selection: string
@@ -31,6 +37,10 @@ export interface Command extends CommandDraft {
   readonly createdMs: number
   readonly expiresMs: number
   readonly cancelledMs: number | undefined
+  /** `stopAfter` has caused the cancellation. `handled`: somebody has reacted to that, which ends the alarm. */
+  readonly stop?: 'new' | 'handled' | undefined
+  /** A recipient `isByTopic`. */
+  readonly usesGateways?: boolean | undefined
   /** The number of its recipients. */
   readonly size: number
 }
@@ -38,6 +48,8 @@ export interface Command extends CommandDraft {
 export interface RecipientName extends DeviceName {
   /** No client id of the user was known, so a client of the user with any id is the recipient. */
   readonly isAnyClient: boolean
+  /** The device has no connection of its own, so its gateway gets the command. */
+  readonly isByTopic: boolean
 }
 
 export interface CommandAnswer {
@@ -75,6 +87,8 @@ export interface DeviceKeys {
   readonly userKey?: string | undefined
   /** The key of its user, of which it takes only the recipients with `isAnyClient`. */
   readonly anyClientKey?: string | undefined
+  /** A device whose gateway the connection is. Only this key finds the recipients with `isByTopic`. */
+  readonly topicKey?: string | undefined
 }
 
 export interface CommandCounts {
@@ -92,7 +106,7 @@ export interface RecipientSet {
 
 export interface CommandRefusal {
   /** `invalid`: the text begins with the name of a field. `key-reused`: another request had the idempotency key. */
-  readonly kind: 'invalid' | 'key-reused' | 'full'
+  readonly kind: 'invalid' | 'key-reused' | 'full' | 'older-node'
   readonly text: string
 }
 
@@ -103,7 +117,7 @@ export interface CommandList {
   newRecipients(): RecipientSet
   /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
   accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal>
-  /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. */
+  /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */
   cancel(id: string): void
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
   whenConfirmed(then: () => void): void
@@ -140,6 +154,7 @@ export interface OpenRecipients {
   lateFor(keys: DeviceKeys): readonly Recipient[]
   /** Whether `openFor` has this recipient. */
   isOpenFor(recipient: Recipient, keys: DeviceKeys): boolean
+  nameOf(recipient: Recipient): RecipientName | undefined
   progressOf(recipient: Recipient): Progress
   /** The Unix time in milliseconds before which the rate of the command holds the recipient back. */
   dueMs(recipient: Recipient): number
@@ -147,7 +162,7 @@ export interface OpenRecipients {
   advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void
   /** For a recipient to which the command was sent. */
   mark(recipient: Recipient, mark: keyof Marks): void
-  answered(recipient: Recipient, payload: Uint8Array, isAmbiguous?: boolean): void
+  answered(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void
   /** Calls the listener when `openFor` has all recipients of a new command, also one from another node or from the store. */
   onOpened(listener: (command: Command) => void): void
 }

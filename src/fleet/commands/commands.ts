@@ -23,7 +23,7 @@ import type {
   RecipientName,
   RecipientSet,
 } from './command.ts'
-import { chunkRowsOf, delayMs, faultOfDraft } from './drafts.ts'
+import { chunkRowsOf, delayMs, faultOfDraft, faultOfReservedTopics, newerFieldOf } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
@@ -48,10 +48,14 @@ type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' 
   readonly memory: { readonly limitBytes: number }
   /** Empty: neither a file nor the store has the user. */
   readonly accountOf: (user: string) => string
+  /** See `faultOfReservedTopics`. */
+  readonly isOrdinaryTopic: (topic: string) => boolean
 }
 
 /** A large command is pushed only in part, and the other nodes pull the rest. */
 const pullPauseMs = 1000
+/** A node announces this key if it understands all that `newerFieldOf` looks for. */
+const newerFieldsKey = 'conditions'
 const slice = { ms: 2, steps: 64 } as const
 /** Answers stay in memory while the store is full, so they are cut to this length. */
 const unwrittenAnswerBytes = 256
@@ -72,6 +76,7 @@ export class Commands implements CommandList, OpenRecipients {
   readonly #work: BackgroundWork
   readonly #listeners: ((command: Command) => void)[] = []
   readonly #startedMs: number
+  readonly #newerNodes = new Set<string>()
   #sync: LargeTableSync | undefined = undefined
   #witness = witnessFor('')
   #isStopped = false
@@ -109,6 +114,12 @@ export class Commands implements CommandList, OpenRecipients {
     return this.#catalog.bytes
   }
 
+  /** The commands that have stopped themselves, until somebody reacts or they expire. */
+  get stopped(): Command[] {
+    const wallMs = this.#parts.clock.wall()
+    return [...this.#catalog.stopped].flatMap(({ header }) => (header && wallMs < header.expiresMs ? [header] : []))
+  }
+
   /** Keeps the commands equal to those of the other nodes. Call it before the cluster is restored. */
   share(): void {
     const { cluster, clock } = this.#parts
@@ -117,7 +128,13 @@ export class Commands implements CommandList, OpenRecipients {
       kind: ChannelKind.commands,
       pullPauseMs,
       accepts: (key, row) => catalog.accepts(key, row),
+      announced: (node, key, value) => {
+        if (key !== newerFieldsKey) return
+        if (value === 0) this.#newerNodes.delete(node)
+        else this.#newerNodes.add(node)
+      },
     }))
+    sync.channel.announce(newerFieldsKey, 1)
     this.#witness = witnessFor(sync.channel.self)
     let targets: readonly string[] = []
     cluster.onDrain({
@@ -149,7 +166,7 @@ export class Commands implements CommandList, OpenRecipients {
 
   check(draft: CommandDraft): Command | CommandRefusal | undefined {
     const earlier = draft.idempotency && this.#catalog.byKey.get(draft.idempotency.key)?.header
-    if (earlier === undefined) return faultOfDraft(draft)
+    if (earlier === undefined) return faultOfDraft(draft) ?? faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic)
     if (earlier.idempotency?.fingerprint === draft.idempotency?.fingerprint) return earlier
     return { kind: 'key-reused', text: `idempotencyKey: another request has used this key for command ${earlier.id}` }
   }
@@ -162,13 +179,25 @@ export class Commands implements CommandList, OpenRecipients {
     const { clock, host } = this.#parts
     const catalog = this.#catalog
     const createdMs = Math.floor(clock.wall())
-    const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
+    const { usesGateways } = recipients as NewRecipients
+    const chunks =
+      this.check(draft) ??
+      this.#olderNode(newerFieldOf(draft, usesGateways)) ??
+      (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
     if (!Array.isArray(chunks)) return chunks
     const { size } = recipients
     catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1)
     const id = commandId(catalog.latestIdMs, host.random.bytes(4))
     const expiresMs = createdMs + Math.ceil(draft.expiresSeconds * 1000)
-    const header = encodeHeader({ ...draft, id, createdMs, expiresMs, cancelledMs: undefined, size })
+    const header = encodeHeader({
+      ...draft,
+      id,
+      createdMs,
+      expiresMs,
+      cancelledMs: undefined,
+      size,
+      ...(usesGateways && { usesGateways }),
+    })
     const sizes = chunks.map(({ names, outcomes }) => rowBytes(names) + rowBytes(outcomes))
     const otherBytes = overheadBytes.command + 2 * rowBytes(header) + size * overheadBytes.open
     let neededBytes = sizes.reduce((sum, bytes) => sum + bytes, otherBytes)
@@ -186,6 +215,19 @@ export class Commands implements CommandList, OpenRecipients {
     const stored = catalog.byId.get(id)!
     while (catalog.load(stored)) yield
     return stored.header!
+  }
+
+  #olderNode(field: string | undefined): CommandRefusal | undefined {
+    if (field === undefined) return undefined
+    const older = this.#sync?.channel
+      .members()
+      .find(({ node, hasFeature }) => hasFeature && !this.#newerNodes.has(node))
+    return (
+      older && {
+        kind: 'older-node',
+        text: `${field}: node ${older.node} runs an earlier release, which cannot handle this value; upgrade all nodes first`,
+      }
+    )
   }
 
   #lackOfRoom(neededBytes: number, sender: string | undefined): CommandRefusal | undefined {
@@ -206,7 +248,8 @@ export class Commands implements CommandList, OpenRecipients {
 
   cancel(id: string): void {
     const stored = this.#catalog.byId.get(id)
-    if (stored?.phase === 'open') this.#catalog.cancel(stored)
+    if (stored?.isInUse && stored.header!.stop === 'new') this.#catalog.cancel(stored, 'handled')
+    else if (stored?.phase === 'open') this.#catalog.cancel(stored)
   }
 
   whenConfirmed(then: () => void): void {
@@ -265,7 +308,9 @@ export class Commands implements CommandList, OpenRecipients {
     keys: DeviceKeys,
     visitor: (name: RecipientName, progress: Progress, recipient: Recipient) => void,
   ): Steps<void> {
-    const wanted = new Set([keys.key, keys.userKey, keys.anyClientKey].filter((key) => key !== undefined))
+    const wanted = new Set(
+      [keys.key, keys.userKey, keys.anyClientKey, keys.topicKey].filter((key) => key !== undefined),
+    )
     for (const stored of this.#catalog.byId.values()) {
       for (const chunk of stored.chunks) {
         if (!stored.isInUse) break
@@ -322,8 +367,8 @@ export class Commands implements CommandList, OpenRecipients {
   /** The recipients in the index, the oldest command first. Within a command, that of `key` comes first. */
   #find(keys: DeviceKeys, isWanted?: (topic: string) => boolean): Recipient[] {
     const found: Recipient[] = []
-    if (!this.hasOpen) return found
-    for (const key of new Set([keys.key, keys.userKey, keys.anyClientKey])) {
+    if (this.#catalog.index.size === 0) return found
+    for (const key of new Set([keys.key, keys.userKey, keys.anyClientKey, keys.topicKey])) {
       if (key === undefined) continue
       for (const { owner, names, number } of this.#catalog.index.find(key, isWanted)) {
         const place = owner.isInUse ? names.find(key) : undefined
@@ -332,6 +377,11 @@ export class Commands implements CommandList, OpenRecipients {
       }
     }
     return found.sort(({ command: one }, { command: other }) => Number(one.id > other.id) - Number(one.id < other.id))
+  }
+
+  nameOf(recipient: Recipient): RecipientName | undefined {
+    const [chunk, offset] = this.#placeOf(recipient)
+    return chunk?.names.at(offset).name
   }
 
   progressOf(recipient: Recipient): Progress {
@@ -370,14 +420,14 @@ export class Commands implements CommandList, OpenRecipients {
     this.#catalog.review(chunk.owner)
   }
 
-  answered(recipient: Recipient, payload: Uint8Array, isAmbiguous = false): void {
+  answered(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void {
     const { store, clock } = this.#parts
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || stateOf(chunk.outcomeAt(offset)) === 'answered') return
     const maxBytes = store.full ? unwrittenAnswerBytes : commandLimits.answerBytes
     chunk.answers ??= new Map()
     chunk.answers.set(offset, encodeAnswer(payload, maxBytes, clock.wall()))
-    this.advance(recipient, 'answered', isAmbiguous ? 'ambiguous-answer' : undefined)
+    this.advance(recipient, 'answered', reason)
   }
 
   onOpened(listener: (command: Command) => void): void {
@@ -439,6 +489,7 @@ export class Commands implements CommandList, OpenRecipients {
   }
 }
 
-function isNamed({ key, isAnyClient }: StoredName, keys: DeviceKeys): boolean {
+function isNamed({ key, isAnyClient, isByTopic }: StoredName, keys: DeviceKeys): boolean {
+  if (isByTopic) return key === keys.topicKey
   return key === keys.key || key === keys.userKey || (isAnyClient && key === keys.anyClientKey)
 }

@@ -1,13 +1,18 @@
-import { maxTopicBytes, parseTopicName } from '../../base/message/topic.ts'
+import { maxTopicBytes, parseFilter, parseTopicName } from '../../base/message/topic.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
-import type { CommandDraft, CommandRefusal } from './command.ts'
+import type { Command, CommandDraft, CommandRefusal } from './command.ts'
+import { conditionFields, faultOfCondition } from './conditions.ts'
 import { chunkSize, outcomeOf } from './outcomes.ts'
 import type { NewRecipients, StoredName } from './recipient-names.ts'
-import { commandLimits, recipientReasons } from './states.ts'
-import { topicFor } from './topic-template.ts'
+import { commandLimits, type RecipientReason, recipientReasons } from './states.ts'
+import { namesDevice, topicFor } from './topic-template.ts'
 
 /** No name in the list of devices has more bytes, and no prefix of a tenant. */
 const longestName = 'x'.repeat(768)
+
+/** The list of devices may have shortened an id of this length, which then names nothing in a topic. */
+const shortenedIdChars = 255
+const topicFields = ['topic', 'answerTopic'] as const
 
 export interface ChunkRows {
   readonly names: string
@@ -19,28 +24,62 @@ function invalid(text: string): CommandRefusal {
 }
 
 /** Checks what does not depend on the recipients. */
-export function faultOfDraft({
-  topic,
-  answerTopic,
-  payload,
-  expiresSeconds,
-}: CommandDraft): CommandRefusal | undefined {
+export function faultOfDraft(draft: CommandDraft): CommandRefusal | undefined {
+  const { topic, answerTopic, payload, expiresSeconds } = draft
   if (payload.length > commandLimits.payloadBytes)
     return invalid(`payload: a command may have ${commandLimits.payloadBytes} bytes at most`)
   if (!(expiresSeconds > 0 && expiresSeconds <= commandLimits.expiresSeconds))
     return invalid(`expires: a command can wait from 1 to ${commandLimits.expiresSeconds} seconds`)
+  for (const field of conditionFields) {
+    if (draft[field] === undefined) continue
+    const fault = draft.expectsAnswer
+      ? faultOfCondition(draft[field])
+      : 'the command expects no answer; give an answer topic'
+    if (fault !== undefined) return invalid(`${field}: ${fault}`)
+  }
   return (
     faultOfTopic('topic', topic) ?? (answerTopic === undefined ? undefined : faultOfTopic('answerTopic', answerTopic))
   )
 }
 
-function faultOfTopic(field: string, template: string): CommandRefusal | undefined {
-  if (template.startsWith('$')) return invalid(`${field}: the topic must not begin with "$"`)
+/** @param isOrdinary whether a client could publish to a topic, with no other effect than its delivery */
+export function faultOfReservedTopics(
+  draft: CommandDraft,
+  isOrdinary: (topic: string) => boolean,
+): CommandRefusal | undefined {
+  for (const field of topicFields) {
+    const template = draft[field]
+    if (!template?.startsWith('$')) continue
+    if (/^[^/]*%/.test(template))
+      return invalid(`${field}: a first level that begins with "$" cannot have a placeholder`)
+    if (!isOrdinary(template.replace(/[+#]|%[ucd]/g, 'x')))
+      return invalid(`${field}: this topic with "$" belongs to the broker, or has a special meaning for it`)
+  }
+  return undefined
+}
+
+/** The first field with a value that a node of 0.6.0 would ignore or misread. */
+export function newerFieldOf(draft: CommandDraft, usesGateways: boolean): string | undefined {
+  if (usesGateways) return 'to'
+  if (draft.stopAfter !== undefined) return 'stopAfterFailures'
+  const isNewer = (template = ''): boolean => /^\$|[+#]/.test(template) || namesDevice(template)
+  return (
+    conditionFields.find((field) => draft[field] !== undefined) ?? topicFields.find((field) => isNewer(draft[field]))
+  )
+}
+
+/** The number of failures at which a command stops. */
+export function failureLimitOf({ stopAfter, size }: Command): number | undefined {
+  return stopAfter?.isPercent ? Math.ceil((size * Math.round(stopAfter.amount * 1000)) / 100_000) : stopAfter?.amount
+}
+
+function faultOfTopic(field: (typeof topicFields)[number], template: string): CommandRefusal | undefined {
   const isTooLong = (topic: string): boolean => Buffer.byteLength(topic) + longestName.length > maxTopicBytes
-  if (isTooLong(template) || isTooLong(topicFor(template, longestName, longestName)!))
+  if (isTooLong(template) || isTooLong(topicFor(template, longestName, longestName, longestName)!))
     return invalid(`${field}: the topic is too long; with the names of a device it may have ${maxTopicBytes} bytes`)
   try {
-    parseTopicName(template)
+    if (field === 'topic') parseTopicName(template)
+    else parseFilter(template)
     return undefined
   } catch (error) {
     return invalid(`${field}: ${(error as Error).message}`)
@@ -65,27 +104,44 @@ export function* chunkRowsOf(
     return invalid(
       `devicesPerMinute: the command would expire before this rate reaches all ${size} devices; raise the rate, or set expires to at least ${neededSeconds}s`,
     )
-  // `deriveProgress` shows the second one as refused. The leading node stores that, and publishes the event.
-  const [waiting, badName] = [outcomeOf('waiting', createdMs, 'offline'), outcomeOf('waiting', createdMs, 'bad-name')]
+  const waiting = outcomeOf('waiting', createdMs, 'offline')
   const rows: ChunkRows[] = []
   const [names, outcomes]: [string[], string[]] = [[], []]
-  let [count, refused, field] = [0, 0, 'topic']
+  let [count, refused] = [0, 0]
+  let last: Obstacle | undefined
   for (const name of recipients) {
-    const failed = fieldWithoutTopic(draft, name)
-    if (failed) [refused, field] = [refused + 1, failed]
+    const obstacle = obstacleFor(name, draft, recipients)
+    if (obstacle) [refused, last] = [refused + 1, obstacle]
     names.push(name.text)
-    outcomes.push(failed ? badName : waiting)
+    outcomes.push(obstacle ? outcomeOf('waiting', createdMs, obstacle.reason) : waiting)
     if (++count % chunkSize === 0 || count === size)
       rows.push({ names: names.splice(0).join(''), outcomes: outcomes.splice(0).join('') })
     if (count % itemsPerStep === 0) yield
   }
-  return refused < size ? rows : invalid(`${field}: no device can get the command: ${recipientReasons['bad-name']}`)
+  return refused < size
+    ? rows
+    : invalid(`${last!.field}: no device can get the command: ${recipientReasons[last!.reason]}`)
 }
 
-function fieldWithoutTopic({ topic, answerTopic }: CommandDraft, stored: StoredName): string | undefined {
-  const { id, user } = stored.name
+/** Why a recipient can never get a command. */
+interface Obstacle {
+  readonly field: string
+  readonly reason: RecipientReason
+}
+
+function obstacleFor(stored: StoredName, draft: CommandDraft, recipients: NewRecipients): Obstacle | undefined {
+  const { id, user, tenant, isByTopic } = stored.name
+  if (recipients.unsupported.has(stored.key)) return { field: 'to', reason: 'unsupported-gateway' }
   // The delivery checks a client id that is not known yet.
   const clientId = stored.hasKnownClient ? id : 'x'
-  if (topicFor(topic, user, clientId) === undefined) return 'topic'
-  return answerTopic !== undefined && topicFor(answerTopic, user, clientId) === undefined ? 'answerTopic' : undefined
+  const deviceId = id.length < shortenedIdChars ? id : undefined
+  for (const field of topicFields) {
+    const template = draft[field]
+    if (template === undefined) continue
+    if (topicFor(template, user, clientId, deviceId) === undefined) return { field, reason: 'bad-name' }
+    if (tenant !== undefined && template.startsWith('$')) return { field, reason: 'reserved-topic' }
+    // The gateway would get the same message for each of its devices, and its answers would name none of them.
+    if (isByTopic && recipients.size > 1 && !namesDevice(template)) return { field, reason: 'unnamed-device' }
+  }
+  return undefined
 }

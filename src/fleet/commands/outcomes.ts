@@ -39,7 +39,19 @@ const reasonLetters: Record<RecipientReason, string> = {
   'ambiguous-answer': 'm',
   superseded: 'x',
   disconnected: 'c',
+  'error-answer': 'f',
+  'gateway-acknowledged': 'g',
+  'unnamed-device': 'i',
+  'reserved-topic': 't',
+  'unsupported-gateway': 'y',
 }
+/** A new command has these as reasons for waiting. They show as refused; the leading node stores that, and publishes the event. */
+const initialRefusals = new Set<RecipientReason | undefined>([
+  'bad-name',
+  'unnamed-device',
+  'reserved-topic',
+  'unsupported-gateway',
+])
 const reasons = new Map(Object.entries(reasonLetters).map(([reason, letter]) => [letter, reason as RecipientReason]))
 
 /** What the progress of a recipient depends on besides its outcome and its command. */
@@ -150,7 +162,7 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
   let reason = reasonOf(outcome)
   const result = resultOf(state, reason, command)
   if (result !== 'open') return { state, reason, result, atMs }
-  if (reason === 'bad-name') return { state: 'refused', reason, result: 'failed', atMs }
+  if (initialRefusals.has(reason)) return { state: 'refused', reason, result: 'failed', atMs }
   const { expiresMs, cancelledMs = Infinity } = command
   const isExpired = circumstances.wall() >= expiresMs
   if (state === 'acknowledged' || reason === 'qos-0')
@@ -168,10 +180,12 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
 }
 
 function resultOf(state: RecipientState, reason: RecipientReason | undefined, command: Command): RecipientResult {
+  if (reason === 'error-answer') return 'failed'
   if (state === 'answered') return reason === 'ambiguous-answer' ? 'unconfirmed' : 'succeeded'
   if (state === 'waiting') return 'open'
   if (reason === 'no-answer') return 'failed'
   if (state === 'sent') return reason === 'qos-0' && !command.expectsAnswer ? 'unconfirmed' : 'open'
-  if (state === 'acknowledged') return command.expectsAnswer ? 'open' : 'succeeded'
-  return 'failed'
+  if (state !== 'acknowledged') return 'failed'
+  if (command.expectsAnswer) return 'open'
+  return reason === 'gateway-acknowledged' ? 'unconfirmed' : 'succeeded'
 }

@@ -8,9 +8,9 @@ import type { RecipientName, RecipientSet } from './command.ts'
 //   · key of the device · mark, and the account of its user
 
 const separator = '\u0002'
-/** The client id is the id of the device; or it may be another one; or no client id of the user is known yet. */
-const marks = { byClient: '=', byUser: '~', anyClient: '*' } as const
-const namesPattern = /^(?:\u0002d[^\u0001\u0002]*\u0001[^\u0002]*\u0002[=~*][^\u0002]*){1,256}$/
+/** The client id is the id of the device; or it may be another one; or no client id of the user is known yet; or it is a gateway's. */
+const marks = { byClient: '=', byUser: '~', anyClient: '*', byTopic: '>' } as const
+const namesPattern = /^(?:\u0002d[^\u0001\u0002]*\u0001[^\u0002]*\u0002[=~*>][^\u0002]*){1,256}$/
 const namesPerPiece = 256
 
 /** One recipient in a row of names. */
@@ -22,11 +22,15 @@ export class StoredName {
 
   get name(): RecipientName {
     const { id, user, tenant } = nameOf(this.key)
-    return { id, user, tenant, isAnyClient: this.isAnyClient }
+    return { id, user, tenant, isAnyClient: this.isAnyClient, isByTopic: this.isByTopic }
   }
 
   get isAnyClient(): boolean {
     return this.details.startsWith(marks.anyClient)
+  }
+
+  get isByTopic(): boolean {
+    return this.details.startsWith(marks.byTopic)
   }
 
   get hasKnownClient(): boolean {
@@ -105,8 +109,17 @@ export class NameLookup {
   }
 }
 
+function markOf({ id, user, client, naming, mayHaveAnyId }: Device): string {
+  if (naming === 'topic') return marks.byTopic
+  if (mayHaveAnyId) return marks.anyClient
+  return id !== user || client === id ? marks.byClient : marks.byUser
+}
+
 export class NewRecipients implements RecipientSet, Iterable<StoredName> {
   size = 0
+  usesGateways = false
+  /** The keys of the devices whose gateway is no MQTT client. */
+  readonly unsupported = new Set<string>()
   /** The connected devices, and the others. Names are joined to pieces, which take less memory. */
   readonly #lists = [0, 1].map(() => ({ pieces: [] as string[], rest: [] as string[] }))
   readonly #accountOf: (user: string) => string
@@ -116,8 +129,10 @@ export class NewRecipients implements RecipientSet, Iterable<StoredName> {
   }
 
   add(device: Device): void {
-    const { id, user, client } = device
-    const mark = device.mayHaveAnyId ? marks.anyClient : id !== user || client === id ? marks.byClient : marks.byUser
+    const { user, gateway } = device
+    const mark = markOf(device)
+    this.usesGateways ||= mark === marks.byTopic
+    if (gateway !== undefined && gateway.kind !== 'mqtt') this.unsupported.add(deviceKey(device))
     const account = user === undefined ? '' : rowText(this.#accountOf(user))
     const { pieces, rest } = this.#lists[device.isConnected ? 0 : 1]!
     rest.push(new StoredName(deviceKey(device), mark + account).text)

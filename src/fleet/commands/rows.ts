@@ -25,7 +25,7 @@ export const rowKinds = { header: 'h', names: 'n', outcomes: 'o', answer: 'a' } 
 type RowKind = (typeof rowKinds)[keyof typeof rowKinds]
 
 /** The object of a command stays the same when the command is cancelled. */
-export type Header = Omit<Command, 'cancelledMs'> & { cancelledMs: number | undefined }
+export type Header = Omit<Command, 'cancelledMs' | 'stop'> & { cancelledMs: number | undefined; stop: Command['stop'] }
 
 type LaterField = 'incomplete' | 'isMissingDevices'
 type HeaderFields = Omit<Command, 'payload' | LaterField> & Partial<Pick<Command, LaterField>> & { payload: string }
@@ -87,8 +87,14 @@ export function encodeHeader({
   return [cancelledMs === undefined ? notCancelled : timeText(cancelledMs), json].join('')
 }
 
-export function cancelledHeader(row: string, atMs: number): string {
-  return [timeText(atMs), row.slice(timeChars)].join('')
+/** Of two rows with the same time, that with `handled` is the lesser text. */
+export function cancelledHeader(row: string, atMs: number, stop?: Command['stop']): string {
+  const json = row.slice(timeChars)
+  return [timeText(atMs), stop ? JSON.stringify({ ...(JSON.parse(json) as object), stop }) : json].join('')
+}
+
+export function stopOf(row: string): Command['stop'] {
+  return (['new', 'handled'] as const).find((stop) => row.endsWith(`"stop":"${stop}"}`))
 }
 
 export function cancelledMsOf(row: string): number | undefined {
@@ -102,14 +108,14 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const { topic, answerTopic, selection, expectsAnswer, devicesPerMinute, idempotency } = fields
     const { createdMs, expiresMs, expiresSeconds, size } = fields
     const { incomplete = noSentences, isMissingDevices = false, sender } = fields
+    const { answerIf, succeedsIf, stopAfter, usesGateways } = fields
     const texts = [topic, selection, fields.payload, ...incomplete]
-    if (answerTopic !== undefined) texts.push(answerTopic)
-    if (sender !== undefined) texts.push(sender)
+    texts.push(...[answerTopic, answerIf, succeedsIf, sender].filter((text) => text !== undefined))
     if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
     const isValid =
       /^[0-9a-z]{9}\{/.test(row) &&
       texts.every((text) => typeof text === 'string') &&
-      [createdMs, expiresMs, expiresSeconds, devicesPerMinute ?? 1].every(
+      [createdMs, expiresMs, expiresSeconds, devicesPerMinute ?? 1, stopAfter ? stopAfter.amount : 1].every(
         (n) => Number.isFinite(n) && n >= 0 && n < 1e14,
       ) &&
       Array.isArray(fields.incomplete ?? []) &&
@@ -128,6 +134,11 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       expiresSeconds,
       expectsAnswer,
       answerTopic,
+      answerIf,
+      succeedsIf,
+      stopAfter,
+      stop: stopOf(row),
+      usesGateways,
       devicesPerMinute,
       selection,
       incomplete,

@@ -25,11 +25,17 @@ export const recipientReasons = {
   'no-acknowledgement': 'the command was sent, but the device has not acknowledged it',
   'no-answer': 'the device has acknowledged the command, but has not answered in time',
   'ambiguous-answer': 'the answer may belong to another command with the same answer topic',
+  'error-answer': 'the answer does not meet the condition for a success',
+  'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have got it',
   superseded: 'a newer message on the same topic would have reached the device first',
   disconnected: 'the client had no id of its own, and its connection has ended',
   'refused-by-device': 'the device has answered PUBACK with an error',
   'too-large': 'the command is larger than the maximum packet size of the device',
   'bad-name': 'the topic needs a user name or client id that is missing, or contains /, + or #',
+  'unnamed-device': 'the device is behind a gateway, so the topic and the answer topic must name it with %d',
+  'reserved-topic': 'a device of a tenant cannot use a topic that begins with $',
+  'unsupported-gateway':
+    'the device reports through a bridge of this broker or another protocol, not through an MQTT client',
   'user-deleted': 'the user of the device was deleted',
 } as const
 export type RecipientReason = keyof typeof recipientReasons
@@ -37,7 +43,7 @@ export type RecipientReason = keyof typeof recipientReasons
 /**
  *   open          the state can still advance
  *   succeeded     the device has acknowledged the command; or has answered it, if the command expects an answer
- *   unconfirmed   the command was sent with QoS 0, and expects no answer; or its answer may belong to another command
+ *   unconfirmed   the command was sent with QoS 0 or to a gateway, and expects no answer; or its answer may belong to another command
  *   failed        all other endings
  */
 export const recipientResults = ['open', 'succeeded', 'unconfirmed', 'failed'] as const
@@ -47,6 +53,9 @@ export const commandLimits = {
   payloadBytes: 256 * 1024,
   /** A longer answer is cut. */
   answerBytes: 16 * 1024,
+  /** A longer message meets no condition, because conditions are evaluated without pauses. */
+  testedBytes: 256 * 1024,
+  conditionChars: 2000,
   namedDevices: 10_000,
   /** The sentences in `incomplete`, and the length of each. */
   incompleteSentences: 5,

@@ -251,6 +251,11 @@ export class Devices implements DeviceList {
     if (this.#context.settings.topics.length > 0) this.#gateways.connected(source)
   }
 
+  /** Whether a message of a gateway is a deletion or an old copy, and so does not come from its device. */
+  isStale(gateway: Client, message: Message): boolean {
+    return message.retain && this.#gateways.reporterOf(gateway).isStale(message)
+  }
+
   sourceClosed(source: ReportSource, reason: string): void {
     this.#gateways.closed(source, reason)
   }

@@ -115,6 +115,16 @@ const causes: Record<AlarmKind, Cause> = {
     }
     return { node, names: { group: 'meters' }, end: () => pass(7200) }
   },
+  async 'command-stopped'() {
+    const node = await adminNode()
+    const connect = (clientId: string) => RawClient.connect(node.broker, 5, { clientId })
+    const [pump] = [await connect('pump'), await connect('deaf')]
+    await pump.subscribe('set', 1)
+    await node.ask('POST', '/v1/commands', { to: { all: true }, topic: 'set', payload: '', stopAfterFailures: 1 })
+    pump.send({ cmd: 'puback', messageId: (await pump.expect('publish')).messageId!, reasonCode: 0x80 })
+    const { id } = node.broker.node.broker.commands.latest(1)[0]!
+    return { node, names: { command: id }, end: () => godwit(['commands', 'cancel', id, '--data', node.data]) }
+  },
   async 'log-in-database'() {
     const files = new AuthFiles()
     const url = `postgres://mqtt@127.0.0.1:${await freePort()}/plant`

@@ -24,12 +24,12 @@ const fleet = [
 
 /** The recipients of the command `old`. `bob` had never connected then. */
 const recipients: readonly (readonly [RecipientName, Progress['result']])[] = [
-  [{ id: 'p1', user: 'ann', tenant: undefined, isAnyClient: false }, 'succeeded'],
-  [{ id: 'bob', user: 'bob', tenant: undefined, isAnyClient: true }, 'failed'],
-  [{ id: 'lamp', user: 'cat', tenant: 'north', isAnyClient: false }, 'failed'],
-  [{ id: 'lamp', user: 'dan', tenant: 'south', isAnyClient: false }, 'open'],
-  [{ id: 'open', user: undefined, tenant: undefined, isAnyClient: false }, 'unconfirmed'],
-  [{ id: 'forgotten', user: 'ann', tenant: undefined, isAnyClient: false }, 'failed'],
+  [{ id: 'p1', user: 'ann', tenant: undefined, isAnyClient: false, isByTopic: false }, 'succeeded'],
+  [{ id: 'bob', user: 'bob', tenant: undefined, isAnyClient: true, isByTopic: false }, 'failed'],
+  [{ id: 'lamp', user: 'cat', tenant: 'north', isAnyClient: false, isByTopic: false }, 'failed'],
+  [{ id: 'lamp', user: 'dan', tenant: 'south', isAnyClient: false, isByTopic: false }, 'open'],
+  [{ id: 'open', user: undefined, tenant: undefined, isAnyClient: false, isByTopic: false }, 'unconfirmed'],
+  [{ id: 'forgotten', user: 'ann', tenant: undefined, isAnyClient: false, isByTopic: false }, 'failed'],
 ]
 
 /** @returns the users of the selected devices */
@@ -79,7 +79,7 @@ test.each<[To, number, string]>([
   [{ where: '' }, 400, 'to: it has no condition'],
   [{ where: ',' }, 400, 'to: it has no condition'],
   [{ devices: [], all: true }, 400, 'to.devices: the list is empty'],
-  [{ where: 'firmware>1' }, 400, 'to.where: "firmware>1" is neither'],
+  [{ where: 'firmware>new' }, 400, 'to.where: > needs a number or a version'],
   [{ where: 'firmwre!=1' }, 400, 'to.where: no device has the attribute "firmwre"'],
   [{ where: 'site!=NORTH' }, 400, 'to.where: these devices have "North" as "site", but not "NORTH"'],
   [{ where: 'site=SÜD' }, 400, 'have "Süd"'],

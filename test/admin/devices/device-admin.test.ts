@@ -131,7 +131,7 @@ describe('a filter', () => {
     ['devices?cursor=x', 'cursor:'],
     ['devices?where=firmware', 'where:'],
     ['devices?where==1', 'where:'],
-    ['devices?where=firmware>=1', 'where:'],
+    ['devices?where=firmware~=1', 'where:'],
     ['devices?where=firmware==1', 'where:'],
     [`devices?where=${'a=1,'.repeat(33)}`, 'where:'],
     ['devices?firmware=1', '"firmware"'],

@@ -45,7 +45,7 @@ async function connect(port: number) {
 }
 
 test('each recipe stores the rows that the page shows, without a dead letter or an alarm', async () => {
-  const titles = ['Tasmota', 'Shelly', 'Zigbee2MQTT', 'ESPHome', 'Victron', 'rtl_433', 'The Things Stack']
+  const titles = ['Tasmota', 'Shelly', 'Zigbee2MQTT', 'ESPHome', 'Victron', 'rtl_433', 'ChirpStack', 'The Things Stack']
   expect(recipes.map(({ title }) => title)).toEqual(titles)
   const listen = ['--listen', 'tcp://127.0.0.1:0']
   const [postgres, influx, hook, remote] = await Promise.all([

@@ -18,10 +18,14 @@ import { progressText, reasonLines, statesText } from './text.ts'
 interface SendFlags extends FilterFlags, PayloadFlags {
   readonly all?: true
   readonly failedIn?: string
+  readonly remainingIn?: string
   readonly topic: string
   readonly expires?: number
   readonly answer?: true
   readonly answerTopic?: string
+  readonly answerIf?: string
+  readonly succeedsIf?: string
+  readonly stopAfterFailures?: string
   readonly rate?: number
   readonly key?: string
   readonly wait?: true
@@ -38,8 +42,8 @@ devices are named by their ids.
 
 With --wait, the outcome is printed instead, or the answer if there is only one device. The exit code is 0 only if all
 devices have acknowledged the command, or have answered it if an answer is expected. A device that subscribes with QoS 0
-cannot acknowledge. The exit code is also 1 if devices are missing from the selection. Ctrl-C ends the wait, but
-not the command.`
+or is behind a gateway cannot acknowledge. The exit code is also 1 if devices are missing from the selection. Ctrl-C
+ends the wait, but not the command.`
 
 /** `godwit commands send`. */
 export function sendCommand(io: Io): Command {
@@ -48,9 +52,13 @@ export function sendCommand(io: Io): Command {
     .optionsGroup('Devices:')
   filterFlags(command)
     .option('--failed-in <id>', 'only the devices for which this command has failed')
+    .option('--remaining-in <id>', 'only the devices to which this command was not sent before it ended')
     .option('--all', 'all devices')
     .optionsGroup('Command:')
-    .requiredOption('-t, --topic <topic>', "%u stands for the user, and %c for the client id: 'devices/%u/set'")
+    .requiredOption(
+      '-t, --topic <topic>',
+      "%u stands for the user, %c for the client id, and %d for the device: 'devices/%u/set'",
+    )
   return payloadFlags(command, false)
     .option(
       '--expires <time>',
@@ -58,7 +66,13 @@ export function sendCommand(io: Io): Command {
       duration(commandLimits.expiresSeconds / 86_400),
     )
     .option('--answer', 'expect an answer with the correlation data of MQTT 5')
-    .option('--answer-topic <topic>', 'expect an answer on this topic, also with MQTT 3.1.1; may have %u and %c')
+    .option(
+      '--answer-topic <topic>',
+      'expect an answer on this topic, also with MQTT 3.1.1; may have %u, %c, %d, + and #',
+    )
+    .option('--answer-if <expression>', "only such a message is the answer: 'payload.id == 7'")
+    .option('--succeeds-if <expression>', "any other answer is a failure: 'payload.ok'")
+    .option('--stop-after-failures <devices>', 'stop when so many have failed, such as 3 or 5%; use it with --rate')
     .addOption(new Option('--rate <devices>', 'send it to so many devices a minute').argParser(integer(1, 10_000_000)))
     .option('--key <text>', 'idempotency key: a repeated call with this key sends nothing twice')
     .option('--dry-run', 'check the selection and the topic, and count the recipients, but send nothing')
@@ -96,6 +110,8 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
   if (flags.answer && flags.answerTopic === undefined)
     note(io, 'only devices with MQTT 5 can answer it; those with MQTT 3.1.1 need --answer-topic')
+  if (flags.stopAfterFailures !== undefined && flags.rate === undefined)
+    note(io, 'warning: without --rate, all connected devices get the command before a failure can stop it')
   warnOfGaps(sent, io)
   if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
   if (flags.json) printJson(io, sent)
@@ -124,7 +140,8 @@ function recipientsText({ total, connected, example }: CommandPreview): string {
 /** @throws CliError */
 async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Promise<SendRequest> {
   const { all, failedIn, topic, expires, answer, answerTopic, rate: devicesPerMinute, key: idempotencyKey } = flags
-  const to = { ...filterOf(flags), devices: ids.length > 0 ? ids : undefined, failedIn, all }
+  const { remainingIn, answerIf, succeedsIf, stopAfterFailures } = flags
+  const to = { ...filterOf(flags), devices: ids.length > 0 ? ids : undefined, failedIn, remainingIn, all }
   if (Object.values(to).every((value) => value === undefined))
     throw usageError('select devices: by their ids, with conditions such as --group, or with --all')
   if (all && ids.length > 0) throw usageError('give either ids of devices or --all')
@@ -133,16 +150,33 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
   if (bytes.length > commandLimits.payloadBytes)
     throw usageError(`the message has ${bytes.length} bytes, and a command may have ${commandLimits.payloadBytes}`)
   const payload = bytes.toString('base64')
-  return { to, topic, payload, encoding: 'base64', expires, answer, answerTopic, devicesPerMinute, idempotencyKey }
+  return {
+    to,
+    topic,
+    payload,
+    encoding: 'base64',
+    expires,
+    answer,
+    answerTopic,
+    answerIf,
+    succeedsIf,
+    stopAfterFailures,
+    devicesPerMinute,
+    idempotencyKey,
+  }
 }
 
 const flagsByField: ReadonlyMap<string, string> = new Map([
   ['to', ''],
   ['to.devices', ''],
   ['to.failedIn', '--failed-in: '],
+  ['to.remainingIn', '--remaining-in: '],
   ['to.where', '--where: '],
   ['topic', '--topic: '],
   ['answerTopic', '--answer-topic: '],
+  ['answerIf', '--answer-if: '],
+  ['succeedsIf', '--succeeds-if: '],
+  ['stopAfterFailures', '--stop-after-failures: '],
   ['expires', '--expires: '],
   ['devicesPerMinute', '--rate: '],
   ['idempotencyKey', '--key: '],
@@ -203,11 +237,19 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
     return
   }
   for (const line of reasonLines(command)) note(io, line)
+  if (command.stopped)
+    note(io, `the command has stopped itself; --remaining-in ${id} selects the devices that did not get it`)
   const ambiguous = (command.reasons as Partial<Record<string, number>>)['ambiguous-answer']
   if (results.failed === 0 && ambiguous)
     throw new CliError(
       Exit.failure,
       `the answer of ${plural(ambiguous, 'device')} may belong to another command: an earlier one on this answer topic is unanswered`,
+    )
+  const behindGateways = command.reasons['gateway-acknowledged']
+  if (results.failed === 0 && behindGateways)
+    throw new CliError(
+      Exit.failure,
+      `the delivery to ${plural(behindGateways, 'device')} behind a gateway is not confirmed: use --answer-topic`,
     )
   if (results.failed === 0)
     throw new CliError(

@@ -31,7 +31,8 @@ export const recipientColumns: readonly Column<RecipientItem>[] = [
   shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),
 ]
 
-function stateOf({ cancelled, finished }: CommandItem): string {
+function stateOf({ cancelled, stopped, finished }: CommandItem): string {
+  if (stopped) return 'stopped'
   if (cancelled !== null) return 'cancelled'
   return finished ? 'finished' : 'open'
 }
@@ -57,6 +58,9 @@ export function detailRows(command: CommandItem): readonly FieldRow[] {
     ['topic', command.topic],
     ['payload', isLong ? `${payload.slice(0, shownPayloadChars)}… (--json shows all of it)` : payload],
     ['answer', answerTopic ?? (command.answer ? 'by correlation data' : undefined)],
+    ['answer if', command.answerIf],
+    ['succeeds if', command.succeedsIf],
+    ['stop after failures', command.stopAfterFailures?.toString()],
     ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} a minute`],
     ['created', command.created],
     ['expires', command.expires],

@@ -32,15 +32,19 @@ export function filterFlags(command: Command): Command {
     .option('--old-password', 'only devices that still use an old password of their user')
     .option(
       '--where <name=value>',
-      'attribute that must match, or with != must not; * stands for any characters; can be repeated',
+      'attribute that must match, or with != must not; * stands for any characters; < <= > >= compare versions (firmware<1.10), ' +
+        'or decimals if they have a sign (volts<+3.25); can be repeated',
       repeatedly(condition),
     )
 }
 
-/** As the admin API takes it. A comma belongs to the value, unless another `NAME=` follows it. */
+/** As the admin API takes it. A comma belongs to the value, unless another condition follows it. */
 function condition(text: string): string {
-  if (!/^[^=]+=/.test(text)) throw new InvalidArgumentError('It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2.')
-  return text.replace(/\\[\\,]?|,(?![^,]*=)/g, (found) => (found.length === 2 ? found : `\\${found}`))
+  if (!/^[^=<>]+[=<>]/.test(text))
+    throw new InvalidArgumentError(
+      'It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<1.10".',
+    )
+  return text.replace(/\\[\\,]?|,(?![^,]*[=<>])/g, (found) => (found.length === 2 ? found : `\\${found}`))
 }
 
 export function filterOf(flags: FilterFlags): DeviceFilter {
@@ -57,7 +61,7 @@ export function emptyValueWarnings(flags: FilterFlags): string[] {
     .map((flag) => `the value of --${flag} is empty, which selects the devices without a ${flag}`)
   const conditions = (flags.where ?? []).flatMap((text) => text.match(/(\\[\\,]|[^,])+/g) ?? [])
   const ofAttributes = conditions.flatMap((text) => {
-    const [, name, negation] = /^([^=]*?)(!?)=\s*$/.exec(text) ?? []
+    const [, name, negation] = /^([^=<>]*?)(!?)=\s*$/.exec(text) ?? []
     if (name === undefined) return []
     const which = negation ? 'with any value of' : 'without'
     return `the value in --where ${text.trim()} is empty, which selects the devices ${which} the attribute ${name.trim()}`

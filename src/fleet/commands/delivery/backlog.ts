@@ -43,7 +43,7 @@ export class Backlog {
   readonly #commands: Pick<OpenRecipients, 'advance'>
   readonly #lines = new Map<string, Line>()
   readonly #ready = newHeap()
-  /** By the answer topic for which they wait; empty for other reasons. */
+  /** By the key of the `Questions` for which they wait; empty for other reasons. */
   readonly #held = new Map<string, Heap<Line>>()
   /** Lines whose recipients may show an outdated reason. */
   readonly #changed = new Set<Line>()
@@ -54,6 +54,11 @@ export class Backlog {
 
   get isEmpty(): boolean {
     return this.#lines.size === 0
+  }
+
+  /** Whether a command waits for something else than a subscription or permission. */
+  get hasReachable(): boolean {
+    return [...this.#lines.values()].some(({ reason }) => !isUnreachable(reason))
   }
 
   /** The oldest command that is not held. */
@@ -91,12 +96,12 @@ export class Backlog {
   }
 
   /** `first` waits with the later commands of its topic, until `resume`. */
-  hold(reason: RecipientReason, answerTopic = ''): void {
+  hold(reason: RecipientReason, answerKey = ''): void {
     this.block(reason)
     const line = this.#ready.take()
-    line.heap = this.#held.get(answerTopic) ?? newHeap()
+    line.heap = this.#held.get(answerKey) ?? newHeap()
     line.heap.add(0, line)
-    this.#held.set(answerTopic, line.heap)
+    this.#held.set(answerKey, line.heap)
   }
 
   resume(): void {
@@ -104,9 +109,9 @@ export class Backlog {
     this.#held.clear()
   }
 
-  /** Resumes the oldest line that waits for an answer on this topic. */
-  resumeQuestion(answerTopic: string): void {
-    const heap = this.#held.get(answerTopic)
+  /** Resumes the oldest line that waits for these `Questions`. */
+  resumeQuestion(answerKey: string): void {
+    const heap = this.#held.get(answerKey)
     if (heap !== undefined && heap.size > 0) this.#makeReady(heap.take())
   }
 

@@ -7,7 +7,7 @@ import {
 } from '../../../base/message/message-properties.ts'
 import { Message } from '../../../base/message/message.ts'
 import { MqttError } from '../../../base/message/reason.ts'
-import { topicMatches } from '../../../base/message/topic.ts'
+import { parseFilter, topicMatches } from '../../../base/message/topic.ts'
 import { MergedDelivery } from '../../../routing/delivery.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Command } from '../command.ts'
@@ -16,32 +16,54 @@ import { topicFor } from '../topic-template.ts'
 /** The response topic of a command without an `answerTopic`. A message to it needs no permission, and is not routed. */
 export const reservedAnswerTopic = '$command/answer'
 
-/** Where a client answers, without the prefix of its tenant. Undefined: no answer is expected, or a name does not fit. */
-export function answerTopicOf({ expectsAnswer, answerTopic }: Command, client: Client): string | undefined {
-  if (!expectsAnswer) return undefined
-  return answerTopic === undefined ? reservedAnswerTopic : filledIn(answerTopic, client)
+/** The topics of a command for one device, without the prefix of its tenant. Undefined: a name does not fit. */
+export interface CommandTopics {
+  readonly topic: string | undefined
+  /** Also undefined if no answer is expected. */
+  readonly answerFilter: string | undefined
 }
 
-/** The id of the command that an answer names by its correlation data. */
-export function answeredId({ properties }: Message): string | undefined {
+/** What the correlation data says. */
+export interface Correlation {
+  readonly commandId: string
+  /** Only for a device behind a gateway, which gets the same command for many devices. */
+  readonly deviceId: string | undefined
+}
+
+export function topicsOf(
+  { topic, expectsAnswer, answerTopic = reservedAnswerTopic }: Command,
+  { session, clientId }: Client,
+  deviceId: string | undefined,
+): CommandTopics {
+  const filledIn = (template: string): string | undefined => topicFor(template, session!.username, clientId, deviceId)
+  return { topic: filledIn(topic), answerFilter: expectsAnswer ? filledIn(answerTopic) : undefined }
+}
+
+export function correlationOf({ properties }: Message): Correlation | undefined {
   const data = decodeMessageProperties(properties)?.correlationData
-  return data && Buffer.from(data).toString()
+  if (data === undefined) return undefined
+  const [commandId = '', deviceId] = Buffer.from(data).toString().split('/', 2)
+  return { commandId, deviceId }
 }
 
 /** A command as one client gets it. Undefined: the names of the client do not give valid topics. */
 export function messageOf(
   command: Command,
+  { topic: shown, answerFilter, deviceId }: CommandTopics & Pick<Correlation, 'deviceId'>,
   client: Client,
   { topics, clock }: Pick<BrokerServices, 'topics' | 'clock'>,
 ): Message | undefined {
   const { id, payload, expectsAnswer, expiresMs } = command
-  const shown = filledIn(command.topic, client)
-  const responseTopic = answerTopicOf(command, client)
-  if (shown === undefined || (expectsAnswer && responseTopic === undefined)) return undefined
+  if (shown === undefined || (expectsAnswer && answerFilter === undefined)) return undefined
+  // A response topic must not contain wildcards [MQTT-3.3.2-14].
+  const responseTopic = /[+#]/.test(answerFilter ?? '') ? undefined : answerFilter
   try {
     const topic = topics.named(client.topicPrefix?.topic(shown) ?? shown)
     const properties = expectsAnswer
-      ? encodeMessageProperties({ responseTopic, correlationData: Buffer.from(id) }, noPropertyLimits)
+      ? encodeMessageProperties(
+          { responseTopic, correlationData: Buffer.from(deviceId === undefined ? id : `${id}/${deviceId}`) },
+          noPropertyLimits,
+        )
       : undefined
     const expiresAtMs = clock.now() + expiresMs - clock.wall()
     const message = new Message(topic, 1, false, payload, 0, payload.length, properties, expiresAtMs)
@@ -53,15 +75,19 @@ export function messageOf(
   }
 }
 
-/** Merges the subscriptions that match. Those that are shared or name a queue begin with `$`, and match no command. */
-export function deliveryOf(message: Message, session: Session): MergedDelivery<Session> | undefined {
+/**
+ * Merges the subscriptions that match. Those that name a queue or stream match no command.
+ * @param isGateway shared subscriptions count too, because the instances of a gateway use them to divide its messages
+ */
+export function deliveryOf(
+  message: Message,
+  session: Session,
+  isGateway: boolean,
+): MergedDelivery<Session> | undefined {
   let delivery: MergedDelivery<Session> | undefined
-  for (const [filter, grant] of session.subscriptions)
+  for (const [text, grant] of session.subscriptions) {
+    const filter = isGateway && /^\$share\/[^$]/.test(text) ? parseFilter(text).filter : text
     if (topicMatches(filter, message.topic.name)) (delivery ??= new MergedDelivery(session)).add(grant)
+  }
   return delivery && !session.excludes(message) ? delivery : undefined
-}
-
-/** Undefined: a name of the client does not fit into a topic. */
-export function filledIn(template: string, { session, clientId }: Client): string | undefined {
-  return topicFor(template, session!.username, clientId)
 }

@@ -1,32 +1,52 @@
 import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
+import type { DeviceName } from '../../devices/device.ts'
 import type { Devices } from '../../devices/devices.ts'
 import { deviceKey } from '../../devices/keys.ts'
 import type { Message } from '../../../base/message/message.ts'
+import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
 import type { LocalSubscriber } from '../../../sessions/local-subscriber.ts'
 import { Session } from '../../../sessions/session.ts'
 import { BackgroundWork } from '../../../base/util/background-work.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import type { Command, CommandList, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
+import { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
 import { isUnreachable } from './backlog.ts'
+import { ClientSenders } from './client-senders.ts'
 import { DeviceSender, type SenderOwner, type SenderParts } from './device-sender.ts'
+import { GatewayCommands } from './gateway-commands.ts'
 import { CommandHistory } from './history.ts'
+import type { IdleState } from './idle-devices.ts'
 import { NewerMessages } from './newer-messages.ts'
 
 interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
   readonly commands: OpenRecipients & Pick<CommandList, 'visit' | 'whenFinished'>
-  readonly devices: Pick<Devices, 'clients' | 'clientsOf' | 'connectionOf' | 'keyOfSession' | 'onKeysChanged'>
+  readonly devices: Pick<
+    Devices,
+    | 'clients'
+    | 'clientsOf'
+    | 'connectionOf'
+    | 'keyOfSession'
+    | 'onKeysChanged'
+    | 'gatewayOf'
+    | 'gatewayIdOf'
+    | 'onGatewayChanged'
+    | 'isStale'
+  >
 }
 
 /** A slice is short, because the commands that it sends cause acknowledgements and events in a later turn. */
 const slice = { ms: 1, steps: 2 * itemsPerStep } as const
+/** A device behind a gateway gets no sender while the rate holds it back for longer. A later round offers it again. */
+const rateLeadMs = 60_000
 
 /**
- * Sends commands to the devices that are connected to this node. Only a connection with open commands has a `DeviceSender`.
+ * Sends commands to the devices that are connected to this node, themselves or by a gateway. Only a device with open commands has a `DeviceSender`.
  *
  *   CONNACK, SUBACK, timer, new rules ──────────────┬─▶ in slices ─▶ DeviceSender ─▶ outbox
+ *   first report through a gateway, GatewayCommands ┤
  *   new command ─▶ the clients of its recipients ───┘
  */
 export class CommandDelivery implements SenderOwner {
@@ -36,9 +56,12 @@ export class CommandDelivery implements SenderOwner {
   readonly correlating = new WeakSet<Client>()
   readonly #parts: DeliveryParts
   readonly #work: BackgroundWork
-  readonly #senders = new Map<Peer | undefined, DeviceSender>()
+  readonly #clients = new Map<Peer | undefined, ClientSenders>()
+  readonly #ofGateways: GatewayCommands
+  readonly #conditions = new WeakMap<Command, AnswerConditions>()
   readonly #histories = new Map<string, CommandHistory>()
-  readonly #toRun = new Set<Client>()
+  /** A client stands for its own sender, which may not exist yet. */
+  readonly #toRun = new Set<Client | DeviceSender | ClientSenders>()
   /** For each new command, in their order: the search for its clients. */
   readonly #searches = new Set<Steps<void>>()
   #rulesVersion: number
@@ -46,10 +69,16 @@ export class CommandDelivery implements SenderOwner {
   constructor(parts: DeliveryParts) {
     this.#parts = parts
     this.newer = new NewerMessages(parts)
-    this.#work = new BackgroundWork(parts.clock, slice, () => this.#runNext() || this.#continueSearch())
+    this.#ofGateways = new GatewayCommands(parts, (name, recipient) => this.#offerToGateway(name, recipient))
+    this.#work = new BackgroundWork(
+      parts.clock,
+      slice,
+      () => this.#runNext() || this.#continueSearch() || this.#ofGateways.step(),
+    )
     this.#rulesVersion = parts.sessions.rulesVersion
     parts.commands.onOpened((command) => this.#opened(command))
     parts.devices.onKeysChanged((client) => this.#keysChanged(client))
+    parts.devices.onGatewayChanged((name) => this.#gatewayChanged(name))
     parts.sessions.listeners.messageQueued = (session, message, waits) => {
       if (parts.commands.hasOpen) this.#queued(session, message, waits)
     }
@@ -57,38 +86,40 @@ export class CommandDelivery implements SenderOwner {
 
   /** A client has got CONNACK or SUBACK. Packets that it has sent already are handled before it gets a command. */
   ready(client: Client): void {
-    const known = this.isActive ? this.#senders.get(client) : undefined
-    if (known !== undefined) known.due()
-    else if (this.#senderFor(client) !== undefined) this.runSoon(client)
+    const known = this.isActive ? this.#clients.get(client) : undefined
+    if (known !== undefined) this.#reviewSoon(known)
+    this.#senderFor(client)?.due()
+    this.#clientsChanged()
   }
 
   /** Whether a packet id of the client is in use for a command. */
   holds(client: Client, packetId: number): boolean {
-    return this.#senders.get(client)?.holds(packetId) === true
+    return this.#clients.get(client)?.holds(packetId) === true
   }
 
   /** Call it while `isActive`, after the outbox has handled a PUBACK. */
   acknowledged(client: Client, packetId: number, reason: number): void {
-    this.#senders.get(client)?.acknowledged(packetId, reason)
+    this.#clients.get(client)?.byPacketId.get(packetId)?.acknowledged(packetId, reason)
     this.wake(client)
   }
 
   /** The window or the socket of a client may have space again. */
   wake(client: Client): void {
-    if (this.isActive) this.#senders.get(client)?.wake()
+    if (this.isActive) this.#clients.get(client)?.wake()
   }
 
   /** A message of a peer is accepted, and may be an answer. */
   published(peer: Peer | undefined, message: Message): void {
-    this.#senders.get(peer)?.published(message)
+    this.#clients.get(peer)?.published(message)
   }
 
   /** Call it when a connection ends, while the list of devices still has the client. */
   remove(client: Client): void {
     const { commands, devices } = this.#parts
-    const keys = this.#senders.get(client)?.keys
-    this.release(client)
+    const keys = this.#ownSender(client)?.keys
+    if (this.isActive) this.#end(client)
     if (!commands.hasOpen) return
+    this.#clientsChanged()
     const connection = devices.connectionOf(client)
     if (connection?.endsWithConnection)
       for (const recipient of commands.openFor({ key: connection.key })) {
@@ -96,22 +127,26 @@ export class CommandDelivery implements SenderOwner {
         if (isDelivered(progress)) commands.advance(recipient, progress.state, 'no-answer')
         else commands.advance(recipient, 'refused', 'disconnected')
       }
-    // A device that sleeps is nearly always offline, which would hide a wrong topic or a missing permission.
-    for (const recipient of keys ? commands.openFor(keys) : [])
-      if (!isUnreachable(commands.progressOf(recipient).reason)) commands.advance(recipient, 'waiting')
+    for (const recipient of keys ? commands.openFor(keys) : []) this.#noteOffline(recipient)
   }
 
   tick(): void {
     const { rulesVersion } = this.#parts.sessions
-    if (rulesVersion !== this.#rulesVersion) for (const sender of this.#senders.values()) sender.due()
+    if (this.#ofGateways.takeCleanUp() || rulesVersion !== this.#rulesVersion)
+      for (const known of this.#clients.values()) this.#reviewSoon(known)
     this.#rulesVersion = rulesVersion
+    if (this.#ofGateways.isDue) this.#work.wake()
   }
 
   stop(): void {
     this.#work.stop()
   }
 
-  keysOf(client: Client): DeviceKeys {
+  keysOf(client: Client, deviceId: string | undefined): DeviceKeys {
+    if (deviceId !== undefined) {
+      const name = nameBehind(client.session!, deviceId)
+      return this.#parts.devices.gatewayOf(name) === client ? { topicKey: deviceKey(name) } : {}
+    }
     const { key, userKey, takesAnyClient } = this.#parts.devices.connectionOf(client) ?? {}
     const user = takesAnyClient ? client.session!.username : undefined
     const anyClientKey = user ? deviceKey({ id: user, user, tenant: client.topicPrefix?.tenant }) : undefined
@@ -128,71 +163,177 @@ export class CommandDelivery implements SenderOwner {
     return history
   }
 
-  runSoon(client: Client): void {
-    this.#toRun.add(client)
+  conditionsOf(command: Command): AnswerConditions {
+    if (!this.#conditions.has(command)) this.#conditions.set(command, new AnswerConditions(command))
+    return this.#conditions.get(command)!
+  }
+
+  runSoon(task: Client | DeviceSender | ClientSenders): void {
+    this.#toRun.add(task)
     this.#work.wake()
   }
 
-  release(client: Client): void {
-    if (!this.isActive) return
-    const sender = this.#senders.get(client)
-    this.#senders.delete(client)
-    this.isActive = this.#senders.size > 0
-    sender?.end()
+  continueSoon(client: Client): void {
+    const known = this.#clients.get(client)
+    if (known) this.runSoon(known)
   }
 
-  /** Undefined: the client has no open command. */
-  #senderFor(client: Client): DeviceSender | undefined {
-    const { commands, devices } = this.#parts
-    const known = this.#senders.get(client)
-    if (known !== undefined || client.state !== 'connected' || !commands.hasOpen) return known
-    const keys = this.keysOf(client)
+  release(client: Client, sender: DeviceSender, idle?: IdleState): void {
+    const known = this.#clients.get(client)
+    if (known === undefined) return
+    known.senders.delete(sender.deviceId)
+    sender.end()
+    if (idle) known.idle.add(sender.deviceId!, idle)
+    if (known.isEmpty) this.#end(client)
+  }
+
+  activate(client: Client, deviceId: string): void {
+    if (this.#clients.get(client)?.idle.states.has(deviceId)) this.#senderFor(client, deviceId)?.due()
+  }
+
+  #end(client: Client): void {
+    const known = this.#clients.get(client)
+    this.#clients.delete(client)
+    this.isActive = this.#clients.size > 0
+    known?.end()
+  }
+
+  #ownSender(peer: Peer | undefined): DeviceSender | undefined {
+    return this.#clients.get(peer)?.senders.get(undefined)
+  }
+
+  /** Undefined: there is no open command. @param deviceId of a device behind the client */
+  #senderFor(client: Client, deviceId?: string): DeviceSender | undefined {
+    const { commands } = this.#parts
+    const known = this.#clients.get(client)?.senders.get(deviceId)
+    if (known !== undefined || client.state !== 'connected') return known
+    const wasIdle = deviceId !== undefined && this.#clients.get(client)?.idle.delete(deviceId) === true
+    if (!commands.hasOpen && !wasIdle) return undefined
+    const keys = this.keysOf(client, deviceId)
     const open = commands.openFor(keys)
-    if (open.length === 0) return undefined
-    const sender = new DeviceSender(client, devices.connectionOf(client)!.atMs, this.#parts, this)
+    if (open.length === 0 && !wasIdle) return undefined
+    const connection = this.#sendersOf(client)
+    const sender = new DeviceSender(connection, deviceId, this.#parts, this)
+    connection.senders.set(deviceId, sender)
     // The first packet of a connection can be the answer to a command that an earlier one has got.
     sender.load(keys, open)
-    this.#senders.set(client, sender)
-    this.isActive = true
     return sender
   }
 
+  #sendersOf(client: Client): ClientSenders {
+    let known = this.#clients.get(client)
+    if (known === undefined) {
+      const connectedMs = this.#parts.devices.connectionOf(client)?.atMs ?? 0
+      this.#clients.set(client, (known = new ClientSenders(client, connectedMs, this.#parts, this)))
+      this.isActive = true
+    }
+    return known
+  }
+
+  #reviewSoon(known: ClientSenders): void {
+    known.needsReview = true
+    this.runSoon(known)
+  }
+
   #keysChanged(client: Client): void {
-    this.#senders.get(client)?.due()
+    this.#ownSender(client)?.due()
     if (this.#parts.commands.hasOpen) this.runSoon(client)
+    this.#clientsChanged()
+  }
+
+  #clientsChanged(): void {
+    this.#ofGateways.clientsChanged()
+    if (this.#ofGateways.isDue) this.#work.wake()
+  }
+
+  /** The report that causes this may be an answer, so it cannot wait for a round. */
+  #gatewayChanged(name: DeviceName): void {
+    if (this.#ofGateways.isEmpty) return
+    for (const recipient of this.#parts.commands.openFor({ topicKey: deviceKey(name) }))
+      this.#offerToGateway(name, recipient)
+  }
+
+  /** A device that sleeps is nearly always offline, which would hide a wrong topic or a missing permission. */
+  #noteOffline(recipient: Recipient): void {
+    const { commands } = this.#parts
+    if (!isUnreachable(commands.progressOf(recipient).reason)) commands.advance(recipient, 'waiting')
   }
 
   #queued(session: LocalSubscriber, message: Message, waits: boolean): void {
     if (!(session instanceof Session) || !(waits || session.persistent)) return
-    const keys = this.#senders.get(session.connection)?.keys
-    if (keys !== undefined || session.connection?.state !== 'connected')
-      this.newer.queued(session, message, waits, keys)
+    const keys = this.#ownSender(session.connection)?.keys
+    const isOffline = session.connection?.state !== 'connected'
+    if (keys !== undefined || isOffline) this.newer.queued(session, message, waits, keys)
+    if (this.#ofGateways.isEmpty) return
+    const clientId = clientIdOf(session.clientId)
+    for (const id of this.#ofGateways.devicesOn(message.topic.shown, session.username, clientId)) {
+      const name = nameBehind(session, id)
+      if (this.#parts.devices.gatewayIdOf(name) === clientId)
+        this.newer.queued(session, message, waits, { topicKey: deviceKey(name) })
+    }
   }
 
   #opened(command: Command): void {
     const { commands, devices } = this.#parts
     this.newer.opened(command)
+    if (command.usesGateways) this.#ofGateways.add(command)
     // Later clients find their commands when they connect.
     if (devices.clients.size === 0) return
     this.#searches.add(
       commands.visit(command, (name, _, index) => {
-        for (const client of devices.clientsOf(deviceKey(name))) this.#offer(client, { command, index })
+        if (name.isByTopic) this.#offerToGateway(name, { command, index })
+        else for (const client of devices.clientsOf(deviceKey(name))) this.#offer(client, { command, index })
       }),
     )
     this.#work.wake()
   }
 
   #offer(client: Client, recipient: Recipient): void {
-    checkClient(client, () => this.#senders.get(client)?.add(recipient))
+    checkClient(client, () => this.#ownSender(client)?.add(recipient))
     this.#toRun.add(client)
   }
 
+  #offerToGateway(name: DeviceName, recipient: Recipient): void {
+    const { commands, devices, clock } = this.#parts
+    const client = devices.gatewayOf(name)
+    if (client?.state !== 'connected') return this.#noteOffline(recipient)
+    const sender = this.#clients.get(client)?.senders.get(name.id)
+    if (sender?.knows(recipient) ?? this.#clients.get(client)?.idle.knows(name.id, recipient.command)) return
+    if (sender) {
+      checkClient(client, () => sender.add(recipient))
+      this.runSoon(sender)
+    } else if (commands.progressOf(recipient).state !== 'waiting') this.#senderFor(client, name.id)?.due()
+    else if (commands.dueMs(recipient) > clock.wall() + rateLeadMs) commands.advance(recipient, 'waiting', 'rate')
+    else {
+      commands.advance(recipient, 'waiting', 'busy')
+      this.#sendersOf(client).deferred.add(name.id)
+      this.continueSoon(client)
+    }
+  }
+
   #runNext(): boolean {
-    const [client] = this.#toRun
-    if (client === undefined) return false
-    this.#toRun.delete(client)
-    checkClient(client, () => this.#senderFor(client)?.proceed())
+    const [task] = this.#toRun
+    if (task === undefined) return false
+    this.#toRun.delete(task)
+    if (task instanceof DeviceSender) task.proceed()
+    else if (task instanceof ClientSenders) checkClient(task.client, () => this.#continue(task))
+    else checkClient(task, () => this.#senderFor(task)?.proceed())
     return true
+  }
+
+  /** Gives the next device that waits for space on a connection its turn. */
+  #continue(known: ClientSenders): void {
+    const { client, senders, deferred, busy } = known
+    if (this.#clients.get(client) !== known) return
+    if (known.needsReview) for (const sender of senders.values()) sender.due()
+    if (known.needsReview) for (const deviceId of known.idle.states.keys()) deferred.add(deviceId)
+    known.needsReview = false
+    if (busy.size > 0) return known.wake()
+    const [deviceId] = deferred
+    if (deviceId === undefined) return known.isEmpty ? this.#end(client) : undefined
+    deferred.delete(deviceId)
+    this.#senderFor(client, deviceId)?.proceed()
+    this.runSoon(known)
   }
 
   #continueSearch(): boolean {
@@ -200,4 +341,9 @@ export class CommandDelivery implements SenderOwner {
     if (search?.next().done === true) this.#searches.delete(search)
     return search !== undefined
   }
+}
+
+/** The devices behind a gateway have its user and its tenant. */
+function nameBehind({ username, clientId }: Session, id: string): DeviceName {
+  return { id, user: username || undefined, tenant: tenantOf(clientId) }
 }

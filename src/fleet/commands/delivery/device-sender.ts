@@ -3,31 +3,35 @@ import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
-import type { Borrower } from '../../../sessions/lent-ids.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
+import type { Devices } from '../../devices/devices.ts'
 import type { Command, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
+import type { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
 import type { RecipientReason } from '../states.ts'
 import { Backlog, isUnreachable } from './backlog.ts'
-import { answeredId, answerTopicOf, deliveryOf, filledIn, messageOf } from './command-message.ts'
+import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
+import type { FilterIndex } from './filter-index.ts'
 import type { CommandHistory } from './history.ts'
+import type { IdleState } from './idle-devices.ts'
 import type { NewerMessages } from './newer-messages.ts'
-import { Questions } from './questions.ts'
+import { type Answer, Questions } from './questions.ts'
 
 /** A device makes its subscriptions and reports its state in this time after CONNACK. */
 const startMs = 5000
 /** Rare changes, such as the end of an earlier command or a merge of sessions, are noticed within this time. */
-const reviewMs = 5000
+const reviewMs = { own: 5000, behindGateway: 30_000 } as const
 /** Loading the commands again drops those that have ended. It is due when as many were added as were loaded, and at least these. */
 const leastAdded = 16
 
 export interface SenderParts extends Pick<
   BrokerServices,
-  'clock' | 'wheel' | 'topics' | 'ledger' | 'packetTrace' | 'retained'
+  'clock' | 'wheel' | 'topics' | 'ledger' | 'packetTrace' | 'retained' | 'formats'
 > {
   readonly commands: OpenRecipients
+  readonly devices: Pick<Devices, 'isStale'>
 }
 
 /** What a sender needs from `CommandDelivery`. */
@@ -35,12 +39,40 @@ export interface SenderOwner {
   readonly newer: NewerMessages
   /** The clients that have answered with correlation data, and so may have several open questions. */
   readonly correlating: WeakSet<Client>
-  keysOf(client: Client): DeviceKeys
+  keysOf(client: Client, deviceId: string | undefined): DeviceKeys
   historyOf(command: Command): CommandHistory
-  /** Lets the sender of the client proceed in a later slice. */
-  runSoon(client: Client): void
-  /** The sender has nothing left to do. */
-  release(client: Client): void
+  conditionsOf(command: Command): AnswerConditions
+  /** Lets the sender proceed in a later slice. */
+  runSoon(sender: DeviceSender): void
+  /** Lets the senders that wait for space on the connection proceed in later slices. */
+  continueSoon(client: Client): void
+  /** The sender has nothing left to do, or is idle. */
+  release(client: Client, sender: DeviceSender, idle?: IdleState): void
+  /** Gives an idle device its sender again. */
+  activate(client: Client, deviceId: string): void
+}
+
+/** What the senders of one connection share. Each keeps its own entries up to date. */
+export interface SenderConnection {
+  readonly client: Client
+  /** The Unix time of CONNACK. */
+  readonly connectedMs: number
+  readonly outbox: Outbox
+  readonly byPacketId: Map<number, DeviceSender>
+  /** The senders that wait for space in the window or the socket, the oldest first. */
+  readonly busy: Set<DeviceSender>
+  /** Without `reservedAnswerTopic`, where the correlation data names the sender. */
+  readonly awaited: FilterIndex<AwaitedAnswers>
+}
+
+/** The questions of a device that take the same messages as answers. */
+export interface AwaitedAnswers {
+  readonly sender: DeviceSender
+  readonly key: string
+  readonly filter: string
+  /** One of the commands, for the `answerIf` that all have. */
+  readonly example: Command
+  readonly questions: Questions
 }
 
 /** A copy that awaits PUBACK. Times are monotonic. */
@@ -49,25 +81,24 @@ interface InFlight {
   readonly history: CommandHistory
   readonly sentMs: number
   /** The last retained message on the answer topic, which the device may have published before it got the command. */
-  state?: { readonly payload: Uint8Array; readonly atMs: number }
+  state?: { readonly answer: Answer; readonly atMs: number }
 }
 
-/** Sends the open commands of a device over one of its connections, and takes its acknowledgements and answers. */
-export class DeviceSender implements Borrower, Timed {
+/** Sends the open commands of a device over one of its connections or that of its gateway, and takes its acknowledgements and answers. */
+export class DeviceSender implements Timed {
   dueMs = Infinity
   tick = -1
   keys: DeviceKeys = {}
   readonly #client: Client
   readonly #session: Session
-  readonly #outbox: Outbox
+  readonly #connection: SenderConnection
   readonly #parts: SenderParts
   readonly #owner: SenderOwner
   /** Monotonic. */
   readonly #startEndMs: number
   readonly #inFlight = new Map<number, InFlight>()
   #backlog: Backlog
-  /** By answer topic. */
-  readonly #questions = new Map<string, Questions>()
+  readonly #awaited = new Map<string, AwaitedAnswers>()
   /** The ids of the commands that are in the backlog or have left it, and of those that this connection has got. */
   #known = new Set<string>()
   #sent = new Set<string>()
@@ -80,31 +111,27 @@ export class DeviceSender implements Borrower, Timed {
   #needsReview = true
   #rateOf: CommandHistory | undefined = undefined
   #isBusy = false
+  #hasEnded = false
 
-  /** @param connectedMs the Unix time of CONNACK */
-  constructor(client: Client, connectedMs: number, parts: SenderParts, owner: SenderOwner) {
+  /** @param deviceId of a device behind a gateway; undefined: the commands are for the client itself */
+  constructor(
+    connection: SenderConnection,
+    readonly deviceId: string | undefined,
+    parts: SenderParts,
+    owner: SenderOwner,
+  ) {
+    const { client, connectedMs } = (this.#connection = connection)
     this.#client = client
     this.#session = client.session!
-    this.#outbox = this.#session.openOutbox()
-    this.#outbox.lendTo(this)
     this.#parts = parts
     this.#owner = owner
     this.#backlog = new Backlog(parts.commands)
     this.#startEndMs = parts.clock.now() + Math.min(0, connectedMs - parts.clock.wall()) + startMs
   }
 
-  holds(packetId: number): boolean {
-    return this.#inFlight.has(packetId)
-  }
-
-  /** The window or the socket may have space again. */
-  wake(): void {
-    if (this.#isBusy) this.proceed()
-  }
-
   due(): void {
     this.#needsReview = true
-    this.#owner.runSoon(this.#client)
+    this.#owner.runSoon(this)
   }
 
   /** `proceed`, also for the commands that are held. */
@@ -116,7 +143,7 @@ export class DeviceSender implements Borrower, Timed {
   /** Sends what can be sent, and records why the rest waits. */
   proceed(): void {
     // SUBACK causes the next run.
-    if (this.#client.state === 'connected' && !this.#session.awaitsSuback)
+    if (!this.#hasEnded && this.#client.state === 'connected' && !this.#session.awaitsSuback)
       checkClient(this.#client, () => this.#proceed())
   }
 
@@ -132,14 +159,18 @@ export class DeviceSender implements Borrower, Timed {
     this.#twins = []
     this.#unreachable.clear()
     this.#addedUntilLoad = Math.max(leastAdded, open.length)
-    for (const questions of this.#questions.values()) questions.keep((id) => ids.has(id))
+    for (const { questions } of this.#awaited.values()) questions.keep((id) => ids.has(id))
     for (const recipient of late) this.#questionsOf(recipient)?.asked(recipient)
     for (const recipient of open) this.#take(recipient)
   }
 
+  knows({ command }: Recipient): boolean {
+    return this.#known.has(command.id)
+  }
+
   /** Takes a new command, if it is for this connection. */
   add(recipient: Recipient): void {
-    const keys = this.#owner.keysOf(this.#client)
+    const keys = this.#owner.keysOf(this.#client, this.deviceId)
     if (!isSame(keys, this.keys) || this.#addedUntilLoad-- === 0) this.load(keys)
     else if (!this.#known.has(recipient.command.id) && this.#parts.commands.isOpenFor(recipient, keys))
       this.#take(recipient)
@@ -152,60 +183,99 @@ export class DeviceSender implements Borrower, Timed {
     const { commands, clock } = this.#parts
     const { recipient, history, sentMs, state } = copy
     this.#inFlight.delete(packetId)
+    this.#connection.byPacketId.delete(packetId)
     history.acknowledged(recipient.index)
-    this.#owner.runSoon(this.#client)
+    this.#owner.runSoon(this)
     if (reason >= 0x80) {
       commands.advance(recipient, 'refused', 'refused-by-device')
       return this.#resumeAfter(recipient)
     }
-    commands.advance(recipient, 'acknowledged')
+    commands.advance(recipient, 'acknowledged', this.deviceId === undefined ? undefined : 'gateway-acknowledged')
     // An answer comes just before PUBACK, whereas a message that has crossed the command comes just after that was sent.
     if (state === undefined || state.atMs - sentMs < clock.now() - state.atMs) return
-    this.#questionsOf(recipient)!.answer(recipient, state.payload)
+    this.#questionsOf(recipient)!.answer(recipient, state.answer)
     this.#resumeAfter(recipient)
   }
 
-  /** Takes a message of the device as an answer, if it is one. */
-  published(message: Message): void {
-    const questions = this.#questions.size === 0 ? undefined : this.#questions.get(message.topic.shown)
-    if (questions === undefined) return
-    const id = answeredId(message)
-    const payload = Uint8Array.from(message.payload())
-    if (id === undefined) {
-      const taker = questions.takerOf((recipient) => this.#copyOf(recipient) !== undefined)
-      const copy = taker && message.retain ? this.#copyOf(taker) : undefined
-      if (copy && copy.sentMs < this.#startEndMs) return void (copy.state = { payload, atMs: this.#parts.clock.now() })
-      questions.answer(taker, payload)
-    } else if (questions.answerById(id, payload)) this.#owner.correlating.add(this.#client)
-    this.#backlog.resumeQuestion(message.topic.shown)
-    this.#owner.runSoon(this.#client)
+  isInFlight(recipient: Recipient): boolean {
+    return this.#copyOf(recipient) !== undefined
+  }
+
+  awaitedOn(filter: string): AwaitedAnswers[] {
+    return [...this.#awaited.values()].filter((awaited) => awaited.filter === filter)
+  }
+
+  /** Takes an answer without correlation data. */
+  answer(taker: Recipient, answer: Answer, isRetained: boolean): void {
+    const copy = isRetained && taker.command.answerIf === undefined ? this.#copyOf(taker) : undefined
+    if (copy && copy.sentMs < this.#startEndMs) copy.state = { answer, atMs: this.#parts.clock.now() }
+    else this.#questionsOf(taker)!.answer(taker, answer)
+  }
+
+  /** Gives the next of these questions its turn. */
+  resume({ key }: AwaitedAnswers): void {
+    this.#backlog.resumeQuestion(key)
+    this.#owner.runSoon(this)
   }
 
   /** Gives the packet ids back, so that nothing stays in the session. */
   end(): void {
+    this.#hasEnded = true
     this.#parts.wheel.cancel(this)
     this.#rateOf?.waiters.delete(this)
-    for (const packetId of this.#inFlight.keys()) this.#outbox.puback(packetId, 0)
-    this.#outbox.endLending(this)
+    for (const packetId of this.#inFlight.keys()) this.#connection.outbox.puback(packetId, 0)
   }
 
   #take(recipient: Recipient): void {
-    const { id, topic } = recipient.command
+    const { id } = recipient.command
     if (this.#known.has(id)) return void this.#twins.push(recipient)
     this.#known.add(id)
     const progress = this.#parts.commands.progressOf(recipient)
     if (progress.state === 'waiting' && this.#sent.has(id)) return void this.#twins.push(recipient)
     if (progress.state === 'waiting') this.#questionsOf(recipient)?.add(recipient)
     else this.#questionsOf(recipient)?.asked(recipient)
-    if (!this.#sent.has(id) && !isDelivered(progress)) this.#backlog.add(filledIn(topic, this.#client) ?? '', recipient)
+    if (!this.#sent.has(id) && !isDelivered(progress))
+      this.#backlog.add(this.#topicsOf(recipient).topic ?? '', recipient)
+  }
+
+  #topicsOf(recipient: Recipient): CommandTopics {
+    const { command } = recipient
+    const needsName = command.topic.includes('%d') || command.answerTopic?.includes('%d')
+    return topicsOf(
+      command,
+      this.#client,
+      this.deviceId ?? (needsName ? this.#parts.commands.nameOf(recipient)?.id : undefined),
+    )
   }
 
   /** Undefined: the command expects no answer. */
-  #questionsOf({ command }: Recipient): Questions | undefined {
-    const topic = answerTopicOf(command, this.#client)
-    if (topic === undefined) return undefined
-    if (!this.#questions.has(topic)) this.#questions.set(topic, new Questions(this.#parts.commands, this.#parts.clock))
-    return this.#questions.get(topic)
+  #awaitedOf(recipient: Recipient): AwaitedAnswers | undefined {
+    const { command } = recipient
+    const filter = command.expectsAnswer ? this.#topicsOf(recipient).answerFilter : undefined
+    if (filter === undefined) return undefined
+    const key = command.answerIf === undefined ? filter : `${filter}\0${command.answerIf}`
+    const known = this.#awaited.get(key)
+    if (known) return known
+    const questions = new Questions(this.#parts.commands, this.#parts.clock)
+    const awaited = { sender: this, key, filter, example: command, questions }
+    this.#awaited.set(key, awaited)
+    if (filter !== reservedAnswerTopic) this.#connection.awaited.add(filter, awaited)
+    return awaited
+  }
+
+  #questionsOf(recipient: Recipient): Questions | undefined {
+    return this.#awaitedOf(recipient)?.questions
+  }
+
+  #forgetIfDone(awaited: AwaitedAnswers): boolean {
+    if (!awaited.questions.isDone()) return false
+    this.#forget(awaited)
+    return true
+  }
+
+  #forget(awaited: AwaitedAnswers): void {
+    this.#awaited.delete(awaited.key)
+    if (awaited.filter !== reservedAnswerTopic) this.#connection.awaited.delete(awaited.filter, awaited)
   }
 
   #copyOf({ command }: Recipient): InFlight | undefined {
@@ -214,12 +284,15 @@ export class DeviceSender implements Borrower, Timed {
   }
 
   /** Gives the next question on the answer topic of a command its turn. */
-  #resumeAfter({ command }: Recipient): void {
-    const topic = answerTopicOf(command, this.#client)
-    if (topic !== undefined) this.#backlog.resumeQuestion(topic)
+  #resumeAfter(recipient: Recipient): void {
+    const awaited = this.#awaitedOf(recipient)
+    if (awaited) this.#backlog.resumeQuestion(awaited.key)
   }
 
   #proceed(): void {
+    // Nothing tells this sender when its device reports through another gateway.
+    if (this.deviceId !== undefined)
+      this.#needsReview ||= !isSame(this.#owner.keysOf(this.#client, this.deviceId), this.keys)
     if (this.#needsReview) this.#review()
     const backlog = this.#backlog
     this.#isBusy = false
@@ -229,7 +302,7 @@ export class DeviceSender implements Borrower, Timed {
       if (reason === undefined) {
         backlog.shift()
         this.#resumeAfter(recipient)
-      } else if (reason === 'earlier-question') backlog.hold(reason, answerTopicOf(recipient.command, this.#client))
+      } else if (reason === 'earlier-question') backlog.hold(reason, this.#awaitedOf(recipient)!.key)
       // A rate or a pause can hold a command back for hours, in which the device must still get commands on other topics.
       else if (isUnreachable(reason) || reason === 'rate' || this.#pausesLong(recipient)) {
         backlog.hold(reason)
@@ -240,27 +313,38 @@ export class DeviceSender implements Borrower, Timed {
       }
     }
     backlog.explain()
-    if (this.#isDone()) this.#owner.release(this.#client)
+    if (this.#isBusy) this.#connection.busy.add(this)
+    else if (this.#connection.busy.delete(this)) this.#owner.continueSoon(this.#client)
+    if (this.#isDone()) this.#owner.release(this.#client, this)
+    else if (this.deviceId !== undefined) this.#releaseIfIdle()
+  }
+
+  #releaseIfIdle(): void {
+    // Loading many commands again would cost more than their sender does.
+    if (this.#inFlight.size > 0 || this.#known.size > leastAdded || this.#backlog.hasReachable) return
+    const awaited = [...this.#awaited.values()]
+    if (awaited.some(({ questions }) => questions.hasRepeats)) return
+    const filters = new Set(awaited.map(({ filter }) => filter))
+    filters.delete(reservedAnswerTopic)
+    for (const one of awaited) this.#forget(one)
+    this.#owner.release(this.#client, this, { commandIds: [...this.#known], answerFilters: [...filters] })
   }
 
   #review(): void {
     const { clock, wheel } = this.#parts
-    const keys = this.#owner.keysOf(this.#client)
+    const keys = this.#owner.keysOf(this.#client, this.deviceId)
     this.#needsReview = false
-    wheel.schedule(this, clock.now() + reviewMs)
+    wheel.schedule(this, clock.now() + (this.deviceId === undefined ? reviewMs.own : reviewMs.behindGateway))
     if (!isSame(keys, this.keys)) this.load(keys)
     this.#unreachable.clear()
     this.#backlog.resume()
-    for (const [topic, questions] of this.#questions) if (questions.isDone()) this.#questions.delete(topic)
+    for (const awaited of this.#awaited.values()) this.#forgetIfDone(awaited)
     this.#twins = this.#twins.filter((recipient) => this.#parts.commands.isOpenFor(recipient, keys))
   }
 
   #isDone(): boolean {
     if (!this.#backlog.isEmpty || this.#inFlight.size > 0 || this.#twins.length > 0) return false
-    for (const [topic, questions] of this.#questions) {
-      if (!questions.isDone()) return false
-      this.#questions.delete(topic)
-    }
+    for (const awaited of this.#awaited.values()) if (!this.#forgetIfDone(awaited)) return false
     return true
   }
 
@@ -278,10 +362,11 @@ export class DeviceSender implements Borrower, Timed {
     if (isDelivered(progress) || !commands.isOpenFor(recipient, this.keys)) return undefined
     const { sender } = this.#client
     const session = this.#session
-    const message = messageOf(recipient.command, this.#client, this.#parts)
+    const { deviceId } = this
+    const message = messageOf(recipient.command, { ...this.#topicsOf(recipient), deviceId }, this.#client, this.#parts)
     if (message === undefined) return void commands.advance(recipient, 'refused', 'bad-name')
     if (session.rights?.receives(message.topic) === false) return 'not-permitted'
-    const delivery = deliveryOf(message, session)
+    const delivery = deliveryOf(message, session, deviceId !== undefined)
     if (delivery === undefined) return 'not-subscribed'
     const topic = message.topic.name
     if (progress.isOvertaken || newer.isRetainedAfter(recipient.command, topic)) return void newer.supersede(recipient)
@@ -299,7 +384,8 @@ export class DeviceSender implements Borrower, Timed {
     if (!isRepeat && this.#awaitsAnswer(recipient)) return 'earlier-question'
     // An older retained message must come first.
     const followsRetained = retained.serialOf(topic) !== undefined && session.awaitsRetained(topic)
-    this.#isBusy = sender.congested || followsRetained || (delivery.qos > 0 && !session.canLend(this.#outbox))
+    this.#isBusy =
+      sender.congested || followsRetained || (delivery.qos > 0 && !session.canLend(this.#connection.outbox))
     if (this.#isBusy) return 'busy'
     if (!isRepeat && !history.admits(this)) {
       if (this.#rateOf !== history) this.#rateOf?.waiters.delete(this)
@@ -350,8 +436,9 @@ export class DeviceSender implements Borrower, Timed {
       this.#client.sender.send(message, 0, false, false, 0, delivery.subscriptionIds)
       ledger.delivered++
     } else {
-      const packetId = session.sendLent(this.#outbox, message, 1, delivery)
+      const packetId = session.sendLent(this.#connection.outbox, message, 1, delivery)
       this.#inFlight.set(packetId, { recipient, history, sentMs: clock.now() })
+      this.#connection.byPacketId.set(packetId, this)
     }
     endTrace?.()
     this.#sent.add(recipient.command.id)
@@ -364,5 +451,10 @@ export class DeviceSender implements Borrower, Timed {
 }
 
 function isSame(one: DeviceKeys, other: DeviceKeys): boolean {
-  return one.key === other.key && one.userKey === other.userKey && one.anyClientKey === other.anyClientKey
+  return (
+    one.key === other.key &&
+    one.userKey === other.userKey &&
+    one.anyClientKey === other.anyClientKey &&
+    one.topicKey === other.topicKey
+  )
 }

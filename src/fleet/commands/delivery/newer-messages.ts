@@ -1,6 +1,6 @@
 import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Devices } from '../../devices/devices.ts'
-import { deviceKey } from '../../devices/keys.ts'
+import { deviceKey, nameOf } from '../../devices/keys.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
 import type { Session } from '../../../sessions/session.ts'
@@ -40,8 +40,13 @@ export class NewerMessages {
   queued(session: Session, message: Message, waits: boolean, keys: DeviceKeys | undefined): void {
     const { commands } = this.#parts
     const id = clientIdOf(session.clientId)
-    const isOnTopic = (template: string): boolean => topicFor(template, session.username, id) === message.topic.shown
+    const { username } = session
+    const gives = (template: string, deviceId: string | undefined): boolean =>
+      topicFor(template, username, id, deviceId) === message.topic.shown
+    const deviceIds = keys?.topicKey === undefined ? [id, username] : [nameOf(keys.topicKey).id]
+    const isOnTopic = (template: string): boolean => deviceIds.some((deviceId) => gives(template, deviceId))
     for (const recipient of keys ? commands.openFor(keys, isOnTopic) : this.#openForOffline(session, isOnTopic)) {
+      if (!gives(recipient.command.topic, commands.nameOf(recipient)?.id)) continue
       const progress = commands.progressOf(recipient)
       if (progress.state === 'waiting') {
         if (waits) this.supersede(recipient)

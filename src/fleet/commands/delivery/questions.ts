@@ -2,13 +2,22 @@ import type { Clock } from '../../../base/host.ts'
 import type { OpenRecipients, Progress, Recipient } from '../command.ts'
 import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
 
+/** A message that a command takes as its answer. */
+export interface Answer {
+  readonly payload: Uint8Array
+  /** It does not meet `succeedsIf`. */
+  readonly isError: boolean
+  /** A command with another answer topic or another `answerIf` would have taken it too. */
+  readonly hasRivals: boolean
+}
+
 interface Outstanding {
   readonly recipient: Recipient
   readonly progress: Progress
 }
 
 /**
- * The commands of a connection that expect their answer on one topic. It decides which of them an answer belongs to. All that it
+ * The commands of a device with the same answer topic and `answerIf`. It decides which of them an answer belongs to. All that it
  * needs of earlier connections is in the outcomes, so the rules also hold after a restart and on another node.
  *
  * 1. A question is outstanding from its sending until its answer, or until `answerWaitMs` after its expiry or cancellation.
@@ -52,6 +61,11 @@ export class Questions {
     if (isRepeat) this.#repeated.add(id)
   }
 
+  /** Whether a second answer may come, which the outcomes do not tell. */
+  get hasRepeats(): boolean {
+    return this.#repeated.size > 0 || this.#expectsSecondAnswer
+  }
+
   /** Whether no answer can come any more. */
   isDone(): boolean {
     this.#followOutcomes()
@@ -68,12 +82,20 @@ export class Questions {
     return Math.min(lastMs + answerWaitMs, (Math.max(lastMs, command.createdMs) + command.expiresMs) / 2)
   }
 
-  /** Correlation data proves the delivery, also if this node has not heard of it yet. @returns whether it names a question */
-  answerById(id: string, payload: Uint8Array): boolean {
-    const recipient = this.#asked.get(id) ?? this.#unasked.get(id)
-    if (recipient) this.#commands.answered(recipient, payload)
-    this.#forget(id)
-    return recipient !== undefined
+  /** Correlation data proves the delivery, also if this node has not heard of it yet. */
+  withId(id: string): Recipient | undefined {
+    return this.#asked.get(id) ?? this.#unasked.get(id)
+  }
+
+  /** Takes an answer with correlation data. */
+  answerById(recipient: Recipient, { payload, isError }: Answer): void {
+    this.#commands.answered(recipient, payload, isError ? 'error-answer' : undefined)
+    this.#forget(recipient.command.id)
+  }
+
+  /** An answer without a taker is the second one to a repeated question. */
+  dropAnswer(): void {
+    this.#firstAnswerMs = -Infinity
   }
 
   /**
@@ -88,14 +110,16 @@ export class Questions {
   }
 
   /** Takes an answer without correlation data. */
-  answer(taker: Recipient | undefined, payload: Uint8Array): void {
+  answer(taker: Recipient, { payload, isError, hasRivals }: Answer): void {
     const commands = this.#commands
-    if (taker === undefined) return void (this.#firstAnswerMs = -Infinity)
     const { id } = taker.command
     const others = this.#outstanding().filter(({ recipient }) => recipient.command.id !== id)
     const isAmbiguous =
-      commands.progressOf(taker).isContested || this.#expectsSecondAnswer || others.some((one) => this.#competes(one))
-    commands.answered(taker, payload, isAmbiguous)
+      hasRivals ||
+      commands.progressOf(taker).isContested ||
+      this.#expectsSecondAnswer ||
+      others.some((one) => this.#competes(one))
+    commands.answered(taker, payload, isError ? 'error-answer' : isAmbiguous ? 'ambiguous-answer' : undefined)
     for (const { recipient } of others) commands.mark(recipient, 'isContested')
     if (this.#repeated.has(id)) this.#firstAnswerMs = this.#clock.wall()
     this.#forget(id)

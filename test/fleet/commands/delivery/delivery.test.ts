@@ -459,7 +459,7 @@ describe('the cost', () => {
     const [first] = Object.keys(users).map((user) => plant.logIn(user).subscribe('set/+', 1))
     const keysOf = vi.spyOn(plant.broker.parts.commandDelivery, 'keysOf')
     plant.command('off', {}, ({ user }) => user === 'u0')
-    expect([payloadsOf(first!), new Set(keysOf.mock.calls.flat()).size]).toEqual([['off'], 1])
+    expect([payloadsOf(first!), new Set(keysOf.mock.calls.map(([client]) => client)).size]).toEqual([['off'], 1])
   })
 
   test('of a command for many connected devices is spread over turns', () => {

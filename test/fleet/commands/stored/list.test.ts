@@ -86,7 +86,7 @@ test.each<[Partial<CommandDraft>, RegExp]>([
   [{ topic: '' }, /^topic: /],
   [{ topic: '$SYS/%c' }, /^topic: .*"\$"/],
   [{ topic: '%c'.repeat(100) }, /^topic: .*too long/],
-  [{ answerTopic: '#' }, /^answerTopic: /],
+  [{ answerTopic: 'a#' }, /^answerTopic: /],
   [{ topic: '%u' }, /^topic: no device can get/],
   [{ payload: Buffer.alloc(256 * 1024 + 1) }, /^payload: /],
   [{ devicesPerMinute: 1 }, /^devicesPerMinute: .* at least 61s/],

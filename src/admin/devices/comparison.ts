@@ -1,0 +1,53 @@
+import { naturalOrder } from '../api/natural-order.ts'
+
+const comparisons = {
+  '<': (order: number): boolean => order < 0,
+  '<=': (order: number): boolean => order <= 0,
+  '>': (order: number): boolean => order > 0,
+  '>=': (order: number): boolean => order >= 0,
+}
+export type Comparison = keyof typeof comparisons
+
+const decimal = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i
+/** The numbers, a pre-release, and a build such as `+7` or `(tasmota)`. */
+const versionPattern = /^v?(\d+(?:\.\d+)*)(?:(?:-|(?=[a-z]))([\w.-]+))?(?:[+( ].*)?$/i
+
+interface Version {
+  readonly numbers: readonly number[]
+  readonly preRelease: string | undefined
+}
+
+export function isComparison(operator: string): operator is Comparison {
+  return Object.hasOwn(comparisons, operator)
+}
+
+/**
+ * Compares values with a bound. 1.10 is above 1.9 as a version, and below it as a number, so the bound decides: with a sign it is a
+ * decimal number, and otherwise a version. Both agree for a whole number. A value that is neither meets no comparison.
+ * @returns undefined if the bound is neither
+ */
+export function comparisonTest(operator: Comparison, bound: string): ((value: string) => boolean) | undefined {
+  const holds = comparisons[operator]
+  const version = versionOf(bound)
+  if (version === undefined && !decimal.test(bound)) return undefined
+  const isNumber = version === undefined || /^\d+$/.test(bound)
+  return (value) => {
+    if (decimal.test(value) && (isNumber || /^[+-]/.test(value))) return holds(Number(value) - Number(bound))
+    const own = version && versionOf(value)
+    return own !== undefined && holds(versionOrder(own, version!))
+  }
+}
+
+function versionOf(text: string): Version | undefined {
+  const [, numbers, preRelease] = versionPattern.exec(text) ?? []
+  return numbers === undefined ? undefined : { numbers: numbers.split('.').map(Number), preRelease }
+}
+
+function versionOrder(one: Version, other: Version): number {
+  for (let at = 0; at < Math.max(one.numbers.length, other.numbers.length); at++) {
+    const order = (one.numbers[at] ?? 0) - (other.numbers[at] ?? 0)
+    if (order !== 0) return order
+  }
+  if (one.preRelease && other.preRelease) return naturalOrder(one.preRelease, other.preRelease)
+  return Number(one.preRelease === undefined) - Number(other.preRelease === undefined)
+}

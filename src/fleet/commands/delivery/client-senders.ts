@@ -1,0 +1,117 @@
+import type { Message } from '../../../base/message/message.ts'
+import type { OutputRecord } from '../../../payloads/expressions/record.ts'
+import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { Borrower } from '../../../sessions/lent-ids.ts'
+import type { Outbox } from '../../../sessions/outbox.ts'
+import type { Command, Recipient } from '../command.ts'
+import { recordOf } from '../conditions.ts'
+import { type Correlation, correlationOf, reservedAnswerTopic } from './command-message.ts'
+import type { AwaitedAnswers, DeviceSender, SenderConnection, SenderOwner, SenderParts } from './device-sender.ts'
+import { FilterIndex } from './filter-index.ts'
+import { IdleDevices } from './idle-devices.ts'
+import type { Answer } from './questions.ts'
+
+/**
+ * The senders of one connection: its own, and one for each device with open commands whose gateway it is. It passes each PUBACK
+ * and each answer to the right one, in a time that does not depend on their number.
+ */
+export class ClientSenders implements SenderConnection, Borrower {
+  /** By the id of the device behind the gateway; undefined for the client itself. */
+  readonly senders = new Map<string | undefined, DeviceSender>()
+  /** Devices that get their sender when the connection has space, which saves memory. */
+  readonly deferred = new Set<string>()
+  readonly idle = new IdleDevices()
+  readonly byPacketId = new Map<number, DeviceSender>()
+  readonly busy = new Set<DeviceSender>()
+  readonly awaited = new FilterIndex<AwaitedAnswers>()
+  readonly outbox: Outbox
+  /** The subscriptions or rules have changed since the senders were last told. */
+  needsReview = false
+  readonly #parts: SenderParts
+  readonly #owner: SenderOwner
+
+  constructor(
+    readonly client: Client,
+    readonly connectedMs: number,
+    parts: SenderParts,
+    owner: SenderOwner,
+  ) {
+    this.#parts = parts
+    this.#owner = owner
+    this.outbox = client.session!.openOutbox()
+    this.outbox.lendTo(this)
+  }
+
+  get isEmpty(): boolean {
+    return this.senders.size + this.deferred.size + this.idle.states.size === 0
+  }
+
+  holds(packetId: number): boolean {
+    return this.byPacketId.has(packetId)
+  }
+
+  /** The window or the socket may have space again. One sender uses it at once, and the others in later slices. */
+  wake(): void {
+    if (this.busy.size === 0) return
+    const [first] = this.busy
+    first!.proceed()
+  }
+
+  /** Takes a message of the client as an answer, if it is one. */
+  published(message: Message): void {
+    const topic = message.topic.shown
+    const isReserved = topic === reservedAnswerTopic
+    for (const deviceId of this.idle.byFilter.find(topic)) this.#owner.activate(this.client, deviceId)
+    let matching = this.awaited.find(topic)
+    if (matching.length === 0 && !isReserved) return
+    const correlation = correlationOf(message)
+    if (isReserved && correlation?.deviceId !== undefined) this.#owner.activate(this.client, correlation.deviceId)
+    if (isReserved) matching = this.senders.get(correlation?.deviceId)?.awaitedOn(topic) ?? []
+    matching = matching.filter(
+      ({ sender }) => sender.deviceId === undefined || !this.#parts.devices.isStale(this.client, message),
+    )
+    const record = recordOf(message, this.#parts.formats, this.#parts.clock.wall())
+    matching = matching.filter(({ example }) => this.#owner.conditionsOf(example).holds('answerIf', record))
+    if (correlation) this.#answerById(matching, record, correlation)
+    else this.#answerByOrder(matching, record)
+    for (const awaited of matching) awaited.sender.resume(awaited)
+  }
+
+  end(): void {
+    for (const sender of this.senders.values()) sender.end()
+    this.outbox.endLending(this)
+  }
+
+  #answerById(matching: readonly AwaitedAnswers[], record: OutputRecord, { commandId, deviceId }: Correlation): void {
+    for (const { sender, questions } of matching) {
+      const recipient = sender.deviceId === deviceId ? questions.withId(commandId) : undefined
+      if (recipient === undefined) continue
+      questions.answerById(recipient, this.#answerTo(recipient.command, record, false))
+      this.#owner.correlating.add(this.client)
+    }
+  }
+
+  /** A command whose `answerIf` holds comes before those without one. Of several, the latest gets the answer as ambiguous. */
+  #answerByOrder(matching: readonly AwaitedAnswers[], record: OutputRecord): void {
+    const claims: { readonly sender: DeviceSender; readonly taker: Recipient }[] = []
+    for (const { sender, questions } of matching) {
+      const taker = questions.takerOf((recipient) => sender.isInFlight(recipient))
+      if (taker) claims.push({ sender, taker })
+      else questions.dropAnswer()
+    }
+    claims.sort((one, other) => (one.taker.command.id < other.taker.command.id ? 1 : -1))
+    const selective = claims.filter(({ taker }) => taker.command.answerIf !== undefined)
+    const [latest, ...rivals] = selective.length > 0 ? selective : claims
+    latest?.sender.answer(
+      latest.taker,
+      this.#answerTo(latest.taker.command, record, rivals.length > 0),
+      record.message.retain,
+    )
+    for (const { taker } of rivals) this.#parts.commands.mark(taker, 'isContested')
+  }
+
+  #answerTo(command: Command, record: OutputRecord, hasRivals: boolean): Answer {
+    const isError = !this.#owner.conditionsOf(command).holds('succeedsIf', record)
+    return { payload: Uint8Array.from(record.message.payload()), isError, hasRivals }
+  }
+}

@@ -1,0 +1,25 @@
+import { expect, test } from 'vitest'
+import { deviceTest } from '../../../src/admin/devices/selection.ts'
+import type { Device } from '../../../src/fleet/devices/device.ts'
+
+test.each([
+  [
+    'a<1.10',
+    ['1.9', '1.2.3', 'v1.9.9', '1', '1.10.0-rc1', '1.9.0(tasmota)'],
+    ['1.10', '1.10.0+7', '1.11', '2', 'old', undefined],
+  ],
+  ['a >= v1.9', ['1.9.0', '1.10', '14.2.0(release-tasmota)'], ['1.8.20', '1.9-beta']],
+  ['a>2.0-rc2', ['2.0-rc10', '2.0'], ['2.0-rc2', '2.0-beta']],
+  ['a<=20', ['9', '20.0', '-30', '1e-7', '19.9.1'], ['100', '20.01', '1e21', '']],
+  ['a<+3.25', ['3.2', '3.125', '-4'], ['3.3', '3.25', '3.1.0']],
+  ['a>-70,a<-9.5', ['-69.9', '-10'], ['-70', '-9.25', '0']],
+  ['a=x<1', ['x<1'], ['0']],
+])('%s', (where, matching, others) => {
+  const matches = deviceTest({ where }, 0)
+  const found = [...matching, ...others].filter((value) => matches({ attribute: (_) => value } as Device))
+  expect(found).toEqual(matching)
+})
+
+test.each(['a<', 'a<1.*', 'a<>1', 'a<==1', '<1'])('%s is refused', (where) => {
+  expect(() => deviceTest({ where }, 0)).toThrow(/^where: /)
+})
