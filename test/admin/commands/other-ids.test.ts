@@ -3,6 +3,7 @@ import { CommandAdmin } from '../../../src/admin/commands/command-admin.ts'
 import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import { clock } from '../../../src/base/platform/host.ts'
 import { Plant } from '../../fleet/commands/delivery/kit.ts'
+import { listOf } from '../../fleet/devices/kit.ts'
 
 test('a waiting command says when the user of its device has begun to connect with other ids', async () => {
   const plant = new Plant()
@@ -16,4 +17,19 @@ test('a waiting command says when the user of its device has begun to connect wi
   plant.advance(1000)
   plant.logIn('esp-ddd2', 'pump')
   expect((await admin.showWithOtherIds(command)).incomplete).toEqual([expect.stringMatching(/"esp-58ad".*identifyBy/)])
+})
+
+test('a device lists the command that was sent to its user before its client id was known', async () => {
+  const plant = new Plant({ pump: {}, valve: {} })
+  const { commands, devices, store } = plant.broker.parts
+  const admin = new CommandAdmin({ commands, store, clock }, new DeviceScans(devices, clock))
+  const { id } = plant.command('off')
+  for (const user of ['pump', 'valve']) plant.logIn(`esp-${user}`, user)
+  const commandsOf = (name: string) =>
+    admin.ofDevice(
+      listOf(plant.broker).find((device) => device.id === name)!,
+      { limit: 10, cursor: undefined },
+    )
+  expect((await commandsOf('esp-pump')).items).toMatchObject([{ command: { id } }])
+  expect((await commandsOf('esp-valve')).items).toEqual([])
 })

@@ -109,7 +109,7 @@ test('the bar leads to a refused device and its remedy; ids and attributes stay 
   await shows(ids, /^meter-1$/)
   ui.expectedErrors = /status of 404/
   await ui.follow('meter-1')
-  await shows(ui.card('Session'), 'has no session')
+  await shows(ui.card('Session'), /has no session.* Commands wait for it/)
   await ui.act(main, 'Forget', 'meter-1 was forgotten.')
   await shows(states, '5 devices')
 
@@ -209,6 +209,9 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await press(dialog, 'Send')
   await shows(main, /State finished Results 1 succeeded Sel.* p2 answered/)
   expect(pumps.map(({ payloads }) => payloads)).toEqual([['off'], ['off'], ['off']])
+
+  await ui.follow('Devices', 'p3')
+  await shows(rows(ui.card('Open and recent commands')), /^%u\/set the token .* answered succeeded/)
 
   await ui.follow('Devices', 'ann')
   await press(ui.card('Device'), 'Send command')

@@ -89,14 +89,18 @@ function save(kind: DestinationKind, name: string, values: Values, filterBefore?
   })
 }
 
+export async function createDestination(kind: DestinationKind, name: string, values: Values): Promise<void> {
+  // The same request would replace the settings of an existing one.
+  const existing = await call(api[`${kind}s`].show, { name }).catch((error: Error) => {
+    if (error.cause !== 404) throw error
+  })
+  if (existing) throw new Error(`The ${kind} ${name} exists already.`)
+  await save(kind, name, values)
+}
+
 export function Create({ kind }: { kind: DestinationKind }): VNode {
   const run = async ({ name = '', ...values }: Values): Promise<string> => {
-    // The same request would replace the settings of an existing one.
-    const existing = await call(api[`${kind}s`].show, { name }).catch((error: Error) => {
-      if (error.cause !== 404) throw error
-    })
-    if (existing) throw new Error(`The ${kind} ${name} exists already.`)
-    await save(kind, name, values)
+    await createDestination(kind, name, values)
     await goTo(linkTo(kind, { name }))
     return `The ${kind} ${name} was created.`
   }

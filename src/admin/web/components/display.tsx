@@ -52,7 +52,7 @@ const tones = {
   warn: 'silent waits queued suspect draining copying taken-over limit connecting retrying paused removed degraded partial dead-letter unconfirmed'.split(
     ' ',
   ),
-  bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked failed'.split(' '),
+  bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked failed stopped'.split(' '),
 }
 
 export function Badge({ state }: { state: string }): VNode {

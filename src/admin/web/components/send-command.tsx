@@ -18,13 +18,14 @@ interface SendProps {
   readonly whom: string
   /** The command to send again. Its payload stays, because a text field would change bytes such as line ends. */
   readonly earlier?: CommandItem
+  readonly label?: string
 }
 
-export function SendCommand({ to, whom, earlier }: SendProps): VNode {
+export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendProps): VNode {
   const preview = async ({ topic = '' }: Values): Promise<VNode> => {
     const { total, connected, example, incomplete } = await call(api.commands.preview, { to, topic })
     if (total === 0) throw new Error('No device is selected.')
-    if (example === null) throw new Error('Topic: no selected device has a name that can stand for %u or %c.')
+    if (example === null) throw new Error('Topic: no selected device has a name that can stand for %d, %u or %c.')
     return (
       <>
         <p class="notice warn">
@@ -36,7 +37,17 @@ export function SendCommand({ to, whom, earlier }: SendProps): VNode {
     )
   }
   const run = async (values: Values): Promise<string> => {
-    const { topic = '', expires, rate, answer, answerTopic, idempotencyKey } = values
+    const {
+      topic = '',
+      expires,
+      rate,
+      answer,
+      answerTopic,
+      answerIf,
+      succeedsIf,
+      stopAfterFailures,
+      idempotencyKey,
+    } = values
     const { id, total } = await call(api.commands.send, {
       to,
       topic,
@@ -45,6 +56,9 @@ export function SendCommand({ to, whom, earlier }: SendProps): VNode {
       devicesPerMinute: rate === undefined ? undefined : Number(rate),
       answer: answer !== undefined,
       answerTopic,
+      answerIf,
+      succeedsIf,
+      stopAfterFailures,
       idempotencyKey,
     }).catch((error: Error) => {
       if (!error.message.startsWith('idempotencyKey: another')) throw error
@@ -55,7 +69,7 @@ export function SendCommand({ to, whom, earlier }: SendProps): VNode {
   }
   return (
     <Action
-      label={earlier ? 'Send again' : 'Send command'}
+      label={label}
       submit="Send"
       scope="command"
       question={`Send ${earlier ? 'the same payload' : 'a command'} to ${whom}.`}
@@ -92,8 +106,8 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
         label="Topic"
         name="topic"
         defaultValue={earlier?.topic}
-        placeholder="e.g. devices/%u/set"
-        hint="%u stands for the user, and %c for the client id."
+        placeholder="e.g. devices/%d/set"
+        hint="%d stands for the device, %u for its user, and %c for its client id."
         required
       />
       {!earlier && <PayloadFields />}
@@ -108,6 +122,13 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
           placeholder="no limit"
         />
       </div>
+      <Field
+        label="Stop after failures"
+        name="stopAfterFailures"
+        defaultValue={earlier?.stopAfterFailures?.toString()}
+        placeholder="e.g. 5, or 10%"
+        hint="Limit the devices per minute too, or all connected devices get the command at once."
+      />
       <details open={earlier?.answer}>
         <summary>Expect an answer</summary>
         <Field label="By correlation data (MQTT 5)" name="answer" type="checkbox" defaultChecked={earlier?.answer} />
@@ -115,8 +136,22 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
           label="On this topic (also MQTT 3.1.1)"
           name="answerTopic"
           defaultValue={earlier?.answerTopic}
-          placeholder="e.g. devices/%u/result"
+          placeholder="e.g. devices/%d/result/+"
         />
+        <div class="pairs">
+          <Field
+            label="A message is the answer if"
+            name="answerIf"
+            defaultValue={earlier?.answerIf}
+            placeholder="e.g. payload.transaction == 17"
+          />
+          <Field
+            label="The answer is a success if"
+            name="succeedsIf"
+            defaultValue={earlier?.succeedsIf}
+            placeholder="e.g. payload.ok == true"
+          />
+        </div>
       </details>
     </>
   )

@@ -1,13 +1,16 @@
 import type { VNode } from 'preact'
-import type { CommandItem, RecipientItem } from '../../api/commands.ts'
+import type { CommandItem, DeviceCommand, RecipientItem } from '../../api/commands.ts'
+import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
+import { distinctAlarms } from '../components/alarms.tsx'
 import { Badge, Card, Code, Facts, Loaded } from '../components/display.tsx'
 import { Incomplete, SendCommand } from '../components/send-command.tsx'
 import { StateBar } from '../components/state-bar.tsx'
 import { type Column, PagedTable } from '../components/table.tsx'
 import { many, number, payloadText, time, visible, words } from '../format.ts'
+import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
 
@@ -24,8 +27,9 @@ const meanings: Readonly<Record<RecipientState, string>> = {
 }
 
 const commandColumns: Column<CommandItem>[] = [
-  { head: 'Topic', cell: ({ id, topic }) => <a href={linkTo('command', { id })}>{visible(topic, 120)}</a> },
+  { head: 'Topic', cell: commandLink },
   { head: 'Selection', cell: (row) => visible(row.selection, 80) },
+  { head: 'Sender', cell: (row) => row.sender, wide: true },
   { head: 'Created', cell: (row) => time(row.created) },
   { head: 'State', cell: stateOf },
   { head: 'Results', cell: (row) => countsText(row.results) },
@@ -43,6 +47,26 @@ const recipientColumns: Column<RecipientItem>[] = [
 const answerColumn: Column<RecipientItem> = {
   head: 'Answer',
   cell: ({ answer }) => answer && <Code text={payloadText(answer)} />,
+}
+
+const deviceColumns: Column<DeviceCommand>[] = [
+  { head: 'Topic', cell: (row) => commandLink(row.command) },
+  { head: 'Sender', cell: (row) => row.command.sender },
+  { head: 'Created', cell: (row) => time(row.command.created) },
+  { head: 'State', cell: (row) => row.state },
+  { head: 'Result', cell: (row) => <Badge state={row.result} /> },
+  { head: 'Why', cell: (row) => row.detail },
+  answerColumn,
+]
+
+export function DeviceCommands({ device: { id, user = '', tenant = '' } }: { device: DeviceItem }): VNode {
+  return (
+    <Card title="Open and recent commands">
+      <PagedTable route={api.commands.ofDevice} query={{ id, user, tenant }} columns={deviceColumns}>
+        No commands for this device.
+      </PagedTable>
+    </Card>
+  )
 }
 
 export function Commands(): VNode {
@@ -67,6 +91,7 @@ export function Command({ query }: PageProps): VNode {
         <>
           <Summary command={command} />
           <Card title="States" actions={<span class="total">{countsText(command.reasons)}</span>}>
+            <Incomplete sentences={caveatsOf(command)} />
             <StateBar
               meanings={meanings}
               counts={command}
@@ -96,14 +121,33 @@ export function Command({ query }: PageProps): VNode {
 }
 
 function Summary({ command }: { command: CommandItem }): VNode {
-  const { id, results, answerTopic, devicesPerMinute, cancelled } = command
+  const { id, results, answerTopic, answerIf, succeedsIf, devicesPerMinute, stopAfterFailures, cancelled, stopped } =
+    command
+  const hasAlarm = distinctAlarms(useLive().sample ?? { nodes: [] }).some(({ names }) => names?.command === id)
   const actions = (
     <>
+      {command.states.cancelled > 0 && (
+        <SendCommand
+          label="Send to the remaining"
+          to={{ remainingIn: id }}
+          whom="the devices to which this command was never sent"
+          earlier={command}
+        />
+      )}
       {results.failed > 0 && (
         <SendCommand
+          label="Send again"
           to={{ failedIn: id }}
           whom="the devices for which this command has failed. Those with the reason 'no answer' or 'no acknowledgement' may have carried it out already"
           earlier={command}
+        />
+      )}
+      {hasAlarm && (
+        <Action
+          label="End the alarm"
+          scope="command"
+          question="End the alarm of this roll-out? You can still send to the remaining devices."
+          run={() => call(api.commands.cancel, { id }).then(() => 'The alarm was ended.')}
         />
       )}
       {!command.finished && cancelled === null && (
@@ -125,20 +169,41 @@ function Summary({ command }: { command: CommandItem }): VNode {
     Topic: <Code text={command.topic} />,
     // The API leaves out the payload for the scope `read`.
     ...(command.payload !== undefined && { Payload: <Code text={payloadText(command)} /> }),
+    Sender: command.sender,
     Created: time(command.created),
-    ...(cancelled === null ? { Expires: time(command.expires) } : { Cancelled: time(cancelled) }),
+    ...(cancelled === null
+      ? { Expires: time(command.expires) }
+      : { [stopped ? 'Stopped' : 'Cancelled']: time(cancelled) }),
     ...(answerTopic !== undefined && { 'Answer topic': <Code text={answerTopic} /> }),
+    ...(answerIf !== undefined && { 'Answer if': <Code text={answerIf} /> }),
+    ...(succeedsIf !== undefined && { 'Succeeds if': <Code text={succeedsIf} /> }),
+    ...(stopAfterFailures !== undefined && { 'Stop after failures': stopAfterFailures }),
     ...(devicesPerMinute !== undefined && { 'Devices per minute': devicesPerMinute }),
   }
   return (
     <Card title="Command" actions={actions}>
+      {stopped && <p class="notice bad">The roll-out has stopped itself, because too many devices have failed.</p>}
       <Incomplete sentences={command.incomplete} />
       <Facts of={facts} />
     </Card>
   )
 }
 
-function stateOf({ cancelled, finished }: CommandItem): VNode {
+/** The bar shows these recipients in the colours of a success. */
+function caveatsOf({ reasons }: CommandItem): string[] {
+  const { 'error-answer': errors, 'gateway-acknowledged': byGateway } = reasons
+  return [
+    ...(errors ? [`${many(errors, 'device')} answered with an error.`] : []),
+    ...(byGateway ? [`For ${many(byGateway, 'device')}, only the gateway has confirmed the receipt.`] : []),
+  ]
+}
+
+function commandLink({ id, topic }: CommandItem): VNode {
+  return <a href={linkTo('command', { id })}>{visible(topic, 120)}</a>
+}
+
+function stateOf({ stopped, cancelled, finished }: CommandItem): VNode {
+  if (stopped) return <Badge state="stopped" />
   return <Badge state={cancelled !== null ? 'cancelled' : finished ? 'finished' : 'open'} />
 }
 

@@ -1,4 +1,4 @@
-import type { VNode } from 'preact'
+import type { ComponentChildren, VNode } from 'preact'
 import { useEffect } from 'preact/hooks'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
@@ -8,12 +8,14 @@ import { Badge, Card, Code, Empty, Facts, Loaded } from '../components/display.t
 import { Field, type Values } from '../components/form.tsx'
 import { SendCommand } from '../components/send-command.tsx'
 import { type Column, Table } from '../components/table.tsx'
-import { time, visible, words } from '../format.ts'
+import { LastMessages } from '../devices/last-messages.tsx'
+import { filtersText, time, visible, words } from '../format.ts'
 import { useScope } from '../login.tsx'
 import { useAnswer, usePolling } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { BanNotice } from './bans.tsx'
 import { ClientEvents, Session } from './client.tsx'
+import { DeviceCommands } from './commands.tsx'
 import { linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
 
 interface OfDevice {
@@ -38,7 +40,7 @@ function Finding({ query }: PageProps): VNode {
         link === undefined && (
           <Empty>
             {visible(query.client ?? query.user ?? '')} is not in the <a href={linkTo('devices')}>list of devices</a>.
-            The setting <code>devices.groups</code> can leave out its group.
+            It may be a bridge or a client of another protocol, or <code>devices.groups</code> leaves out its group.
           </Empty>
         )
       }
@@ -67,12 +69,15 @@ function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNo
         <>
           <BanNotice client={device.client ?? id} tenant={device.tenant} />
           <State device={device} />
+          <LastMessages device={device} />
+          <DeviceCommands device={device} />
           <div class="columns">
             <Attributes device={device} />
             <User device={device} />
           </div>
-          {device.client !== undefined && <LastSession device={device} client={device.client} />}
-          <ClientEvents client={device.client ?? id} tenant={device.tenant} />
+          {/* The session and the events of a gateway are on its own page. */}
+          {!device.gateway && device.client !== undefined && <LastSession device={device} client={device.client} />}
+          {!device.gateway && <ClientEvents client={device.client ?? id} tenant={device.tenant} />}
         </>
       )}
     </Loaded>
@@ -80,16 +85,13 @@ function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNo
 }
 
 function State({ device }: OfDevice): VNode {
-  const { id, user = '', tenant = '', state, lastDisconnect, lastRefusal } = device
+  const { id, user = '', tenant = '', state, gateway, lastDisconnect, lastRefusal } = device
   const why = whyOf(device)
   const remedy = state === 'refused' ? lastRefusal?.remedy : undefined
   const facts = {
     State: <Badge state={state} />,
-    Connected: device.connected,
     'Last message': timeOf(device.lastMessage),
-    'Last connect': timeOf(device.lastConnect),
-    'First connect': timeOf(device.firstConnect),
-    Address: device.address ?? undefined,
+    ...connectionFacts(device),
     ...(device.node !== undefined && { Node: device.node }),
     ...(device.oldPasswordUntil !== undefined && {
       Password: `The old one, valid ${untilText(device.oldPasswordUntil)}`,
@@ -97,7 +99,9 @@ function State({ device }: OfDevice): VNode {
   }
   const endings = [
     ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),
-    ...(lastDisconnect ? [{ event: 'Last disconnect', ...lastDisconnect }] : []),
+    ...(lastDisconnect
+      ? [{ event: gateway ? 'Last disconnect of the gateway' : 'Last disconnect', ...lastDisconnect }]
+      : []),
   ]
   // The notice has the remedy of a device that is still refused.
   const reasonOf = (row: { reason: string; remedy?: string }): string =>
@@ -132,13 +136,30 @@ function State({ device }: OfDevice): VNode {
   )
 }
 
-function Forget({ device: { id, user = '', tenant = '' } }: OfDevice): VNode {
+function connectionFacts(device: DeviceItem): Record<string, ComponentChildren> {
+  const { user, tenant, gateway, topics = [] } = device
+  if (gateway === undefined)
+    return {
+      Connected: device.connected,
+      'Last connect': timeOf(device.lastConnect),
+      'First connect': timeOf(device.firstConnect),
+      Address: device.address ?? undefined,
+    }
+  return {
+    Gateway: <a href={linkTo('device', { client: gateway.client, user, tenant })}>{visible(gateway.client, 120)}</a>,
+    'Gateway connected': gateway.connected,
+    'Address of the gateway': device.address ?? undefined,
+    Topics: <Code text={filtersText(topics)} />,
+  }
+}
+
+function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): VNode {
   const run = async (): Promise<string> => {
     await call(api.devices.delete, { id, user, tenant })
     await goTo(linkTo('devices'))
     return `${id} was forgotten.`
   }
-  const question = `Forget ${id} with its times and attributes? Its session and user stay, and it is listed again when it is connected.`
+  const question = `Forget ${id} with its times and attributes? Its session and user stay, and it is listed again when it ${gateway ? 'reports' : 'is connected'}.`
   return <Action label="Forget" danger question={question} run={run} />
 }
 
@@ -186,12 +207,13 @@ function Attributes({ device: { id, user = '', tenant = '', attributes } }: OfDe
   )
 }
 
-function User({ device: { user, tenant, groups } }: OfDevice): VNode {
+function User({ device: { user, tenant, groups, gateway } }: OfDevice): VNode {
   const isAdmin = useScope('admin')
   if (user === undefined)
     return (
       <Card title="User">
-        <Empty>The device connects without a user name.</Empty>
+        <Empty>The {gateway ? 'gateway' : 'device'} connects without a user name.</Empty>
+        {groups.length > 0 && <Facts of={{ Groups: groups.join(', ') }} />}
       </Card>
     )
   const name = isAdmin ? <a href={linkTo('access', { user })}>{visible(user, 120)}</a> : user
@@ -224,7 +246,10 @@ function LastSession({ device: { user, tenant }, client }: OfDevice & { client: 
           <Session session={session} isOnDevicePage />
         ) : (
           <Card title="Session">
-            <Empty>The device has no session, so no messages are kept for it.</Empty>
+            <Empty>
+              The device has no session, so ordinary messages are not queued for it. Commands wait for it until they
+              expire.
+            </Empty>
           </Card>
         )
       }

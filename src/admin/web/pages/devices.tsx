@@ -7,6 +7,7 @@ import { Badge, Card } from '../components/display.tsx'
 import { Field, Form, patternOf, type Values } from '../components/form.tsx'
 import { SendCommand } from '../components/send-command.tsx'
 import { type Column, type Order, PagedTable } from '../components/table.tsx'
+import { attributeColumns, ChooseColumns, chosenAttributes } from '../devices/attribute-columns.tsx'
 import { time, visible, words } from '../format.ts'
 import { refresh } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
@@ -23,11 +24,17 @@ const columns: Column<DeviceItem>[] = [
     ),
   },
   { head: 'Why', cell: whyOf },
-  { head: 'Connected', cell: (row) => row.connected },
+  {
+    head: 'Connected',
+    cell: ({ connected, gateway }) => (gateway?.connected ? `through ${visible(gateway.client, 60)}` : connected),
+  },
   { head: 'Last message', cell: (row) => timeOf(row.lastMessage), sort: 'lastMessage' },
-  { head: 'User', cell: ({ user, tenant }) => (tenant === undefined ? user : `${user} (${tenant})`), wide: true },
+  {
+    head: 'User',
+    cell: ({ user, tenant }) => (tenant === undefined ? user : `${user ?? '–'} (${tenant})`),
+    wide: true,
+  },
   { head: 'Groups', cell: (row) => row.groups.join(', '), wide: true },
-  { head: 'Attributes', cell: attributesOf, wide: true },
 ]
 
 /** The search is in the address, so that alarms can link to it, and the way back from a device keeps it. */
@@ -36,11 +43,13 @@ export function Devices({ query }: PageProps): VNode {
   const filter = { id, user, group, where, tenant, oldPassword }
   const state = deviceStates.find((name) => name === query.state)
   const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
+  const [chosen, setChosen] = useState(chosenAttributes)
   const isFiltered = [state, ...Object.values(filter)].some(Boolean)
   const conditions = { ...filter, id: patternOf(id), state, oldPassword: oldPassword === undefined ? undefined : true }
   const actions = (
     <>
       {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
+      <ChooseColumns search={conditions} chosen={chosen} onChange={setChosen} />
       <ImportCsv />
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
@@ -60,7 +69,7 @@ export function Devices({ query }: PageProps): VNode {
           <Field label="Device" name="id" defaultValue={id ?? ''} placeholder="Part of an id, or meter-*" />
           <Field label="User" name="user" defaultValue={user ?? ''} />
           <Field label="Group" name="group" defaultValue={group ?? ''} />
-          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware=1.2,site!=north" />
+          <Field label="Attributes" name="where" defaultValue={where ?? ''} placeholder="firmware<1.10,site!=north" />
           {tenant !== undefined && <Field label="Tenant" name="tenant" defaultValue={tenant} />}
           <Field
             label="Old password"
@@ -74,7 +83,7 @@ export function Devices({ query }: PageProps): VNode {
           route={api.devices.list}
           query={{ ...conditions, natural: true }}
           pace="rare"
-          columns={columns}
+          columns={[...columns, ...attributeColumns(chosen)]}
           rowKey={linkToDevice}
           order={order}
           onOrder={setOrder}
@@ -107,16 +116,14 @@ export function untilText(until: string): string {
 }
 
 /** Why a device does not report. Undefined: it does. */
-export function whyOf({ state, connected, lastMessage, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
+export function whyOf(device: DeviceItem): string | undefined {
+  const { state, connected, gateway, lastMessage, lastDisconnect, lastRefusal } = device
+  if (gateway?.connected === false) return `Its gateway ${gateway.client} is offline`
   if (state === 'active') return undefined
+  if (gateway) return 'Its gateway is connected, but does not report it'
   if (state === 'never-seen') return 'This user has never connected'
   if (state === 'refused' && lastRefusal) return `Refused at ${time(lastRefusal.at)}: ${words(lastRefusal.reason)}`
   // A connected client that has never tried to publish is active.
   if (connected) return `Connected, but ${lastMessage === null ? 'its messages are refused' : 'publishes nothing'}`
   return lastDisconnect ? `Offline since ${time(lastDisconnect.at)}: ${words(lastDisconnect.reason)}` : 'Not connected'
-}
-
-function attributesOf({ attributes }: DeviceItem): string {
-  const pairs = Object.entries(attributes).map(([name, value]) => `${name}=${value}`)
-  return visible(pairs.join(', '), 80)
 }

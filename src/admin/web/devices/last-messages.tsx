@@ -1,0 +1,145 @@
+import type { VNode } from 'preact'
+import { useEffect, useState } from 'preact/hooks'
+import type { SourceSummary } from '../../api/destinations.ts'
+import type { DeviceItem } from '../../api/devices.ts'
+import { api, pagesOf } from '../../api/index.ts'
+import { call } from '../api.ts'
+import { Action } from '../components/action.tsx'
+import { createDestination } from '../components/destination-actions.tsx'
+import { Card, Code, Loaded, TopicLink } from '../components/display.tsx'
+import { Field, type Values } from '../components/form.tsx'
+import { Incomplete } from '../components/send-command.tsx'
+import { type Column, Table } from '../components/table.tsx'
+import { bytes, filtersText, payloadText, time } from '../format.ts'
+import { useScope } from '../login.tsx'
+import type { Polled } from '../polling.ts'
+import { linkTo } from '../router.ts'
+import { continueSearch, type FoundMessage, type MessageSearch, newSearch } from './message-search.ts'
+
+interface Result extends MessageSearch {
+  /** A stream can have messages of the device. */
+  readonly hasStreams: boolean
+  /** Nodes whose streams are not known. */
+  readonly unreachable: readonly string[]
+}
+
+/** A search is costly, so it runs when the page opens and on request, and is not repeated as other requests are. */
+export function LastMessages({ device }: { device: DeviceItem }): VNode {
+  const payload = useScope('inspect')
+  const [found, setFound] = useState<Polled<Result> & { isBusy?: true }>({})
+  const { data, isBusy } = found
+  const search = (earlier?: Result): void => {
+    setFound({ data, isBusy: true })
+    searchRound(device, payload, earlier).then(
+      (data) => setFound({ data }),
+      ({ message }: Error) => setFound({ error: message }),
+    )
+  }
+  useEffect(() => search(), [])
+  const columns: Column<FoundMessage>[] = [
+    { head: 'Time', cell: (row) => time(row.at) },
+    { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={device.tenant} /> },
+    payload
+      ? { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> }
+      : { head: 'Size', cell: (row) => bytes(row.bytes) },
+    { head: 'Publisher', cell: (row) => row.publisher?.client },
+    { head: 'Stream', cell: ({ stream }) => <a href={linkTo('stream', { name: stream })}>{stream}</a> },
+  ]
+  const actions = (
+    <>
+      {data && mayLackStream(device, data) && <OfferStream device={device} onCreated={() => search()} />}
+      {data && data.pending.length > 0 && (
+        <button aria-busy={isBusy} onClick={() => isBusy || search(data)}>
+          Search further
+        </button>
+      )}
+      <button aria-busy={isBusy} onClick={() => isBusy || search()}>
+        Refresh
+      </button>
+    </>
+  )
+  return (
+    <Card title="Last messages" actions={actions}>
+      <Loaded from={found}>
+        {(result) => (
+          <>
+            <Incomplete sentences={gapsOf(result)} />
+            <Table columns={columns} rows={result.messages}>
+              {result.hasStreams
+                ? 'No message of this device was found. A stream has only those that have arrived since it was created, within its limits.'
+                : 'No stream keeps the messages of this device. Create one to see them here from now on.'}
+            </Table>
+          </>
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+async function searchRound(device: DeviceItem, payload: boolean, earlier: Result | undefined): Promise<Result> {
+  const start = earlier ?? (await findStreams(device))
+  return { ...start, ...(await continueSearch(start, (query) => call(api.streams.peek, { ...query, payload }))) }
+}
+
+async function findStreams(device: DeviceItem): Promise<Result> {
+  const streams: SourceSummary[] = []
+  let unreachable: readonly string[] = []
+  for await (const page of pagesOf((cursor?: string) => call(api.streams.list, { limit: 1000, cursor }))) {
+    streams.push(...page.items)
+    unreachable = page.unreachable ?? unreachable
+  }
+  const search = newSearch(device, streams)
+  return { ...search, hasStreams: search.pending.length > 0, unreachable }
+}
+
+/** The topics of a client are not known, so only a message of it shows that a stream takes them. */
+function mayLackStream({ topics }: DeviceItem, { hasStreams, messages }: Result): boolean {
+  return topics ? !hasStreams : messages.length === 0
+}
+
+function gapsOf({ pending, lacksPublishers, problems }: MessageSearch): string[] {
+  const gaps = [...problems]
+  if (pending.length > 0) gaps.push('Only a part of the streams has been searched so far.')
+  if (lacksPublishers) gaps.push('Some messages have no stored publisher, and are left out.')
+  return gaps
+}
+
+function OfferStream({
+  device: { id, tenant, topics = [] },
+  onCreated,
+}: {
+  device: DeviceItem
+  onCreated: () => void
+}): VNode {
+  const run = async ({ name = '', ...settings }: Values): Promise<string> => {
+    const fullName = tenant === undefined ? name : `${name}@${tenant}`
+    await createDestination('stream', fullName, settings)
+    onCreated()
+    return `The stream ${fullName} was created.`
+  }
+  // One stream serves all devices of a pattern.
+  const filters = topics.map((topic) =>
+    topic
+      .split('/')
+      .map((level) => (level === id ? '+' : level))
+      .join('/'),
+  )
+  const question =
+    'The stream keeps the messages that match its filter from now on. At either limit, it deletes the oldest ones.'
+  return (
+    <Action label="Create stream" question={question} run={run}>
+      <Field label="Name" name="name" defaultValue="device-messages" required />
+      <Field
+        label="Topic filter"
+        name="filter"
+        defaultValue={filtersText(filters)}
+        placeholder="e.g. devices/#"
+        required
+      />
+      <div class="pairs">
+        <Field label="Largest size" name="maxBytes" defaultValue="100M" required />
+        <Field label="Keep messages for" name="maxAge" defaultValue="30d" />
+      </div>
+    </Action>
+  )
+}
