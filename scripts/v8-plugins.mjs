@@ -15,6 +15,7 @@ const folders = {
   'base/util': ['calls'],
   broker: ['fields', 'calls'],
   destinations: ['fields'],
+  'fleet/devices/gateways': ['fields', 'calls'],
   mqtt: ['fields', 'calls'],
   routing: ['fields', 'calls'],
   sessions: ['fields', 'calls'],

@@ -110,7 +110,6 @@ export class Broker implements BrokerSide {
     this.tenants = parts.tenants
     this.ledger = parts.ledger
     this.devices = parts.devices
-    this.devices.useRetained(parts.retained)
     sessions.abandoned.hasRunFor = (durationMs, pastMs) => parts.devices.hasRunFor(durationMs, pastMs)
     this.commands = parts.commands
     this.rates = new TrafficRates(parts)

@@ -202,7 +202,7 @@ export function createParts(
   })
   const accounts = new Accounts(collections)
   const devices = new Devices(
-    { host, clock, store, cluster, collections, accounts, identities, memory, ledger, wheel },
+    { host, clock, store, cluster, collections, accounts, identities, memory, ledger, wheel, retained, secret },
     (event, device) =>
       void later.publishing.submit('presence', deviceEventMessage(event, device, topics, clock.wall())),
     options.devices,

@@ -17,7 +17,7 @@ import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms } from './commands.ts'
-import { deviceAlarms, namelessAlarms } from './devices.ts'
+import { deviceAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
@@ -84,6 +84,7 @@ export class Alarms {
       new LimitAlarms(services),
       new ClockAlarms(node.broker.parts),
       { problems: () => deviceAlarms(this.census.outages) },
+      { problems: () => gatewayAlarms(this.census.lostGateways) },
       { problems: () => namelessAlarms(this.census.overdue) },
       { problems: () => commandAlarms(node.broker.commands.stopped) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },

@@ -149,7 +149,7 @@ export class MessageRouter {
     if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
     // Before the next stage, in which a deletion removes the topic from this list again.
     if (activity.active) activity.record(message)
-    if (parts.devices.readsPayloads) parts.devices.published(publisher?.connection, message)
+    if (parts.devices.readsMessages) parts.devices.published(publisher?.connection, message)
     if (parts.commandDelivery.isActive) parts.commandDelivery.published(publisher?.connection, message)
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))

@@ -43,8 +43,18 @@ import { DeviceView } from './view.ts'
 
 type DeviceParts = Pick<
   BrokerServices,
-  'clock' | 'store' | 'cluster' | 'collections' | 'accounts' | 'identities' | 'memory' | 'ledger' | 'host' | 'wheel'
->
+  | 'clock'
+  | 'store'
+  | 'cluster'
+  | 'collections'
+  | 'accounts'
+  | 'identities'
+  | 'memory'
+  | 'ledger'
+  | 'host'
+  | 'wheel'
+  | 'retained'
+> & { readonly secret: () => number }
 
 /** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
 const busy = { connections: 20, copies: 500 } as const
@@ -67,7 +77,7 @@ const warningPauseMs = 3_600_000
  */
 export class Devices implements DeviceList {
   /** `published` has work. A field, because each PUBLISH reads it. */
-  readsPayloads = false
+  readsMessages = false
   readonly #parts: DeviceParts
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
@@ -98,7 +108,7 @@ export class Devices implements DeviceList {
     this.#context = context
     const changes = (this.#changes = new PendingChanges(context))
     const connections = (this.#connections = new DeviceConnections(context, changes))
-    this.#gateways = new Gateways(context, changes, connections, parts.host.random)
+    this.#gateways = new Gateways(context, changes, connections, parts)
     const reports = (this.#reports = new TopicReports(context, changes, this.#gateways))
     this.#view = new DeviceView(context)
     parts.collections.of('stored-users').onChange((user) => this.#view.users.changed(user))
@@ -140,12 +150,7 @@ export class Devices implements DeviceList {
   configure(settings = defaultDeviceSettings): void {
     this.#context.settings = settings
     this.#silenceMs = shortestSilenceMs(settings)
-    this.readsPayloads = settings.attributes.length + settings.topics.length > 0
-  }
-
-  /** They tell which messages of a bridge are copies. */
-  useRetained(retained: BrokerServices['retained']): void {
-    this.#gateways.retained = retained
+    this.readsMessages = settings.attributes.length + settings.topics.length > 0
   }
 
   useUsers(users: UserDirectory): void {
@@ -221,7 +226,7 @@ export class Devices implements DeviceList {
     else noteRefusal(this.#context, this.#changes, peer, report, reason)
   }
 
-  /** A message of a peer is accepted. Call it only while `readsPayloads`. */
+  /** A message of a peer is accepted. Call it only while `readsMessages`. */
   published(peer: Peer | undefined, message: Message): void {
     if (peer === undefined || this.#reports.published(peer, message)) return
     const { attributes } = this.#context.settings
@@ -260,7 +265,7 @@ export class Devices implements DeviceList {
     this.#gateways.closed(source, reason)
   }
 
-  /** A bridge of this broker has brought a message that is no copy of a retained one. Call it only while `readsPayloads`. */
+  /** A bridge of this broker has brought a message that is no copy of a retained one. Call it only while `readsMessages`. */
   imported(source: BridgeSource, message: Message): void {
     source.lastSeenMs = this.#parts.clock.now()
     this.#reports.published(source, message)

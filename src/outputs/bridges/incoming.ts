@@ -357,7 +357,7 @@ export class BridgeIncoming {
     if (message.retain && !(result instanceof MqttError))
       this.#parts.sync.published(message, ledger.notRetained > notRetained)
     const refusal = result instanceof MqttError ? result : undefined
-    if (devices.readsPayloads && this.#isLive && refusal === undefined) devices.imported(this.#source, message)
+    if (devices.readsMessages && this.#isLive && refusal === undefined) devices.imported(this.#source, message)
     // A queue that does not exist may never be created, and all other topics would wait for it.
     const isFinal = refusal !== undefined && !refusal.isTemporary
     if (isFinal)

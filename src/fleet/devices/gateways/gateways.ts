@@ -1,4 +1,3 @@
-import type { Host } from '../../../base/host.ts'
 import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
 import type { RetainedStore } from '../../../retain/retained.ts'
 import type { PendingChanges } from '../changes.ts'
@@ -18,11 +17,11 @@ import { BridgeSource, ownerOfSource, Reporter, type ReportSource } from './repo
  * gateway. A later connection of the user holds the row if it has the same client id, or if it succeeds the gateway.
  */
 export class Gateways {
-  retained!: RetainedStore
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
   readonly #connections: DeviceConnections
-  readonly #random: Host['random']
+  readonly #retained: RetainedStore
+  readonly #secret: () => number
   #seed: number | undefined = undefined
   #count = 0
   readonly #reporters = new Map<ReportSource, Reporter>()
@@ -34,11 +33,17 @@ export class Gateways {
   #lastSource: ReportSource | undefined = undefined
   #lastReporter: Reporter | undefined = undefined
 
-  constructor(context: DeviceContext, changes: PendingChanges, connections: DeviceConnections, random: Host['random']) {
+  constructor(
+    context: DeviceContext,
+    changes: PendingChanges,
+    connections: DeviceConnections,
+    { retained, secret }: { readonly retained: RetainedStore; readonly secret: () => number },
+  ) {
     this.#context = context
     this.#changes = changes
     this.#connections = connections
-    this.#random = random
+    this.#retained = retained
+    this.#secret = secret
     context.table.rows.onChange(({ key, row }) => {
       if (row !== undefined && kindOf(key) === 'gateway') this.#rowChanged(key)
     })
@@ -108,13 +113,13 @@ export class Gateways {
 
   #begin(source: ReportSource): Reporter {
     const atMs = source instanceof BridgeSource || !isMqttClient(source) ? undefined : this.#connections.startOf(source)
-    const seed = (this.#seed ??= this.#random.below(2 ** 32))
+    const seed = (this.#seed ??= this.#secret())
     const reporter = new Reporter(
       source,
       ++this.#count,
       atMs ?? Math.floor(this.#context.clock.wall()),
       seed,
-      this.retained,
+      this.#retained,
     )
     this.#reporters.set(source, reporter)
     return reporter

@@ -86,7 +86,7 @@ export class RecentReports {
   }
 
   add(report: RecentReport): void {
-    if (this.byKey.size >= 0.8 * this.#mask) this.#grow()
+    if (this.byKey.size >= this.#mask / 2) this.#grow()
     this.byKey.set(report.key, report)
     this.#place(report, [this.#hash, this.#check, 0, 0], 0)
   }
