@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
@@ -60,13 +60,20 @@ test('lists, counts and shows devices, with the reason and the remedy of a refus
   expect(await run(['show', 'nobody'])).toMatchObject({ code: 4, err: containing('no device "nobody"') })
 })
 
-test('shows the gateway of a device by topic, and says when it has left', async () => {
-  const { devices } = load({ file: "devices: { topics: ['z/%d'] }" })
+test('with the topics of the guide, shows the gateway of a device, and says when it has left', async () => {
+  const guide = readFileSync('docs/guides/gateways.md', 'utf8')
+  const { devices } = load({ file: /```yaml\n(.*?)```/s.exec(guide)![1]! })
   const broker = await startAdministered({ config: { devices } })
   const out = async (...args: string[]): Promise<string> => (await broker.run(['devices', ...args])).out
   const gateway = await RawClient.connect(broker, 5, { clientId: 'hub' })
-  gateway.send({ cmd: 'publish', topic: 'z/front door', payload: 'x', qos: 0, dup: false, retain: false })
-  await expect.poll(() => out('show', 'front door')).toContain('connected\tyes\ngateway\thub\ntopic\tz/front door\n')
+  gateway.send({ cmd: 'publish', topic: 'zigbee2mqtt/front door', payload: 'x', qos: 0, dup: false, retain: false })
+  await expect
+    .poll(() => out('show', 'front door'))
+    .toContain('connected\tyes\ngateway\thub\ntopic\tzigbee2mqtt/front door\n')
+  const topic = 'application/7/device/0102030405060708/event/up'
+  gateway.send({ cmd: 'publish', topic, payload: 'x', qos: 0, dup: false, retain: false })
+  await expect.poll(() => out('ls', '--group', 'lora')).toContain('0102030405060708\tactive')
+  expect(await out('ls', '--state', 'silent')).not.toContain('front door')
   gateway.send({ cmd: 'disconnect' })
   await expect.poll(() => out('ls')).toMatch(/^front door\tactive\tno\t.*its gateway hub is not connected/m)
 })
