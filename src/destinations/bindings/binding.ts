@@ -4,7 +4,9 @@ import { decodeTable, encodeTable, type FieldTable, type FieldValue } from '../.
 import { encodeName, exchangePrefix, levelOfWord, mqttExchange, topicOfRoute } from '../../base/message/amqp/names.ts'
 import { attempt } from '../../base/util/attempt.ts'
 
-export const exchangeTypes = ['direct', 'fanout', 'topic', 'headers'] as const
+export const hashType = 'x-consistent-hash'
+/** The ways to route. A delayed exchange has one of them too. */
+export const exchangeTypes = ['direct', 'fanout', 'topic', 'headers', hashType] as const
 export type ExchangeType = (typeof exchangeTypes)[number]
 
 /** Connects an exchange with a queue, a stream or another exchange of its tenant. */

@@ -13,9 +13,11 @@ import type { HostedDestination } from '../hosted-destination.ts'
 import { announcedJson } from '../shapes.ts'
 import { addressOfKey } from '../tables.ts'
 import { BindingIndex } from './binding-index.ts'
-import { bindingShape, type ExchangeBinding } from './binding.ts'
-import { type ExchangeLink, ExchangeTable } from './exchange-table.ts'
+import { bindingShape, type ExchangeBinding, hashType } from './binding.ts'
+import { declaredTypeOf } from './declarations.ts'
+import { type Exchange, type ExchangeLink, ExchangeTable } from './exchange-table.ts'
 import { FullTemporaryQueues, keyOfFullQueue } from './full-temporary-queues.ts'
+import { OlderNodes } from './older-nodes.ts'
 import { type BindingContext, isRefusable } from './queue-bindings.ts'
 
 export interface BindingChange {
@@ -62,6 +64,7 @@ export class Bindings {
   readonly exchanges: ExchangeTable
   readonly index: BindingIndex
   readonly calls: NodeCalls
+  readonly olderNodes: OlderNodes
   readonly context: BindingContext
   readonly #parts: DestinationParts
   readonly #destinations: BoundDestinations
@@ -79,6 +82,7 @@ export class Bindings {
     const announced = (node: string, key: string, value: number): void => {
       const fields = announcedJson(announcement, key)
       if (fields) this.#record(node, ...fields, value !== 0)
+ else this.olderNodes.announced(node, key, value)
     }
     this.calls = new NodeCalls(ChannelKind.bindings, parts, {
       called: servingJson(bindingCall, ({ change }, answer, from) =>
@@ -86,6 +90,7 @@ export class Bindings {
       ),
       announced,
     })
+    this.olderNodes = new OlderNodes(this.calls.channel)
     const isLinked = (node: string): boolean =>
       node === this.calls.channel.self || this.calls.channel.wireVersion(node) !== 0
     const full = (this.#fullTemporary = new FullTemporaryQueues(parts.fullQueues, isLinked))
@@ -127,6 +132,13 @@ export class Bindings {
     const key = keyOfFullQueue(topic)
     this.#temporary.announce(key, fullness)
     this.#fullTemporary.announced(this.#temporary.self, key, fullness)
+  }
+
+  /** @returns why it is refused */
+  declareExchange(prefix: string, exchange: Exchange, owner: string): string | undefined {
+    const isNewType = exchange.isDelayed === true || exchange.type === hashType
+    const why = isNewType ? this.olderNodes.refusal(declaredTypeOf(exchange)) : undefined
+    return why ?? this.exchanges.declare(prefix, exchange, owner)
   }
 
   deleteExchange(prefix: string, name: string): void {

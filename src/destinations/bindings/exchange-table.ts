@@ -17,6 +17,8 @@ export interface Exchange {
   readonly isInternal: boolean
   /** The exchange that gets the messages for which this one has no recipient. */
   readonly alternate?: string | undefined
+  /** It was declared as `x-delayed-message`, and `type` is its `x-delayed-type`. */
+  readonly isDelayed?: boolean | undefined
 }
 
 /** A binding between two exchanges. */
@@ -52,6 +54,7 @@ const rowShape = object<Row>({
       isAutoDelete: boolean,
       isInternal: boolean,
       alternate: optional(string),
+ isDelayed: optional(boolean),
     }),
   ),
   link: optional({

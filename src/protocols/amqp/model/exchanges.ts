@@ -4,11 +4,10 @@ import type { Peer } from '../../../peers/connections/peer.ts'
 import {
   encodeArguments,
   type ExchangeBinding,
-  exchangeTypes,
   filterOf,
-  headerMatches,
-} from '../../../destinations/bindings/binding.ts'
+hashType,} from '../../../destinations/bindings/binding.ts'
 import { bindingCall, type BindingResult, type Bindings } from '../../../destinations/bindings/bindings.ts'
+import { bindingFault, difference, type ExchangeDeclaration, exchangeOf } from '../../../destinations/bindings/declarations.ts'
 import { type Exchange, linkKey } from '../../../destinations/bindings/exchange-table.ts'
 import { isRoutable } from '../../../destinations/bindings/routable.ts'
 import type { FieldTable } from '../../../base/message/amqp/field-table.ts'
@@ -22,11 +21,6 @@ import type { Queues } from './queues.ts'
 import { cannotNow } from './unavailable.ts'
 
 export type { Exchange }
-
-export interface ExchangeDeclaration extends Omit<Exchange, 'type' | 'alternate'> {
-  readonly type: string
-  readonly arguments: FieldTable
-}
 
 export interface BindRequest {
   readonly exchange: string
@@ -42,8 +36,6 @@ type Done = Answer<undefined>
 type Permitted = (binding: ExchangeBinding, hidden: string | undefined) => void
 
 const callMs = 10_000
-/** Keys of this size are in the tables of all nodes. */
-const maxArgumentChars = (4096 * 4) / 3
 const onDefault = new AmqpError('accessRefused', 'operation not permitted on the default exchange')
 
 /** Exchanges and bindings as a client sees them. */
@@ -84,16 +76,17 @@ export class Exchanges {
     const { name } = declaration
     const subject = subjectOf(peer, name)
     const wanted = exchangeOf(declaration, subject)
-    if (wanted instanceof AmqpError) return answer(wanted)
+    if (typeof wanted === 'string') return answer(failed(wanted))
+ if (name === '') return answer(onDefault)
     const declare = (): void => {
       const { version } = this
       const known = this.find(peer, name)
       const why = known
         ? undefined
-        : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
+        : (this.#whyFull() ?? this.#bindings.declareExchange(prefixOf(peer), wanted, ownerOf(peer)))
       if (why !== undefined) return answer(this.#cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
-      this.#confirm(version, (error) => answer(error ?? difference(wanted, this.find(peer, name) ?? wanted, subject)))
+      this.#confirm(version, (error) => answer(error ?? failed(difference(wanted, this.find(peer, name) ?? wanted, subject))))
     }
     const checkAlternate = (): void =>
       wanted.alternate === undefined ? declare() : this.#ifWritable(peer, wanted.alternate, answer, declare)
@@ -178,6 +171,7 @@ export class Exchanges {
     this.#permittedBinding(peer, request, isRemoval, answer, (binding, hidden) =>
       this.#queues.findPermitted(peer, request.destination, isRemoval ? 'subscribe' : 'use', (found) => {
         if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
+        if (hidden !== undefined && binding.type === hashType) return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden, hashType))
         const change = { address: found.address, binding, isRemoval, hasHiddenTopics: hidden !== undefined }
         const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
           calls.callJson(node, callMs, bindingCall, { change }, (result) =>
@@ -220,8 +214,8 @@ export class Exchanges {
     const declaredMs = exchanges.declaredMsOf(prefixOf(peer), exchange)
     const encoded = encodeArguments(request.arguments)
     const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(peer) }
-    const fault = isRemoval ? undefined : argumentFault(binding, request.arguments)
-    if (fault !== undefined) return answer(new AmqpError('preconditionFailed', fault))
+    const fault = isRemoval ? undefined : bindingFault(binding, request.arguments)
+    if (fault !== undefined) return answer(failed(fault))
     const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
     authorizeBinding(
       this.#broker.parts,
@@ -281,39 +275,6 @@ function unlessDenied(answer: Done, then: () => void): (denied: AmqpError | unde
   return (denied) => (denied ? answer(denied) : then())
 }
 
-/** Unknown arguments are ignored. */
-function exchangeOf(declaration: ExchangeDeclaration, subject: string): Exchange | AmqpError {
-  const { name, isDurable, isAutoDelete, isInternal } = declaration
-  const type = exchangeTypes.find((one) => one === declaration.type)
-  const alternate = declaration.arguments.get('alternate-exchange')
-  if (type === undefined) return new AmqpError('preconditionFailed', `unknown exchange type '${declaration.type}'`)
-  if (name === '') return onDefault
-  if (alternate !== undefined && (typeof alternate !== 'string' || Buffer.byteLength(alternate) > 255))
-    return new AmqpError('preconditionFailed', `invalid arg 'alternate-exchange' for ${subject}: it is not a name`)
-  return { name, type, isDurable, isAutoDelete, isInternal, alternate }
-}
-
-const comparedFields = [
-  ['type', 'type'],
-  ['isDurable', 'durable'],
-  ['isAutoDelete', 'auto_delete'],
-  ['isInternal', 'internal'],
-  ['alternate', 'alternate-exchange'],
-] as const
-
-function difference(wanted: Exchange, known: Exchange, subject: string): AmqpError | undefined {
-  const [field, name] = comparedFields.find(([one]) => wanted[one] !== known[one]) ?? []
-  if (field === undefined) return undefined
-  const [received, current] = [wanted[field], known[field]].map((value) =>
-    value === undefined ? 'none' : `'${value}'`,
-  )
-  const why = `inequivalent arg '${name}' for ${subject}: received ${received} but current is ${current}`
-  return new AmqpError('preconditionFailed', why)
-}
-
-function argumentFault(binding: ExchangeBinding, table: FieldTable): string | undefined {
-  const match = binding.type === 'headers' ? table.get('x-match') : undefined
-  if (match !== undefined && !headerMatches.some((one) => one === match))
-    return 'Invalid x-match field value; expected all, any, all-with-x, or any-with-x'
-  return binding.arguments.length > maxArgumentChars ? 'the arguments of a binding have at most 4095 bytes' : undefined
+function failed(why: string | undefined): AmqpError | undefined {
+  return why === undefined ? undefined : new AmqpError('preconditionFailed', why)
 }
