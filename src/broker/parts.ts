@@ -3,6 +3,7 @@ import { Pace } from '../base/util/pace.ts'
 import { Slab, type Message } from '../base/message/message.ts'
 import { TopicTable } from '../base/message/topic.ts'
 import { skipFullQueues } from '../destinations/bindings/full-recipients.ts'
+import { FurtherCopies } from '../destinations/bindings/further-copies.ts'
 import { isRoutable } from '../destinations/bindings/routable.ts'
 import { DeadLetters, type LetterExchanges } from '../destinations/dead-letters.ts'
 import { DelayedMessages } from './publish/delayed/delayed.ts'
@@ -165,16 +166,18 @@ export function createParts(
   })
   const publish = (letter: Message): void => void later.publishing.submit('dead-letter', letter)
   const partitionRoutes = new PartitionRoutes(tree.hashKey)
+  const furtherCopies = new FurtherCopies({ topics, tree, fullQueues, partitionRoutes }, later)
   const exchanges: LetterExchanges = {
     alternateOf: (prefix, name) => later.destinations.bindings.exchanges.find(prefix, name)?.alternate,
     isReady: () => cluster.ready,
-    isAtLimit(letter) {
-      const address = fullQueues.matching(letter.topic, letter.origin) ?? fullQueues.boundTo(letter)
-      return address !== undefined && fullQueues.fullnessOf(address) >= Fullness.limit
-    },
-    isRoutable: (letter) => isRoutable({ tree, cluster, partitionRoutes }, later.destinations, letter),
+    isAtLimit: (letter) =>
+      [letter, ...furtherCopies.of(letter).map(({ message }) => message)].some((one) => {
+        const address = fullQueues.matching(one.topic, one.origin) ?? fullQueues.boundTo(one)
+        return address !== undefined && fullQueues.fullnessOf(address) >= Fullness.limit
+      }),
+    isRoutable: (letter) => isRoutable({ tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter),
     publish(letter) {
-      skipFullQueues({ fullQueues, tree, cluster, partitionRoutes }, later.destinations, letter)
+      skipFullQueues({ fullQueues, tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter)
       return later.publishing.submit('dead-letter-exchange', letter)
     },
   }
@@ -248,6 +251,7 @@ export function createParts(
       later,
     ),
     partitionRoutes,
+    furtherCopies,
     tree,
     retained,
     topics,

@@ -3,6 +3,7 @@ import { GroupStarts } from './stream/group-starts.ts'
 import { AddedProperties } from '../base/message/added-properties.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Slots } from './log/slots.ts'
+import type { FurtherCopies } from './bindings/further-copies.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
 import type { Quota } from '../base/quotas/quotas.ts'
@@ -31,6 +32,7 @@ export interface DestinationParts
       | 'publisherOrigins'
     > {
   readonly formats: Formats
+  readonly furtherCopies: FurtherCopies
   readonly deadLetters: DeadLetters
   readonly absentDestinations: DeletionParts['absentDestinations'] & {
     has(address: string): boolean

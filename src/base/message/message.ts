@@ -118,6 +118,7 @@ export class Message {
     const rare = (this.#rare ??= new RareFields())
     rare.origin = origin
     rare.originBytes = (origin.birth?.length ?? 0) + (origin.amqpProperties?.length ?? 0)
+    for (let i = 0; i < origin.routingKeys.length; i++) rare.originBytes += origin.routingKeys[i]!.length
   }
 
   /** For a new copy of `original` that needs no other part of its origin. */

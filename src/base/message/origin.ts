@@ -43,8 +43,12 @@ interface RoutingFacts {
   readonly isKafkaCopy: boolean
   /** The properties that an AMQP client has sent, for `decodeContentProperties`. They are in memory of their own. */
   readonly amqpProperties: Uint8Array | undefined
-  /** The exchange to which it was published, if it has the topic of an alternate exchange. */
+  /** The exchange to which it was published, if it has the topic of an alternate exchange or is a further copy. */
   readonly firstExchange: string | undefined
+  /** Its routing key, and then those of the headers CC and BCC. Empty: it has only the key of its topic. */
+  readonly routingKeys: readonly string[]
+  /** For the copy that a key of CC or BCC gets: the topics of the keys before it, whose subscribers have the message. */
+  readonly earlierTopics: readonly string[]
   /** A queue has written the header `x-death` in `amqpProperties`, and no client. */
   readonly hasDeaths: boolean
 }
@@ -90,6 +94,8 @@ const notRouted: RoutingFacts = {
   isKafkaCopy: false,
   amqpProperties: undefined,
   firstExchange: undefined,
+  routingKeys: [],
+  earlierTopics: [],
   hasDeaths: false,
 }
 
@@ -160,9 +166,13 @@ export function originInLog(message: WithOrigin): Origin {
 let lastAmqpOrigin = noOrigin
 
 /** Only what an AMQP client has sent. Each copy of a message for a consumer needs it. `noOrigin`: it came another way. */
-export function amqpOriginOf({ amqpProperties, firstExchange, hasDeaths }: Origin): Origin {
+export function amqpOriginOf({ amqpProperties, firstExchange, routingKeys, hasDeaths }: Origin): Origin {
   if (amqpProperties === undefined && firstExchange === undefined) return noOrigin
-  if (amqpProperties !== lastAmqpOrigin.amqpProperties || firstExchange !== lastAmqpOrigin.firstExchange)
-    lastAmqpOrigin = { ...noOrigin, amqpProperties, firstExchange, hasDeaths }
+  if (
+    amqpProperties !== lastAmqpOrigin.amqpProperties ||
+    firstExchange !== lastAmqpOrigin.firstExchange ||
+    routingKeys !== lastAmqpOrigin.routingKeys
+  )
+    lastAmqpOrigin = { ...noOrigin, amqpProperties, firstExchange, routingKeys, hasDeaths }
   return lastAmqpOrigin
 }

@@ -1,6 +1,7 @@
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { PeerSession } from '../../peers/connections/peer.ts'
 import type { AbsentDestinations } from '../../destinations/absent-destinations.ts'
+import type { FurtherCopies } from '../../destinations/bindings/further-copies.ts'
 import type { FullQueues } from '../../destinations/full-queues.ts'
 import { wrap } from '../../destinations/partitions/envelope.ts'
 import type { PartitionRoutes } from '../../destinations/partitions/routes.ts'
@@ -18,6 +19,7 @@ export interface CapacityParts extends Pick<
 > {
   readonly fullQueues: FullQueues
   readonly partitionRoutes: PartitionRoutes
+  readonly furtherCopies: FurtherCopies
   readonly absentDestinations: AbsentDestinations
 }
 
@@ -44,6 +46,20 @@ export class Capacity {
     durability: Durability,
     isPublished = true,
     ignoresShares = false,
+  ): Refusal | undefined {
+    let why = this.#refusalWithPartitions(message, publisher, durability, isPublished, ignoresShares)
+    const copies = this.#parts.furtherCopies.of(message)
+    for (let i = 0; i < copies.length; i++)
+      why ??= this.#refusalWithPartitions(copies[i]!.message, publisher, durability, isPublished, ignoresShares)
+    return why
+  }
+
+  #refusalWithPartitions(
+    message: Message,
+    publisher: PeerSession | undefined,
+    durability: Durability,
+    isPublished: boolean,
+    ignoresShares: boolean,
   ): Refusal | undefined {
     const { partitionRoutes } = this.#parts
     let why = this.#refusalByTopic(message, publisher, durability, isPublished, ignoresShares)

@@ -23,6 +23,8 @@ export const Outcome = {
   entered: 4,
   /** A shared subscription has no member here that may receive the message. */
   unserved: 8,
+  /** It is one of the `FurtherCopies` of a message, which counts as published only once. */
+  further: 16,
 } as const
 // V8 compiles local constants into the code, but reads exported ones each time.
 const { matched, recorded, entered, unserved } = Outcome

@@ -3,6 +3,7 @@ import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../../coord
 import type { CommandDelivery } from '../../fleet/commands/delivery/delivery.ts'
 import type { PeerSession } from '../../peers/connections/peer.ts'
 import { isDestinationKey, partitionPrefix } from '../../destinations/address.ts'
+import type { FurtherCopy } from '../../destinations/bindings/further-copies.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { wrappedFor } from '../../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../../destinations/partitions/routes.ts'
@@ -36,13 +37,14 @@ export interface RouterParts
 /** What the receipt of a message waits for: its record, 0 if it has none, or other nodes together with the record. */
 export type AwaitedStorage = Lsn | RemoteAckCounter
 
-const { matched, recorded, entered, unserved } = Outcome
+const { matched, recorded, entered, unserved, further } = Outcome
 
 /**
  * Routes a message to its recipients, in these stages:
  *
  *   stage          what it does                                                   local   forwarded
  *   deduplicate    drops what another bridge has brought before                   yes
+ *   copy           adds the copies for further routing keys and for hashes        yes
  *   partition      selects one partition of each partitioned queue or stream      yes
  *   identify       sets the origin and the serial number, and lists the topic     yes
  *   retain         replaces the retained message of the topic                     yes     yes
@@ -103,7 +105,7 @@ export class MessageRouter {
     durability: Durability,
     repeatedBy: RepeatedBy,
   ): AwaitedStorage {
-    const { mesh, packetTrace, partitionRoutes } = this.#parts
+    const { mesh, packetTrace, partitionRoutes, furtherCopies } = this.#parts
 
     // Deduplicate.
     let meshKey: string | undefined
@@ -118,12 +120,17 @@ export class MessageRouter {
     }
     const endTrace = packetTrace.active ? this.#beginTrace(message, message.publisher) : undefined
 
-    // Partition, and then run the other stages.
-    const targets = partitionRoutes.any ? partitionRoutes.targetsOf(message) : undefined
-    const awaited =
-      targets === undefined
-        ? this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, 0)
-        : this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, targets)
+    // Copy and partition, and then run the other stages.
+    const copies = furtherCopies.of(message)
+    let awaited: AwaitedStorage
+    if (copies.length > 0) awaited = this.#routeWithCopies(message, publisher, packetId, durability, repeatedBy, copies)
+    else {
+      const targets = partitionRoutes.any ? partitionRoutes.targetsOf(message) : undefined
+      awaited =
+        targets === undefined
+          ? this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, 0)
+          : this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, 0, targets)
+    }
 
     message.skipsFullQueues = false
     endTrace?.()
@@ -131,7 +138,7 @@ export class MessageRouter {
     return awaited
   }
 
-  /** The stages from "identify" on. @param outcome `matched` if partitions get the message, otherwise 0 */
+  /** The stages from "identify" on. @param outcome `matched` if partitions or copies have recipients, or `further` */
   #routeByTopic(
     message: Message,
     publisher: PeerSession | undefined,
@@ -147,10 +154,13 @@ export class MessageRouter {
 
     // Identify.
     if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
-    // Before the next stage, in which a deletion removes the topic from this list again.
-    if (activity.active) activity.record(message)
-    if (parts.devices.readsMessages) parts.devices.published(publisher?.connection, message)
-    if (parts.commandDelivery.isActive) parts.commandDelivery.published(publisher?.connection, message)
+    const isFurther = (outcome & further) !== 0
+    if (!isFurther) {
+      // Before the next stage, in which a deletion removes the topic from this list again.
+      if (activity.active) activity.record(message)
+      if (parts.devices.readsMessages) parts.devices.published(publisher?.connection, message)
+      if (parts.commandDelivery.isActive) parts.commandDelivery.published(publisher?.connection, message)
+    }
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.
@@ -164,7 +174,7 @@ export class MessageRouter {
         : this.#retain(message, publisher))
 
     // Deliver.
-    let match = tree.match(message.topic)
+    let match = isFurther ? parts.furtherCopies.matchOf(message) : tree.match(message.topic)
     if (
       publisherOrigins.hasDestinations &&
       !publisherOrigins.areNeeded &&
@@ -203,7 +213,8 @@ export class MessageRouter {
     if (outcome & unserved) this.#serveElsewhere(message, match.groups, durability)
 
     // Account.
-    delivery.countPublished(message, outcome, copiesBefore)
+    if (isFurther) delivery.countCopies(message, copiesBefore)
+    else delivery.countPublished(message, outcome, copiesBefore)
     if (deadLetters.hasNew) lsn = this.#recordDeadLetters(lsn)
     return wait === undefined ? lsn : wait.including(lsn)
   }
@@ -214,6 +225,33 @@ export class MessageRouter {
     return this.#clustered && this.#parts.cluster.forwarding.subscriptions.hasPersistent(topic)
   }
 
+  /** Stores the record of the message and those of its further copies atomically. */
+  #routeWithCopies(
+    message: Message,
+    publisher: PeerSession | undefined,
+    packetId: number,
+    durability: Durability,
+    repeatedBy: RepeatedBy,
+    copies: readonly FurtherCopy[],
+  ): AwaitedStorage {
+    const { furtherCopies, partitionRoutes, store } = this.#parts
+    const outcome = copies.some(({ addresses }) => addresses.length > 0) ? matched : 0
+    furtherCopies.exclude(message, copies)
+    return store.atomically(() => {
+      const own = partitionRoutes.targetsOf(message) ?? []
+      let awaited = this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, outcome, own)
+      for (const { message: copy, addresses } of copies) {
+        const targets = partitionRoutes.targetsOf(copy)?.filter(({ base }) => addresses.includes(base)) ?? []
+        copy.skipsFullQueues = message.skipsFullQueues
+        // A receipt waits for one counter, so the copies after it are stored here.
+        const by = typeof awaited === 'number' ? repeatedBy : 'nobody'
+        awaited = both(awaited, this.#routeWithPartitions(copy, undefined, 0, durability, by, further, targets))
+        copy.skipsFullQueues = false
+      }
+      return awaited
+    })
+  }
+
   /** Stores the record of the message and those of its copies for partitions atomically. */
   #routeWithPartitions(
     message: Message,
@@ -221,11 +259,13 @@ export class MessageRouter {
     packetId: number,
     durability: Durability,
     repeatedBy: RepeatedBy,
+    outcome: Outcome,
     targets: readonly PartitionTarget[],
   ): AwaitedStorage {
+    if (targets.length === 0) return this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, outcome)
     this.#partitionCopies.addToOrigin(message, targets)
     return this.#parts.store.atomically(() => {
-      const awaited = this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, matched)
+      const awaited = this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, outcome | matched)
       return this.#partitionCopies.route(message, targets, durability, repeatedBy, awaited)
     })
   }
@@ -271,7 +311,8 @@ export class MessageRouter {
     const retains = message.retain && this.#retainForwarded(forwarded)
 
     // Deliver.
-    const match = tree.match(message.topic)
+    const isFurther = message.origin.earlierTopics.length > 0
+    const match = isFurther ? this.#parts.furtherCopies.matchOf(message) : tree.match(message.topic)
     let outcome = 0
     if (plain) {
       if (absentDestinations.keepForwarded(message, awaited)) outcome |= recorded | entered
@@ -431,4 +472,10 @@ export class MessageRouter {
     if (next && this.#delivery.toRecipient(message, next, undefined) & recorded) store.endMessage(message, durability)
     return true
   }
+}
+
+function both(first: AwaitedStorage, second: AwaitedStorage): AwaitedStorage {
+  if (typeof first === 'number') return typeof second === 'number' ? Math.max(first, second) : second.including(first)
+  assert(typeof second === 'number', 'a receipt waits for one counter')
+  return first.including(second)
 }

@@ -24,8 +24,10 @@ export class PartitionCopies {
   addToOrigin(message: Message, targets: readonly PartitionTarget[]): void {
     const { cluster, publisherOrigins } = this.#parts
     publisherOrigins.setOriginForDestination(message)
+    if (cluster.alone) return
+    const { origin } = message
     // Partition 0 may still get the message itself, by the filters that it had without partitions.
-    if (!cluster.alone) message.origin = { ...message.origin, partitioned: targets.map(({ base }) => base) }
+    message.origin = { ...origin, partitioned: [...origin.partitioned, ...targets.map(({ base }) => base)] }
   }
 
   /** @param awaited what the receipt waits for because of the other recipients */

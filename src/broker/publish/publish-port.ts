@@ -113,6 +113,7 @@ export class PublishPort {
     if (
       (beginsWithDollar(topic, from.topicPrefix !== undefined) && !this.#isForKnownRecipient(from, topic)) ||
       hooks.authorizePublish !== undefined ||
+      message.origin.routingKeys.length > 1 ||
       tree.mayBeSlow(topic) ||
       !mayPublish(from.session!, message)
     )
@@ -138,7 +139,7 @@ export class PublishPort {
     const { admission, router } = this
     const address = admission.address(ingress, sent.topic)
     if (address instanceof MqttError) return address
-    const missing = admission.missingDestination(address)
+    const missing = sent.origin.routingKeys.length > 1 ? undefined : admission.missingDestination(address)
     if (missing !== undefined) return missing
     const message =
       ingress === 'dead-letter' || ingress === 'tx-check' || ingress === 'output' ? sent : withoutBrokerProperties(sent)

@@ -7,7 +7,8 @@ import type { Topic, TopicTable } from '../../base/message/topic.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { attempt } from '../../base/util/attempt.ts'
-import { type BindingTest, type ExchangeBinding, filterOf, type TestedMessage, testOf } from './binding.ts'
+import { type BindingTest, type ExchangeBinding, filterOf, hashType, type TestedMessage, testOf } from './binding.ts'
+import { HashMember } from './consistent-hash.ts'
 import { exchangeKey, type ExchangeLink } from './exchange-table.ts'
 
 interface Indexed {
@@ -29,6 +30,13 @@ export interface KnownLink extends Indexed {
 
 export type KnownBinding = KnownQueueBinding | KnownLink
 
+interface HashBinding {
+  readonly known: KnownBinding
+  readonly member: HashMember
+}
+
+type QueueTest = (address: string) => boolean
+
 /** All bindings of the cluster: those of the queues on each node, and the links between exchanges. */
 export class BindingIndex {
   readonly #topics: TopicTable
@@ -36,12 +44,17 @@ export class BindingIndex {
   // By `exchangeKey`, and then by the key of the binding.
   readonly #from = new Map<string, Map<string, KnownBinding>>()
   readonly #into = new Map<string, Map<string, KnownLink>>()
+  readonly #hashes = new Map<string, Map<string, HashBinding>>()
+  /** One entry, with the filters of all messages that can come to a hashing exchange. */
+  readonly #hashFilters: FilterIndex<true, true>
+  #areHashFiltersOld = false
   /** All queues that test a message ask about it in a row. */
   #last: LastRouting | undefined = undefined
 
   constructor(topics: TopicTable, hashKey: HashKey) {
     this.#topics = topics
     this.#byFilter = new FilterIndex(hashKey)
+    this.#hashFilters = new FilterIndex(hashKey)
   }
 
   get size(): number {
@@ -50,7 +63,15 @@ export class BindingIndex {
 
   add(key: string, known: KnownBinding): void {
     const { prefix, binding } = known
-    this.#byFilter.set(key, { known, test: testOf(binding) }, [prefix + filterOf(binding)])
+    const isHashed = binding.type === hashType
+    // A queue gets a hashed message under its own topic.
+    const filters = isHashed && known.address !== undefined ? [] : [prefix + filterOf(binding)]
+    this.#byFilter.set(key, { known, test: testOf(binding) }, filters)
+    if (isHashed) {
+      const member = new HashMember(known.address ?? known.binding.destination, Number(binding.routingKey))
+      setIn(this.#hashes, exchangeKey(prefix, binding.exchange), key, { known, member })
+    }
+    this.#areHashFiltersOld ||= isHashed || known.address === undefined
     setIn(this.#from, exchangeKey(prefix, binding.exchange), key, known)
     if (known.address === undefined) setIn(this.#into, exchangeKey(prefix, known.binding.destination), key, known)
     this.#last = undefined
@@ -60,6 +81,9 @@ export class BindingIndex {
     const known = this.#byFilter.get(key)?.known
     if (known === undefined) return undefined
     this.#byFilter.delete(key)
+    const isHashed = known.binding.type === hashType
+    if (isHashed) deleteIn(this.#hashes, exchangeKey(known.prefix, known.binding.exchange), key)
+    this.#areHashFiltersOld ||= isHashed || known.address === undefined
     deleteIn(this.#from, exchangeKey(known.prefix, known.binding.exchange), key)
     if (known.address === undefined) deleteIn(this.#into, exchangeKey(known.prefix, known.binding.destination), key)
     this.#last = undefined
@@ -106,7 +130,7 @@ export class BindingIndex {
       if ((known.node ?? node) !== node) continue
       index.add(key, known)
       const { address, prefix, binding } = known
-      if (address === undefined) continue
+      if (address === undefined || binding.type === hashType) continue
       const own = filters.get(address) ?? []
       for (const filter of [filterOf(binding), ...this.filtersBefore(prefix, binding.exchange)])
         own.push(prefix + filter)
@@ -120,39 +144,82 @@ export class BindingIndex {
     return this.#byFilter.matching(topic).some(({ value }) => (value.known.node ?? node) === node)
   }
 
-  /** The addresses of the queues and streams whose bindings take a message. */
+  /** The addresses of the queues and streams whose bindings take a message, without those behind a hashing exchange. */
   addressesFor(message: Message): ReadonlySet<string> {
     const { topic, properties } = message
-    const { amqpProperties } = message.origin
+    const { amqpProperties, routingKeys } = message.origin
     const last = this.#last
-    if (last?.topic === topic && last.properties === properties && last.amqpProperties === amqpProperties)
+    if (
+      last?.topic === topic &&
+      last.properties === properties &&
+      last.amqpProperties === amqpProperties &&
+      last.routingKeys === routingKeys
+    )
       return last.addresses
     if (this.#byFilter.matching(topic).length === 0) return noAddresses
     const addresses = this.#route(message)
-    this.#last = { topic, properties, amqpProperties, addresses }
+    this.#last = { topic, properties, amqpProperties, routingKeys, addresses }
     return addresses
   }
 
-  /** Visits each exchange once, so cycles end. */
-  #route(message: Message): Set<string> {
-    const { exchange: first, routingKey } = routeOfTopic(message.topic.shown)
-    const tested = testedMessage(message, routingKey)
+  mayBeHashed(topic: Topic): boolean {
+    if (this.#areHashFiltersOld) this.#findHashFilters()
+    return this.#hashFilters.matching(topic).length > 0
+  }
+
+  /** At least the addresses that a message reaches through hashing exchanges. @param exists which queues a hash can select */
+  hashedFor(message: Message, exists: QueueTest): string[] {
+    return this.mayBeHashed(message.topic) ? [...this.#route(message, exists)].filter(exists) : []
+  }
+
+  #findHashFilters(): void {
+    const filters = [...this.#hashes.values()].flatMap((bindings) => {
+      const { prefix, binding } = bindings.values().next().value!.known
+      return [filterOf(binding), ...this.filtersBefore(prefix, binding.exchange)].map((filter) => prefix + filter)
+    })
+    this.#hashFilters.set(true, true, filters)
+    this.#areHashFiltersOld = false
+  }
+
+  /**
+   * Visits each exchange once, so cycles end. In the first exchange, each routing key has a copy of its own. The later ones get all keys.
+   * @param exists undefined: the message ends at a hashing exchange
+   */
+  #route(message: Message, exists?: QueueTest): Set<string> {
+    const { topic, origin } = message
+    const { exchange: first, routingKey } = routeOfTopic(topic.shown)
+    const keys = origin.routingKeys.length > 0 ? origin.routingKeys : [routingKey]
+    const tested = testedMessage(message)
     const addresses = new Set<string>()
     const exchanges = new Set([first])
+    const follow = (known: KnownBinding): void => {
+      if (known.address === undefined) exchanges.add(known.binding.destination)
+      else addresses.add(known.address)
+    }
     for (const exchange of exchanges) {
-      // The topic of a device can be too long for another exchange.
-      const topic =
-        exchange === first
-          ? message.topic
-          : attempt(() => this.#topics.named(message.topic.tenantPrefix + topicOfRoute(exchange, routingKey)))
-      for (const { value } of topic ? this.#byFilter.matching(topic) : []) {
-        const { known, test } = value
-        if (known.binding.exchange !== exchange || test?.(tested) === false) continue
-        if (known.address === undefined) exchanges.add(known.binding.destination)
-        else addresses.add(known.address)
+      const selected = exists && this.#selectByHash(exchangeKey(topic.tenantPrefix, exchange), keys[0]!, exists)
+      if (selected) follow(selected)
+      for (const key of exchange === first ? [routingKey] : keys) {
+        // The topic of a device can be too long for another exchange.
+        const here =
+          exchange === first
+            ? topic
+            : attempt(() => this.#topics.named(topic.tenantPrefix + topicOfRoute(exchange, key)))
+        tested.words = key === '' ? [] : key.split('.')
+        for (const { value } of here ? this.#byFilter.matching(here) : []) {
+          const { known, test } = value
+          if (known.binding.exchange === exchange && known.binding.type !== hashType && test?.(tested) !== false)
+            follow(known)
+        }
       }
     }
     return addresses
+  }
+
+  #selectByHash(exchange: string, routingKey: string, exists: QueueTest): KnownBinding | undefined {
+    const bindings = [...(this.#hashes.get(exchange) ?? none).values()]
+    const candidates = bindings.filter(({ known }) => known.address === undefined || exists(known.address))
+    return HashMember.select(routingKey, candidates)?.known
   }
 }
 
@@ -160,6 +227,7 @@ interface LastRouting {
   readonly topic: Topic
   readonly properties: Uint8Array | undefined
   readonly amqpProperties: Uint8Array | undefined
+  readonly routingKeys: readonly string[]
   readonly addresses: ReadonlySet<string>
 }
 
@@ -167,10 +235,10 @@ const none: ReadonlyMap<string, never> = new Map<string, never>()
 const noAddresses: ReadonlySet<string> = new Set()
 
 /** The headers are decoded only for a test that reads them. */
-function testedMessage(message: Message, routingKey: string): TestedMessage {
+function testedMessage(message: Message): Pick<TestedMessage, 'headers'> & { words: readonly string[] } {
   let headers: FieldTable | undefined
   return {
-    words: routingKey === '' ? [] : routingKey.split('.'),
+    words: [],
     get headers() {
       return (headers ??= attempt(() => headersOf(message)) ?? emptyTable)
     },

@@ -82,7 +82,7 @@ export class Bindings {
     const announced = (node: string, key: string, value: number): void => {
       const fields = announcedJson(announcement, key)
       if (fields) this.#record(node, ...fields, value !== 0)
- else this.olderNodes.announced(node, key, value)
+      else this.olderNodes.announced(node, key, value)
     }
     this.calls = new NodeCalls(ChannelKind.bindings, parts, {
       called: servingJson(bindingCall, ({ change }, answer, from) =>
@@ -219,6 +219,7 @@ export class Bindings {
   #record(node: string, address: string, binding: ExchangeBinding, isPresent: boolean): void {
     const key = JSON.stringify([node, address, binding])
     const prefix = prefixOf(address)
+    this.#parts.furtherCopies.hasHashes ||= binding.type === hashType
     if (isPresent && !this.#hasEnded(prefix, binding)) this.index.add(key, { prefix, binding, node, address })
     else this.index.remove(key)
   }
@@ -236,6 +237,7 @@ export class Bindings {
   #linkChanged(key: string, prefix: string, link: ExchangeLink | undefined): void {
     if (link && this.#hasLinkEnded(prefix, link)) return this.exchanges.removeEnded(key)
     const before = this.index.remove(key)
+    this.#parts.furtherCopies.hasHashes ||= link?.type === hashType
     if (link) this.index.add(key, { prefix, binding: link })
     const destination = link?.destination ?? (before?.address === undefined ? before?.binding.destination : undefined)
     if (destination === undefined) return

@@ -19,10 +19,12 @@ export function exchangeOf(declaration: ExchangeDeclaration, subject: string): E
   const invalid = (argument: string, why: string): string => `invalid arg '${argument}' for ${subject}: ${why}`
   const isDelayed = declaration.type === delayedType
   const type = exchangeTypes.find((one) => one === (isDelayed ? given.get('x-delayed-type') : declaration.type))
-  if (type === undefined && isDelayed) return invalid('x-delayed-type', `${delayedType} needs one of ${exchangeTypes.join(', ')}`)
+  if (type === undefined && isDelayed)
+    return invalid('x-delayed-type', `${delayedType} needs one of ${exchangeTypes.join(', ')}`)
   if (type === undefined) return `unknown exchange type '${declaration.type}'`
   const otherHash = type === hashType ? otherHashes.find((one) => given.has(one)) : undefined
-  if (otherHash !== undefined) return invalid(otherHash, 'only the routing key can be hashed, so publish the value as that key')
+  if (otherHash !== undefined)
+    return invalid(otherHash, 'only the routing key can be hashed, so publish the value as that key')
   const alternate = given.get('alternate-exchange')
   if (alternate !== undefined && (typeof alternate !== 'string' || Buffer.byteLength(alternate) > 255))
     return invalid('alternate-exchange', 'it is not a name')
@@ -46,14 +48,20 @@ const compared: Record<string, (exchange: Exchange) => string | boolean | undefi
 /** Why a declaration is no repetition of the known one. */
 export function difference(wanted: Exchange, known: Exchange, subject: string): string | undefined {
   for (const [name, valueOf] of Object.entries(compared)) {
-    const [received, current] = [wanted, known].map(valueOf).map((value) => (value === undefined ? 'none' : `'${value}'`))
-    if (received !== current) return `inequivalent arg '${name}' for ${subject}: received ${received} but current is ${current}`
+    const [received, current] = [wanted, known]
+      .map(valueOf)
+      .map((value) => (value === undefined ? 'none' : `'${value}'`))
+    if (received !== current)
+      return `inequivalent arg '${name}' for ${subject}: received ${received} but current is ${current}`
   }
   return undefined
 }
 
 /** @param table the arguments of the binding */
-export function bindingFault(binding: Pick<ExchangeBinding, 'type' | 'routingKey' | 'arguments'>, table: FieldTable): string | undefined {
+export function bindingFault(
+  binding: Pick<ExchangeBinding, 'type' | 'routingKey' | 'arguments'>,
+  table: FieldTable,
+): string | undefined {
   const { type, routingKey } = binding
   const match = type === 'headers' ? table.get('x-match') : undefined
   if (match !== undefined && !headerMatches.some((one) => one === match))

@@ -54,7 +54,7 @@ const rowShape = object<Row>({
       isAutoDelete: boolean,
       isInternal: boolean,
       alternate: optional(string),
- isDelayed: optional(boolean),
+      isDelayed: optional(boolean),
     }),
   ),
   link: optional({

@@ -1,9 +1,9 @@
+import { mqttExchange, routeOfTopic } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
 import { addressOfTopic, shownAddress, topicOfAddress } from '../address.ts'
 import type { DestinationParts } from '../context.ts'
 import type { Destinations } from '../destinations.ts'
 import { Fullness } from '../full-queues.ts'
-import { isRefusable } from './queue-bindings.ts'
 import { isRoutable } from './routable.ts'
 
 /** A full queue does not take a message. Its publisher gets a nack if it has asked for an answer, and is not disconnected. */
@@ -20,7 +20,7 @@ export interface FullRecipient {
  * @returns undefined: no queue is full, or the only recipient lacks space and has no limit that a client or an operator has chosen
  */
 export function skipFullQueues(
-  parts: Pick<DestinationParts, 'fullQueues' | 'tree' | 'cluster' | 'partitionRoutes'>,
+  parts: Pick<DestinationParts, 'fullQueues' | 'tree' | 'cluster' | 'partitionRoutes' | 'furtherCopies'>,
   destinations: Destinations,
   message: Message,
   mayRoute = true,
@@ -29,20 +29,20 @@ export function skipFullQueues(
   if (!fullQueues.any || message.qos === 0) return undefined
   const { topic, origin } = message
   const own = fullQueues.fullnessOf(topic.name)
-  if (own === Fullness.space) return undefined
+  const further = parts.furtherCopies.of(message).flatMap(({ addresses }) => addresses)
+  if (own === Fullness.space && further.length === 0) return undefined
   const address = own === Fullness.none ? undefined : addressOfTopic(topic.name)
   const full = address === undefined ? [] : [address]
   let makesLetters = own === Fullness.deadLetters
-  for (const bound of destinations.bindings.index.addressesFor(message)) {
+  for (const bound of [...destinations.bindings.index.addressesFor(message), ...further]) {
     const fullness = fullQueues.fullnessOf(topicOfAddress(bound))
     if (fullness !== Fullness.none && bound !== address && !origin.partitioned.includes(bound)) full.push(bound)
     makesLetters ||= fullness === Fullness.deadLetters
   }
   if (full.length === 0) return undefined
   // A message that nobody gets is counted as refused, not as dropped. `Capacity` refuses none of `amq.topic`.
-  const isRouted =
-    mayRoute &&
-    (makesLetters || (address === undefined && (!isRefusable(topic) || isRoutable(parts, destinations, message, full))))
+  const isForDevices = routeOfTopic(topic.shown).exchange === mqttExchange
+  const isRouted = mayRoute && (makesLetters || isForDevices || isRoutable(parts, destinations, message, full))
   // A node of 0.6.0 knows only `partitioned`.
   if (isRouted) message.origin = { ...origin, refusedBy: full, partitioned: [...origin.partitioned, ...full] }
   return { why: `${shownAddress(full[0]!)} is full`, isRouted }

@@ -8,7 +8,7 @@ import { type Quota, shareUsedUp } from '../../base/quotas/quotas.ts'
 import { publicFilters, topicPrefixOf } from '../address.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import type { BindingIndex } from './binding-index.ts'
-import { bindingKey, type ExchangeBinding, filterOf, testOf } from './binding.ts'
+import { bindingKey, type ExchangeBinding, filterOf, hashType, testOf } from './binding.ts'
 
 export interface BindingContext {
   readonly parts: Pick<BrokerServices, 'sessions' | 'limits' | 'tenants'>
@@ -154,6 +154,8 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   }
 
   #follow(binding: ExchangeBinding, change: 1 | -1): void {
+    // The node of the publisher selects the queue for a hash, so such a binding needs no subscription.
+    if (binding.type === hashType) return this.#context.changed(this.#hosted, binding, change > 0)
     const { exchange, owner } = binding
     const bound = this.#exchanges.get(exchange) ?? { bindings: 0, filtersBefore: [], owner }
     this.#exchanges.set(exchange, bound)

@@ -1,10 +1,10 @@
-import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { Message } from '../../base/message/message.ts'
+import { addressOfTopic } from '../address.ts'
+import type { DestinationParts } from '../context.ts'
 import type { Destinations } from '../destinations.ts'
 import { HostedDestination } from '../hosted-destination.ts'
-import type { PartitionRoutes } from '../partitions/routes.ts'
 
-type RoutableParts = Pick<BrokerServices, 'tree' | 'cluster'> & { readonly partitionRoutes: PartitionRoutes }
+type RoutableParts = Pick<DestinationParts, 'tree' | 'cluster' | 'partitionRoutes' | 'furtherCopies'>
 
 /** Whether a queue, a stream or a subscriber on any node would take the message. @param except addresses that do not count */
 export function isRoutable(
@@ -13,8 +13,22 @@ export function isRoutable(
   message: Message,
   except?: readonly string[],
 ): boolean {
+  if (hasRecipient(parts, destinations, message, except)) return true
+  for (const { message: copy, addresses } of parts.furtherCopies.of(message))
+    if (addresses.some((address) => !except?.includes(address)) || hasRecipient(parts, destinations, copy, except))
+      return true
+  return false
+}
+
+function hasRecipient(
+  parts: RoutableParts,
+  destinations: Destinations,
+  message: Message,
+  except: readonly string[] | undefined,
+): boolean {
   const { index } = destinations.bindings
   const { topic } = message
+  if (except?.includes(addressOfTopic(topic.name) ?? '')) return false
   const { deliveries, groups } = parts.tree.match(topic)
   for (const { subscriber } of deliveries) {
     if (!(subscriber instanceof HostedDestination)) return true

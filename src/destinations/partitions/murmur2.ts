@@ -6,7 +6,7 @@ export function partitionOfKey(key: Uint8Array, count: number): number {
   return (murmur2(key) & 0x7fff_ffff) % count
 }
 
-function murmur2(bytes: Uint8Array): number {
+export function murmur2(bytes: Uint8Array): number {
   let hash = seed ^ bytes.length
   let at = 0
   for (; at + 4 <= bytes.length; at += 4) {

@@ -39,7 +39,8 @@ export function publishToExchange(
   const death = { queue, reason, unixSeconds: Math.floor(clock.wall() / 1000) }
   const { properties, cycle } = recordDeath(message, death, clock.now())
   const skipped = cycle.map((one) => `$queue/${encodeName(one)}${address.slice(shown.length)}`)
-  const origin = { ...noOrigin, amqpProperties: properties, hasDeaths: true, partitioned: skipped }
+  const { routingKeys } = routingKey === undefined ? message.origin : noOrigin
+  const origin = { ...noOrigin, amqpProperties: properties, routingKeys, hasDeaths: true, partitioned: skipped }
   const key = routingKey ?? routeOf(message).routingKey
   const prefix = topicPrefixOf(address)?.text ?? ''
   // Routing may read from the store, which overwrites the payload.
@@ -52,7 +53,7 @@ export function publishToExchange(
       return { message: 'a routing key for amq.topic cannot begin with "$"' }
     const topic = orRefusal(() => topics.named(prefix + name))
     if (topic instanceof MqttError) return topic
-    if (skipped.includes(addressOfTopic(topic.name) ?? '')) return inCycle
+    if (routingKeys.length <= 1 && skipped.includes(addressOfTopic(topic.name) ?? '')) return inCycle
     // With QoS 0, a full queue would drop the letter without a refusal.
     const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
     letter.origin = next === exchange ? origin : { ...origin, firstExchange: exchange }

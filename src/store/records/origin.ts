@@ -37,6 +37,8 @@ const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>
   firstExchange: text(16),
   hasDeaths: flag(20),
   refusedBy: texts(21),
+  routingKeys: texts(22),
+  earlierTopics: texts(23),
 }
 
 /** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */

@@ -123,6 +123,23 @@ const effects: Record<string, readonly [use: (scene: Scene) => unknown, outcome:
     (s) => s.bound('fanout').exchange('y', 'direct', { 'alternate-exchange': 'x' }).put('a', {}, 'y').read(),
     /^a$/,
   ],
+  'x-consistent-hash': [(s) => twoKeys(s.bound('x-consistent-hash', '1')), /^ab$/],
+  CC: [
+    (s) =>
+      s
+        .declare()
+        .put('a', { headers: { CC: ['q'] } }, '', 'other')
+        .read(),
+    /^a$/,
+  ],
+  BCC: [
+    (s) =>
+      s
+        .declare()
+        .put('a', { headers: { BCC: ['q'] } }, '', 'other')
+        .read(),
+    /^a$/,
+  ],
   'x-match': [(s) => twoHeaders(s.bound('headers', '', { h: 1, i: 2, 'x-match': 'any' })), /^ab$/],
   exclusive: [(s) => s.declare().read({ exclusive: true }) + s.read(), /^403/],
   'no-ack': [(s) => s.declare().fill('ab').read({ noAck: true }, 1), /^ab$/],
@@ -184,14 +201,18 @@ const effects: Record<string, readonly [use: (scene: Scene) => unknown, outcome:
   ],
 }
 
-const values: Given = { CC: ['other'], BCC: ['other'], 'x-dead-letter-strategy': 'at-least-once', 'x-delay': 60_000 }
+const values: Given = { 'x-dead-letter-strategy': 'at-least-once', 'x-delay': 60_000 }
 
 /** Sends one message along a path that has the entry. @returns what the consumer gets */
 function use(scene: Scene, place: string, name: string): string {
   const given = (wanted: string): Given => (place === wanted ? { [name]: values[name] ?? 3 } : {})
   const isStream = place === 'Consumer' && name.startsWith('x-stream')
   scene.declare('q', isStream ? stream : given('Queue'))
-  scene.exchange('x', place === 'Exchange type' ? name : 'fanout', given('Exchange'))
+  scene.exchange(
+    'x',
+    place === 'Exchange type' ? name : name.startsWith('hash-') ? 'x-consistent-hash' : 'fanout',
+    given('Exchange'),
+  )
   scene.publisher.call(methods.queueBind, { queue: 'q', exchange: 'x' })
   scene.publisher.call(methods.basicQos, { prefetchCount: 1, prefetchSize: name === 'prefetch_size' ? 1 : 0 })
   scene.start(scene.publisher, { noLocal: name === 'no-local', arguments: tableOf(given('Consumer')) })

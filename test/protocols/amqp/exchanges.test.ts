@@ -41,7 +41,7 @@ test.for<[string, (channel: TestChannel) => unknown, RegExp | undefined]>([
     declare({ exchange: 'y', arguments: tableOf({ 'alternate-exchange': 1 }) }),
     /^406 .*invalid/,
   ],
-  ['an unknown type', declare({ exchange: 'y', type: 'x-delayed-message' }), /^406 .*'x-delayed-message'/],
+  ['an unknown type', declare({ exchange: 'y', type: 'x-random' }), /^406 .*'x-random'/],
   ['a predeclared exchange', declare({ exchange: 'amq.topic', type: 'topic' }), undefined],
   ['a reserved name', declare({ exchange: 'amq.new' }), /^403 .*reserved prefix/],
   ['the default exchange', declare({ exchange: '' }), /^403/],

@@ -108,7 +108,9 @@ function decoded(hex: string): Origin {
 
 test('the tags stay as they are, and unknown ones are skipped', () => {
   const known = 'ff 010163 020175 030161 04016f 050131 06020171 0710 000000000000f03f 0000000000000040 080172'
-  expect(decoded(`${known} 7f03010203 0900 0a00 0b00 0c00 0d00 0e00 0f0107 100178 1400 15020166 800100`)).toEqual({
+  expect(
+    decoded(`${known} 7f03010203 0900 0a00 0b00 0c00 0d00 0e00 0f0107 100178 1400 15020166 1603016700 17020168 800100`),
+  ).toEqual({
     ...noOrigin,
     client: 'c',
     user: 'u',
@@ -128,6 +130,8 @@ test('the tags stay as they are, and unknown ones are skipped', () => {
     firstExchange: 'x',
     hasDeaths: true,
     refusedBy: ['f'],
+    routingKeys: ['g', ''],
+    earlierTopics: ['h'],
   })
 })
 

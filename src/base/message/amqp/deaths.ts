@@ -5,6 +5,7 @@ import { decodeContentProperties, encodeContentProperties } from './content-prop
 import { encodeTable, type FieldTable, type FieldValue, splitTable, timestampField } from './field-table.ts'
 import { amqpPropertiesOf } from './mqtt-properties.ts'
 import { routeOf } from './names.ts'
+import { copyHeader, keysIn } from './routing-keys.ts'
 
 export interface Death {
   /** As AMQP clients write it. */
@@ -30,10 +31,12 @@ export function recordDeath(message: Message, death: Death, nowMs: number): Reco
   // A client that publishes a message again with these headers begins a new history.
   const history = message.origin.hasDeaths ? (fields!.get(historyHeader)!.decode() as readonly FieldTable[]) : []
   const { exchange, routingKey } = routeOf(message)
+  // The keys of BCC stay hidden, and those of CC no longer apply after a queue has replaced the routing key.
+  const copyKeys = message.origin.routingKeys.length > 1 ? keysIn(fields?.get(copyHeader)?.decode()) : []
   const same = history.find((entry) => entry.get('queue') === queue && entry.get('reason') === reason)
   const latest = same
     ? new Map(same).set('count', Number(same.get('count')) + 1)
-    : firstEntry(death, exchange, routingKey, expiration)
+    : firstEntry(death, exchange, [routingKey, ...copyKeys], expiration)
   const entries = [latest, ...history.filter((entry) => entry !== same)]
 
   const headers = new Map<string, FieldValue>(fields).set(historyHeader, entries)
@@ -47,7 +50,12 @@ export function recordDeath(message: Message, death: Death, nowMs: number): Reco
   }
 }
 
-function firstEntry(death: Death, exchange: string, routingKey: string, expiration: Buffer | undefined): FieldTable {
+function firstEntry(
+  death: Death,
+  exchange: string,
+  keys: readonly string[],
+  expiration: Buffer | undefined,
+): FieldTable {
   const entry = new Map<string, FieldValue>()
   if (expiration !== undefined) entry.set('original-expiration', String(Number(expiration.toString())))
   return entry
@@ -56,5 +64,5 @@ function firstEntry(death: Death, exchange: string, routingKey: string, expirati
     .set('queue', death.queue)
     .set('time', timestampField(death.unixSeconds))
     .set('exchange', exchange)
-    .set('routing-keys', [routingKey])
+    .set('routing-keys', keys)
 }

@@ -55,7 +55,8 @@ export function levelOfWord(word: string, exchange: string): string {
 /** Where an AMQP client has published the message, or would have to. The key of an MQTT message can exceed 255 bytes. */
 export function routeOf({ topic, origin }: { readonly topic: Topic; readonly origin: Origin }): Route {
   const route = routeOfTopic(topic.shown)
-  return origin.firstExchange === undefined ? route : { exchange: origin.firstExchange, routingKey: route.routingKey }
+  if (origin.firstExchange === undefined) return route
+  return { exchange: origin.firstExchange, routingKey: origin.routingKeys[0] ?? route.routingKey }
 }
 
 /** The inverse of `topicOfRoute`. */

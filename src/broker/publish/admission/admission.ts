@@ -1,8 +1,9 @@
 import { HookTimeoutError } from '../../../peers/connections/hooks.ts'
 import { addressOfTopic } from '../../../destinations/address.ts'
+import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import { Message } from '../../../base/message/message.ts'
 import { producerOffsetProperty } from '../../../base/message/producer-offset.ts'
-import type { MqttError } from '../../../base/message/reason.ts'
+import { MqttError } from '../../../base/message/reason.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import { withoutUserProperties } from '../../../base/message/user-properties.ts'
 import { deadLetterProperties } from '../../../destinations/dead-letters.ts'
@@ -17,7 +18,9 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { remedies } from '../../../base/message/remedies.ts'
 
 type AdmissionParts = PublisherParts &
-  Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'>
+  Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'> & {
+    readonly furtherCopies: FurtherCopies
+  }
 
 /** What the layers above decide. */
 export interface AdmissionRules extends Reservations {
@@ -73,8 +76,28 @@ export class Admission {
     return isReservedBy(this.rules, address) ? reservedTopic : undefined
   }
 
-  /** Checks the permissions, and asks the host program. `then` gets the reason of a refusal. */
+  /** Checks the permissions, and asks the host program, for each routing key. `then` gets the reason of a refusal. */
   authorize(
+    ingress: Ingress,
+    publisher: MessagePublisher,
+    address: Address,
+    message: Message,
+    then: (denied: MqttError | undefined) => void,
+  ): void {
+    const { routingKeys } = message.origin
+    if (routingKeys.length <= 1) return this.#authorizeTopic(ingress, publisher, address, message, then)
+    const topics = this.#parts.furtherCopies.topicsOf(address.topic, routingKeys)
+    const next = (denied: MqttError | undefined): void => {
+      const topic = topics.shift()
+      if (denied !== undefined || topic === undefined) return then(denied)
+      this.#authorizeTopic(ingress, publisher, { ...address, topic }, message, (error) =>
+        next(error && ofFurtherKey(error, topic)),
+      )
+    }
+    this.#authorizeTopic(ingress, publisher, address, message, next)
+  }
+
+  #authorizeTopic(
     ingress: Ingress,
     publisher: MessagePublisher,
     address: Address,
@@ -87,8 +110,8 @@ export class Admission {
     const denial = (): MqttError | undefined =>
       this.eventDenial(address) ?? publishDenial(publisher.permitted(), address, publishActions(retain, will))
     const denied = denial()
-    // After the permissions, so that a client learns nothing about queues that it may not use.
-    const missing = denied ?? this.missingDestination(address)
+    // After the permissions, so that a client learns nothing about queues that it may not use. One of several keys may name no queue.
+    const missing = denied ?? (message.origin.routingKeys.length > 1 ? undefined : this.missingDestination(address))
     const isDecision = address.kind === 'commit' || address.kind === 'abort'
     if (missing !== undefined || isDecision || !hooks.authorizePublish) return then(missing)
     const stored = ingress === 'publish' || will ? undefined : ({ stored: true } as const)
@@ -119,6 +142,11 @@ export class Admission {
       then(denied ? 'refused' : 'allowed')
     })
   }
+}
+
+function ofFurtherKey(error: MqttError, { shown }: Topic): MqttError {
+  if (error instanceof HookTimeoutError) return error
+  return new MqttError(error.reason, error.clause, `CC or BCC adds the topic ${shown}: ${error.message}`, error.facts)
 }
 
 /** The message as subscribers will get it. */

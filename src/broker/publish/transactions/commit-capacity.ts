@@ -1,4 +1,5 @@
 import type { BrokerServices } from '../../../peers/broker-services.ts'
+import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import type { FullQueues } from '../../../destinations/full-queues.ts'
 import { wrap } from '../../../destinations/partitions/envelope.ts'
 import type { PartitionRoutes } from '../../../destinations/partitions/routes.ts'
@@ -7,13 +8,18 @@ import type { ReservedAhead } from '../../../base/quotas/reservations.ts'
 
 export interface CommitCapacityParts extends Pick<BrokerServices, 'tree' | 'cluster' | 'store'> {
   readonly fullQueues: FullQueues
+  readonly furtherCopies: FurtherCopies
   readonly partitionRoutes: PartitionRoutes
 }
 
-/** A message and its copies for partitions, each of which must fit into the queue to another node. */
-export function withCopies({ cluster, partitionRoutes }: CommitCapacityParts, message: Message): Message[] {
+/** A message and its copies for partitions and hashes, each of which must fit into the queue to another node. */
+export function withCopies(
+  { cluster, partitionRoutes, furtherCopies }: CommitCapacityParts,
+  message: Message,
+): Message[] {
   const targets = cluster.alone ? undefined : partitionRoutes.targetsOf(message)
-  return [message, ...(targets ?? []).map((target) => wrap(message, target))]
+  const hashed = cluster.alone ? [] : furtherCopies.of(message).map((copy) => copy.message)
+  return [message, ...hashed, ...(targets ?? []).map((target) => wrap(message, target))]
 }
 
 /** Whether buffers and the queues to other nodes would take a message after those that are ahead of it. */

@@ -37,7 +37,12 @@ export function partlyHiddenFilter({ session, topicPrefix }: Peer, filters: read
 }
 
 /** A dead letter or a hashed message has a new topic, so the rules for its first topic no longer keep it from a consumer. */
-export function refuseHiddenTopics(parts: BrokerParts, peer: Peer, filter: string, by = 'a dead-letter exchange'): AmqpError {
+export function refuseHiddenTopics(
+  parts: BrokerParts,
+  peer: Peer,
+  filter: string,
+  by = 'a dead-letter exchange',
+): AmqpError {
   countRefusedFilter(parts, peer, filter, notAllowed.subscribe)
   const why = `no permission to receive all of ${filter}, which ${by} could pass on`
   return new AmqpError('accessRefused', `the binding is refused: ${why}; bind a narrower key, or allow receive`)

@@ -1,13 +1,14 @@
 import type { Broker } from '../../../broker/broker.ts'
 import { json, writing } from '../../../coordination/port/wire/fields.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
-import {
-  encodeArguments,
-  type ExchangeBinding,
-  filterOf,
-hashType,} from '../../../destinations/bindings/binding.ts'
+import { encodeArguments, type ExchangeBinding, filterOf, hashType } from '../../../destinations/bindings/binding.ts'
 import { bindingCall, type BindingResult, type Bindings } from '../../../destinations/bindings/bindings.ts'
-import { bindingFault, difference, type ExchangeDeclaration, exchangeOf } from '../../../destinations/bindings/declarations.ts'
+import {
+  bindingFault,
+  difference,
+  type ExchangeDeclaration,
+  exchangeOf,
+} from '../../../destinations/bindings/declarations.ts'
 import { type Exchange, linkKey } from '../../../destinations/bindings/exchange-table.ts'
 import { isRoutable } from '../../../destinations/bindings/routable.ts'
 import type { FieldTable } from '../../../base/message/amqp/field-table.ts'
@@ -77,7 +78,7 @@ export class Exchanges {
     const subject = subjectOf(peer, name)
     const wanted = exchangeOf(declaration, subject)
     if (typeof wanted === 'string') return answer(failed(wanted))
- if (name === '') return answer(onDefault)
+    if (name === '') return answer(onDefault)
     const declare = (): void => {
       const { version } = this
       const known = this.find(peer, name)
@@ -86,7 +87,9 @@ export class Exchanges {
         : (this.#whyFull() ?? this.#bindings.declareExchange(prefixOf(peer), wanted, ownerOf(peer)))
       if (why !== undefined) return answer(this.#cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
-      this.#confirm(version, (error) => answer(error ?? failed(difference(wanted, this.find(peer, name) ?? wanted, subject))))
+      this.#confirm(version, (error) =>
+        answer(error ?? failed(difference(wanted, this.find(peer, name) ?? wanted, subject))),
+      )
     }
     const checkAlternate = (): void =>
       wanted.alternate === undefined ? declare() : this.#ifWritable(peer, wanted.alternate, answer, declare)
@@ -171,7 +174,8 @@ export class Exchanges {
     this.#permittedBinding(peer, request, isRemoval, answer, (binding, hidden) =>
       this.#queues.findPermitted(peer, request.destination, isRemoval ? 'subscribe' : 'use', (found) => {
         if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
-        if (hidden !== undefined && binding.type === hashType) return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden, hashType))
+        if (hidden !== undefined && binding.type === hashType)
+          return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden, hashType))
         const change = { address: found.address, binding, isRemoval, hasHiddenTopics: hidden !== undefined }
         const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
           calls.callJson(node, callMs, bindingCall, { change }, (result) =>

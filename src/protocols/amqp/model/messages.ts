@@ -1,7 +1,6 @@
 // Builds a `Message` from the parts that an AMQP client sends, and gives the properties of any message for such a client.
 import type { Peer } from '../../../peers/connections/peer.ts'
 import { decodeContentProperties, encodeContentProperties } from '../../../base/message/amqp/content-properties.ts'
-import { decodeTable, isFieldArray } from '../../../base/message/amqp/field-table.ts'
 import { DeliveryMode, mqttPropertiesOf } from '../../../base/message/amqp/mqtt-properties.ts'
 import { directReplyName } from '../../../base/message/amqp/server-names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
@@ -10,11 +9,11 @@ import { noOrigin, type Origin } from '../../../base/message/origin.ts'
 import type { PropertyLimits } from '../../../base/message/properties.ts'
 import type { QoS, Topic } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
+import { type RoutingHeaders, routingHeadersOf } from './routing-headers.ts'
 
 export { amqpPropertiesOf as propertiesOf } from '../../../base/message/amqp/mqtt-properties.ts'
 
 const directReplyToBytes = Buffer.from(directReplyName)
-const routingHeaders = ['CC', 'BCC']
 /** Ten years, as in RabbitMQ. */
 const maxExpirationMs = 315_360_000_000
 
@@ -23,6 +22,7 @@ export class MessageTemplate {
   readonly isPersistent: boolean
   /** The property `reply_to` names `replyQueue`. */
   readonly asksDirectReply: boolean
+  readonly routing: RoutingHeaders
   readonly #origin: Origin
   readonly #mqttProperties: Uint8Array | undefined
   readonly #expirationMs: number
@@ -35,22 +35,29 @@ export class MessageTemplate {
   constructor(sent: Uint8Array, from: Pick<Peer, 'username'>, limits: PropertyLimits, replyQueue?: string) {
     const properties = decodeContentProperties(sent)
     if (properties.userId !== undefined) checkUser(properties.userId.toString(), from.username)
-    if (properties.headers !== undefined) checkRouting(properties.headers)
+    this.routing = routingHeadersOf(properties.headers)
     this.isPersistent = properties.deliveryMode === DeliveryMode.persistent
     this.#expirationMs = properties.expiration === undefined ? Infinity : parseExpiration(properties.expiration)
     this.#mqttProperties = mqttPropertiesOf(properties, limits)
     this.asksDirectReply = properties.replyTo?.equals(directReplyToBytes) === true
-    if (this.asksDirectReply) {
-      if (replyQueue === undefined) throw new AmqpError('preconditionFailed', 'fast reply consumer does not exist')
-      const changed = encodeContentProperties({ ...properties, replyTo: Buffer.from(replyQueue) })
+    if (this.asksDirectReply && replyQueue === undefined)
+      throw new AmqpError('preconditionFailed', 'fast reply consumer does not exist')
+    if (this.asksDirectReply || this.routing.shown !== undefined) {
+      const replyTo = this.asksDirectReply ? Buffer.from(replyQueue!) : properties.replyTo
+      const changed = encodeContentProperties({
+        ...properties,
+        replyTo,
+        headers: this.routing.shown ?? properties.headers,
+      })
       sent = copyBytes(changed, 0, changed.length)
     }
     this.#origin = { ...noOrigin, amqpProperties: sent }
   }
 
-  /** The memory of the properties in both forms. */
+  /** The memory of the properties in both forms, and of the keys. */
   get bytes(): number {
-    return this.#origin.amqpProperties!.length + (this.#mqttProperties?.length ?? 0)
+    const keyBytes = this.routing.keys.reduce((sum, key) => sum + key.length, 0)
+    return keyBytes + this.#origin.amqpProperties!.length + (this.#mqttProperties?.length ?? 0)
   }
 
   /** The message refers to `source[start, end)` without a copy. */
@@ -67,21 +74,6 @@ function checkUser(claimed: string, username = 'guest'): void {
   if (claimed === username) return
   const why = `user_id property set to '${claimed}' but authenticated user was '${username}'`
   throw new AmqpError('preconditionFailed', why)
-}
-
-/** The queues of further routing keys would miss a confirmed message. Only a list names such keys. */
-function checkRouting(headers: Buffer): void {
-  // Both names contain these bytes. Few other headers do, so most tables are not decoded again.
-  if (!headers.includes('CC')) return
-  const table = decodeTable(headers)
-  for (const name of routingHeaders) {
-    const keys = table.get(name)
-    if (isFieldArray(keys) && keys.length > 0)
-      throw new AmqpError(
-        'preconditionFailed',
-        `the header '${name}' is not supported: publish once for each routing key`,
-      )
-  }
 }
 
 function parseExpiration(bytes: Buffer): number {

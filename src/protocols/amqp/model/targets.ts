@@ -58,6 +58,16 @@ export class PublishTarget {
     }
   }
 
+  /** Whether the rules allow the selected route, and each key of CC and BCC in its exchange. */
+  isPermitted(furtherKeys: readonly string[]): boolean {
+    if (!this.#peer.session!.mayPublish(this.topic)) return false
+    if (furtherKeys.length === 0) return true
+    const keys = [this.#route!.routingKey, ...furtherKeys]
+    for (const topic of this.#context.broker.parts.furtherCopies.topicsOf(this.topic, keys))
+      if (!this.#peer.session!.mayPublish(topic)) return false
+    return true
+  }
+
   /**
    * @param sent has `topic`
    * @returns `sent`, or its copy for the first alternate exchange that routes it; undefined: nobody would get it
@@ -65,7 +75,7 @@ export class PublishTarget {
   routable(sent: Message): Message | undefined {
     const { exchanges } = this.#context
     let exchange = this.#exchange
-    if (exchange === undefined) return this.lacksQueue ? undefined : sent
+    if (exchange === undefined) return this.lacksQueue ? this.#byFurtherKeys(sent) : sent
     if (exchanges.isRoutable(sent)) return sent
     const { routingKey } = this.#route!
     const visited = [exchange.name]
@@ -74,7 +84,8 @@ export class PublishTarget {
       visited.push(name)
       if (name === '') {
         const topic = this.#context.queues.topicOf(this.#peer, routingKey)
-        return topic === undefined ? undefined : this.#redirected(sent, topic)
+        const named = this.#redirected(sent, topic ?? topicOfRoute('', routingKey))
+        return topic === undefined ? this.#byFurtherKeys(named) : named
       }
       exchange = exchanges.find(this.#peer, name)
       const copy = exchange && this.#redirected(sent, topicOfRoute(name, routingKey))
@@ -89,6 +100,11 @@ export class PublishTarget {
     if (!parts.fullQueues.any) return undefined
     // The repetition of a message with an id would count as a duplicate, and never reach the queue that was full.
     return skipFullQueues(parts, destinations, message, !publishing.isDeduplicated(this.#peer, message))
+  }
+
+  /** For a message whose own key names no queue. */
+  #byFurtherKeys(message: Message): Message | undefined {
+    return this.#context.broker.parts.furtherCopies.of(message).length > 0 ? message : undefined
   }
 
   #hasQueueHere(): boolean {

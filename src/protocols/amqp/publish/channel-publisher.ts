@@ -1,3 +1,4 @@
+import { mqttExchange } from '../../../base/message/amqp/names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
 import type { Refusal } from '../../../base/message/reason.ts'
 import type { MessageProblem } from '../../../sessions/ledger.ts'
@@ -6,7 +7,7 @@ import type { AmqpChannel } from '../channel.ts'
 import { maxKeptPropertiesBytes, type PublishRoute } from '../incoming-message.ts'
 import { MessageTemplate } from '../model/messages.ts'
 import { PublishTarget } from '../model/targets.ts'
-import { AmqpError } from '../wire/errors.ts'
+import { AmqpError, invalid } from '../wire/errors.ts'
 import { methods } from '../wire/methods.ts'
 import { ChannelConfirms } from './channel-confirms.ts'
 import type { ReceiptTaker } from '../model/confirms.ts'
@@ -46,6 +47,7 @@ export class ChannelPublisher implements ReceiptTaker {
   publish(route: PublishRoute, properties: Uint8Array, source: Uint8Array, start: number, end: number): void {
     if (route.immediate) throw new AmqpError('notImplemented', 'immediate=true')
     const template = this.#templateOf(properties)
+    if (template.routing.keys.length > 0) this.#checkKeys(route, template, end - start)
     if (this.#transaction !== undefined) return this.#addToTransaction(route, template, copyBytes(source, start, end))
     if (this.#context.blocked.isActive && this.#waitsForSpace(route, template, source, start, end)) return
     this.#send(route, template, source, start, end)
@@ -99,16 +101,34 @@ export class ChannelPublisher implements ReceiptTaker {
     if (properties === this.#properties && !this.#template!.asksDirectReply) return this.#template!
     const { peer, consumers } = this.#channel
     const template = new MessageTemplate(properties, peer, this.#context.broker.parts.limits, consumers.replyQueue)
+    if (template.routing.showsBlindCopy) throw invalid('the header BCC must be a list of routing keys')
     if (properties.length > maxKeptPropertiesBytes) return template
     this.#properties = properties
     return (this.#template = template)
+  }
+
+  /** @throws AmqpError */
+  #checkKeys(
+    { exchange, routingKey }: PublishRoute,
+    { routing: { keys }, bytes }: MessageTemplate,
+    bodyBytes: number,
+  ): void {
+    const { destinations, parts } = this.#context.broker
+    const why = destinations.bindings.olderNodes.refusal('the headers CC and BCC')
+    if (why !== undefined) throw invalid(why)
+    if (exchange === mqttExchange && [routingKey, ...keys].some((key) => key.startsWith('$')))
+      throw invalid('with CC or BCC, a routing key for amq.topic cannot begin with "$"')
+    // All copies are in memory until they are written together.
+    const { maxBytes } = parts.turn.input
+    if (keys.length * (bodyBytes + bytes) > maxBytes)
+      throw invalid(`the copies for CC and BCC may have ${maxBytes} bytes together: publish with fewer keys`)
   }
 
   #addToTransaction(route: PublishRoute, template: MessageTemplate, body: Uint8Array): void {
     const send = (): void => this.#guarded(route, template, body)
     this.#target.select(route)
     // A denial at the commit would come after the earlier messages of the transaction.
-    if (!this.#channel.peer.session!.mayPublish(this.#target.topic)) send()
+    if (!this.#target.isPermitted(template.routing.keys)) send()
     else this.transaction.add(body.length + template.bytes, send)
   }
 
@@ -141,9 +161,10 @@ export class ChannelPublisher implements ReceiptTaker {
     target.select(route)
     const qos = this.#needsQos1(route, template) ? 1 : 0
     const sent = template.message(peer, target.topic, qos, source, start, end, parts.now())
+    const { keys } = template.routing
+    if (keys.length > 0) sent.origin = { ...sent.origin, routingKeys: [route.routingKey, ...keys] }
     // The port denies a message that the client may not publish, before an alternate exchange or a return reveals anything.
-    const isExamined =
-      (route.mandatory || target.lacksQueue || target.hasAlternate) && peer.session!.mayPublish(sent.topic)
+    const isExamined = (route.mandatory || target.lacksQueue || target.hasAlternate) && target.isPermitted(keys)
     const routable = isExamined ? target.routable(sent) : sent
     const id = peer.confirms.publishing(this, qos === 1, routable && target.skipFullQueues(routable))
     this.#outstanding += qos

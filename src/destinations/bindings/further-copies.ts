@@ -1,0 +1,163 @@
+import { encodeName, mqttExchange, routeOf, routeOfTopic, topicOfRoute } from '../../base/message/amqp/names.ts'
+import { Message } from '../../base/message/message.ts'
+import type { Origin } from '../../base/message/origin.ts'
+import type { Topic } from '../../base/message/topic.ts'
+import type { BrokerServices } from '../../peers/broker-services.ts'
+import type { Match } from '../../routing/delivery.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
+import { addressOfTopic, topicOfAddress } from '../address.ts'
+import type { Destinations } from '../destinations.ts'
+import { Fullness, type FullQueues } from '../full-queues.ts'
+import { HostedDestination } from '../hosted-destination.ts'
+import type { PartitionRoutes } from '../partitions/routes.ts'
+
+interface CopyParts extends Pick<BrokerServices, 'topics' | 'tree'> {
+  readonly fullQueues: FullQueues
+  readonly partitionRoutes: PartitionRoutes
+}
+
+export interface FurtherCopy {
+  readonly message: Message
+  /** The queues and streams that get it by a binding or by their name, and get no earlier copy. */
+  readonly addresses: readonly string[]
+}
+
+const noCopies: readonly FurtherCopy[] = []
+
+/**
+ * The copies of a message for the recipients that its own topic does not reach. The node of the publisher makes them, and each has
+ * an ordinary topic, so forwarding and moves need no special case.
+ *
+ *   a key of CC or BCC           the topic of that key. The recipients of earlier keys ignore it
+ *   a queue that a hash selects  the topic of that queue, so one queue gets it even while nodes disagree about the bindings
+ */
+export class FurtherCopies {
+  /** Whether a hashing exchange has had a binding. A field, because each PUBLISH reads it. */
+  hasHashes = false
+  readonly #parts: CopyParts
+  readonly #broker: { readonly destinations: Destinations }
+
+  constructor(parts: CopyParts, broker: { readonly destinations: Destinations }) {
+    this.#parts = parts
+    this.#broker = broker
+  }
+
+  /** For a message that is published on this node. */
+  of(message: Message): readonly FurtherCopy[] {
+    const mayHaveCopies =
+      message.origin.routingKeys.length > 1 ||
+      (this.hasHashes && this.#broker.destinations.bindings.index.mayBeHashed(message.topic))
+    return mayHaveCopies && !message.origin.isRetainOnly ? this.#copiesOf(message) : noCopies
+  }
+
+  /** The other topics that the keys have in the exchange of `topic`, each once. */
+  topicsOf(topic: Topic, routingKeys: readonly string[]): Topic[] {
+    const { exchange } = routeOfTopic(topic.shown)
+    const names = new Set<string>()
+    for (const key of routingKeys.slice(1)) {
+      // Such topics belong to the broker. A publisher cannot name them, but a dead letter keeps its keys in another exchange.
+      if (exchange !== mqttExchange || !key.startsWith('$'))
+        names.add(this.topicName(topic.tenantPrefix, exchange, key))
+    }
+    names.delete(topic.name)
+    return Array.from(names, (name) => this.#parts.topics.named(name))
+  }
+
+  /** A key of the default exchange can also name a stream. */
+  topicName(prefix: string, exchange: string, key: string): string {
+    const name = prefix + topicOfRoute(exchange, key)
+    if (exchange !== '' || this.#named(name) !== undefined) return name
+    const stream = `${prefix}$stream/${encodeName(key)}`
+    return this.#named(stream) === undefined ? name : stream
+  }
+
+  /** The queues and streams that get a message under its own topic: by their name, by a binding, or into a partition. */
+  addressesByTopic(message: Message): string[] {
+    const named = this.#named(message.topic.name)
+    if (named !== undefined) return [named]
+    const partitioned = this.#parts.partitionRoutes.targetsOf(message)?.map(({ base }) => base) ?? []
+    return [...this.#broker.destinations.bindings.index.addressesFor(message), ...partitioned].filter(this.#exists)
+  }
+
+  /** Call it before the message is routed: the queues of its copies must neither take nor refuse it a second time. */
+  exclude(message: Message, copies: readonly FurtherCopy[]): void {
+    const others = copies.flatMap(({ addresses }) => addresses)
+    const { origin } = message
+    const refusedBy = origin.refusedBy.filter((address) => !others.includes(address))
+    const hashed = copies.flatMap((copy) => (copy.message.origin.earlierTopics.length === 0 ? copy.addresses : []))
+    message.origin = { ...origin, refusedBy, partitioned: [...origin.partitioned, ...hashed] }
+  }
+
+  /** The recipients of a copy on this node, without the subscribers that have got the message for an earlier key. */
+  matchOf(copy: Message): Match<LocalSubscriber> {
+    const { tree, topics } = this.#parts
+    const served = new Set<LocalSubscriber>()
+    for (const name of copy.origin.earlierTopics) {
+      const topic = topics.named(name)
+      for (const { subscriber } of tree.match(topic).deliveries) {
+        const isTested = subscriber instanceof HostedDestination && subscriber.bindings.isTesting
+        if (isTested ? subscriber.bindings.isOwn(topic) : subscriber.mayReceive(topic)) served.add(subscriber)
+      }
+    }
+    const match = tree.match(copy.topic)
+    if (served.size === 0) return match
+    return { ...match, deliveries: match.deliveries.filter(({ subscriber }) => !served.has(subscriber)) }
+  }
+
+  #copiesOf(message: Message): FurtherCopy[] {
+    const { topics, fullQueues } = this.#parts
+    const { exchange, routingKey } = routeOf(message)
+    const { partitioned, refusedBy, routingKeys: keys } = message.origin
+    const origin = { ...message.origin, firstExchange: exchange, routingKeys: keys.length > 0 ? keys : [routingKey] }
+    // A full queue still gets its copy, in order to count it or to make a dead letter of it.
+    const served = new Set([
+      ...partitioned.filter((one) => !refusedBy.includes(one)),
+      ...this.addressesByTopic(message),
+    ])
+    const copies: FurtherCopy[] = []
+    const byKey = [message]
+    for (const topic of keys.length > 1 ? this.topicsOf(message.topic, keys) : []) {
+      const copy = copyOf(message, topic, origin)
+      const addresses = this.addressesByTopic(copy).filter((address) => !served.has(address))
+      if (addresses.length === 0 && routeOfTopic(topic.shown).exchange === '') continue
+      copy.origin = {
+        ...origin,
+        earlierTopics: byKey.map((earlier) => earlier.topic.name),
+        partitioned: [...served, ...refusedBy],
+        refusedBy: refusedBy.filter((address) => addresses.includes(address)),
+      }
+      for (const address of addresses) served.add(address)
+      copies.push({ message: copy, addresses })
+      byKey.push(copy)
+    }
+    for (const source of byKey)
+      for (const address of this.#broker.destinations.bindings.index.hashedFor(source, this.#exists)) {
+        if (served.has(address)) continue
+        served.add(address)
+        const topic = topics.named(topicOfAddress(address))
+        // A backend must not stop the devices.
+        const isDropped = exchange === mqttExchange && fullQueues.fullnessOf(topic.name) !== Fullness.none
+        const copy = copyOf(message, topic, isDropped ? { ...origin, refusedBy: [address] } : origin)
+        copies.push({ message: copy, addresses: [address] })
+      }
+    return copies
+  }
+
+  #named(topic: string): string | undefined {
+    const address = addressOfTopic(topic)
+    return address !== undefined && this.#exists(address) ? address : undefined
+  }
+
+  /** A stored queue also exists while its node is unreachable. The bindings of a temporary one are still known after its end. */
+  readonly #exists = (address: string): boolean => {
+    const { hosted, configured, directory } = this.#broker.destinations
+    return hosted.has(address) || configured.has(address) || directory.has(address)
+  }
+}
+
+function copyOf(message: Message, topic: Topic, origin: Origin): Message {
+  const { qos, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher } = message
+  const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
+  copy.origin = origin
+  return copy
+}
