@@ -108,6 +108,7 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
         yield* sumOf(file, ([name, { password, scram }]) => [name, password?.text, scram && verifierText(scram)]),
       )
     }
+  const virtualHosts = Array.from(tenants.named, ([name, { virtualHost }]) => virtualHost && [name, virtualHost])
   const each = (valueOf: (auth: AuthConfig) => unknown): unknown => setOf(auths.map(valueOf))
   return [
     ['accepts anonymous clients', opens, anonymous.length > 0],
@@ -130,6 +131,7 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
     // Two hashes of the same password differ, too.
     ['the password hashes in files', other, setOf(hashes)],
     ['the names in tenants', access, setOf([...tenants.named.keys(), tenants.others && '*'])],
+    ['the virtual hosts in tenants', other, setOf(virtualHosts)],
     ['the hook authenticate', access, hooks.authenticate !== undefined],
     ['the hook exchange', access, hooks.exchange !== undefined],
   ]

@@ -7,6 +7,7 @@ import { workQueueRoutes } from '../../src/admin/routes/destinations.ts'
 import { BusiestSampler } from '../../src/admin/sessions/busiest.ts'
 import { messageRoutes } from '../../src/admin/routes/diagnostics.ts'
 import { deadLetterRoutes, delayedRoutes } from '../../src/admin/routes/stored-messages.ts'
+import { exchangeRoutes } from '../../src/admin/routes/exchanges.ts'
 import { streamRoutes } from '../../src/admin/routes/streams.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
@@ -42,6 +43,15 @@ export class SimOperator {
     return this.#adminOf(this.#node).api.call(route.method, target, body) as never
   }
 
+  /** As `call`, for a request that waits for the disk or for other nodes. */
+  readonly change: ApiCall = async (route, input) => {
+    const request = this.call(route, input)
+    let isDone = false
+    void request.catch(() => {}).then(() => (isDone = true))
+    for (let turns = 0; turns < 2000 && !isDone; turns++) this.cluster.run(await Promise.resolve(10))
+    return request
+  }
+
   /** The broker that has last started with this name. */
   brokerOf(node: string): Broker {
     return (this.#starts.mock.contexts as Broker[]).findLast(({ destinations }) => destinations.self === node)!
@@ -71,6 +81,7 @@ export class SimOperator {
       ),
       ...workQueueRoutes(new DestinationAdmin('queue', services, self)),
       ...streamRoutes(new DestinationAdmin('stream', services, self), new SessionAdmin(services, self)),
+      ...exchangeRoutes(broker),
       ...deadLetterRoutes(services, self),
       ...delayedRoutes(services, self),
     ]

@@ -8,6 +8,7 @@ export { deadLetterContract as deadLetters, delayedContract as delayed } from '.
 export { deviceContract as devices } from './devices.ts'
 export { diagnosticsContract as diagnostics } from './diagnostics.ts'
 export { eventContract as events } from './events.ts'
+export { bindingContract as bindings, exchangeContract as exchanges } from './exchanges.ts'
 export { healthContract as health } from './health.ts'
 export { historyContract as history } from './history.ts'
 export { liveContract as live } from './dashboard.ts'

@@ -91,6 +91,13 @@ export const paths = {
     set: post('/v1/devices/:id/attributes', ['node', 'tenant', 'user']),
     delete: remove('/v1/devices/:id'),
   },
+  exchanges: {
+    list: get('/v1/exchanges'),
+    add: post('/v1/exchanges'),
+    delete: post('/v1/exchanges/delete'),
+    route: get('/v1/exchanges/route'),
+  },
+  bindings: { list: get('/v1/bindings'), add: post('/v1/bindings'), delete: post('/v1/bindings/delete') },
   events: { list: get('/v1/events') },
   stats: { tenants: get('/v1/tenants'), refusals: get('/v1/refusals') },
   history: { read: get('/v1/history'), nodes: get('/v1/history/nodes') },

@@ -26,6 +26,7 @@ export const statsContract = contractOf(paths.stats, () => ({
       forgotten: int,
       tenants: z.array(tenant),
       configured: z.array(z.string()).optional().describe('The names in the section `tenants`, which can include `*`.'),
+      acceptsAll: z.boolean().optional().describe('There are no log-ins, so AMQP clients can use any tenant.'),
     }),
   },
   refusals: {

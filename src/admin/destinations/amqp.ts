@@ -19,6 +19,7 @@ import {
   type FieldValue,
   isFieldArray,
   isFieldTable,
+  maxFieldDepth,
 } from '../../base/message/amqp/field-table.ts'
 import { decodeName, routeOf } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
@@ -30,7 +31,7 @@ export function declarationField(address: string, definition: Definition): Pick<
   const { type, isDurable, isExclusive, isAutoDelete, arguments: encoded } = declared
   return {
     amqp: {
-      name: decodeName(shownAddress(address).slice(address.indexOf('/') + 1)),
+      name: amqpNameOf(address),
       type,
       durable: isDurable,
       exclusive: isExclusive,
@@ -38,6 +39,10 @@ export function declarationField(address: string, definition: Definition): Pick<
       arguments: shownTable(decodeArguments(encoded)),
     },
   }
+}
+
+export function amqpNameOf(address: string): string {
+  return decodeName(shownAddress(address).slice(address.indexOf('/') + 1))
 }
 
 /** Applications make such a queue for each connection or process, so its name soon means nothing. */
@@ -67,7 +72,21 @@ export function amqpField(message: Message, withProperties: boolean | undefined)
   return { amqp: { ...routeOf(message), properties } }
 }
 
-function shownTable(table: FieldTable): Record<string, unknown> {
+/** @param field names the table in an error @throws AdminProblem if AMQP cannot carry it */
+export function tableOfJson(json: Readonly<Record<string, unknown>>, field = 'arguments'): FieldTable {
+  return valueOfJson(json, field, 0) as FieldTable
+}
+
+function valueOfJson(json: unknown, field: string, depth: number): FieldValue {
+  if (depth > maxFieldDepth) throw malformed(`${field}: is nested more than ${maxFieldDepth} times`)
+  if (typeof json !== 'object' || json === null) return json as FieldValue
+  if (Array.isArray(json)) return json.map((item) => valueOfJson(item, field, depth + 1))
+  if (Object.keys(json).some((name) => Buffer.byteLength(name) > 255))
+    throw malformed(`${field}: a name has more than 255 bytes`)
+  return new Map(Object.entries(json).map(([name, value]) => [name, valueOfJson(value, field, depth + 1)]))
+}
+
+export function shownTable(table: FieldTable): Record<string, unknown> {
   return Object.fromEntries(Array.from(table, ([name, value]) => [name, shownValue(value)]))
 }
 

@@ -29,6 +29,7 @@ import { configurationRoutes, logRoutes } from './configuration.ts'
 import { deadLetterRoutes, delayedRoutes, retainedRoutes } from './stored-messages.ts'
 import { deviceRoutes } from './devices.ts'
 import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
+import { exchangeRoutes } from './exchanges.ts'
 import { healthRoutes } from './health.ts'
 import { historyRoutes } from './history.ts'
 import { liveRoutes, logInRoutes } from './dashboard.ts'
@@ -40,6 +41,7 @@ import { storedOutputRoutes } from './stored-outputs.ts'
 import { streamRoutes } from './streams.ts'
 import { topicRoutes } from './topics.ts'
 import { userCsvRoutes } from './user-csv.ts'
+import { hasLogIns } from '../../protocols/amqp/model/open-tenant.ts'
 import { tenantStats } from '../../peers/statistics/tenant-stats.ts'
 
 /** The parts of a node that the admin API shows and changes. */
@@ -81,7 +83,13 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...messageRoutes(node, node.busiest, node.name),
     ...replicaRoutes(node.replica, node.copy ?? node.name, clock),
     ...traceRoutes(packetTrace, node.name),
-    ...bind(statsContract, { tenants: () => tenantStats(broker.tenants, broker.retained), refusals }),
+    ...bind(statsContract, {
+      tenants: () => ({
+        ...tenantStats(broker.tenants, broker.retained),
+        ...(broker.protocols.has('amqp') && !hasLogIns(broker.parts) && { acceptsAll: true }),
+      }),
+      refusals,
+    }),
     ...bind(metricsContract, { read: () => scrape(node) }),
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
@@ -100,6 +108,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     }),
     ...workQueueRoutes(new DestinationAdmin('queue', services, node.name)),
     ...streamRoutes(new DestinationAdmin('stream', services, node.name), sessions),
+    ...exchangeRoutes(broker),
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),
     ...topicRoutes(broker, new DestinationAdmin('stream', services, node.name)),

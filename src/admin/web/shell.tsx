@@ -44,6 +44,8 @@ interface Page {
 // Most visits do not need these pages.
 const Access = onDemand(async () => (await import('./pages/access.tsx')).Access)
 const Configuration = onDemand(async () => (await import('./pages/configuration.tsx')).Configuration)
+const Exchange = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchange)
+const Exchanges = onDemand(async () => (await import('./pages/exchanges.tsx')).Exchanges)
 const OutputForm = onDemand(async () => (await import('./pages/output-form.tsx')).OutputForm)
 const TestClient = onDemand(async () => (await import('./pages/test-client.tsx')).TestClient)
 
@@ -82,6 +84,8 @@ const menu: readonly { readonly heading?: string; readonly pages: readonly Page[
         View: (props) => <DestinationPage kind="stream" {...props} />,
         parent: 'queues',
       },
+      { path: 'exchanges', title: 'Exchanges', View: Exchanges },
+      { path: 'exchange', title: 'Exchange', View: Exchange, parent: 'exchanges' },
       { path: 'outputs', title: 'Outputs', View: Outputs },
       { path: 'output', title: 'Output', View: Output, parent: 'outputs' },
       { path: 'new-output', title: 'New output', View: OutputForm, parent: 'outputs', scope: 'admin' },

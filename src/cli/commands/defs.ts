@@ -13,7 +13,7 @@ export interface DefsFlags extends StoreFlags, ShowFlags {
 export function defsCommand(io: Io): Command {
   return commandGroup(
     'defs',
-    'export, import and compare definitions: users, rules, bans, tenants, queues, streams, outputs',
+    'export, import and compare definitions: users, rules, bans, tenants, queues, streams, exchanges, outputs',
   )
     .addCommand(exportCommand(io))
     .addCommand(importCommand(io))
@@ -28,7 +28,8 @@ function command(name: string, description: string): Command {
 
 const exportHelp = `
 Only the queues and streams of the configuration file are exported. Those that were created at run time are not; they
-are part of a backup. Of the outputs, only the stored ones are exported, without their connectors.`
+are part of a backup. Of the outputs, only the stored ones are exported, without their connectors. Exchanges and
+bindings are exported if they and their queues are durable.`
 
 function exportCommand(io: Io): Command {
   return command('export', 'write the definitions as JSON, including password hashes')

@@ -25,6 +25,10 @@ godwit bench pub --mode fanout -S 100 --size 1000
 godwit bench sub -t 'lamps/#' --seconds 60
 godwit bench conn -n 5000 --hold 30
 godwit bench latency --rate 5000 --seconds 30 --json
+godwit bindings add orders orders.new --routing-key '*.new'
+godwit bindings add amq.headers reports --argument format=pdf --argument version:=2
+godwit bindings ls --exchange orders
+godwit bindings rm orders orders.new --routing-key '*.new'
 godwit check alarms
 godwit check alarms --ignore slow-clients takeover-loop
 godwit check conn mqtts://broker.example -u monitor --pw-file monitor.password -w 0.5 -c 2
@@ -117,6 +121,10 @@ godwit doctor --data ./godwit-data --bundle support.json
 godwit events --type refused
 godwit events --client lamp-7 --json
 godwit events --no-follow --last 1000 | grep queue-full
+godwit exchanges add orders --type topic
+godwit exchanges add later --type x-delayed-message --argument x-delayed-type=direct --tenant shop
+godwit exchanges ls
+godwit exchanges rm orders
 godwit init --user ann
 godwit init /etc/godwit --user ann --password-file ann.password
 godwit log level

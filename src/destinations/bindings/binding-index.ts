@@ -90,6 +90,10 @@ export class BindingIndex {
     return known
   }
 
+  *all(): Generator<KnownBinding> {
+    for (const ofExchange of this.#from.values()) yield* ofExchange.values()
+  }
+
   /** The bindings of an exchange, by their keys. */
   from(prefix: string, exchange: string): ReadonlyMap<string, KnownBinding> {
     return this.#from.get(exchangeKey(prefix, exchange)) ?? none

@@ -136,9 +136,13 @@ export class Bindings {
 
   /** @returns why it is refused */
   declareExchange(prefix: string, exchange: Exchange, owner: string): string | undefined {
+    return this.typeRefusal(exchange) ?? this.exchanges.declare(prefix, exchange, owner)
+  }
+
+  /** Why the cluster cannot have such an exchange yet. */
+  typeRefusal(exchange: Exchange): string | undefined {
     const isNewType = exchange.isDelayed === true || exchange.type === hashType
-    const why = isNewType ? this.olderNodes.refusal(declaredTypeOf(exchange)) : undefined
-    return why ?? this.exchanges.declare(prefix, exchange, owner)
+    return isNewType ? this.olderNodes.refusal(declaredTypeOf(exchange)) : undefined
   }
 
   deleteExchange(prefix: string, name: string): void {

@@ -36,6 +36,14 @@ export function declaredTypeOf({ type, isDelayed }: Exchange): string {
   return isDelayed ? delayedType : type
 }
 
+/** The arguments with which `exchangeOf` gives this exchange. */
+export function argumentsOf({ type, isDelayed, alternate }: Exchange): FieldTable {
+  const table = new Map<string, string>()
+  if (isDelayed) table.set('x-delayed-type', type)
+  if (alternate !== undefined) table.set('alternate-exchange', alternate)
+  return table
+}
+
 const compared: Record<string, (exchange: Exchange) => string | boolean | undefined> = {
   type: declaredTypeOf,
   durable: ({ isDurable }) => isDurable,

@@ -21,6 +21,12 @@ export interface Exchange {
   readonly isDelayed?: boolean | undefined
 }
 
+export interface TenantExchange {
+  readonly prefix: string
+  readonly exchange: Exchange
+  readonly isBuiltIn: boolean
+}
+
 /** A binding between two exchanges. */
 export interface ExchangeLink extends ExchangeBinding {
   readonly destination: string
@@ -126,6 +132,13 @@ export class ExchangeTable {
 
   find(prefix: string, name: string): Exchange | undefined {
     return predeclared.get(name) ?? this.#existing(exchangeKey(prefix, name))?.exchange
+  }
+
+  /** The declared exchanges of all tenants, and the built-in ones of one tenant, without its default exchange. */
+  *all(prefix: string): Generator<TenantExchange> {
+    for (const exchange of predeclared.values()) if (exchange.name !== '') yield { prefix, exchange, isBuiltIn: true }
+    for (const [, row] of this.#rows)
+      if (row.exchange && exists(row)) yield { prefix: row.prefix, exchange: row.exchange, isBuiltIn: false }
   }
 
   /** For a binding of an exchange that exists. */

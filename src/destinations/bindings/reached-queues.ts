@@ -6,6 +6,7 @@ import { Message } from '../../base/message/message.ts'
 import { noOrigin } from '../../base/message/origin.ts'
 import type { DestinationParts } from '../context.ts'
 import type { Destinations } from '../destinations.ts'
+import { HostedDestination } from '../hosted-destination.ts'
 import { isRoutable } from './routable.ts'
 
 interface RouteQuestion extends Route {
@@ -41,9 +42,18 @@ export function queuesReached(
     message.origin = { ...noOrigin, amqpProperties, routingKeys }
     if (isRoutable(parts, destinations, message)) {
       const further = furtherCopies.of(message).flatMap(({ addresses }) => addresses)
-      return { exchange, addresses: [...furtherCopies.addressesByTopic(message), ...further].sort() }
+      const all = new Set([...furtherCopies.addressesByTopic(message), ...further, ...filteringHere(parts, message)])
+      return { exchange, addresses: [...all].sort() }
     }
     chain.add(destinations.bindings.exchanges.find(prefix, exchange)?.alternate ?? exchange)
   }
   return { exchange: first, addresses: [] }
+}
+
+/** The queues and streams of this node that take the message by a filter of their own. */
+function* filteringHere({ tree }: DestinationParts, { topic }: Message): Generator<string> {
+  for (const { subscriber } of tree.match(topic).deliveries) {
+    if (!(subscriber instanceof HostedDestination) || subscriber.state.definition.kind === 'buffer') continue
+    if (subscriber.bindings.isOwn(topic)) yield subscriber.destination.address
+  }
 }

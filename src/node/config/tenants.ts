@@ -7,6 +7,8 @@ import { sendingSchema } from './rates.ts'
 
 const count = (min: number) => wholeNumber(min, 1_000_000_000).optional()
 
+const virtualHostRule = 'must be a text of 1 to 255 bytes other than "/"'
+
 const tenantLimitsShape = {
   connections: count(1).describe('Open connections.'),
   sessions: count(1).describe('Sessions, including those of clients that are offline.'),
@@ -17,6 +19,11 @@ const tenantLimitsShape = {
     .optional()
     .describe('Size of all retained messages together.'),
   rates: sendingSchema.optional().describe('What all clients of the tenant may send together.'),
+  virtualHost: z
+    .string(virtualHostRule)
+    .refine((text) => text !== '' && text !== '/' && Buffer.byteLength(text) <= 255, virtualHostRule)
+    .optional()
+    .describe('Its name for AMQP and STOMP clients, such as `/shop`. Default: the name of the tenant.'),
 }
 
 /** Limits of a tenant. Missing ones are unlimited, up to the limits of the broker. */
@@ -30,6 +37,7 @@ const tenantLimitsSchema = object(
   queues: given.queues,
   retained: { messages: given.retainedMessages ?? Infinity, bytes: given.retainedBytes ?? Infinity },
   rates: given.rates ?? {},
+  virtualHost: given.virtualHost,
 }))
 
 const others = '*'
@@ -41,10 +49,24 @@ const wrong: z.core.$ZodErrorMap = ({ code }) => {
   return code === 'invalid_type' ? 'must be a map of tenants' : undefined
 }
 
+function checkVirtualHosts(map: Record<string, TenantSettings>, context: z.RefinementCtx): void {
+  const entries = Object.entries(map)
+  const owners = new Map(entries.flatMap(([tenant, { virtualHost }]) => (virtualHost ? [] : [[tenant, tenant]])))
+  for (const [tenant, { virtualHost }] of entries) {
+    if (virtualHost === undefined) continue
+    const refuse = (message: string): void =>
+      context.addIssue({ code: 'custom', path: [tenant, 'virtualHost'], message })
+    if (tenant === others) refuse('needs a tenant with a name')
+    else if (owners.has(virtualHost)) refuse(`is also the virtual host of the tenant "${owners.get(virtualHost)}"`)
+    else owners.set(virtualHost, tenant)
+  }
+}
+
 /** Tenants by name. An empty map is refused, because it is ambiguous: no tenant or all could be allowed. */
 export const tenantsSchema = z
   .record(name, tenantLimitsSchema, { error: wrong })
   .refine((map) => Object.keys(map).length > 0, 'must name a tenant, or be left out')
+  .superRefine(checkVirtualHosts)
   .transform((map): ConfiguredTenants => {
     const named = new Map(Object.entries(map))
     const settings = named.get(others)

@@ -2,10 +2,13 @@ import type { SendingRates } from './rates/message-rates.ts'
 import { Traffic } from '../../mqtt/traffic.ts'
 import { Tenant, type TenantLimits } from '../../sessions/tenant.ts'
 import { tenantOf } from '../../sessions/client-key.ts'
+import { VirtualHosts } from './virtual-hosts.ts'
 
 export interface TenantSettings extends TenantLimits {
   /** For all its clients together. */
   readonly rates: SendingRates
+  /** Default: the name of the tenant. */
+  readonly virtualHost?: string | undefined
 }
 
 /** The tenants of the configuration. */
@@ -23,7 +26,7 @@ export function tenantFault({ named, others }: ConfiguredTenants, name: string |
   return `tenant "${name}" is not in the configuration, nor is "*"`
 }
 
-/** For tenants that were removed from the configuration: their sessions and retained messages are kept until they expire. */
+/** For unlisted virtual hosts, and for removed tenants, whose sessions and retained messages are kept until they expire. */
 const unlimited: TenantSettings = {
   connections: Infinity,
   sessions: Infinity,
@@ -44,11 +47,14 @@ export class Tenants {
   readonly #idle = new Map<string, Tenant>()
   readonly #forgottenTraffic = new Traffic()
   forgotten = 0
+  /** Replaced by a reload. */
+  virtualHosts: VirtualHosts
 
   /** @param maxTenants limit for active and idle tenants; tenants with restored sessions may exceed it */
   constructor(configured: ConfiguredTenants, maxTenants = 10_000) {
     this.#configured = configured
     this.#maxTenants = maxTenants
+    this.virtualHosts = new VirtualHosts(configured.named)
   }
 
   get size(): number {
@@ -57,8 +63,10 @@ export class Tenants {
 
   /** Why clients of this tenant are refused; undefined: they are accepted. */
   refusal(name: string): string | undefined {
-    const fault = tenantFault(this.#configured, name)
-    if (fault !== undefined) return fault
+    return tenantFault(this.#configured, name) ?? this.whyTooMany(name)
+  }
+
+  whyTooMany(name: string): string | undefined {
     if (this.#active.has(name) || this.#active.size < this.#maxTenants) return undefined
     return `tenant "${name}" would be one more than ${this.#maxTenants}`
   }
@@ -106,6 +114,7 @@ export class Tenants {
       JSON.stringify([others?.rates, [...named].map(([name, { rates }]) => [name, rates])])
     const changed = ratesOf(configured) !== ratesOf(this.#configured)
     this.#configured = configured
+    this.virtualHosts = new VirtualHosts(configured.named)
     for (const tenant of this.known()) tenant.limits = this.#settingsOf(tenant.name) ?? unlimited
     return changed
   }

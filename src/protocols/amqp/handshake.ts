@@ -3,6 +3,8 @@ import { emptyTable, type FieldValue, isFieldTable } from '../../base/message/am
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import type { InputBuffer } from '../../base/util/input-buffer.ts'
 import type { AmqpConnection } from './connection.ts'
+import type { Credentials } from './model/credentials.ts'
+import { enterOpenTenant, hasLogIns } from './model/open-tenant.ts'
 import { credentialsOf, mechanismsFor } from './sasl.ts'
 import type { AmqpServer } from './server.ts'
 import { AmqpError } from './wire/errors.ts'
@@ -38,6 +40,8 @@ export class Handshake {
   readonly #server: AmqpServer
   /** Undefined: the protocol header. */
   #expected: Method | undefined
+  /** Without log-ins, the client is admitted after `open`, which names its tenant. */
+  #postponed: Credentials | undefined
 
   constructor(peer: AmqpConnection, server: AmqpServer) {
     this.#peer = peer
@@ -46,6 +50,7 @@ export class Handshake {
 
   /** Whether the client would understand `connection.close` now. */
   get expectsClose(): boolean {
+    if (this.#postponed !== undefined) return true
     const { state, capabilities } = this.#peer
     return this.#expected !== undefined && (state !== 'connecting' || capabilities.has('authentication_failure_close'))
   }
@@ -102,8 +107,15 @@ export class Handshake {
     peer.clientId = shownClientId(name, this.#server.broker.parts.limits.clientIdBytes)
     this.#expected = methods.connectionTuneOk
     const credentials = credentialsOf(peer, mechanism, response, this.#server.broker.parts)
-    peer.logIn(credentials, () => {
-      if (this.#server.admits(peer)) peer.send(0, methods.connectionTune, offeredTuning)
+    const tune = (): void => peer.send(0, methods.connectionTune, offeredTuning)
+    if (hasLogIns(this.#server.broker.parts)) return this.#admit(credentials, tune)
+    this.#postponed = credentials
+    tune()
+  }
+
+  #admit(credentials: Credentials, then: () => void): void {
+    this.#peer.logIn(credentials, () => {
+      if (this.#server.admits(this.#peer)) then()
     })
   }
 
@@ -114,14 +126,25 @@ export class Handshake {
     this.#expected = methods.connectionOpen
   }
 
-  /** A virtual host is a tenant. Other names are refused, because applications expect that they separate their queues. */
   #open({ virtualHost }: FieldsOf<typeof methods.connectionOpen>): void {
+    if (this.#postponed === undefined) return this.#confirmOpen(virtualHost)
+    const { parts } = this.#server.broker
+    enterOpenTenant(parts, this.#peer, parts.tenants.virtualHosts.tenantOf(virtualHost))
+    this.#admit(this.#postponed, () => this.#confirmOpen(virtualHost))
+  }
+
+  /** A virtual host is a tenant. Other names are refused, because applications expect that they separate their queues. */
+  #confirmOpen(virtualHost: string): void {
     const peer = this.#peer
+    const { virtualHosts } = this.#server.broker.parts.tenants
     const tenant = peer.topicPrefix?.tenant
-    // A URL that ends with one slash has the empty name.
-    if (virtualHost !== '/' && virtualHost !== '' && virtualHost !== tenant) {
-      const remedy = tenant === undefined ? "'/', or a user of a tenant with that name" : `'/' or '${tenant}'`
-      throw new AmqpError('notAllowed', `vhost ${virtualHost} not found: use ${remedy}`)
+    if (!virtualHosts.admits(tenant, virtualHost)) {
+      const remedy =
+        tenant === undefined
+          ? "'/', or a user of a tenant with that virtualHost"
+          : `'/' or '${virtualHosts.of(tenant)}'`
+      const error = new AmqpError('notAllowed', `vhost ${virtualHost} not found: use ${remedy}`)
+      return peer.refuse(error, methods.connectionOpen)
     }
     peer.virtualHost = virtualHost || '/'
     peer.send(0, methods.connectionOpenOk, {})

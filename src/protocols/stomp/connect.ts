@@ -1,6 +1,7 @@
 // Reads the headers of CONNECT.
 import { isValidUserName } from '../../peers/access/login/plain.ts'
 import { type Credentials, isAnonymous, noCredentials } from '../amqp/model/credentials.ts'
+import { hasLogIns } from '../amqp/model/open-tenant.ts'
 import type { BrokerParts } from '../../broker/parts.ts'
 import type { Peer } from '../../peers/connections/peer.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
@@ -39,9 +40,19 @@ export function credentialsOf(peer: Peer, headers: Headers, parts: BrokerParts):
   return passcode !== undefined && isAnonymous(peer, sent, parts) ? noCredentials : sent
 }
 
-/** The log-in decides the tenant. Most clients send the name of the server as `host`, so only that of another tenant is refused. */
-export function hostRefusal(peer: Peer, headers: Headers, { tenants }: BrokerParts): MqttError | undefined {
-  const host = headers.get('host')
-  if (host === undefined || host === peer.topicPrefix?.tenant || !tenants.has(host)) return undefined
-  return new MqttError(Reason.notAuthorized, 'godwit', `host names the tenant '${host}', which needs one of its users`)
+/** Most clients send the name of the server as `host`, so only a virtual host of the configuration selects a tenant. */
+export function tenantOfHost(headers: Headers, { tenants }: BrokerParts): string | undefined {
+  return tenants.virtualHosts.listedTenant(headers.get('host') ?? '')
+}
+
+/** A log-in decides the tenant, and only a `host` that names another one is refused. */
+export function hostRefusal(peer: Peer, headers: Headers, parts: BrokerParts): MqttError | undefined {
+  const host = headers.get('host') ?? ''
+  const tenant = tenantOfHost(headers, parts) ?? (hasLogIns(parts) && parts.tenants.has(host) ? host : undefined)
+  if (tenant === undefined || tenant === peer.topicPrefix?.tenant) return undefined
+  return new MqttError(
+    Reason.notAuthorized,
+    'godwit',
+    `host names the tenant '${tenant}', which needs one of its users`,
+  )
 }

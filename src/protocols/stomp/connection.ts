@@ -10,7 +10,8 @@ import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/
 import type { QoS } from '../../base/message/topic.ts'
 import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
-import { credentialsOf, heartbeatsOf, hostRefusal, versionOf, versions } from './connect.ts'
+import { enterOpenTenant } from '../amqp/model/open-tenant.ts'
+import { credentialsOf, heartbeatsOf, hostRefusal, tenantOfHost, versionOf, versions } from './connect.ts'
 import type { Warn } from './extensions.ts'
 import {
   encodeFrame,
@@ -207,6 +208,7 @@ export class StompConnection extends StreamPeer {
     this.clientId = shownClientId(this.sentClientId ?? '', limits.clientIdBytes)
     // The watchdog waits 1.5 times this long, because the timers of clients are not exact.
     this.keepAliveSeconds = Math.ceil((2 * clientMs) / 1000)
+    enterOpenTenant(parts, this, tenantOfHost(headers, parts))
     this.logIn(credentialsOf(this, headers, parts), () => {
       const refusal = hostRefusal(this, headers, parts)
       if (refusal !== undefined) return this.fail(refusal)
@@ -214,7 +216,7 @@ export class StompConnection extends StreamPeer {
       const frameBytes = Math.min(limits.packetBytes, Math.floor(turn.input.maxBytes))
       const frameKey = frameBytes < limits.packetBytes ? 'memory.limitBytes' : 'limits.packetBytes'
       this.#limits = { frameBytes, frameKey, bodyBytes: limits.payloadBytes }
-      this.virtualHost = this.topicPrefix?.tenant ?? '/'
+      this.virtualHost = parts.tenants.virtualHosts.of(this.topicPrefix?.tenant)
       watchdogs.get(this)?.connectAccepted(now())
       if (serverMs > 0) this.#heartbeats = new Heartbeats(this.output, heartbeat, serverMs / 1000, wheel, now())
       const session = this.#server.model.queues.randomText()

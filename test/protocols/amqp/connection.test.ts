@@ -58,7 +58,6 @@ test.each<[OpenOptions, string]>([
   [{ frameMax: 4095 }, '530 NOT_ALLOWED - negotiated frame_max'],
   [{ frameMax: 131_073 }, '530 NOT_ALLOWED - negotiated frame_max'],
   [{ channelMax: 2048 }, '530 NOT_ALLOWED - negotiated channel_max'],
-  [{ virtualHost: 'shop' }, "530 NOT_ALLOWED - vhost shop not found: use '/'"],
   [{ mechanism: 'EXTERNAL' }, '503 COMMAND_INVALID'],
   [{ response: Buffer.from('guest') }, '502 SYNTAX_ERROR'],
   [{ mechanism: 'AMQPLAIN', response: hex('') }, '502 SYNTAX_ERROR - AMQPLAIN has no valid LOGIN'],
@@ -87,7 +86,7 @@ test('no channel opens before the handshake is complete, and an incomplete one e
     client.control.send(methods.connectionStartOk, { mechanism: 'PLAIN', response: Buffer.from('\0a\0b') })
   }
   expect(() => early.channel()).toThrow('503 COMMAND_INVALID - expected connection.tune-ok')
-  server.advance(91_000)
+  server.advance(server.broker.parts.limits.connectSeconds * 1000 + 1000)
   expect(silent.closed).toBe(true)
 })
 

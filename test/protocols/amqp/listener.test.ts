@@ -35,7 +35,10 @@ test('a proxy names the address of an AMQP client', async () => {
   const { node } = await startBroker({ config: { listeners } })
   const socket = createConnection(Number(new URL(node.listeners[0]!.url).port), '127.0.0.1').resume()
   const logIn = methodFrame(0, methods.connectionStartOk, { mechanism: 'PLAIN', response: Buffer.from('\0a\0b') })
-  socket.write(Buffer.concat([Buffer.from('PROXY TCP4 192.0.2.7 192.0.2.1 4000 5672\r\n'), protocolHeader, logIn]))
+  const open = [methodFrame(0, methods.connectionTuneOk, {}), methodFrame(0, methods.connectionOpen, {})]
+  socket.write(
+    Buffer.concat([Buffer.from('PROXY TCP4 192.0.2.7 192.0.2.1 4000 5672\r\n'), protocolHeader, logIn, ...open]),
+  )
   await expect.poll(() => [...node.broker.peers.transient][0]?.connection?.remote).toBe('192.0.2.7:4000')
   socket.destroy()
 })

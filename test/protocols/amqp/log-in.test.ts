@@ -11,7 +11,7 @@ import { amqpOf, AmqpTestClient, type OpenOptions, type StreamOptions, tableOf }
 const often = { interval: 1, timeout: 10_000 }
 const settings = `
 auth: { users: users.yaml }
-tenants: { shop: { connections: 1 } }
+tenants: { shop: { connections: 1, virtualHost: /shop } }
 `
 const ann = { username: 'ann', password: 'secret' }
 const bob = { username: 'bob', password: 'secret' }
@@ -51,6 +51,10 @@ test.each<[string, OpenOptions & StreamOptions, string | number | undefined]>([
   ['guest with allowAnonymous', anonymous, 'anonymous'],
   ['a wrong password with allowAnonymous', { ...anonymous, ...ann, password: 'guest' }, 403],
   ['the own tenant as the virtual host', { ...bob, virtualHost: 'shop' }, 'bob'],
+  ['the virtual host of the own tenant', { ...bob, virtualHost: '/shop' }, 'bob'],
+  ['the virtual host of another tenant', { ...ann, virtualHost: '/shop' }, 530],
+  ['an unknown virtual host', { ...bob, virtualHost: '/other' }, 530],
+  ['the virtual host of a tenant with allowAnonymous', { ...anonymous, virtualHost: '/shop' }, 530],
   ['another tenant as the virtual host', { ...ann, virtualHost: 'shop' }, 530],
 ])('a log-in with %s', async (_, options, outcome) => {
   const { open } = await start()

@@ -11,6 +11,7 @@ const outlines: Readonly<Record<string, string>> = {
   retained: 'M4 2h8v12l-4-3-4 3z',
   cluster: 'M6 1h4v4H6zM1 11h4v4H1zm10 0h4v4h-4zM7 5l-3 6m5-6l3 6m-7 2h6',
   queues: 'M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3',
+  exchanges: 'M2 8h12M6 8l3-5h5M6 8l3 5h5',
   delayed: 'M8 2a6 6 0 100 12A6 6 0 008 2m0 3v3l2 2',
   outputs: 'M7 2H2v12h5M6 8h8m-3-3l3 3-3 3',
   'dead-letters': 'M8 12H2V3h12v5M2 3l6 5 6-5m-3.5 7.5l4 4m0-4l-4 4',

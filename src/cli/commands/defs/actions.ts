@@ -12,6 +12,7 @@ import { plural } from '../../support/text.ts'
 import { escapeControlsInLines } from '../../support/terminal.ts'
 import { changeUsers } from '../users/file.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
+import { changeExchanges } from './exchanges.ts'
 import { type Installation, prepareChanges } from './files.ts'
 import { compare, filesOf, storedBesideFiles } from './sources.ts'
 import { changeStored, readStored } from './stored.ts'
@@ -55,6 +56,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   }
   const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
   const preview = call && (await changeStored(call, ofStore, true, io))
+  if (call) await changeExchanges(call, ofStore, true, io)
   const isFelt = preview !== undefined && affectsClients(preview)
   print(changes, flags, io)
   if (isFelt) showPreview(preview, io)
@@ -65,8 +67,18 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (write) await withFileFaults('import the definitions', write)
   await createUsersFile(files, io)
   if (call) await changeStored(call, ofStore, false, io)
-  note(io, `made ${plural(changes.length, 'change')}`)
-  if (!files || !write) return
+  // A binding may need a queue of the configuration.
+  if (files && write) await applyFiles(files, ofFiles, flags, io)
+  const leftOut = call ? await changeExchanges(call, ofStore, false, io) : 0
+  note(io, `made ${plural(changes.length - leftOut, 'change')}`)
+}
+
+async function applyFiles(
+  files: Installation,
+  ofFiles: readonly DefinitionChange[],
+  flags: DefsFlags,
+  io: Io,
+): Promise<void> {
   const users = ofFiles.filter(({ section }) => section === 'users').map(({ name }) => name!)
   const sections = ofFiles.map(({ section }) => section).filter((section) => section !== 'users')
   const parts = [

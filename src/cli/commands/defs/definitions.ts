@@ -3,7 +3,7 @@ import { definitionSections } from '../../../admin/api/configuration.ts'
 import { plainValues } from '../../../node/config/keys.ts'
 
 /** What the store of a running broker has. */
-export const storedSections = ['storedUsers', 'storedRules', 'bans', 'storedOutputs'] as const
+export const storedSections = ['storedUsers', 'storedRules', 'bans', 'storedOutputs', 'exchanges', 'bindings'] as const
 export const sections = ['users', ...definitionSections, ...storedSections] as const
 
 /** The sections as they are written. Each is a map of named entries, or a list. */

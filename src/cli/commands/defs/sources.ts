@@ -6,6 +6,7 @@ import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changesBetween, type DefinitionChange, type DefinitionsFile, storedSections } from './definitions.ts'
+import { namedExchanges } from './exchanges.ts'
 import { type Installation, readDefinitions, readInstallation } from './files.ts'
 import { readStored, storedIn } from './stored.ts'
 
@@ -20,7 +21,7 @@ export async function filesOf(flags: DefsFlags, usersOptional: boolean, io: Io):
 /** What an export of files includes of the store. The files can also be exported without access to the broker. */
 export async function storedBesideFiles(flags: DefsFlags, io: Io): Promise<DefinitionsFile> {
   const leftOut = (why: string): DefinitionsFile => {
-    note(io, `stored users, rules and bans are not included: ${escapeControls(why)}`)
+    note(io, `exchanges, bindings and stored users, rules and bans are not included: ${escapeControls(why)}`)
     return {}
   }
   if (!(await findsBroker(flags, io.env))) {
@@ -66,7 +67,8 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
   const call = await storeCalls(flags, io)
   // An export of a store without outputs lacks their section.
   const isWhole = [given.storedUsers, given.storedRules, given.bans].every(Boolean)
-  const current = await readStored(call)
+  const stored = await readStored(call)
+  const current = { ...stored, ...namedExchanges(stored) }
   return {
     files,
     ofFiles,

@@ -5,15 +5,18 @@ import { ruleId, type StoredUser } from '../../../peers/access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../../admin/api/access-changes.ts'
 import type { AccessPreview } from '../../../admin/api/access.ts'
 import { banContract } from '../../../admin/api/bans.ts'
-import { api, type ApiCall, type InputOf, pagesOf } from '../../../admin/api/index.ts'
+import { bindingDefinition, exchangeDefinition } from '../../../admin/api/exchanges.ts'
+import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
 import { storedDefinition } from '../../../admin/api/stored-definition.ts'
 import { permissionsSchema } from '../../../node/config/permissions.ts'
 import type { Problem } from '../../../node/config/problem.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
+import { allOf } from '../../support/admin/all-items.ts'
 import type { Io } from '../../support/io.ts'
 import { withProgress } from '../../support/progress.ts'
 import { countText } from '../../support/text.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
+import { namedExchanges, readExchanges } from './exchanges.ts'
 import { changeOutputs, readOutputs } from './outputs.ts'
 
 // The definitions in the store of a running broker.
@@ -38,15 +41,8 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
         }),
     ),
     ...(await readOutputs(call)),
+    ...(await readExchanges(call)),
   }
-}
-
-export async function allOf<Item>(
-  read: (page: { limit: number; cursor: string | undefined }) => Promise<{ items: readonly Item[]; next?: string }>,
-): Promise<Item[]> {
-  const all: Item[] = []
-  for await (const page of pagesOf((cursor?: string) => read({ limit: batchLength, cursor }))) all.push(...page.items)
-  return all
 }
 
 function targetOf({ client, user, address, tenant }: ExportedBan) {
@@ -67,6 +63,8 @@ export function storedProblems(source: string, file: DefinitionsFile): Problem[]
     storedRules: mapOf(permissionsSchema.element),
     bans: mapOf(banContract.add.body),
     storedOutputs: mapOf(storedDefinition),
+    exchanges: z.array(exchangeDefinition, 'must be a list').optional(),
+    bindings: z.array(bindingDefinition, 'must be a list').optional(),
   })
   const issues = schema.safeParse(file).error?.issues ?? []
   return issues.map(({ path, message }) => ({ source, key: path.join('.'), message }))
@@ -89,6 +87,7 @@ export function storedIn(file: DefinitionsFile, takesAll: boolean): DefinitionsF
     storedRules: (permissions ?? storedRules) && Object.fromEntries(rules.map((rule) => [ruleId(rule), rule])),
     bans: bans && byTarget(Object.values<ExportedBan>({ ...bans }).filter(isCurrent)),
     storedOutputs: file.storedOutputs,
+    ...namedExchanges(file),
   })
 }
 

@@ -11,6 +11,7 @@ export async function warnOfUnknownTenant(client: AdminClient, name: string | un
   if (!name) return
   // The command must not fail because of a warning.
   const answer = await client.call(api.stats.tenants, {}).catch(() => undefined)
+  if (answer?.acceptsAll) return
   if (answer?.configured === undefined || answer.configured.some((one) => one === name || one === '*')) return
   const fault = `tenant "${name}" is not in the configuration, so its clients cannot log in`
   note(io, escapeControls(`warning: ${fault}; correct the name, or add tenants: { ${name}: {} }, and reload`))

@@ -8,6 +8,7 @@ import {
   countRefusedFilter,
   type FilterToCheck,
   reservedFilter,
+  subscribeDenial,
 } from '../../../destinations/consumers/subscribe-checks.ts'
 import { parseFilter } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
@@ -17,6 +18,13 @@ type Decided = (denied: AmqpError | undefined) => void
 
 /** A key of `amq.topic` could give these filters, which do not subscribe to ordinary topics. */
 const notBindable = /^\$(?:share|queue|stream|godwit-partition)(?:\/|$)/
+
+/** Whether no rule could allow a binding with this filter. */
+export function isReservedForBindings(filter: string, hasTenant: boolean): boolean {
+  return (
+    notBindable.test(filter) || subscribeDenial({ rights: undefined, hasTenant }, parseFilter(filter)) !== undefined
+  )
+}
 
 /** A binding subscribes in the name of its creator. @param filters without the prefix of the tenant */
 export function authorizeBinding(parts: BrokerParts, peer: Peer, filters: readonly string[], then: Decided): void {

@@ -16,9 +16,10 @@ import type { Message } from '../../../base/message/message.ts'
 import { whyFull } from '../../../store/port.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
 import { authorizeBinding, authorizeExchange, partlyHiddenFilter, refuseHiddenTopics } from './exchange-access.ts'
+import { type Namespace, Operator } from './operator.ts'
 import { authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
-import type { Queues } from './queues.ts'
+import type { FoundQueue, Queues } from './queues.ts'
 import { cannotNow } from './unavailable.ts'
 
 export type { Exchange }
@@ -31,15 +32,15 @@ export interface BindRequest {
   readonly arguments: FieldTable
 }
 
-type ExchangePeer = Peer & { readonly virtualHost?: string }
+type ExchangePeer = (Peer & Namespace) | Operator
 type Done = Answer<undefined>
-/** @param hidden see `partlyHiddenFilter` */
-type Permitted = (binding: ExchangeBinding, hidden: string | undefined) => void
+/** @param hidden refuses the binding for its `partlyHiddenFilter`, if it has one */
+type Permitted = (binding: ExchangeBinding, hidden: ((by?: string) => AmqpError) | undefined) => void
 
 const callMs = 10_000
 const onDefault = new AmqpError('accessRefused', 'operation not permitted on the default exchange')
 
-/** Exchanges and bindings as a client sees them. */
+/** Exchanges and bindings as a client or the operator sees them. */
 export class Exchanges {
   readonly #broker: Broker
   readonly #queues: Queues
@@ -96,6 +97,7 @@ export class Exchanges {
     if (this.find(peer, name)) declare()
     else if (name.startsWith('amq.'))
       answer(new AmqpError('accessRefused', `exchange name '${name}' contains reserved prefix 'amq.*'`))
+    else if (peer instanceof Operator) declare()
     else authorizeExchange(this.#broker.parts, peer, { name, subject }, unlessDenied(answer, checkAlternate))
   }
 
@@ -145,7 +147,7 @@ export class Exchanges {
     const { destination } = request
     this.#permittedLink(peer, request, false, answer, (binding, hidden) => {
       // A queue with a dead-letter exchange may be bound to the destination on any node.
-      if (hidden !== undefined) return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden))
+      if (hidden !== undefined) return answer(hidden())
       if (!this.find(peer, destination)) return answer(missing(peer, destination))
       const { version } = this
       const destinationDeclaredMs = exchanges.declaredMsOf(prefixOf(peer), destination)
@@ -172,10 +174,9 @@ export class Exchanges {
     const { calls, exchanges } = this.#bindings
     const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
     this.#permittedBinding(peer, request, isRemoval, answer, (binding, hidden) =>
-      this.#queues.findPermitted(peer, request.destination, isRemoval ? 'subscribe' : 'use', (found) => {
+      this.#findQueue(peer, request.destination, isRemoval, (found) => {
         if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
-        if (hidden !== undefined && binding.type === hashType)
-          return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden, hashType))
+        if (hidden !== undefined && binding.type === hashType) return answer(hidden(hashType))
         const change = { address: found.address, binding, isRemoval, hasHiddenTopics: hidden !== undefined }
         const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
           calls.callJson(node, callMs, bindingCall, { change }, (result) =>
@@ -184,7 +185,7 @@ export class Exchanges {
         this.#queues.onNodeOf(found.address, calls.channel, attempt, (result) => {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
-          if (result.outcome === 'revealing') return answer(refuseHiddenTopics(this.#broker.parts, peer, hidden!))
+          if (result.outcome === 'revealing') return answer(hidden!())
           const refusal = result.outcome === 'outage' ? cannotNow : cannot
           if (result.why !== undefined)
             return answer(refusal(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
@@ -195,6 +196,11 @@ export class Exchanges {
     )
   }
 
+  #findQueue(peer: ExchangePeer, name: string, isRemoval: boolean, answer: Answer<FoundQueue>): void {
+    if (peer instanceof Operator) answer(this.#queues.find(peer, name))
+    else this.#queues.findPermitted(peer, name, isRemoval ? 'subscribe' : 'use', answer)
+  }
+
   /** A link also changes what the exchange at its end gets. So it needs the permission to publish there, too. */
   #permittedLink(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Permitted): void {
     const name = request.destination
@@ -203,6 +209,7 @@ export class Exchanges {
   }
 
   #ifWritable(peer: ExchangePeer, exchange: string, answer: Done, then: () => void): void {
+    if (peer instanceof Operator) return then()
     authorizeWriting(this.#broker.parts, peer, { exchange }, subjectOf(peer, exchange), unlessDenied(answer, then))
   }
 
@@ -220,13 +227,14 @@ export class Exchanges {
     const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(peer) }
     const fault = isRemoval ? undefined : bindingFault(binding, request.arguments)
     if (fault !== undefined) return answer(failed(fault))
+    if (peer instanceof Operator) return then(binding, undefined)
+    const { parts } = this.#broker
     const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
-    authorizeBinding(
-      this.#broker.parts,
-      peer,
-      filters,
-      unlessDenied(answer, () => then(binding, isRemoval ? undefined : partlyHiddenFilter(peer, filters))),
-    )
+    authorizeBinding(parts, peer, filters, (denied) => {
+      if (denied) return answer(denied)
+      const hidden = isRemoval ? undefined : partlyHiddenFilter(peer, filters)
+      then(binding, hidden === undefined ? undefined : (by) => refuseHiddenTopics(parts, peer, hidden, by))
+    })
   }
 
   #cannot(action: string, why: string): AmqpError {
@@ -259,8 +267,8 @@ function prefixOf({ topicPrefix }: Pick<Peer, 'topicPrefix'>): string {
   return topicPrefix?.text ?? ''
 }
 
-function ownerOf({ session }: Peer): string {
-  return session!.owner
+function ownerOf(peer: ExchangePeer): string {
+  return peer instanceof Operator ? peer.owner : peer.session!.owner
 }
 
 function subjectOf({ virtualHost = '/' }: ExchangePeer, name: string): string {

@@ -8,6 +8,7 @@ import { emptyTable } from '../../../base/message/amqp/field-table.ts'
 import { decodeName, encodeName } from '../../../base/message/amqp/names.ts'
 import { directReplyName, generatedPrefix } from '../../../base/message/amqp/server-names.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
+import type { Namespace } from './operator.ts'
 import { provisionalOf } from './provisional-queues.ts'
 import { authorizeCreation, authorizeQueue } from './queue-access.ts'
 import { definitionOf, type QueueDeclaration } from './queue-arguments.ts'
@@ -34,7 +35,7 @@ export interface QueueStatus extends QueueCounts {
   readonly name: string
 }
 
-type QueuePeer = Peer & { readonly virtualHost?: string }
+type QueuePeer = Peer & Namespace
 
 /** Asks one node. Without a result, the call is repeated. */
 type Attempt<Result> = (node: string, done: (result: Result | AmqpError | undefined) => void) => void
@@ -62,7 +63,7 @@ export class Queues {
   }
 
   /** Checks no permission, so the caller must do that first. */
-  find(peer: QueuePeer, name: string): FoundQueue | AmqpError {
+  find(peer: Namespace, name: string): FoundQueue | AmqpError {
     this.#broker.destinations.declared.deleteEnded()
     const found = this.#existing(peer, name)
     if (found === undefined) return new AmqpError('notFound', `no ${subjectOf(peer, name)}`)
@@ -77,7 +78,7 @@ export class Queues {
   }
 
   /** The topic for a routing key of the default exchange, without the tenant. Undefined: there is no such queue. */
-  topicOf(peer: Peer, key: string): string | undefined {
+  topicOf(peer: Namespace, key: string): string | undefined {
     const found = this.#existing(peer, key)
     return found && `$${found.kind}/${found.name}`
   }
@@ -283,7 +284,7 @@ export class Queues {
   }
 
   /** If a queue and a stream have the same name, the client gets the queue. */
-  #existing(peer: Peer, amqpName: string): FoundQueue | undefined {
+  #existing(peer: Namespace, amqpName: string): FoundQueue | undefined {
     const name = encodeName(amqpName)
     for (const kind of kinds) {
       const address = addressOf(peer, kind, name)
@@ -302,7 +303,7 @@ export class Queues {
     return hosted.get(address)?.isTemporary ? self : directory.nodesOf(address)[0]
   }
 
-  #isLocked(peer: Peer, address: string): boolean {
+  #isLocked(peer: Namespace, address: string): boolean {
     const { hosted, directory } = this.#broker.destinations
     const own = hosted.get(address)
     if (own === undefined) return directory.temporary.isExclusive(address)
@@ -317,15 +318,15 @@ export class Queues {
 
 const kinds = ['queue', 'stream'] as const
 
-function addressOf({ topicPrefix }: Peer, kind: FoundQueue['kind'], name: string): string {
+function addressOf({ topicPrefix }: Namespace, kind: FoundQueue['kind'], name: string): string {
   return topicPrefix === undefined ? `$${kind}/${name}` : `$${kind}/${name}@${topicPrefix.tenant}`
 }
 
-function subjectOf({ virtualHost = '/' }: QueuePeer, name: string): string {
+function subjectOf({ virtualHost = '/' }: Namespace, name: string): string {
   return `queue '${name}' in vhost '${virtualHost}'`
 }
 
-function locked(peer: QueuePeer, name: string): AmqpError {
+function locked(peer: Namespace, name: string): AmqpError {
   return new AmqpError('resourceLocked', lockedText(subjectOf(peer, name)))
 }
 

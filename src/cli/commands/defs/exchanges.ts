@@ -1,0 +1,114 @@
+// The sections `exchanges` and `bindings`. A file has them as lists, and they are compared as maps.
+import {
+  type BindingDefinition,
+  bindingDefinition,
+  type ExchangeDefinition,
+  exchangeDefinition,
+} from '../../../admin/api/exchanges.ts'
+import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { definedOnly } from '../../../base/util/defined-only.ts'
+import { allOf } from '../../support/admin/all-items.ts'
+import { fieldsText } from '../../support/amqp-fields.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { withProgress } from '../../support/progress.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { countText } from '../../support/text.ts'
+import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
+
+/** What is not durable belongs to running applications, and is left out. So is an empty section. */
+export async function readExchanges(call: ApiCall): Promise<DefinitionsFile> {
+  const all = await allOf((page) => call(api.exchanges.list, page)).catch((error: unknown) => {
+    // A broker of 0.6.0 lacks the route.
+    if (!isNotFound(error)) throw error
+  })
+  if (all === undefined) return {}
+  const exchanges = all
+    .filter(({ durable, builtIn }) => durable && !builtIn)
+    .map(({ builtIn: _, bindings: __, ...exchange }) => exchange)
+  const bindings = await durableBindings(call, new Set(all.filter(({ durable }) => !durable).map(exchangeName)))
+  return { ...(exchanges.length > 0 && { exchanges }), ...(bindings.length > 0 && { bindings }) }
+}
+
+async function durableBindings(call: ApiCall, transientExchanges: ReadonlySet<string>): Promise<BindingDefinition[]> {
+  const bindings = await allOf((page) => call(api.bindings.list, page))
+  if (bindings.length === 0) return []
+  const queues = await allOf((page) => call(api.queues.list, page))
+  const transientQueues = new Set(
+    queues.filter(({ amqp }) => amqp && (!amqp.durable || amqp.exclusive)).map(({ name }) => `$queue/${name}`),
+  )
+  return bindings.flatMap(({ address, ...binding }) => {
+    const isTransient = (name: string): boolean => transientExchanges.has(exchangeName({ ...binding, name }))
+    const hasTransientEnd = address === undefined ? isTransient(binding.destination) : transientQueues.has(address)
+    return hasTransientEnd || isTransient(binding.exchange) ? [] : [binding]
+  })
+}
+
+/** The two sections of a checked file as maps, with all defaults. */
+export function namedExchanges(file: DefinitionsFile): DefinitionsFile {
+  const exchanges = exchangeDefinition.array().optional().parse(file.exchanges)
+  const bindings = bindingDefinition.array().optional().parse(file.bindings)
+  return definedOnly({
+    exchanges: exchanges && Object.fromEntries(exchanges.map((one) => [exchangeName(one), definedOnly(one)])),
+    bindings: bindings && Object.fromEntries(bindings.map((one) => [bindingName(one), definedOnly(one)])),
+  })
+}
+
+function exchangeName({ name, tenant }: Pick<ExchangeDefinition, 'name' | 'tenant'>): string {
+  return tenant === undefined ? quoted(name) : `${quoted(name)}@${tenant}`
+}
+
+function bindingName(binding: BindingDefinition): string {
+  const { tenant, exchange, destinationType, destination, routingKey } = binding
+  const sorted = Object.fromEntries(Object.entries(binding.arguments).sort(([a], [b]) => (a < b ? -1 : 1)))
+  const ends = `${exchangeName({ name: exchange, tenant })} to ${destinationType} ${quoted(destination)}`
+  return `${ends}, key ${quoted(routingKey)} ${fieldsText(sorted)}`.trimEnd()
+}
+
+/** Different definitions must get different names. */
+function quoted(name: string): string {
+  return /^[\w.:*#-]+$/.test(name) ? name : JSON.stringify(name)
+}
+
+/**
+ * Makes or checks the changes. Removals come last, so that each message has a binding meanwhile.
+ * @returns the number of bindings that are left out, because one of their ends does not exist
+ */
+export async function changeExchanges(
+  call: ApiCall,
+  changes: readonly DefinitionChange[],
+  dryRun: boolean,
+  io: Io,
+): Promise<number> {
+  const own = ['exchanges', 'bindings'].flatMap((section) => changes.filter((one) => one.section === section))
+  const removals = dryRun ? [] : own.filter(({ action }) => action === 'remove').reverse()
+  const ordered = [...own.filter(({ action }) => action !== 'remove'), ...removals]
+  const warnings: string[] = []
+  await withProgress(io, async (progress) => {
+    for (const [at, change] of ordered.entries()) {
+      progress.show(() => `exchanges and bindings: ${countText(at)} of ${countText(ordered.length)}`)
+      await apply(call, change, dryRun).catch((error: unknown) => {
+        if (!(error instanceof CliError)) throw error
+        const why = `${change.section}: ${escapeControls(change.name!)}: ${error.message}`
+        if (dryRun || !isNotFound(error)) throw new CliError(error.exit, why)
+        // An auto-delete exchange has ended with its last binding.
+        if (change.action !== 'remove') warnings.push(why)
+      })
+    }
+  })
+  for (const why of warnings) note(io, `warning: ${why}; create it, and import the file again`)
+  return warnings.length
+}
+
+function apply(call: ApiCall, { section, before, after }: DefinitionChange, dryRun: boolean): Promise<unknown> {
+  if (section === 'bindings')
+    return after
+      ? call(api.bindings.add, { ...(after as BindingDefinition), dryRun })
+      : call(api.bindings.delete, before as BindingDefinition)
+  if (after) return call(api.exchanges.add, { ...(after as ExchangeDefinition), dryRun })
+  const { tenant, name } = before as ExchangeDefinition
+  return call(api.exchanges.delete, { tenant, name })
+}
+
+function isNotFound(error: unknown): boolean {
+  return error instanceof CliError && error.exit === Exit.notFound
+}
