@@ -6,6 +6,7 @@ import { skipFullQueues } from '../destinations/bindings/full-recipients.ts'
 import { FurtherCopies } from '../destinations/bindings/further-copies.ts'
 import { isRoutable } from '../destinations/bindings/routable.ts'
 import { DeadLetters, type LetterExchanges } from '../destinations/dead-letters.ts'
+import { DelayedRoutes } from '../destinations/bindings/delayed-routes.ts'
 import { DelayedMessages } from './publish/delayed/delayed.ts'
 import { AbsentDestinations } from '../destinations/absent-destinations.ts'
 import { PartitionRoutes } from '../destinations/partitions/routes.ts'
@@ -64,6 +65,7 @@ export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof Bro
   readonly connectionShares: ConnectionShares
   readonly commands: Commands
   readonly delayed: DelayedMessages
+  readonly delayedRoutes: DelayedRoutes
   // A reload changes these two in place.
   readonly limits: Mutable<Limits> & Pick<Mutable<DurabilityPolicy>, 'overflow'>
   readonly durabilityPolicy: Mutable<DurabilityPolicy>
@@ -162,12 +164,15 @@ export function createParts(
     limits,
     tenants,
     quotas: sessions.quotas,
+    memoryLimitBytes: () => memory.limitBytes,
     target: () => later.publishing.delayed,
   })
   const publish = (letter: Message): void => void later.publishing.submit('dead-letter', letter)
   const partitionRoutes = new PartitionRoutes(tree.hashKey)
   const furtherCopies = new FurtherCopies({ topics, tree, fullQueues, partitionRoutes }, later)
+  const delayedRoutes = new DelayedRoutes({ fullQueues, tree, cluster, partitionRoutes, furtherCopies, topics }, later)
   const exchanges: LetterExchanges = {
+    delayed: (letter, delayMs) => delayedRoutes.delayed(letter, delayMs),
     alternateOf: (prefix, name) => later.destinations.bindings.exchanges.find(prefix, name)?.alternate,
     isReady: () => cluster.ready,
     isAtLimit: (letter) =>
@@ -177,7 +182,8 @@ export function createParts(
       }),
     isRoutable: (letter) => isRoutable({ tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter),
     publish(letter) {
-      skipFullQueues({ fullQueues, tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter)
+      if (!letter.origin.isOfDelayedExchange)
+        skipFullQueues({ fullQueues, tree, cluster, partitionRoutes, furtherCopies }, later.destinations, letter)
       return later.publishing.submit('dead-letter-exchange', letter)
     },
   }
@@ -240,6 +246,7 @@ export function createParts(
     sessions,
     stored,
     delayed,
+    delayedRoutes,
     deadLetters,
     fullQueues,
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),

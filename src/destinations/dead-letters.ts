@@ -94,6 +94,8 @@ export interface LetterExchanges {
   /** False: the node has started, and does not know the queues and bindings of the others yet. */
   isReady(): boolean
   isRoutable(letter: Message): boolean
+  /** See `DelayedRoutes.delayed`. */
+  delayed(letter: Message, delayMs: number): Message | string | undefined
   /** Whether a queue refuses the letter because of a limit of its own, and not for lack of space. */
   isAtLimit(letter: Message): boolean
   publish(letter: Message): Lsn | MqttError

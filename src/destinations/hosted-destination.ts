@@ -394,14 +394,16 @@ export class HostedDestination extends InternalSubscriber {
       )
   }
 
-  /** A message that another queue has given up has no publisher who could send it again, so it becomes a dead letter. */
+  /** A message from another queue or a delayed exchange has no publisher who could send it again, so it becomes a dead letter. */
   #refuse(message: Message): false {
     const { destination } = this
     const { ledger } = destination.context.queues
-    const { hasDeaths, refusedBy } = message.origin
+    const { hasDeaths, isOfDelayedExchange, refusedBy } = message.origin
     ledger.copies++
     const isLetter =
-      refusedBy.length > 0 ? this.#deadLettersRefused || hasDeaths : this.#fullness === Fullness.deadLetters
+      refusedBy.length > 0
+        ? this.#deadLettersRefused || hasDeaths || isOfDelayedExchange
+        : this.#fullness === Fullness.deadLetters
     if (isLetter && destination instanceof WorkQueue) {
       ledger.delivered++
       this.#refusedLetters ??= new RefusedLetters(destination)

@@ -41,6 +41,8 @@ interface RoutingFacts {
   readonly isUnretained: boolean
   /** It is a copy from an earlier part of its stream, which only Kafka consumers get. */
   readonly isKafkaCopy: boolean
+  /** It enters a delayed exchange, which takes the time from its header `x-delay`, or leaves one. */
+  readonly isOfDelayedExchange: boolean
   /** The properties that an AMQP client has sent, for `decodeContentProperties`. They are in memory of their own. */
   readonly amqpProperties: Uint8Array | undefined
   /** The exchange to which it was published, if it has the topic of an alternate exchange or is a further copy. */
@@ -92,6 +94,7 @@ const notRouted: RoutingFacts = {
   isOutdated: false,
   isUnretained: false,
   isKafkaCopy: false,
+  isOfDelayedExchange: false,
   amqpProperties: undefined,
   firstExchange: undefined,
   routingKeys: [],

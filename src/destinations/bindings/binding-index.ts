@@ -176,6 +176,11 @@ export class BindingIndex {
     return this.mayBeHashed(message.topic) ? [...this.#route(message, exists)].filter(exists) : []
   }
 
+  /** The addresses that a message reaches, also by a hash, without entering an exchange that `isEnd` selects. */
+  addressesBefore(message: Message, exists: QueueTest, isEnd: (exchange: string) => boolean): string[] {
+    return [...this.#route(message, exists, isEnd)].filter(exists)
+  }
+
   #findHashFilters(): void {
     const filters = [...this.#hashes.values()].flatMap((bindings) => {
       const { prefix, binding } = bindings.values().next().value!.known
@@ -189,7 +194,7 @@ export class BindingIndex {
    * Visits each exchange once, so cycles end. In the first exchange, each routing key has a copy of its own. The later ones get all keys.
    * @param exists undefined: the message ends at a hashing exchange
    */
-  #route(message: Message, exists?: QueueTest): Set<string> {
+  #route(message: Message, exists?: QueueTest, isEnd?: (exchange: string) => boolean): Set<string> {
     const { topic, origin } = message
     const { exchange: first, routingKey } = routeOfTopic(topic.shown)
     const keys = origin.routingKeys.length > 0 ? origin.routingKeys : [routingKey]
@@ -201,6 +206,7 @@ export class BindingIndex {
       else addresses.add(known.address)
     }
     for (const exchange of exchanges) {
+      if (isEnd?.(exchange) === true) continue
       const selected = exists && this.#selectByHash(exchangeKey(topic.tenantPrefix, exchange), keys[0]!, exists)
       if (selected) follow(selected)
       for (const key of exchange === first ? [routingKey] : keys) {

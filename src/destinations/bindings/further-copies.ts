@@ -155,7 +155,7 @@ export class FurtherCopies {
   }
 }
 
-function copyOf(message: Message, topic: Topic, origin: Origin): Message {
+export function copyOf(message: Message, topic: Topic, origin: Origin): Message {
   const { qos, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher } = message
   const copy = new Message(topic, qos, false, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
   copy.origin = origin

@@ -1,3 +1,5 @@
+import { decodeContentProperties } from '../../base/message/amqp/content-properties.ts'
+import { delayMsOf } from '../../base/message/amqp/delay.ts'
 import { type Death, recordDeath } from '../../base/message/amqp/deaths.ts'
 import { decodeName, encodeName, mqttExchange, routeOf, topicOfRoute } from '../../base/message/amqp/names.ts'
 import { Message } from '../../base/message/message.ts'
@@ -46,6 +48,7 @@ export function publishToExchange(
   // Routing may read from the store, which overwrites the payload.
   const { source, payloadStart, payloadEnd } = message.keep()
 
+  const delayMs = delayMsOf(decodeContentProperties(properties).headers)
   const chain = new Set([exchange])
   for (const next of chain) {
     const name = topicOfRoute(next, key)
@@ -57,6 +60,12 @@ export function publishToExchange(
     // With QoS 0, a full queue would drop the letter without a refusal.
     const letter = new Message(topic, 1, false, source, payloadStart, payloadEnd, message.properties)
     letter.origin = next === exchange ? origin : { ...origin, firstExchange: exchange }
+    const delayed = delayMs !== 0 && next === exchange ? exchanges.delayed(letter, delayMs) : undefined
+    if (typeof delayed === 'string') return { message: delayed }
+    if (delayed !== undefined) {
+      const result = exchanges.publish(delayed)
+      return result instanceof MqttError ? result : undefined
+    }
     if (next === '' || exchanges.isRoutable(letter)) {
       const { ledger } = queues
       const copiesBefore = ledger.copies + ledger.copiesElsewhere

@@ -7,6 +7,8 @@ import { object } from './schema-parts.ts'
 export const minMemoryBytes = 128 * 2 ** 20
 
 const messageIdBytes = 180
+/** A delayed message on disk takes half of this, and the rest is needed while its tables grow. */
+const delayedMessageBytes = 200
 /** The discovery messages and the device list of a large home, with the room that their publisher must leave. */
 const minRetainedBytes = 14 * 2 ** 20
 /** A stream or partition, with the entries of the messages that are not packed yet. */
@@ -44,7 +46,7 @@ export function defaultMemoryLimit({ bytes, isGroupLimit }: AvailableMemory): nu
  */
 export function limitsWithin(
   limitBytes: number,
-  { packetBytes, deduplicationIds, clientQueues }: Limits,
+  { packetBytes, deduplicationIds, clientQueues, delayedMessages }: Limits,
   heapBytes = Infinity,
 ): Partial<Limits> {
   const quarter = Math.floor(limitBytes / 4)
@@ -63,7 +65,7 @@ export function limitsWithin(
     retainedBytes: Math.min(forRetained, inHeap),
     deduplicationIds: Math.min(deduplicationIds, Math.floor(inHeap / messageIdBytes)),
     clientQueues: Math.min(clientQueues, Math.floor(inHeap / destinationBytes)),
-    delayedBytes: Math.floor(limitBytes / 8),
+    delayedMessages: Math.min(delayedMessages, Math.floor(Math.min(forClients, heapBytes) / delayedMessageBytes)),
     deadLetterBytes: quarter,
     sessionBytes: Math.floor(Math.min(forSessions, heapBytes / 2)),
   }

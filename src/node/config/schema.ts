@@ -107,10 +107,10 @@ const limitFields: Record<keyof Limits, z.ZodType<number>> = {
     'Largest size of all retained messages together. The default follows `memory.limitBytes`, and is at most a third of the heap.',
   ),
   delayedMessages: wholeNumber(0, 1000 * million).describe(
-    'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC`.',
+    'Most messages that wait for their time after a publish to `$delayed/SECONDS/TOPIC` or to a delayed exchange. With little memory the default is lower, for example about 1.4 million in a container of 512 MiB.',
   ),
   delayedBytes: size(0, tebibyte).describe(
-    'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes` where that is known.',
+    'Largest size of all delayed messages together, with the memory that the broker needs for each. The default is an eighth of `memory.limitBytes`. For messages on disk it is half of the disk space that other data leaves, if that is more.',
   ),
   clientQueues: wholeNumber(0, million).describe(
     'Most queues, streams and Kafka partitions that clients may create on a node. 0 forbids that. The default is lower with less than 2.5 GiB of `memory.limitBytes` or 2 GiB of heap.',

@@ -119,8 +119,8 @@ export const defaultLimits: Limits = {
   stallSeconds: 600,
   retainedMessages: 1_000_000_000,
   retainedBytes: 256 * MiB,
-  delayedMessages: 1_000_000,
-  delayedBytes: 1024 * MiB,
+  delayedMessages: 2_000_000,
+  delayedBytes: automatic,
   // One Kafka application can have a thousand partitions.
   clientQueues: 10_000,
   clientQueueBytes: 64 * MiB,

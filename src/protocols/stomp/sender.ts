@@ -163,9 +163,10 @@ export class Sender implements ReceiptTaker {
     const target = this.#target
     const sent = content.template.message(peer, target.topic, qos, source, bodyStart, bodyEnd, parts.now())
     const isExamined = (target.lacksQueue || target.hasAlternate) && peer.session!.mayPublish(sent.topic)
-    const routable = isExamined ? target.routable(sent) : sent
+    const delayed = content.delaySeconds === 0 ? target.delayed(sent, content.template.delayMs) : undefined
+    const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
     // An ERROR ends the connection, so a full subscriber of `/topic/` drops the message, as it drops those of MQTT clients.
-    const isChecked = routable !== undefined && content.delaySeconds === 0 && !target.isMqttExchange
+    const isChecked = routable !== undefined && !delayed && content.delaySeconds === 0 && !target.isMqttExchange
     const id = this.confirms.publishing(taker, qos === 1, isChecked ? target.skipFullQueues(routable) : undefined)
     if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
     else publishing.publish(peer, this.#delayed(routable ?? sent, content.delaySeconds), id)

@@ -64,7 +64,6 @@ export class StoredMessages extends Ring implements SessionState {
       if (!isAlive(entry)) continue
       this.restoreEntry(queue, seq, entry)
       this.size++
-      this.added(seq)
     }
     queue.release()
     this.removeCompleted()
@@ -88,9 +87,6 @@ export class StoredMessages extends Ring implements SessionState {
     return this.context.store.ended(this.number)
   }
 
-  /** A message was added or restored. */
-  protected added(_seq: number): void {}
-
   /**
    * @param dueSeconds stored with the message, and known after a start without reading it; 0: none
    * @param annotation stored with the message
@@ -106,7 +102,6 @@ export class StoredMessages extends Ring implements SessionState {
     else this.setInMemory(slot, message, kept)
     if (dueSeconds !== 0) this.page.setExpiry(slot, dueSeconds)
     this.size++
-    this.added(seq)
     if (message.persistent) store.internalRecipient(message, this.number, seq, 0, annotation, false)
     return message.persistent
   }

@@ -50,7 +50,7 @@ describe('topics', () => {
   ])('%s is stored with the Unix time %i', (sent, unixSeconds, name) => {
     const topic = topics.named(sent)
     const stored = topics.named(storedTopic(topic, parseDelayed(topic), 30))
-    expect(parseStoredTopic(stored)).toEqual({ expirySeconds: 30, unixSeconds, name })
+    expect(parseStoredTopic(stored)).toEqual({ expirySeconds: 30, unixSeconds, isOfExchange: false, name })
   })
 })
 

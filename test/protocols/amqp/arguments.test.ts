@@ -68,6 +68,8 @@ const first = { arguments: tableOf({ 'x-stream-offset': 'first' }) }
 const toQ = { 'x-max-length': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'q' }
 const urgent = { properties: { priority: 1 } }
 const twoKeys = (scene: Scene): string => scene.put('a', {}, 'x', 'k.1').put('b', {}, 'x', 'other').read()
+const delayed = (scene: Scene, type: string): Scene =>
+  scene.bound('x-delayed-message', 'k.*', {}, { 'x-delayed-type': type })
 const twoHeaders = (scene: Scene): string =>
   scene
     .put('a', { headers: { h: 1 } }, 'x')
@@ -152,6 +154,17 @@ const effects: Record<string, readonly [use: (scene: Scene) => unknown, outcome:
         .read({ arguments: tableOf({ 'x-stream-offset': 1 }) }),
     /^bc$/,
   ],
+  'x-delayed-message': [(s) => twoKeys(delayed(s, 'fanout')), /^ab$/],
+  'x-delayed-type': [(s) => twoKeys(delayed(s, 'topic')), /^a$/],
+  'x-delay': [
+    (s) =>
+      delayed(s, 'fanout')
+        .put('a', { headers: { 'x-delay': 500 } }, 'x')
+        .put('b', {}, 'x')
+        .wait(1000)
+        .read(),
+    /^ba$/,
+  ],
   mandatory: [(s) => s.put('a', { mandatory: true }).publisher.returns.length, /^1$/],
   delivery_mode: [
     (s) => {
@@ -201,7 +214,7 @@ const effects: Record<string, readonly [use: (scene: Scene) => unknown, outcome:
   ],
 }
 
-const values: Given = { 'x-dead-letter-strategy': 'at-least-once', 'x-delay': 60_000 }
+const values: Given = { 'x-dead-letter-strategy': 'at-least-once' }
 
 /** Sends one message along a path that has the entry. @returns what the consumer gets */
 function use(scene: Scene, place: string, name: string): string {

@@ -22,6 +22,7 @@ export class SimulatedAmqpClients {
   constructor(cluster: TestCluster, log: (line: string) => void) {
     this.#cluster = cluster
     this.load = new AmqpLoad((events) => this.#dial(events), cluster.random.fork(11), log)
+    this.load.history.now = () => cluster.time.now()
     this.load.whenKnown = (then) => (this.#isSteady() ? then() : void this.#unknown.push(then))
   }
 

@@ -1,5 +1,7 @@
 // @run slow
 import { expect, onTestFinished, test } from 'vitest'
+import { DelayedMessages } from '../../../src/broker/publish/delayed/delayed.ts'
+import { DelayedRoutes } from '../../../src/destinations/bindings/delayed-routes.ts'
 import { Bindings } from '../../../src/destinations/bindings/bindings.ts'
 import { WorkQueue } from '../../../src/destinations/queue/work-queue.ts'
 import { patch, searchFailure, skipSyncs } from '../patch.ts'
@@ -12,6 +14,18 @@ test.each([
   ['a start forgets the bindings', /binding.* is lost/, simulateCrashes, forgetBindings('restore')],
   ['a move forgets the bindings', /binding.* is lost/, simulateCluster, forgetBindings('adopt')],
   ['a takeover forgets the bindings', /binding.* is lost/, simulateFailovers, forgetBindings('adopt')],
+  [
+    'an exchange does not delay',
+    /before its delay ends/,
+    simulateCrashes,
+    () => patch(DelayedRoutes.prototype, 'delayed', () => () => undefined),
+  ],
+  [
+    'a drain drops delayed messages',
+    /delay, is lost/,
+    simulateCluster,
+    () => patch(DelayedMessages.prototype, 'portable', () => () => undefined),
+  ],
   [
     'a dead letter is not published',
     /rejection, is lost/,

@@ -25,7 +25,7 @@ export const ingresses = {
   // These come from the broker or its operator, so only the permissions of their recipients are checked.
   'dead-letter': { kinds: ['plain'], whenFull: 'skip' },
   /** A queue gives up a message. The client that has declared the queue needed the permission. */
-  'dead-letter-exchange': { kinds: ['plain'], whenFull: 'refuse' },
+  'dead-letter-exchange': { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
   presence: { kinds: ['plain'], whenFull: 'skip' },
   /** The retained copy of a Sparkplug birth. */
   certificate: { kinds: ['plain'], whenFull: 'skip' },

@@ -16,13 +16,17 @@ const readyCheckMs = 100
 export interface DueMessage {
   readonly message: Message
   readonly publisher: StoredPublisher | undefined
+  /** When it is due in the store's time, unless it has a Unix time. */
+  readonly seconds: number
+  /** It has waited in a delayed exchange. */
+  readonly isOfExchange: boolean
 }
 
 /** Takes the messages that are due. */
 export interface DueTarget {
   /** False: the node has started, and does not know the current permissions yet. */
   isReady(): boolean
-  authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void
+  authorize(publisher: StoredPublisher, due: DueMessage, then: (verdict: PublishVerdict) => void): void
   /** False: a recipient is full. */
   publish(due: DueMessage): boolean
 }
@@ -72,7 +76,7 @@ export class DelayedSchedule implements Timed {
     this.#context = context
   }
 
-  /** @param second Unix time with `isUnixTime`, else the store's time */
+  /** @param second Unix time with `isUnixTime`, else the store's time, which may be earlier than `DueMessage.seconds` */
   add(second: number, seq: number, isUnixTime: boolean): void {
     const { messages } = this.#context
     const heap = isUnixTime ? this.#wallHeap : this.#heap
@@ -96,7 +100,9 @@ export class DelayedSchedule implements Timed {
     const { wheel, clock, store } = this.#context
     const wallLeftMs = this.#wallHeap.firstTime * 1000 - clock.wall()
     const wallDueMs = wallLeftMs === Infinity ? Infinity : clock.now() + Math.min(wallLeftMs, wallCheckMs)
-    wheel.schedule(this, Math.min(this.#heap.firstTime * 1000 - store.offsetMs, wallDueMs))
+    // The wheel can be two ticks late. A call that comes too early sets the timer for the next tick.
+    const dueMs = this.#heap.firstTime * 1000 - store.offsetMs - wheel.resolutionMs
+    wheel.schedule(this, Math.min(dueMs, wallDueMs))
   }
 
   /** The heap whose first message is next. Undefined: none is due. */
@@ -125,19 +131,21 @@ export class DelayedSchedule implements Timed {
         this.#run()
       })
       if (due === undefined) return
-      this.#offer(seq, due)
+      const isEarly = from === this.#heap && second < due.seconds && !this.#linesByFirst.has(seq)
+      if (isEarly) from.add(due.seconds, seq)
+      else this.#offer(seq, due)
     }
     this.#isRunning = false
     this.#setTimer()
   }
 
   #offer(seq: number, due: DueMessage): void {
-    const { message, publisher } = due
+    const { publisher } = due
     const line = this.#lines.size === 0 ? undefined : this.#lines.get(keyOf(due))
     if (line !== undefined && !this.#linesByFirst.has(seq)) return void line.behind.push(seq)
     if (publisher === undefined) return this.#decided(seq, due, 'allowed')
     let isAnswered = false
-    this.#context.target().authorize(publisher, message, (verdict) => {
+    this.#context.target().authorize(publisher, due, (verdict) => {
       isAnswered = true
       this.#decided(seq, due, verdict)
       this.due()

@@ -36,12 +36,14 @@ export function parseDelayed({ tenantPrefix, shown }: Topic): DelayedTopic {
   return { seconds, name: tenantPrefix + inner }
 }
 
-/** What the topic of a stored message says: `$delayed/EXPIRY/TOPIC`, or `$delayed/EXPIRY@UNIXTIME/TOPIC`. */
+/** What the topic of a stored message says: `$delayed/EXPIRY/TOPIC`, `$delayed/EXPIRY@UNIXTIME/TOPIC` or `$delayed/EXPIRY@0@x/TOPIC`. */
 export interface StoredDelayedTopic {
   /** Its lifetime after it is published; 0: unlimited. */
   readonly expirySeconds: number
   /** When it is due by the wall clock; 0: it has a delay. */
   readonly unixSeconds: number
+  /** It waits in a delayed exchange, and has the third form. */
+  readonly isOfExchange: boolean
   /** The topic to publish to, with the prefix of its tenant. */
   readonly name: string
 }
@@ -51,8 +53,19 @@ export function storedTopic({ tenantPrefix }: Topic, { seconds, name }: DelayedT
   return `${tenantPrefix}${delayedLevel}/${expirySeconds}${time}/${name.slice(tenantPrefix.length)}`
 }
 
+/** As `storedTopic`, for the message of a delayed exchange. */
+export function exchangeTopic({ tenantPrefix, shown }: Topic, lifetimeMs: number): string {
+  const expirySeconds = lifetimeMs === Infinity ? 0 : Math.max(1, Math.ceil(lifetimeMs)) / 1000
+  return `${tenantPrefix}${delayedLevel}/${expirySeconds}@0@x/${shown}`
+}
+
 export function parseStoredTopic({ tenantPrefix, shown }: Topic): StoredDelayedTopic {
   const end = shown.indexOf('/', delayedLevel.length + 1)
-  const [expiry, time = 0] = shown.slice(delayedLevel.length + 1, end).split('@')
-  return { expirySeconds: Number(expiry), unixSeconds: Number(time), name: tenantPrefix + shown.slice(end + 1) }
+  const [expiry, time = 0, mark] = shown.slice(delayedLevel.length + 1, end).split('@')
+  return {
+    expirySeconds: Number(expiry),
+    unixSeconds: Number(time),
+    isOfExchange: mark === 'x',
+    name: tenantPrefix + shown.slice(end + 1),
+  }
 }

@@ -1,14 +1,15 @@
 import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
+import { spendDelay } from '../../../base/message/amqp/delay.ts'
 import { Message } from '../../../base/message/message.ts'
 import { TenantTopicPrefix } from '../../../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import { sessionKey } from '../../../sessions/client-key.ts'
-import { ClientShares } from '../../../sessions/client-shares.ts'
-import { anonymous, type Quota, type Quotas } from '../../../base/quotas/quotas.ts'
+import type { Quota } from '../../../base/quotas/quotas.ts'
 import { dropSeconds } from '../../../store/store-time.ts'
 import { DelayedSchedule, type DueMessage, type DueTarget, type ScheduleContext } from './delayed-schedule.ts'
-import { firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './delayed-topic.ts'
+import { DelayedShares, type SharesContext } from './delayed-shares.ts'
+import { exchangeTopic, firstTimestamp, parseDelayed, parseStoredTopic, storedTopic } from './delayed-topic.ts'
 import { type ScheduleEntry, ScheduleEntries } from './schedule-entries.ts'
 import { type StoredContext, StoredMessages } from '../../../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../../../sessions/stored/stored-sessions.ts'
@@ -24,17 +25,8 @@ const ownersPerTurn = 1000
 /** `#moveOldest` does nothing in a shorter queue. */
 const minimumSlots = 4096
 
-/** Whose shares a message uses. */
-interface Sender {
-  readonly owner: string
-  readonly client: string | undefined
-}
-
-const noSender: Sender = { owner: anonymous, client: undefined }
-
 export interface DelayedContext
-  extends StoredContext, Pick<BrokerServices, 'topics' | 'wheel' | 'clock' | 'tenants' | 'limits'> {
-  readonly quotas: Quotas
+  extends StoredContext, SharesContext, Pick<BrokerServices, 'topics' | 'wheel' | 'clock' | 'tenants'> {
   readonly sessions: Pick<BrokerServices['sessions'], 'get'>
   readonly target: () => DueTarget
 }
@@ -58,29 +50,25 @@ export interface DelayedMessage {
  *   stored    topic $delayed/30/a/b, expiry = the time when it is due, annotation = its publisher
  *   due       PUBLISH a/b                                   message expiry 30 s
  *
- * The store has the expiry of each queue entry in memory after a start, so no message must be read to know when it is
- * due. A message for a Unix time is due by the wall clock instead, and has that time in its `ScheduleEntry`.
+ * The store has the expiry of each queue entry in memory after a start, so no message must be read to know in which second it is
+ * due. The message of a delayed exchange is due at its exact expiry, so a restored message is read when its second begins.
+ * A message for a Unix time is due by the wall clock instead, and has that time in its `ScheduleEntry`.
  */
 export class DelayedMessages extends StoredMessages {
   readonly countQuota: Quota
   readonly bytesQuota: Quota
-  readonly #counts: ClientShares
-  readonly #bytes: ClientShares
+  readonly #shares: DelayedShares
   readonly #context: DelayedContext
   readonly #schedule: DelayedSchedule
   readonly #entries: ScheduleEntries
-  /** For the messages of clients. Consecutive messages of one client have the same object. */
-  readonly #senders = new Map<number, Sender>()
-  #lastSender = noSender
 
   constructor(context: DelayedContext) {
     super(internalQueues.delayed.prefix, context)
-    const { wheel, clock, quotas, limits } = (this.#context = context)
-    this.countQuota = quotas.create('limits.delayedMessages', () => limits.delayedMessages)
-    this.bytesQuota = quotas.create('limits.delayedBytes', () => limits.delayedBytes)
-    this.#counts = new ClientShares(this.countQuota)
-    this.#bytes = new ClientShares(this.bytesQuota)
+    const { wheel, clock, quotas } = (this.#context = context)
     const { store } = this.context
+    this.#shares = new DelayedShares(context, store)
+    this.countQuota = this.#shares.countQuota
+    this.bytesQuota = this.#shares.bytesQuota
     const entries = (this.#entries = new ScheduleEntries(store))
     const messages: ScheduleContext['messages'] = {
       count: () => this.size,
@@ -92,6 +80,7 @@ export class DelayedMessages extends StoredMessages {
     this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: context.target })
     context.stored.onRestore(internalQueues.delayed.prefix, ([session]) => {
       if (session !== undefined) this.restore(session)
+      for (const seq of this.numbers()) this.#enter(seq, this.expiryOf(seq) - 1, undefined)
       entries.keep((seq) => this.has(seq))
       // A crash in `#moveOldest` leaves both copies.
       for (const seq of this.numbers()) if (entries.seqOf(entries.get(seq).arrival) !== seq) this.remove(seq)
@@ -101,8 +90,7 @@ export class DelayedMessages extends StoredMessages {
 
   /** Why a further message does not fit. The refusal is counted. */
   refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
-    const { owner, client } = this.#senderOf(publisher)
-    return this.#counts.refuse(owner, client, 1) ?? this.#bytes.refuse(owner, client, message.bytes)
+    return this.#shares.refuse(message, publisher)
   }
 
   /** As `refusal`, but only to explain. */
@@ -114,11 +102,22 @@ export class DelayedMessages extends StoredMessages {
   stored(message: Message): Message {
     const { topics, clock } = this.#context
     const target = parseDelayed(message.topic)
+    if (message.origin.isOfDelayedExchange) return this.#storedForExchange(message, target.name)
     const nowMs = clock.now()
     const expirySeconds = Math.max(0, message.expirySecondsLeft(nowMs))
     const topic = topics.named(storedTopic(message.topic, target, expirySeconds))
     const leftMs = target.seconds * 1000 - (target.seconds < firstTimestamp ? 0 : clock.wall())
     return withTopic(message, topic, nowMs + leftMs)
+  }
+
+  #storedForExchange(message: Message, name: string): Message {
+    const { topics, clock } = this.#context
+    const { offsetMs } = this.context.store
+    const { delayMs, amqpProperties } = spendDelay(message.origin.amqpProperties!)
+    const topic = topics.named(exchangeTopic(topics.named(name), message.expiresAtMs - clock.now()))
+    const stored = withTopic(message, topic, Math.ceil(clock.now() + offsetMs + delayMs) - offsetMs)
+    stored.origin = { ...stored.origin, amqpProperties }
+    return stored
   }
 
   /**
@@ -139,13 +138,13 @@ export class DelayedMessages extends StoredMessages {
     this.#entries.set(seq, entry, message.persistent)
     const dueSeconds = dropSeconds(message.expiresAtMs + this.context.store.offsetMs)
     const isRecorded = this.addMessage(message, dueSeconds, publisher && JSON.stringify(publisher))
-    this.#assign(seq, publisher)
+    this.#enter(seq, this.#exactSeconds(message) ?? dueSeconds, publisher)
     return isRecorded
   }
 
   override remove(seq: number): boolean {
     if (!this.has(seq)) return false
-    this.#release(seq)
+    this.#shares.release(seq, this.bytesOf(seq), this.lsnOf(seq) !== 0)
     super.remove(seq)
     this.#entries.delete(seq)
     return true
@@ -182,22 +181,29 @@ export class DelayedMessages extends StoredMessages {
     return unixSeconds * 1000 - clock.wall() + clock.now()
   }
 
-  /** The numbers of all messages, in the order in which they will be published. */
+  /** The numbers of all messages, by the second in which they are due, and then by arrival. */
   inOrder(): number[] {
     const leadSeconds = Math.round(this.#leadMs / 1000)
-    const places = Array.from(this.numbers(), (seq) => {
+    const { head, length } = this
+    // An object for each of a million messages would take more memory than the messages do.
+    const seconds = new Float64Array(length)
+    const arrivals = new Float64Array(length)
+    for (const seq of this.numbers()) {
       const { arrival, unixSeconds } = this.#entryOf(seq)
-      return { seq, arrival, second: unixSeconds || this.expiryOf(seq) + leadSeconds }
-    })
-    return places.sort((a, b) => a.second - b.second || a.arrival - b.arrival).map(({ seq }) => seq)
+      seconds[seq - head] = unixSeconds || this.expiryOf(seq) + leadSeconds
+      arrivals[seq - head] = arrival
+    }
+    return [...this.numbers()].sort(
+      (a, b) => seconds[a - head]! - seconds[b - head]! || arrivals[a - head]! - arrivals[b - head]!,
+    )
   }
 
   /** A message for `add` on another node. May wait for the disk. Undefined: it is gone or damaged. */
-  portable(seq: number): DueMessage | undefined {
+  portable(seq: number): Pick<DueMessage, 'message' | 'publisher'> | undefined {
     const copy = this.copyOf(seq, true)
     if (copy === undefined) return undefined
     return {
-      message: withTopic(copy.message, copy.message.topic, this.dueMsOf(seq)),
+      message: copyDueAt(copy.message, this.dueMsOf(seq)),
       publisher: parsePublisher(copy.annotation),
     }
   }
@@ -231,47 +237,33 @@ export class DelayedMessages extends StoredMessages {
     const copy = this.copyOf(seq, false)
     if (copy === undefined) return store.fetch(lsn, () => {})
     // The middle of its second, so that rounding cannot change the second.
-    const message = withTopic(copy.message, copy.message.topic, this.expiryOf(seq) * 1000 - 500 - store.offsetMs)
+    const message = copyDueAt(copy.message, this.expiryOf(seq) * 1000 - 500 - store.offsetMs)
     message.persistent = lsn !== 0
     if (this.#append(message, parsePublisher(copy.annotation), this.#entryOf(seq))) store.endMessage(message)
     this.remove(seq)
   }
 
-  protected override added(seq: number): void {
-    this.#take(seq, noSender)
+  /** @param seconds when the schedule reads the message, in the store's time, unless it has a Unix time */
+  #enter(seq: number, seconds: number, publisher: StoredPublisher | undefined): void {
+    this.#shares.take(seq, this.bytesOf(seq), this.lsnOf(seq) !== 0, publisher)
     const { arrival, unixSeconds } = this.#entryOf(seq)
     const isScheduled = arrival !== seq && this.has(this.#entries.seqOf(arrival))
     if (arrival !== seq) this.#entries.moved(arrival, seq)
-    if (!isScheduled) this.#schedule.add(unixSeconds || this.expiryOf(seq), arrival, unixSeconds !== 0)
+    if (!isScheduled) this.#schedule.add(unixSeconds || seconds, arrival, unixSeconds !== 0)
+  }
+
+  /** When the message of a delayed exchange is due, in the store's time. Undefined for other messages, which have whole seconds. */
+  #exactSeconds({ topic, expiresAtMs }: Message): number | undefined {
+    return parseStoredTopic(topic).isOfExchange
+      ? Math.round(expiresAtMs + this.context.store.offsetMs) / 1000
+      : undefined
   }
 
   // ── shares ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #senderOf(publisher: StoredPublisher | undefined): Sender {
-    if (publisher === undefined) return noSender
-    const owner = ownerOfPublisher(publisher)
-    const { client } = publisher
-    if (owner !== this.#lastSender.owner || client !== this.#lastSender.client) this.#lastSender = { owner, client }
-    return this.#lastSender
-  }
-
-  #take(seq: number, sender: Sender): void {
-    this.#bytes.take(sender.owner, sender.client, this.bytesOf(seq))
-    this.#counts.take(sender.owner, sender.client, 1)
-    if (sender !== noSender) this.#senders.set(seq, sender)
-  }
-
-  #release(seq: number): void {
-    const { owner, client } = this.#senders.get(seq) ?? noSender
-    this.#senders.delete(seq)
-    this.#bytes.release(owner, client, this.bytesOf(seq))
-    this.#counts.release(owner, client, 1)
-  }
-
   #assign(seq: number, publisher: StoredPublisher | undefined): void {
-    if (publisher === undefined) return
-    this.#release(seq)
-    this.#take(seq, this.#senderOf(publisher))
+    this.#shares.release(seq, this.bytesOf(seq), true)
+    this.#shares.take(seq, this.bytesOf(seq), true, publisher)
   }
 
   /** The owners are stored with the messages. They are read after the start, which then need not wait for them. */
@@ -294,7 +286,13 @@ export class DelayedMessages extends StoredMessages {
     const copy = this.copyOf(seq, false)
     if (copy !== undefined) {
       const publisher = parsePublisher(copy.annotation)
-      return { message: this.#published(copy.message, publisher), publisher }
+      const exactSeconds = this.#exactSeconds(copy.message)
+      return {
+        message: this.#published(copy.message, publisher),
+        publisher,
+        seconds: exactSeconds ?? this.expiryOf(seq),
+        isOfExchange: exactSeconds !== undefined,
+      }
     }
     const lsn = this.lsnOf(seq)
     this.context.store.fetch(lsn, (found) => {
@@ -343,6 +341,11 @@ export class DelayedMessages extends StoredMessages {
       owner: publisher && ownerOfPublisher(publisher),
     }
   }
+}
+
+/** The message of a delayed exchange keeps its exact time instead. */
+function copyDueAt(stored: Message, dueMs: number): Message {
+  return withTopic(stored, stored.topic, parseStoredTopic(stored.topic).isOfExchange ? stored.expiresAtMs : dueMs)
 }
 
 export function withTopic(message: Message, topic: Topic, expiresAtMs: number, publisher = message.publisher): Message {

@@ -4,6 +4,7 @@ import type { DueMessage, DueTarget } from './delayed-schedule.ts'
 import { type Lsn, type Durability, fullStore } from '../../../store/port.ts'
 import type { Address } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
+import type { DelayedRoutes } from '../../../destinations/bindings/delayed-routes.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
@@ -13,11 +14,15 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import { noCapacity } from '../../../base/message/remedies.ts'
 
-export interface PublishDelayedParts extends Pick<BrokerServices, 'store' | 'collections' | 'publisherOrigins'> {
+export interface PublishDelayedParts extends Pick<
+  BrokerServices,
+  'store' | 'collections' | 'publisherOrigins' | 'cluster'
+> {
+  readonly delayedRoutes: DelayedRoutes
   readonly delayed: DelayedMessages
 }
 
-/** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC`, and publishes their messages when they are due. */
+/** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC` and the messages of delayed exchanges, and publishes them when they are due. */
 export class PublishDelayed implements DueTarget {
   readonly #parts: PublishDelayedParts
   readonly #steps: PublishSteps
@@ -50,8 +55,9 @@ export class PublishDelayed implements DueTarget {
     if (stored instanceof MqttError) return steps.receipts.reject(from, target, id, stored)
     const keep = (): Lsn =>
       delayed.add(stored, publisher) ? steps.router.record(stored, true, false, from.session, id, durability) : 0
-    if (key === undefined) steps.receipts.accept(from, target, id, durability, keep())
-    else this.#once.accept(from, target, id, key, keep)
+    if (key !== undefined) return this.#once.accept(from, target, id, key, keep)
+    from.session!.published++
+    steps.receipts.accept(from, target, id, durability, keep())
   }
 
   /** @param isWill nobody could send it again, so it is stored in the reserve of a full disk, as other wills are */
@@ -96,13 +102,30 @@ export class PublishDelayed implements DueTarget {
     return this.#parts.collections.isCurrent
   }
 
-  authorize(publisher: StoredPublisher, message: Message, then: (verdict: PublishVerdict) => void): void {
-    this.#steps.admission.authorizeStored('delayed', publisher, message, then)
+  authorize(
+    publisher: StoredPublisher,
+    { message, isOfExchange }: DueMessage,
+    then: (verdict: PublishVerdict) => void,
+  ): void {
+    const { admission } = this.#steps
+    const { cluster, delayedRoutes } = this.#parts
+    if (!isOfExchange) return admission.authorizeStored('delayed', publisher, message, then)
+    if (!cluster.ready) return then('unknown')
+    admission.authorizeStored('delayed', publisher, message, (verdict) => {
+      const routed = verdict === 'allowed' ? delayedRoutes.routed(message) : message
+      if (routed === message) then(verdict)
+      else admission.authorizeStored('delayed', publisher, routed, then)
+    })
   }
 
   /** False: it was acknowledged, so it waits until its recipients can take it. */
-  publish({ message, publisher }: DueMessage): boolean {
-    if (publisher) this.#parts.publisherOrigins.setStoredOrigin(message, publisher)
+  publish({ message: due, publisher, isOfExchange }: DueMessage): boolean {
+    const { cluster, delayedRoutes, publisherOrigins } = this.#parts
+    // A node that is starting does not know the bindings of the others.
+    if (isOfExchange && !cluster.ready) return false
+    const message = isOfExchange ? delayedRoutes.routed(due) : due
+    if (publisher) publisherOrigins.setStoredOrigin(message, publisher)
+    if (isOfExchange) delayedRoutes.passFullQueues(message)
     const result = this.#steps.submit('delayed', message)
     if (!(result instanceof MqttError)) return true
     if (result.isTemporary) return false

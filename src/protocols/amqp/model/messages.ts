@@ -1,6 +1,7 @@
 // Builds a `Message` from the parts that an AMQP client sends, and gives the properties of any message for such a client.
 import type { Peer } from '../../../peers/connections/peer.ts'
 import { decodeContentProperties, encodeContentProperties } from '../../../base/message/amqp/content-properties.ts'
+import { delayMsOf } from '../../../base/message/amqp/delay.ts'
 import { DeliveryMode, mqttPropertiesOf } from '../../../base/message/amqp/mqtt-properties.ts'
 import { directReplyName } from '../../../base/message/amqp/server-names.ts'
 import { copyBytes } from '../../../base/message/bytes.ts'
@@ -20,6 +21,8 @@ const maxExpirationMs = 315_360_000_000
 /** The checked properties of a publisher. All its messages with the same properties can share one. */
 export class MessageTemplate {
   readonly isPersistent: boolean
+  /** See `delayMsOf`. */
+  readonly delayMs: number
   /** The property `reply_to` names `replyQueue`. */
   readonly asksDirectReply: boolean
   readonly routing: RoutingHeaders
@@ -39,6 +42,7 @@ export class MessageTemplate {
     this.isPersistent = properties.deliveryMode === DeliveryMode.persistent
     this.#expirationMs = properties.expiration === undefined ? Infinity : parseExpiration(properties.expiration)
     this.#mqttProperties = mqttPropertiesOf(properties, limits)
+    this.delayMs = delayMsOf(properties.headers)
     this.asksDirectReply = properties.replyTo?.equals(directReplyToBytes) === true
     if (this.asksDirectReply && replyQueue === undefined)
       throw new AmqpError('preconditionFailed', 'fast reply consumer does not exist')

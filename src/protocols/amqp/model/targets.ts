@@ -94,6 +94,18 @@ export class PublishTarget {
     return undefined
   }
 
+  /**
+   * @param sent has `topic`
+   * @returns the message to publish in its place; undefined: no exchange delays it
+   * @throws AmqpError 406
+   */
+  delayed(sent: Message, delayMs: number): Message | undefined {
+    if (delayMs === 0 || !this.#peer.session!.mayPublish(sent.topic)) return undefined
+    const result = this.#context.broker.parts.delayedRoutes.delayed(sent, delayMs)
+    if (typeof result !== 'string') return result
+    throw new AmqpError('preconditionFailed', `a message for ${sent.topic.shown} is refused: ${result}`)
+  }
+
   /** Call it before a message is published, and give the result to `Confirms.publishing`. */
   skipFullQueues(message: Message): FullRecipient | undefined {
     const { parts, destinations, publishing } = this.#context.broker

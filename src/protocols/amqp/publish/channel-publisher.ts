@@ -165,8 +165,13 @@ export class ChannelPublisher implements ReceiptTaker {
     if (keys.length > 0) sent.origin = { ...sent.origin, routingKeys: [route.routingKey, ...keys] }
     // The port denies a message that the client may not publish, before an alternate exchange or a return reveals anything.
     const isExamined = (route.mandatory || target.lacksQueue || target.hasAlternate) && target.isPermitted(keys)
-    const routable = isExamined ? target.routable(sent) : sent
-    const id = peer.confirms.publishing(this, qos === 1, routable && target.skipFullQueues(routable))
+    const delayed = target.delayed(sent, template.delayMs)
+    const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
+    const id = peer.confirms.publishing(
+      this,
+      qos === 1,
+      delayed ? undefined : routable && target.skipFullQueues(routable),
+    )
     this.#outstanding += qos
     this.#wasPersistent = template.isPersistent
     this.#isPublishing = true

@@ -10,6 +10,7 @@ export interface AmqpPublication {
   readonly number: number
   readonly route: Route
   readonly bytes: number
+  readonly sentMs: number
   isConfirmed: boolean
   /** The queues that have delivered it. */
   readonly seenIn: Set<string>
@@ -19,18 +20,20 @@ export function bodyOf({ number, bytes }: AmqpPublication): Buffer {
   return Buffer.alloc(bytes, `${number} `)
 }
 
-export function propertiesOf({ number }: AmqpPublication): Buffer {
+export function propertiesOf({ number, route: { delayMs } }: AmqpPublication): Buffer {
   return encodeContentProperties({
     deliveryMode: 2,
     priority: number % 3,
     messageId: Buffer.from(String(number)),
-    headers: encodeTable(headers),
+    headers: encodeTable(delayMs === undefined ? headers : new Map(headers).set('x-delay', delayMs)),
   })
 }
 
 /** Compares what AMQP consumers get with what was confirmed. A message may come more than once. */
 export class AmqpHistory {
   readonly publications: AmqpPublication[] = []
+  /** A simulation sets its own clock. */
+  now = (): number => performance.now()
   readonly #incidents: Finding[] = []
 
   get confirmed(): number {
@@ -54,6 +57,7 @@ export class AmqpHistory {
       number: this.publications.length,
       route,
       bytes,
+      sentMs: this.now(),
       isConfirmed: false,
       seenIn: new Set<string>(),
     }
@@ -70,6 +74,12 @@ export class AmqpHistory {
       return this.incident('damaged', `the queue ${queue} has delivered a message that nobody has published`)
     if (!publication.route.queues.includes(queue))
       this.incident('misbehaved', `AMQP message ${publication.number} does not belong in the queue ${queue}`)
+    const earlyMs = publication.sentMs + (publication.route.delayMs ?? 0) - this.now()
+    if (earlyMs > 0)
+      this.incident(
+        'misbehaved',
+        `AMQP message ${publication.number} comes ${Math.ceil(earlyMs)} ms before its delay ends`,
+      )
     publication.seenIn.add(queue)
   }
 

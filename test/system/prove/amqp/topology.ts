@@ -9,6 +9,8 @@ export interface Route {
   readonly routingKey: string
   /** Those from which a consumer must get the message. */
   readonly queues: readonly string[]
+  /** The header `x-delay` of its messages. */
+  readonly delayMs?: number
 }
 
 /** Its consumer rejects each message. */
@@ -23,6 +25,7 @@ export const consumedQueues = [
   'rejected',
   'due',
   'late',
+  'scheduled',
 ]
 
 export const fixedRoutes: readonly Route[] = [
@@ -33,6 +36,9 @@ export const fixedRoutes: readonly Route[] = [
   { name: 'amq.topic', exchange: 'amq.topic', routingKey: 'amqp.7.alarm', queues: ['devices'] },
   { name: 'a rejection', exchange: '', routingKey: rejectingQueue, queues: [rejectingQueue, 'rejected'] },
   { name: 'an expiry', exchange: '', routingKey: 'wait', queues: ['due'] },
+  { name: 'a short delay', exchange: 'later', routingKey: 'job', queues: ['scheduled'], delayMs: 350 },
+  { name: 'a long delay', exchange: 'later', routingKey: 'linked', queues: ['matched'], delayMs: 8000 },
+  { name: 'a delayed dead letter', exchange: '', routingKey: 'retry', queues: ['scheduled'], delayMs: 1500 },
 ]
 
 const table = (fields: Readonly<Record<string, FieldValue>>): FieldTable => new Map(Object.entries(fields))
@@ -43,6 +49,7 @@ const queueArguments: Readonly<Record<string, FieldTable>> = {
   all: table({ 'x-queue-type': 'quorum' }),
   created: table({ 'x-max-priority': 5 }),
   [rejectingQueue]: table({ 'x-dead-letter-exchange': 'failed' }),
+  retry: table({ 'x-message-ttl': 100, 'x-dead-letter-exchange': 'later', 'x-dead-letter-routing-key': 'job' }),
   wait: table({ 'x-message-ttl': 300, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'due' }),
 }
 
@@ -55,10 +62,18 @@ export const declarations: readonly Call[] = [
   ...Object.entries({ events: 'topic', front: 'fanout', sorted: 'headers', failed: 'direct', keys: 'direct' }).map(
     ([exchange, type]) => call(methods.exchangeDeclare, { exchange, type, durable: true }),
   ),
-  ...[...consumedQueues, 'wait'].map((queue) =>
+  call(methods.exchangeDeclare, {
+    exchange: 'later',
+    type: 'x-delayed-message',
+    durable: true,
+    arguments: table({ 'x-delayed-type': 'direct' }),
+  }),
+  ...[...consumedQueues, 'wait', 'retry'].map((queue) =>
     call(methods.queueDeclare, { queue, durable: true, arguments: queueArguments[queue] ?? table({}) }),
   ),
   call(methods.exchangeBind, { source: 'front', destination: 'sorted' }),
+  call(methods.exchangeBind, { source: 'later', destination: 'sorted', routingKey: 'linked' }),
+  bind('scheduled', 'later', 'job'),
   bind('all', 'events', '#'),
   bind('created', 'events', '#.created'),
   bind('matched', 'sorted', '', table({ 'x-match': 'all', kind: 'job' })),
