@@ -45,6 +45,8 @@ export abstract class StreamPeer extends ConnectionBase<PeerSession> implements 
   #hasTurn = false
   #isPaused = false
   #isScheduled = false
+  /** As the client has sent it. A token or a service can give it another `username`. */
+  #sentUsername: string | undefined = undefined
 
   constructor(stream: ByteStream, listener: ProtocolListener, broker: Broker) {
     super()
@@ -116,6 +118,7 @@ export abstract class StreamPeer extends ConnectionBase<PeerSession> implements 
    */
   logIn(sent: Partial<PeerLogIn>, accept: (data: Uint8Array | undefined) => void): void {
     this.authenticationMethod = sent.authenticationMethod
+    this.#sentUsername = sent.username
     this.beginLogIn()
     const request = {
       clientId: this.clientId,
@@ -128,6 +131,19 @@ export abstract class StreamPeer extends ConnectionBase<PeerSession> implements 
       this.state = 'connected'
       this.output.traffic = this.session?.tenant?.traffic ?? this.output.traffic
       accept(data)
+    })
+  }
+
+  /** Repeats the log-in with a new password or token of the same user, whose expiry and permissions then apply, or closes the connection. */
+  renewLogIn(password: Uint8Array, accept: () => void): void {
+    const { peers, parts, consuming } = this.broker
+    const request = { clientId: this.clientId, username: this.#sentUsername, password, bytes: this.heldBytes }
+    peers.authentication.connect(this, request, () => {
+      const session = this.session!
+      session.account = peers.accountOf(this)
+      session.rights = parts.permissions.of(this)
+      consuming.port.reviewPermissionsOf(this)
+      if (this.state === 'connected') accept()
     })
   }
 

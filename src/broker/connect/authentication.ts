@@ -211,7 +211,7 @@ export class ClientAuthentication {
   #handleLogIn(client: Peer, username: string | undefined, logIn: LogIn, then: () => void): void {
     if ('denied' in logIn) return this.#deny(client, username, logIn)
     const { identity } = logIn
-    const refusal = this.#refusal(client, identity)
+    const refusal = this.#changesUser(client, identity) ? anotherUser.message : this.#refusal(client, identity)
     if (refusal !== undefined)
       return this.#deny(client, username, { denied: refusal, by: identity.source, verifiedUser: identity.user })
     // If the host program decides next, only its answer ends the back-off: otherwise its denials would cause no delay.
@@ -223,6 +223,11 @@ export class ClientAuthentication {
     if (identity.tenant !== undefined) client.topicPrefix = this.#parts.tenants.get(identity.tenant).topicPrefix
     this.#parts.identities.set(client, identity)
     then()
+  }
+
+  #changesUser(client: Peer, { user, tenant }: Identity): boolean {
+    const known = this.#parts.identities.get(client)?.identity
+    return client.state === 'connected' && (known?.user !== user || known.tenant !== tenant)
   }
 
   #refusal(client: Peer, identity: Identity): string | undefined {
@@ -295,16 +300,13 @@ export class ClientAuthentication {
 
   /** Checks client-final. */
   #scramFinal(client: Peer, exchange: AuthExchange, scram: ScramLogIn, message: Uint8Array | undefined): void {
-    const { identities } = this.#parts
     const { user } = scram.exchange
     const deny = (denial: Denial) => this.#deny(client, user, { ...denial, by: 'scram' })
     if (scram.sources !== this.#logInsOf(client))
       return deny({ denied: 'SCRAM: the users were reloaded meanwhile', busy: true })
     const answer = message ? scram.exchange.final(message) : noScramData
     if ('denied' in answer) return deny(answer)
-    const known = identities.get(client)?.identity
-    const isSameUser = known?.user === answer.identity.user && known.tenant === answer.identity.tenant
-    if (client.state === 'connected' && !isSameUser) return deny({ denied: `SCRAM: ${anotherUser.message}` })
+    if (this.#changesUser(client, answer.identity)) return deny({ denied: `SCRAM: ${anotherUser.message}` })
     this.#handleLogIn(client, user, answer, () => {
       this.#exchanges.delete(client)
       if (exchange.packet) this.#askHost(client, exchange.packet, answer.data, exchange.then)

@@ -216,19 +216,23 @@ export class ConsumePort {
   /** After a change of the rules, consumers get nothing until this call or the next tick. */
   reviewPermissions(): void {
     const { rulesVersion } = this.#parts.sessions
-    for (const [peer, own] of this.#peers) {
-      if (own.rulesVersion === rulesVersion) continue
-      checkClient(peer, () => {
-        for (const [feed, filter] of own.cancelled) if (!mayConsume(peer, filter)) feed.close()
-        const deniedFilter = [...own.feeds.keys()].find((filter) => !mayConsume(peer, filter))
-        if (deniedFilter === undefined) own.rulesVersion = rulesVersion
-        else
-          peer.close(Reason.notAuthorized, 'may no longer read a queue or stream', {
-            topic: deniedFilter,
-            remedy: destinationOf(deniedFilter)?.group === undefined ? remedies.consume : remedies.consumeInGroup,
-          })
-      })
-    }
+    for (const [peer, own] of this.#peers) if (own.rulesVersion !== rulesVersion) this.reviewPermissionsOf(peer)
+  }
+
+  /** Closes a peer that may no longer read one of its queues or streams. */
+  reviewPermissionsOf(peer: Peer): void {
+    const own = this.#peers.get(peer)
+    if (own === undefined) return
+    checkClient(peer, () => {
+      for (const [feed, filter] of own.cancelled) if (!mayConsume(peer, filter)) feed.close()
+      const deniedFilter = [...own.feeds.keys()].find((filter) => !mayConsume(peer, filter))
+      if (deniedFilter === undefined) own.rulesVersion = this.#parts.sessions.rulesVersion
+      else
+        peer.close(Reason.notAuthorized, 'may no longer read a queue or stream', {
+          topic: deniedFilter,
+          remedy: destinationOf(deniedFilter)?.group === undefined ? remedies.consume : remedies.consumeInGroup,
+        })
+    })
   }
 }
 

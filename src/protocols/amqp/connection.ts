@@ -13,7 +13,7 @@ import { Confirms } from './model/confirms.ts'
 import type { AmqpServer } from './server.ts'
 import { AmqpError } from './wire/errors.ts'
 import { AmqpFrames, FrameType, heartbeatFrame, methodFrame } from './wire/frames.ts'
-import type { Method } from './wire/method.ts'
+import type { FieldsOf, Method } from './wire/method.ts'
 import { methodAt, methods } from './wire/methods.ts'
 
 /** What a channel counts in `limits.sessionBytes`. */
@@ -182,7 +182,7 @@ export class AmqpConnection extends StreamPeer {
       if (number === 0 && method === methods.connectionClose) this.#closedByClient()
       else if (this.#handshake) {
         if (this.#handshake.receive(number, method, fields)) this.#handshake = undefined
-      } else if (number === 0) throw notOnChannelZero(method)
+      } else if (number === 0) this.#serveOnChannelZero(method, fields)
       else if (method === methods.channelOpen) this.#openChannel(number)
       // When the close frames of both sides have crossed, the channel is removed before this answer arrives.
       else if (method !== methods.channelCloseOk) throw new AmqpError('channelError', "expected 'channel.open'")
@@ -190,6 +190,13 @@ export class AmqpConnection extends StreamPeer {
       if (!(error instanceof AmqpError)) throw error
       this.refuse(error, method)
     }
+  }
+
+  #serveOnChannelZero(method: Method, fields: unknown): void {
+    if (method !== methods.connectionUpdateSecret)
+      throw new AmqpError('commandInvalid', `${method.name} is not valid on channel 0 of an open connection`)
+    const { newSecret } = fields as FieldsOf<typeof methods.connectionUpdateSecret>
+    this.renewLogIn(newSecret, () => this.send(0, methods.connectionUpdateSecretOk, {}))
   }
 
   #openChannel(number: number): void {
@@ -212,10 +219,4 @@ export class AmqpConnection extends StreamPeer {
     this.send(0, methods.connectionCloseOk, {})
     this.finish(undefined)
   }
-}
-
-function notOnChannelZero(method: Method): AmqpError {
-  if (method === methods.connectionUpdateSecret)
-    return new AmqpError('notImplemented', `${method.name} is not supported: connect again with the new secret`)
-  return new AmqpError('commandInvalid', `${method.name} is not valid on channel 0 of an open connection`)
 }

@@ -111,7 +111,7 @@ test.each<[number, string, ...Uint8Array[]]>([
   [530, 'channel_max (2047)', methodFrame(2048, methods.channelOpen, {})],
   [540, 'method 7 of class 99', hex('01 0001 00000004 00630007 ce')],
   [540, 'basic.deliver', methodFrame(1, methods.basicDeliver, {})],
-  [540, 'connection.update-secret', methodFrame(0, methods.connectionUpdateSecret, {})],
+  [503, 'connection.update-secret-ok', methodFrame(0, methods.connectionUpdateSecretOk, {})],
 ])('a bad frame closes only its connection with %i: %s', (replyCode, why, ...frames) => {
   const { server, client, connect, input } = start()
   const other = connect().channel()

@@ -40,6 +40,7 @@ export const methods = {
   connectionBlocked: method('connection.blocked', 10, 60, { reason: text }),
   connectionUnblocked: method('connection.unblocked', 10, 61, {}),
   connectionUpdateSecret: method('connection.update-secret', 10, 70, { newSecret: bytes, reason: text }),
+  connectionUpdateSecretOk: method('connection.update-secret-ok', 10, 71, {}),
 
   channelOpen: method('channel.open', 20, 10, { reserved: text }),
   channelOpenOk: method('channel.open-ok', 20, 11, { reserved: bytes }),
