@@ -506,7 +506,8 @@ function publishedLetter(letter: Message, owner: string, lost: Message): Message
 
 /** Whether this is the origin of a letter whose message an output has rejected. */
 function isOfOutput(origin: Origin): boolean {
-  return origin.amqpProperties === undefined ? origin !== noOrigin : origin.firstArrival !== undefined
+  const isOfExchange = origin.amqpProperties !== undefined || origin.firstExchange !== undefined
+  return isOfExchange ? origin.firstArrival !== undefined : origin !== noOrigin
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

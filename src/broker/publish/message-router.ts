@@ -9,6 +9,7 @@ import { wrappedFor } from '../../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../../destinations/partitions/routes.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
 import type { Message } from '../../base/message/message.ts'
+import { publisherFactsIn } from '../../base/message/origin.ts'
 import { assert } from '../../base/message/reason.ts'
 import { parseFilter, type Topic } from '../../base/message/topic.ts'
 import type { Delivery, Match } from '../../routing/delivery.ts'
@@ -234,14 +235,18 @@ export class MessageRouter {
     repeatedBy: RepeatedBy,
     copies: readonly FurtherCopy[],
   ): AwaitedStorage {
-    const { furtherCopies, partitionRoutes, store } = this.#parts
+    const { furtherCopies, partitionRoutes, publisherOrigins, store } = this.#parts
     const outcome = copies.some(({ addresses }) => addresses.length > 0) ? matched : 0
+    // An MQTT message gets its publisher only while it has no other origin.
+    publisherOrigins.setOriginForDestination(message)
+    const facts = publisherFactsIn(message.origin)
     furtherCopies.exclude(message, copies)
     return store.atomically(() => {
       const own = partitionRoutes.targetsOf(message) ?? []
       let awaited = this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, outcome, own)
       for (const { message: copy, addresses } of copies) {
         const targets = partitionRoutes.targetsOf(copy)?.filter(({ base }) => addresses.includes(base)) ?? []
+        copy.origin = { ...copy.origin, ...facts }
         copy.skipsFullQueues = message.skipsFullQueues
         // A receipt waits for one counter, so the copies after it are stored here.
         const by = typeof awaited === 'number' ? repeatedBy : 'nobody'

@@ -27,6 +27,12 @@ test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
     [read('$amqp/new/a', '#')],
   ],
   ['a producer declares an exchange', (amqp) => amqp.exchange('new'), [write('$amqp/new/#')], [write('$amqp/new')]],
+  [
+    'a hashed message has a new topic',
+    (amqp) => amqp.exchange('h', 'x-consistent-hash').bind('q', 'h', '1'),
+    [read('$queue/#', '$amqp/#')],
+    [read('$queue/#', '$amqp/#'), hide('$amqp/h/key')],
+  ],
   ['deleting an exchange', deleteX, [write('$amqp/x/#')], [write('$amqp/x/a/#'), read('$amqp/#')]],
   [
     'an exchange publishes to its alternate exchange',

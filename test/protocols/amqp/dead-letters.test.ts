@@ -81,7 +81,7 @@ test('the replay of a rejected message has its properties, without the expiratio
   cluster.run(200)
   const { items } = await settled(call(api.deadLetters.list, {}))
   expect(items).toMatchObject([{ reason: 'refused-by-client' }])
-  expect(Object.keys(items[0]!)).not.toContain('publisher')
+  expect([items[0]!.publisher?.client, items[0]!.arrival]).toEqual(['test', undefined])
   await settled(call(api.deadLetters.replayAll, { all: true }))
   const replayed = channel.get('q')!
   expect(replayed.headers).toEqual(tableOf({ retries: 3, eta: null }))

@@ -220,12 +220,15 @@ export class Operations {
   #publish(channel: string, wrong?: object): Operation {
     const random = this.#random
     const exchange = wrong || random.once(3) ? '' : this.#exchange()
+    const keys = (): FieldValue[] =>
+      Array.from({ length: random.below(4) }, () => (random.once(12) ? 7 : this.#key(exchange)))
+    const copies = Object.fromEntries(['BCC', 'CC'].filter(() => random.once(3)).map((name) => [name, keys()]))
     const properties = encodeContentProperties({
       deliveryMode: random.pick([undefined, 1, 2]),
       priority: random.once(2) ? random.below(12) : undefined,
       headers: random.once(4)
         ? undefined
-        : encodeTable(tableOf({ ...this.#headers(), ...(random.once(8) && typedHeaders) })),
+        : encodeTable(tableOf({ ...copies, ...this.#headers(), ...(random.once(8) && typedHeaders) })),
       ...(random.once(8) && { correlationId: Buffer.of(0, 255), replyTo: Buffer.from('r'), type: Buffer.from('t') }),
       ...(random.once(8) && { expiration: Buffer.from('3600000'), contentType: Buffer.from('text/plain') }),
       ...wrong,
