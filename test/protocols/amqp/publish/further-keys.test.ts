@@ -177,3 +177,17 @@ test('further keys and hashes stay in their virtual host', () => {
   shop.publish('h', 'k', 'hashed', { CC: ['other'] })
   expect([shop.take('q'), textsIn(look, 'q')]).toEqual([['copied', 'hashed'], []])
 })
+
+test('a delayed message keeps its further keys, which need the permission when it is sent', () => {
+  const { cluster, on } = startCluster()
+  const amqp = on('a')
+  const given = tableOf({ 'x-delayed-type': 'direct' })
+  amqp.channel.call(methods.exchangeDeclare, { exchange: 'later', type: 'x-delayed-message', arguments: given })
+  const publish = (): string => amqp.publish('later', 'k', 'm', { 'x-delay': 2000, BCC: ['b'] })
+  amqp.bind('b', 'later', 'b')
+  expect([publish(), amqp.take('b')]).toEqual(['ack', []])
+  cluster.run(3000)
+  expect(amqp.take('b')).toEqual(['m'])
+  denyPublishing(cluster.machine('a').broker, '$amqp/later/b')
+  expect(publish).toThrow(/^403 .*later\/b/)
+})
