@@ -5,6 +5,7 @@ import { faultOfDraft } from './drafts.ts'
 import { isOutcomes, mergeOutcomes, timeChars, timeText } from './outcomes.ts'
 import { isNames } from './recipient-names.ts'
 import { commandLimits } from './states.ts'
+import { namesDevice, withPlainDevice } from './topic-template.ts'
 
 // The rows of the table `commands`. An id is a time and 8 random hexadecimal digits.
 //
@@ -28,7 +29,12 @@ type RowKind = (typeof rowKinds)[keyof typeof rowKinds]
 export type Header = Omit<Command, 'cancelledMs' | 'stop'> & { cancelledMs: number | undefined; stop: Command['stop'] }
 
 type LaterField = 'incomplete' | 'isMissingDevices'
-type HeaderFields = Omit<Command, 'payload' | LaterField> & Partial<Pick<Command, LaterField>> & { payload: string }
+type HeaderFields = Omit<Command, 'payload' | LaterField> &
+  Partial<Pick<Command, LaterField>> & {
+    payload: string
+    /** Absent: `%d` is plain text, as in 0.6.0. */
+    namesDevice?: true
+  }
 
 const noSentences: readonly string[] = []
 
@@ -83,6 +89,7 @@ export function encodeHeader({
     payload: Buffer.from(payload).toString('base64'),
     ...(sentences.length > 0 && { incomplete: sentences }),
     ...(isMissingDevices && { isMissingDevices }),
+    ...([fields.topic, fields.answerTopic ?? ''].some(namesDevice) && { namesDevice: true }),
   })
   return [cancelledMs === undefined ? notCancelled : timeText(cancelledMs), json].join('')
 }
@@ -127,13 +134,14 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     // `Buffer.from` would keep a whole block of Node's pool in memory.
     const payload = Buffer.alloc(Buffer.byteLength(fields.payload, 'base64'))
     payload.write(fields.payload, 'base64')
+    const templateOf = (stored: string): string => (fields.namesDevice ? stored : withPlainDevice(stored))
     return {
       id,
-      topic,
+      topic: templateOf(topic),
       payload,
       expiresSeconds,
       expectsAnswer,
-      answerTopic,
+      answerTopic: answerTopic && templateOf(answerTopic),
       answerIf,
       succeedsIf,
       stopAfter,

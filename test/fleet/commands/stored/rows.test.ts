@@ -99,3 +99,11 @@ test('a header keeps why its selection may lack devices, within bounds, and one 
   expect(header).not.toMatch(/incomplete|isMissingDevices/)
   expect(decodeHeader(id, header)).toMatchObject({ incomplete: [], isMissingDevices: false })
 })
+
+test('%d is plain text in a header of 0.6.0, and a placeholder in a new one', () => {
+  const topics = { topic: 'a/%d/%%d/%c', answerTopic: 'caf%d0' }
+  const ofOldRelease = header.replace(`"topic":"${command.topic}"`, JSON.stringify(topics).slice(1, -1))
+  expect(decodeHeader(id, ofOldRelease)).toMatchObject({ topic: 'a/%%d/%%d/%c', answerTopic: 'caf%%d0' })
+  for (const fields of [{ topic: topics.topic }, { answerTopic: topics.answerTopic }])
+    expect(decodeHeader(id, encodeHeader({ ...command, ...fields }))).toMatchObject(fields)
+})
