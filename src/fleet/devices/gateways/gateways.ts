@@ -60,7 +60,9 @@ export class Gateways {
   connected(source: ReportSource): void {
     for (const key of this.#context.table.gateways.keysOf(ownerOfSource(source), source.clientId)) {
       const reporter = this.reporterOf(source)
-      if (this.#isLive(key) && this.#changes.lastConnection(key)!.client !== reporter.id) continue
+      // The names of AMQP and STOMP connections are not unique, so a new one does not replace the gateway.
+      if (this.#isLive(key) && (reporter.kind === 'other' || this.#changes.lastConnection(key)!.client !== reporter.id))
+        continue
       reporter.hasFixedId = true
       this.#hold(key, reporter)
     }
