@@ -1,4 +1,4 @@
-import { commandContract, type CommandItem, type RecipientItem } from '../api/commands.ts'
+import { commandContract, type CommandItem, type DeviceCommand, type RecipientItem } from '../api/commands.ts'
 import type { ListPage } from '../api/pages.ts'
 import { CommandAdmin, type CommandServices } from '../commands/command-admin.ts'
 import { CommandSender } from '../commands/sender.ts'
@@ -19,24 +19,39 @@ export function commandRoutes(
   return bind(commandContract, {
     send: { handle: (request) => sender.send(request.body, request.sender), audited },
     preview: ({ body }) => sender.preview(body),
-    list: ({ query }) => admin.list(query),
+    list: {
+      handle: ({ query }) => admin.list(query),
+      withoutPayloads: forEachItem(withoutContent),
+    },
     show: {
       handle: ({ path }) => admin.showWithOtherIds(admin.find(path.id)),
-      withoutPayloads: ({ payload: _, encoding: __, ...command }: CommandItem) => command,
+      withoutPayloads: withoutContent,
     },
     devices: {
       handle: ({ path, query }) => admin.devices(admin.find(path.id), query),
-      withoutPayloads: withoutAnswers,
+      withoutPayloads: forEachItem(withoutAnswer),
     },
     ofDevice: {
       handle: async ({ path, query: { user, tenant, ...page } }) =>
         admin.ofDevice(await devices.find({ ...path, user, tenant }), page),
-      withoutPayloads: withoutAnswers,
+      withoutPayloads: forEachItem((item: DeviceCommand) => ({
+        ...withoutAnswer(item),
+        command: withoutContent(item.command),
+      })),
     },
     cancel: { handle: ({ path }) => admin.cancel(path.id), audited },
   })
 }
 
-function withoutAnswers(page: ListPage<RecipientItem>): ListPage<RecipientItem> {
-  return { ...page, items: page.items.map(({ answer: _, ...recipient }) => recipient) }
+/** The conditions quote the payload of the command or of its answers. */
+function withoutContent({ payload: _, encoding: __, ...command }: CommandItem): CommandItem {
+  return { ...command, answerIf: undefined, succeedsIf: undefined }
+}
+
+function withoutAnswer({ answer: _, ...recipient }: RecipientItem): RecipientItem {
+  return recipient
+}
+
+function forEachItem<Item>(change: (item: Item) => Item): (page: ListPage<Item>) => ListPage<Item> {
+  return (page) => ({ ...page, items: page.items.map(change) })
 }

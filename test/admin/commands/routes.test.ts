@@ -143,6 +143,18 @@ test('lists the commands of one device with their senders, the open ones first',
     expect(await ask('GET', `/v1/devices/${target}`)).toMatchObject({ status: 404 })
 })
 
+test('the scope read does not see the conditions, which quote payloads', async () => {
+  const { ask, askAsReader } = await fleet()
+  const conditions = { answerIf: 'payload.token == "secret"', succeedsIf: 'payload.password == "secret"' }
+  const { id } = await ask('POST', '/v1/commands', { ...off, answer: true, ...conditions })
+  const path = `/v1/commands/${id as string}`
+  expect(await ask('GET', path)).toMatchObject(conditions)
+  for (const target of [path, '/v1/commands', '/v1/devices/a/commands']) {
+    const text = JSON.stringify(await askAsReader('GET', target))
+    expect([text.includes(id as string), text.includes('secret')], target).toEqual([true, false])
+  }
+})
+
 test('wait returns the answer, which the scope read does not see', async () => {
   const { ask, askAsReader, clients } = await fleet()
   await clients.a.subscribe('d/a/set', 1)
