@@ -235,6 +235,10 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   expect(await command.code).toBe(1)
   const sent = JSON.parse(command.out.text) as CommandItem
   expect([sent, stopped()]).toMatchObject([{ total: 2, stopped: true, reasons: { 'error-answer': 1 } }, 1])
+  expect(command.err.text).toContain('warning: site<1.10 compares versions')
+  const failed = async (...flags: string[]) =>
+    (await run('show', sent.id, '--result', 'failed', ...flags)).out.match(/^(deaf|pump)/gm)
+  expect([await failed(), await failed('--without-remaining')]).toEqual([['deaf', 'pump'], ['pump']])
   expect((await run('send', '--remaining-in', sent.id, ...off, '--dry-run')).out).toMatch(/1 device .* deaf/)
   await run('send', '--remaining-in', sent.id, ...off)
   expect(stopped()).toBe(0)

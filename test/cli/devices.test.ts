@@ -78,6 +78,21 @@ test('with the topics of the guide, shows the gateway of a device, and says when
   await expect.poll(() => out('ls')).toMatch(/^front door\tactive\tno\t.*its gateway hub is not connected/m)
 })
 
+test('--where says how it reads a bound that is both a version and a decimal number', async () => {
+  const { run } = await fleet()
+  for (const command of ['ls', 'summary'])
+    expect((await run([command, '--where', 'a=1,volts<3.25'])).err).toMatch(/compares versions.* volts<\+3.25 /)
+  expect((await run(['ls', '--where', 'a<+3.25,a<v1.10,a<1.2.3,a<20,a<2.0,a=3.25'])).err).not.toContain('versions')
+})
+
+test('--where finds names and values that contain < or >', async () => {
+  const broker = await startAdministered()
+  await RawClient.connect(broker, 5, { clientId: 'pump' })
+  const pairs = ['owner=Smith, Ann <ann@example.com>', 'range=>5,<10', '<in>out=1']
+  await broker.run(['devices', 'set', 'pump', ...pairs])
+  for (const pair of pairs) expect((await broker.run(['devices', 'ls', '--where', pair])).out, pair).toContain('pump')
+})
+
 test('changes only the chosen device, and escapes its text', async () => {
   const { run, connect } = await fleet()
   expect(await run(['set', 'lamp', 'a=1'])).toMatchObject({ code: 5, err: containing('by --user and --tenant') })

@@ -8,7 +8,7 @@ export function commandAlarms(stopped: readonly Command[]): AlarmCause[] {
     names: { command: command.id },
     text:
       `a command for ${counted(command.size, 'device')} has stopped after ${counted(failureLimitOf(command)!, 'failure')}: ` +
-      `see godwit commands show ${command.id} --result failed`,
+      `see godwit commands show ${command.id} --result failed --without-remaining`,
     remedy:
       'correct the cause, and continue with godwit commands send --remaining-in ID; godwit commands cancel ID only ends the alarm',
   }))

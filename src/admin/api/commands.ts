@@ -104,8 +104,8 @@ const command = z.object({
   encoding: encoding.optional(),
   answer: z.boolean(),
   answerTopic: z.string().optional(),
-  answerIf: z.string().optional(),
-  succeedsIf: z.string().optional(),
+  answerIf: z.string().optional().describe('Needs the scope `inspect`.'),
+  succeedsIf: z.string().optional().describe('Needs the scope `inspect`.'),
   devicesPerMinute: int.optional(),
   stopAfterFailures: z.union([int, z.string()]).optional(),
   stopped: z.boolean().optional().describe('With `stopAfterFailures`: the failures have cancelled the command.'),
@@ -136,7 +136,11 @@ const preview = z.object({
 
 const deviceCommand = recipient.extend({ command })
 
-const recipientFilter = { state: z.enum(recipientStates).optional(), result: z.enum(recipientResults).optional() }
+const recipientFilter = {
+  state: z.enum(recipientStates).optional(),
+  result: z.enum(recipientResults).optional(),
+  withoutRemaining: z.stringbool().optional().describe('Leaves out the recipients that `remainingIn` selects.'),
+}
 
 const parameters = z.object({ id: z.string() })
 const bodyBytes = 4 * 1024 * 1024

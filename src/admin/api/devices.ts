@@ -59,7 +59,13 @@ const device = z.object({
   state: z.enum(deviceStates),
   connected: z.boolean(),
   gateway: z
-    .object({ client: z.string(), connected: z.boolean() })
+    .object({
+      client: z.string(),
+      connected: z.boolean(),
+      kind: z
+        .enum(['mqtt', 'bridge', 'other'])
+        .describe('An MQTT client, a bridge of this broker, or a client of another protocol.'),
+    })
     .optional()
     .describe(
       'Only for a device by topic: the client that speaks for it. The fields about connections are those of this client.',

@@ -1,6 +1,7 @@
 import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from '../api/commands.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, CommandList, Progress, Recipient } from '../../fleet/commands/command.ts'
+import { isRemaining } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceName } from '../../fleet/devices/device.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
@@ -128,10 +129,11 @@ export class CommandAdmin {
 
   *#recipientPage(command: Command, request: PageRequest & RecipientFilter): Steps<ListPage<RecipientItem>> {
     const { commands } = this.#services
-    const { state, result } = request
+    const { state, result, withoutRemaining } = request
     const selection = new PageSelection<ListedRecipient>(request)
     const steps = commands.visit(command, (name, progress, index) => {
       if ((state ?? progress.state) !== progress.state || (result ?? progress.result) !== progress.result) return
+      if (withoutRemaining && isRemaining(progress)) return
       selection.total++
       const value = shortKey(name.id)
       if (selection.mayInclude(value)) selection.offer(value, String(index), { name, progress, index })

@@ -1,20 +1,15 @@
+import type { AttributeCondition } from '../api/attribute-conditions.ts'
 import type { CommandRequest } from '../api/commands.ts'
 import type { DeviceFilter } from '../api/devices.ts'
 import type { CommandList, Progress } from '../../fleet/commands/command.ts'
+import { isRemaining } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceName, ListGap } from '../../fleet/devices/device.ts'
 import { ShardedMap } from '../../base/util/sharded-map.ts'
 import { inSlices, type Steps, visitInSteps } from '../../base/util/steps.ts'
 import { isComparison } from '../devices/comparison.ts'
 import { gapTest } from '../devices/gaps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
-import {
-  type AttributeCondition,
-  choicesText,
-  conditionsIn,
-  type DeviceTest,
-  deviceTest,
-  isOwnedBy,
-} from '../devices/selection.ts'
+import { choicesText, conditionsIn, type DeviceTest, deviceTest, isOwnedBy } from '../devices/selection.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 import { TextPattern } from '../text-pattern.ts'
@@ -132,8 +127,7 @@ function filterTest(filter: DeviceFilter, wallMs: number): DeviceTest {
 
 const outcomeConditions = {
   failedIn: ({ result }: Progress): boolean => result === 'failed',
-  remainingIn: ({ state, reason }: Progress): boolean =>
-    (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement',
+  remainingIn: isRemaining,
 }
 
 /** Whether a device is a recipient of a command, with the outcome that the field asks for. @throws AdminProblem */

@@ -6,7 +6,7 @@ const comparisons = {
   '>': (order: number): boolean => order > 0,
   '>=': (order: number): boolean => order >= 0,
 }
-export type Comparison = keyof typeof comparisons
+type Comparison = keyof typeof comparisons
 
 const decimal = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i
 /** The numbers, a pre-release, and a build such as `+7` or `(tasmota)`. */

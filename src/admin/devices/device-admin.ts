@@ -175,7 +175,7 @@ function itemOf(device: Device): DeviceItem {
     groups: [...device.groups],
     state,
     connected: device.isConnected,
-    ...(gateway && { gateway: { client: gateway.client, connected: gateway.isConnected } }),
+    ...(gateway && { gateway: { client: gateway.client, connected: gateway.isConnected, kind: gateway.kind } }),
     ...(topics && { topics: [...topics] }),
     ...(client !== undefined && { client }),
     ...(node !== undefined && { node }),

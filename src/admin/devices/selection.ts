@@ -1,8 +1,9 @@
+import { type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import type { Device } from '../../fleet/devices/device.ts'
 import { malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
-import { type Comparison, comparisonTest, isComparison } from './comparison.ts'
+import { comparisonTest, isComparison } from './comparison.ts'
 
 export type DeviceTest = (device: Device) => boolean
 
@@ -46,31 +47,20 @@ function textTest(given: string, textOf: (device: Device) => string | undefined)
 /** Each condition is tested for each device. */
 const maxConditions = 32
 
-/** Such as `site=north` or `firmware<1.10`. */
-export interface AttributeCondition {
-  readonly name: string
-  readonly operator: '=' | '!=' | Comparison
-  /** A bound, or a pattern. The empty pattern matches a missing attribute. */
-  readonly value: string
-}
-
 /** @throws AdminProblem when `where` is invalid */
 export function conditionsIn(where: string): AttributeCondition[] {
-  const conditions = where.match(/(\\[\\,]|[^,])+/g) ?? []
+  const conditions = conditionTexts(where)
   if (conditions.length > maxConditions) throw malformed(`where: it has more than ${maxConditions} conditions`)
-  return conditions.map((condition) => conditionOf(condition.replace(/\\([\\,])/g, '$1')))
+  return conditions.map(conditionOf)
 }
 
 function conditionOf(text: string): AttributeCondition {
-  const found = /!=|[<>]=?|=/.exec(text)
-  const name = text.slice(0, found?.index).trim()
-  const value = found ? text.slice(found.index + found[0].length) : ''
-  // `firmware~=1.2` would ask for an attribute `firmware~`, and match nothing.
-  if (found === null || name === '' || name.endsWith('~') || value.startsWith('='))
+  const condition = parseCondition(text)
+  if (condition === undefined)
     throw malformed(
       `where: ${JSON.stringify(text)} is neither NAME=VALUE, NAME!=VALUE nor a comparison such as NAME<VALUE`,
     )
-  return { name, operator: found[0] as AttributeCondition['operator'], value: value.trim() }
+  return condition
 }
 
 function attributeTest({ name, operator, value }: AttributeCondition): DeviceTest {

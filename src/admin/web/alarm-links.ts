@@ -85,7 +85,11 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'command-stopped': ({ names }) => [
     names?.command === undefined
       ? { text: 'All commands', page: 'commands' }
-      : { text: 'Failed devices', page: 'command', query: { id: names.command, result: 'failed' } },
+      : {
+          text: 'Failed devices',
+          page: 'command',
+          query: { id: names.command, result: 'failed', withoutRemaining: 'true' },
+        },
   ],
   'users-missing': toReload,
   'settings-differ': toReload,

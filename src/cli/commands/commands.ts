@@ -32,7 +32,7 @@ States:
 Results:
   open          the state can still advance
   succeeded     acknowledged; or answered, if the command expects an answer
-  unconfirmed   sent with QoS 0
+  unconfirmed   sent with QoS 0, or acknowledged only by a gateway
   failed        all other endings`
 
 /** `godwit commands show ID`. */
@@ -41,14 +41,16 @@ function showCommand(io: Io): Command {
     .argument('<id>', 'id of the command')
     .addOption(new Option('--state <state>', 'list the devices in this state').choices(recipientStates))
     .addOption(new Option('--result <result>', 'list the devices with this result').choices(recipientResults))
+    .option('--without-remaining', 'leave out the devices to which it was not sent before it ended')
   return listFlags(command)
     .addHelpText('after', statesHelp)
     .action((id: string, flags: ListFlags & RecipientFilter) => show(id, flags, io).catch(explainOldBroker))
 }
 
 async function show(id: string, flags: ListFlags & RecipientFilter, io: Io): Promise<void> {
-  const { state, result, node } = flags
-  if (state ?? result) return showList(api.commands.devices, { id, state, result }, recipientColumns, flags, io)
+  const { state, result, withoutRemaining, node } = flags
+  if (state ?? result ?? withoutRemaining)
+    return showList(api.commands.devices, { id, state, result, withoutRemaining }, recipientColumns, flags, io)
   if (flags.csv || flags.limit) throw usageError('--csv and --limit are for a list of devices: add --state or --result')
   const command = await callAdmin(flags, io, api.commands.show, { id, node })
   if (flags.json) return printJson(io, command)

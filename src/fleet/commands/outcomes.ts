@@ -179,6 +179,11 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
   }
 }
 
+/** Whether the command has ended before it was sent to the recipient. */
+export function isRemaining({ state, reason }: Progress): boolean {
+  return (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement'
+}
+
 function resultOf(state: RecipientState, reason: RecipientReason | undefined, command: Command): RecipientResult {
   if (reason === 'error-answer') return 'failed'
   if (state === 'answered') return reason === 'ambiguous-answer' ? 'unconfirmed' : 'succeeded'

@@ -20,6 +20,11 @@ test.each([
   expect(found).toEqual(matching)
 })
 
-test.each(['a<', 'a<1.*', 'a<>1', 'a<==1', '<1'])('%s is refused', (where) => {
+test.each(['a<', 'a<1.*', 'a<>1', 'a<==1', '<1', 'a>1 and a<3', 'a>1 and a<=3'])('%s is refused', (where) => {
   expect(() => deviceTest({ where }, 0)).toThrow(/^where: /)
+})
+
+test.each(['a>b', '<a', 'volts<3 V'])('an attribute may have the name %s', (name) => {
+  const device = { attribute: (asked) => (asked === name ? 'yes' : undefined) } as Device
+  expect([`${name}=yes`, `${name}!=yes`].map((where) => deviceTest({ where }, 0)(device))).toEqual([true, false])
 })

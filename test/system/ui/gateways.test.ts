@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { startBroker } from '../../support/broker.ts'
 import { startGodwit, temporary } from '../../support/program.ts'
 import { device } from './broker.ts'
 import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
@@ -21,10 +22,10 @@ devices:
 `
 
 /** Starts a broker with a gateway whose two sensors have reported, and opens the list of devices. */
-async function start() {
+async function start(moreConfiguration = '') {
   const folder = temporary()
   const data = join(folder, 'data')
-  writeFileSync(join(folder, 'godwit.yaml'), configuration)
+  writeFileSync(join(folder, 'godwit.yaml'), configuration + moreConfiguration)
   const { port } = await startGodwit(['--config', 'godwit.yaml', '--data', data], { cwd: folder })
   const hub = await device(`mqtt://127.0.0.1:${port}`, 'hub', 'zigbee2mqtt/+/set')
   const report = (path: string, payload: object) =>
@@ -125,6 +126,8 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
     /has stopped itself.* State stopped .*Succeeds if payload.ok .*"transaction":7,"ok":false/,
   )
   await shows(ui.card('States'), '1 device answered with an error.')
+  await ui.follow('Show those that failed')
+  await shows(rows(ui.card('Recipients: failed, without the remaining')).locator('[data-label=State]'), /^answered$/)
   await ui.act(main, 'End the alarm', 'The alarm was ended.')
 
   await press(main, 'Send to the remaining')
@@ -138,4 +141,20 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
   await submit(dialog, 'Preview', { Topic: 'zigbee2mqtt/%d/set' })
   await press(dialog, 'Send')
   await shows(ui.card('States'), 'For 1 device, only the gateway has confirmed the receipt.')
+})
+
+test('a search says how it reads a bound, and a sensor behind a bridge links to that bridge', async () => {
+  const url = `mqtt://127.0.0.1:${(await startBroker()).port}`
+  const { ui } = await start(`bridges: { site: { url: '${url}', in: ['zigbee2mqtt/#'] } }`)
+  const remote = await device(url, 'remote', 'unused')
+  await submit(ui.main, 'Search', { Attributes: 'battery<2.5' })
+  await shows(ui.main, 'write battery<+2.5 for decimal numbers')
+  const reportAndList = async (): Promise<string> => {
+    await remote.publishAsync('zigbee2mqtt/shed', '{"battery":1}', { qos: 1 })
+    await press(ui.main, 'Search')
+    return ui.main.innerText()
+  }
+  await expect.poll(reportAndList, { timeout: 30_000, interval: 300 }).toContain('shed')
+  await ui.follow('shed', '$bridge/site')
+  await shows(ui.main, url)
 })

@@ -84,6 +84,7 @@ export function Command({ query }: PageProps): VNode {
   const { id = '' } = query
   const state = (Object.keys(meanings) as RecipientState[]).find((name) => name === query.state)
   const result = query.result === 'failed' ? query.result : undefined
+  const withoutRemaining = result && query.withoutRemaining ? true : undefined
   const filter = state ?? result
   return (
     <Loaded from={useAnswer(api.commands.show, { id })}>
@@ -100,15 +101,25 @@ export function Command({ query }: PageProps): VNode {
             />
           </Card>
           <Card
-            title={filter ? `Recipients: ${filter}` : 'Recipients'}
+            title={filter ? `Recipients: ${filter}${withoutRemaining ? ', without the remaining' : ''}` : 'Recipients'}
             actions={
               command.results.failed > 0 &&
-              !result && <a href={linkTo('command', { id, result: 'failed' })}>Show those that failed</a>
+              !result && (
+                <a
+                  href={linkTo('command', {
+                    id,
+                    result: 'failed',
+                    withoutRemaining: command.stopped ? 'true' : undefined,
+                  })}
+                >
+                  Show those that failed
+                </a>
+              )
             }
           >
             <PagedTable
               route={api.commands.devices}
-              query={{ id, state, result }}
+              query={{ id, state, result, withoutRemaining }}
               columns={command.answer ? [...recipientColumns, answerColumn] : recipientColumns}
             >
               No recipient is in this state.

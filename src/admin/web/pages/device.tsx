@@ -137,7 +137,7 @@ function State({ device }: OfDevice): VNode {
 }
 
 function connectionFacts(device: DeviceItem): Record<string, ComponentChildren> {
-  const { user, tenant, gateway, topics = [] } = device
+  const { gateway, topics = [] } = device
   if (gateway === undefined)
     return {
       Connected: device.connected,
@@ -146,11 +146,21 @@ function connectionFacts(device: DeviceItem): Record<string, ComponentChildren> 
       Address: device.address ?? undefined,
     }
   return {
-    Gateway: <a href={linkTo('device', { client: gateway.client, user, tenant })}>{visible(gateway.client, 120)}</a>,
+    Gateway: gatewayLink(gateway, device),
     'Gateway connected': gateway.connected,
     'Address of the gateway': device.address ?? undefined,
     Topics: <Code text={filtersText(topics)} />,
   }
+}
+
+/** Only MQTT clients are in the list of devices. */
+function gatewayLink(
+  { client, kind }: NonNullable<DeviceItem['gateway']>,
+  { user, tenant }: DeviceItem,
+): ComponentChildren {
+  const text = visible(client, 120)
+  if (kind === 'bridge') return <a href={linkTo('output', { name: client.slice('$bridge/'.length) })}>{text}</a>
+  return kind === 'mqtt' ? <a href={linkTo('device', { client, user, tenant })}>{text}</a> : text
 }
 
 function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): VNode {

@@ -1,5 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { boundWarnings } from '../../api/attribute-conditions.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
 import { DeviceCounts, deviceStates } from '../components/device-counts.tsx'
@@ -79,6 +80,9 @@ export function Devices({ query }: PageProps): VNode {
             defaultChecked={oldPassword !== undefined}
           />
         </Form>
+        {boundWarnings(where).map((text) => (
+          <p class="notice">{visible(text, 500)}</p>
+        ))}
         <PagedTable
           route={api.devices.list}
           query={{ ...conditions, natural: true }}

@@ -12,7 +12,14 @@ import { printJson } from '../../support/output.ts'
 import { withProgress } from '../../support/progress.ts'
 import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
 import { bytesText, countText, plural } from '../../support/text.ts'
-import { emptyValueWarnings, type FilterFlags, filterFlags, filterOf, withChoiceFlags } from '../devices/filter.ts'
+import {
+  emptyValueWarnings,
+  type FilterFlags,
+  filterFlags,
+  filterOf,
+  warnOfBounds,
+  withChoiceFlags,
+} from '../devices/filter.ts'
 import { progressText, reasonLines, statesText } from './text.ts'
 
 interface SendFlags extends FilterFlags, PayloadFlags {
@@ -97,6 +104,7 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   const request = await requestOf(ids, flags, io)
   const client = await AdminClient.of(flags, io.env)
   for (const text of emptyValueWarnings(flags)) note(io, `warning: ${text}`)
+  warnOfBounds(flags, io)
   if (flags.dryRun || asks) {
     const preview = await previewOf(client, request)
     warnOfGaps(preview, io)

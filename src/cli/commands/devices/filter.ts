@@ -1,8 +1,10 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { boundWarnings, conditionTexts, parseCondition } from '../../../admin/api/attribute-conditions.ts'
 import type { DeviceFilter } from '../../../admin/api/devices.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
 import type { AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
 import { duration, onlyOnce, repeatedly } from '../../support/flags.ts'
+import { type Io, note } from '../../support/io.ts'
 
 /** Flags that select devices. */
 export interface FilterFlags extends AdminFlags {
@@ -40,11 +42,13 @@ export function filterFlags(command: Command): Command {
 
 /** As the admin API takes it. A comma belongs to the value, unless another condition follows it. */
 function condition(text: string): string {
-  if (!/^[^=<>]+[=<>]/.test(text))
+  if (!/^[^=]+[=<>]/.test(text))
     throw new InvalidArgumentError(
       'It is NAME=VALUE or NAME!=VALUE, such as firmware=1.2, or a comparison in quotes, such as "firmware<1.10".',
     )
-  return text.replace(/\\[\\,]?|,(?![^,]*[=<>])/g, (found) => (found.length === 2 ? found : `\\${found}`))
+  return text.replace(/\\[\\,]?|,(?![^,]*=|\s*[^,<>\s][^,<>]*[<>]\s*([vV+-]?\d|,|$))/g, (found) =>
+    found.length === 2 ? found : `\\${found}`,
+  )
 }
 
 export function filterOf(flags: FilterFlags): DeviceFilter {
@@ -54,17 +58,21 @@ export function filterOf(flags: FilterFlags): DeviceFilter {
   return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, oldPassword, where }
 }
 
+export function warnOfBounds(flags: FilterFlags, io: Io): void {
+  for (const text of boundWarnings(filterOf(flags).where)) note(io, `warning: ${text}`)
+}
+
 /** What the conditions with an empty value select. A variable of the shell that is not set gives such a value. */
 export function emptyValueWarnings(flags: FilterFlags): string[] {
   const ofOwners = (['user', 'group', 'tenant'] as const)
     .filter((flag) => flags[flag] === '')
     .map((flag) => `the value of --${flag} is empty, which selects the devices without a ${flag}`)
-  const conditions = (flags.where ?? []).flatMap((text) => text.match(/(\\[\\,]|[^,])+/g) ?? [])
+  const conditions = (flags.where ?? []).flatMap(conditionTexts)
   const ofAttributes = conditions.flatMap((text) => {
-    const [, name, negation] = /^([^=<>]*?)(!?)=\s*$/.exec(text) ?? []
-    if (name === undefined) return []
-    const which = negation ? 'with any value of' : 'without'
-    return `the value in --where ${text.trim()} is empty, which selects the devices ${which} the attribute ${name.trim()}`
+    const { name, operator, value } = parseCondition(text) ?? {}
+    if (value !== '' || (operator !== '=' && operator !== '!=')) return []
+    const which = operator === '!=' ? 'with any value of' : 'without'
+    return `the value in --where ${text.trim()} is empty, which selects the devices ${which} the attribute ${name}`
   })
   return [...ofOwners, ...ofAttributes]
 }
