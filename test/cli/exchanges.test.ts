@@ -55,6 +55,8 @@ test('the commands manage exchanges and bindings, and their export gives another
   await target.run('defs import FILE --dry-run')
   writeFileSync(file, exported.replace('"headers"', '"x-random"'))
   expect(await target.run('defs import FILE', 5)).toContain('orders@shop')
+  writeFileSync(file, exported.replace('"code"', '"x-match"'))
+  expect(await target.run('defs import FILE', 3)).toContain('x-match')
   writeFileSync(file, exported)
   expect(await target.run('exchanges ls')).not.toContain('shop')
   expect(await target.run('defs import FILE')).toMatch(/warning: .*there is no queue "manual"/)

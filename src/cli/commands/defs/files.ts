@@ -21,6 +21,7 @@ import { readError } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
+import { bindingProblems } from './binding-problems.ts'
 import { storedProblems } from './stored.ts'
 import { characterFault } from '../../../base/platform/text/typed-text.ts'
 import { yamlText } from '../../../base/platform/text/typed-yaml.ts'
@@ -65,6 +66,7 @@ export async function readDefinitions(
   const problems = [
     ...['users', 'storedUsers'].flatMap((section) => userProblems(source, section, definitions[section] ?? {})),
     ...storedProblems(source, definitions),
+    ...bindingProblems(source, definitions),
   ]
   for (const key of Object.keys(definitions))
     if (!sections.some((section) => section === key))
