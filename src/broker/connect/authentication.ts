@@ -478,12 +478,13 @@ const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-a
  * @param hasPassword the client has sent a password
  */
 export function needsLogIn(
-  { username, transport }: Peer,
+  { username, transport, topicPrefix }: Peer,
   { allowAnonymous, trustUserNames }: ListenerRules,
   methods: readonly CredentialSource[],
   hasPassword = false,
 ): boolean {
-  if (!allowAnonymous) return true
+  // A client may have chosen its tenant before the broker had log-ins.
+  if (!allowAnonymous || topicPrefix !== undefined) return true
   if (!trustUserNames) return username !== undefined || hasPassword || transport.certificate !== undefined
   return methods.some((method) => (method === 'certificate' ? transport.certificate : username) !== undefined)
 }

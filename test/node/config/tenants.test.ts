@@ -35,7 +35,7 @@ tenants:
 
 const at = (place: string, key: string): string => `etc/godwit.yaml:1:${place}: tenants${key}: `
 const rule = 'must be 1 to 64 letters, digits, ".", "_" and "-", or "*" for all that have no entry'
-const keys = 'connections, sessions, subscriptions, queues, retainedMessages, retainedBytes, rates'
+const keys = 'connections, sessions, subscriptions, queues, retainedMessages, retainedBytes, rates, virtualHost'
 
 describe('reports errors', () => {
   for (const [file, wanted] of [

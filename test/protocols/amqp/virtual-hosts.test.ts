@@ -5,7 +5,7 @@ import { tenantNameFor } from '../../../src/peers/limits/virtual-hosts.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import { protocolHeader } from '../../../src/protocols/amqp/wire/frames.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
-import { stompOf, StompTestClient } from '../stomp/support/client.ts'
+import { startStomp, stompOf, StompTestClient } from '../stomp/support/client.ts'
 import { Topology } from './support/bindings.ts'
 import { amqpOf, connectTo, startAmqp } from './support/client.ts'
 
@@ -73,6 +73,15 @@ test('the host of a STOMP client selects only a listed virtual host', () => {
       .open({ host })
       .call('SEND', { destination: '/queue/q' }, host)
   expect(readers.map((reader) => reader.take('q'))).toEqual([['/', 'localhost', '/other'], [], [], ['/shop']])
+})
+
+test('new log-ins disconnect an anonymous client of a tenant, also with allowAnonymous', () => {
+  const { dial, server } = startStomp({ tenants })
+  const clients = ['/', '/shop'].map((host) => dial({ allowAnonymous: true }).open({ host }))
+  const chain = { authenticate: () => expect.unreachable() }
+  server.broker.parts.access.logIns = { chain, scram: undefined, separate: false }
+  server.broker.reviewLogIns(() => undefined)()
+  expect(clients.map(({ connection }) => connection.state)).toEqual(['connected', 'closed'])
 })
 
 test.each([
