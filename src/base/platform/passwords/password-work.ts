@@ -26,6 +26,8 @@ export function hashNow(work: PasswordWork): Bytes {
     }
     case 'sha512':
       return createHash('sha512').update(work.password).update(work.salt).digest()
+    case 'rabbitmq':
+      return createHash(work.digest).update(work.salt).update(work.password).digest()
   }
 }
 

@@ -9,6 +9,7 @@ import type { Bytes, PasswordWork } from '../../../base/host.ts'
 //   PBKDF2$<digest>$<iterations>$<salt>$<hash>          mosquitto-go-auth and mosquitto-auth-plug
 //   $pbkdf2-sha512$i=<iterations>,l=64$<salt>$<hash>  * PHC string format, which mosquitto-go-auth also reads
 //   pbkdf2_sha256$<iterations>$<salt>$<hash>            Django, whose salt is text
+//   $rabbitmq$<digest>$<salt and hash>                  RabbitMQ, whose password_hash is the last field
 //
 // Django and Spring Security put the name of their hasher before an argon2id or bcrypt hash.
 
@@ -211,6 +212,27 @@ const djangoPbkdf2: HashFormat = {
   decoy: (fields, _salt, expected) => [...fields.slice(0, -1), padded(sized(expected, 32))],
 }
 
+const rabbitmqSaltBytes = 4
+
+function rabbitmq(digest: 'sha256' | 'sha512' | 'md5', hashBytes: number): Beginning {
+  const bytes = rabbitmqSaltBytes + hashBytes
+  const format: HashFormat = {
+    fault: (fields) =>
+      fields.length === 4 && isBase64(fields[3]!, bytes, bytes)
+        ? undefined
+        : `is not a ${digest} hash of RabbitMQ, which has ${bytes} bytes in base64`,
+    algorithm: () => `rabbitmq-${digest}`,
+    isWeak: () => true,
+    work(fields, password) {
+      const salt = fromBase64(fields[3]!).subarray(0, rabbitmqSaltBytes)
+      return { kind: 'rabbitmq', digest, password, salt }
+    },
+    expected: (fields) => fromBase64(fields[3]!).subarray(rabbitmqSaltBytes),
+    decoy: (fields, _salt, expected) => [...fields.slice(0, -1), padded(sized(expected, bytes))],
+  }
+  return [`$rabbitmq$${digest}$`, format]
+}
+
 type Beginning = readonly [text: string, format: HashFormat]
 
 const argon2Prefixes = ['', 'argon2', '{argon2}', '{argon2@SpringSecurity_v5_8}']
@@ -228,6 +250,9 @@ const formats: readonly Beginning[] = [
   ['PBKDF2$', goAuthPbkdf2],
   ['$pbkdf2-sha512$', goAuthPbkdf2],
   ['pbkdf2_sha256$', djangoPbkdf2],
+  rabbitmq('sha256', 32),
+  rabbitmq('sha512', 64),
+  rabbitmq('md5', 16),
 ]
 
 function endingInSaltAndHash(encode: (bytes: Bytes) => string): Pick<HashFormat, 'expected' | 'decoy'> {
