@@ -225,7 +225,12 @@ export type PasswordWork =
   /** SHA-512 of the password followed by the salt. */
   | { readonly kind: 'sha512'; readonly password: Bytes; readonly salt: Bytes }
   /** The digest of the salt followed by the password. */
-  | { readonly kind: 'rabbitmq'; readonly digest: 'sha256' | 'sha512' | 'md5'; readonly password: Bytes; readonly salt: Bytes }
+  | {
+      readonly kind: 'rabbitmq'
+      readonly digest: 'sha256' | 'sha512' | 'md5'
+      readonly password: Bytes
+      readonly salt: Bytes
+    }
 
 /** Computes password hashes outside of the event loop, with a limited queue. */
 export interface PasswordHasher {

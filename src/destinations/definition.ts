@@ -1,5 +1,5 @@
 // A destination is a queue or a stream: a named store of messages that consumers read. Definitions are stored as JSON.
-import { decodeTable, type FieldTable } from '../base/message/amqp/field-table.ts'
+import { decodeTable, emptyTable, type FieldTable } from '../base/message/amqp/field-table.ts'
 
 export const strategies = ['least-in-flight', 'round-robin', 'key', 'single-active'] as const
 export type Strategy = (typeof strategies)[number]
@@ -66,6 +66,8 @@ export interface Declaration {
   readonly isProvisional?: true | undefined
   /** The result of `encodeTable`, in base64. */
   readonly arguments: string
+  /** In the same form: arguments from the operator, which take precedence and which clients do not repeat. */
+  readonly policy?: string | undefined
 }
 
 /** Where a queue publishes the messages that it gives up. */
@@ -153,13 +155,17 @@ export function argumentsOf(declared: Declaration): FieldTable {
   return decodeTable(Buffer.from(declared.arguments, 'base64'))
 }
 
+export function policyOf({ policy }: Declaration): FieldTable {
+  return policy === undefined ? emptyTable : decodeTable(Buffer.from(policy, 'base64'))
+}
+
 /**
  * Whether a message that the full queue refuses also goes to its dead-letter exchange. This is no value of `overflow`, because a node
  * of 0.6.0 would refuse such a definition, and has stored only the argument. It decodes the arguments, so ask only for a full queue.
  */
 export function deadLettersRefused({ overflow, deadLetterExchange, declared }: QueueDefinition): boolean {
   if (overflow !== 'reject' || deadLetterExchange === undefined || declared === undefined) return false
-  return argumentsOf(declared).get('x-overflow') === 'reject-publish-dlx'
+  return (policyOf(declared).get('x-overflow') ?? argumentsOf(declared).get('x-overflow')) === 'reject-publish-dlx'
 }
 
 export function isExclusive(definition: Definition): boolean {

@@ -74,6 +74,7 @@ const common = {
       unusedMs: optional(number),
       isProvisional: optional(oneOf(true)),
       arguments: string,
+      policy: optional(string),
     }),
   ),
 }

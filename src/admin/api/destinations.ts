@@ -63,6 +63,7 @@ const destinationSummary = plainSummary.extend({
       exclusive: z.boolean(),
       autoDelete: z.boolean(),
       arguments: amqpTable,
+      policy: amqpTable.optional().describe('Arguments from an import, which take precedence.'),
     })
     .optional()
     .describe('If an AMQP client has declared it.'),

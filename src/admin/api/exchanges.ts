@@ -25,6 +25,7 @@ export const exchangeDefinition = z.strictObject({
   autoDelete: z.boolean().default(false).describe('It is deleted when its last binding has ended.'),
   internal: z.boolean().default(false).describe('Only other exchanges give it messages.'),
   arguments: table.default({}).describe('Such as `alternate-exchange`.'),
+  alternateByPolicy: z.boolean().optional().describe('Clients may declare it without its `alternate-exchange`.'),
 })
 export type ExchangeDefinition = Infer<typeof exchangeDefinition>
 

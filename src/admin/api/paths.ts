@@ -91,6 +91,7 @@ export const paths = {
     set: post('/v1/devices/:id/attributes', ['node', 'tenant', 'user']),
     delete: remove('/v1/devices/:id'),
   },
+  declaredQueues: { add: post('/v1/declared-queues') },
   exchanges: {
     list: get('/v1/exchanges'),
     add: post('/v1/exchanges'),

@@ -37,6 +37,7 @@ export function declarationField(address: string, definition: Definition): Pick<
       exclusive: isExclusive,
       autoDelete: isAutoDelete,
       arguments: shownTable(decodeArguments(encoded)),
+      ...(declared.policy !== undefined && { policy: shownTable(decodeArguments(declared.policy)) }),
     },
   }
 }

@@ -7,10 +7,11 @@ import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { existingModelOf, type QueueModel } from '../../protocols/amqp/model/model.ts'
 import { Operator } from '../../protocols/amqp/model/operator.ts'
 import type { AmqpError, Answer } from '../../protocols/amqp/wire/errors.ts'
+import type { DeclaredQueue } from '../api/declared-queues.ts'
 import type { BindingDefinition, ExchangeDefinition } from '../api/exchanges.ts'
 import { tableOfJson } from '../destinations/amqp.ts'
 import { refuseStalled } from '../full-disk.ts'
-import { AdminProblem, missing } from '../http/problem.ts'
+import { AdminProblem, malformed, missing } from '../http/problem.ts'
 import { checkBinding, checkExchange } from './checks.ts'
 import { bindingItem, bindingsFrom, destinationOf, prefixOfTenant } from './lists.ts'
 
@@ -35,9 +36,11 @@ export class ExchangeChanges {
       isDurable: request.durable,
       isAutoDelete: request.autoDelete,
       isInternal: request.internal,
+      isAlternateByPolicy: request.alternateByPolicy,
       arguments: tableOfJson(request.arguments),
     }
     checkExchange(this.#broker.destinations.bindings, prefixOfTenant(request.tenant), declaration)
+    if (request.alternateByPolicy) this.#refuseOlderNodes()
     const created = exchanges.find(operator, request.name) === undefined
     if (!request.dryRun) await this.#change((answer) => exchanges.declare(operator, declaration, answer))
     return { created }
@@ -55,6 +58,29 @@ export class ExchangeChanges {
     const ending = new Set([...bindingsFrom(destinations, prefix, name), ...incoming])
     if (!request.dryRun) await this.#change((answer) => exchanges.delete(operator, name, false, answer))
     return { bindings: ending.size }
+  }
+
+  async addQueue(request: DeclaredQueue & DryRun): Promise<{ created: boolean }> {
+    const { name, autoDelete: isAutoDelete } = request
+    const { queues } = this.#model()
+    const operator = this.#operatorIn(request.tenant)
+    const declaration = {
+      name,
+      isDurable: true,
+      isExclusive: false,
+      isAutoDelete,
+      arguments: tableOfJson(request.arguments),
+    }
+    const policy = tableOfJson(request.policy, 'policy')
+    const definition = queues.definitionFor(operator, declaration, policy)
+    if (definition instanceof Error) throw malformed(definition.message)
+    if (policy.size > 0) this.#refuseOlderNodes()
+    const created = queues.topicOf(operator, name) === undefined
+    if (request.dryRun) return { created }
+    await this.#change((answer) =>
+      queues.define(operator, name, definition, (result) => answer(result instanceof Error ? result : undefined)),
+    )
+    return { created }
   }
 
   async addBinding(request: BindingDefinition & DryRun): Promise<{ created: boolean }> {
@@ -97,6 +123,11 @@ export class ExchangeChanges {
       const item = bindingItem(known)
       return item.destinationType === wanted.destinationType && isDeepStrictEqual(item.arguments, wanted.arguments)
     })
+  }
+
+  #refuseOlderNodes(): void {
+    const why = this.#broker.destinations.bindings.olderNodes.refusal('policies')
+    if (why !== undefined) throw new AdminProblem(409, 'refused', why)
   }
 
   #checkExists(operator: Operator, kind: BindingDefinition['destinationType'], name: string): void {

@@ -81,6 +81,7 @@ function exchangeItem(destinations: Destinations, { prefix, exchange, isBuiltIn 
     autoDelete: exchange.isAutoDelete,
     internal: exchange.isInternal,
     arguments: shownTable(argumentsOf(exchange)),
+    ...(exchange.isAlternateByPolicy && { alternateByPolicy: true }),
     builtIn: isBuiltIn,
     bindings: bindingsFrom(destinations, prefix, exchange.name).length,
   }

@@ -1,4 +1,5 @@
 import type { Broker } from '../../broker/broker.ts'
+import { declaredQueueContract } from '../api/declared-queues.ts'
 import { bindingContract, exchangeContract } from '../api/exchanges.ts'
 import { ExchangeChanges } from '../exchanges/changes.ts'
 import { listBindings, listExchanges } from '../exchanges/lists.ts'
@@ -15,6 +16,7 @@ export function exchangeRoutes(broker: Broker): readonly Route[] {
       delete: ({ body }) => changes.deleteExchange(body),
       route: ({ query }) => reachedQueues(broker, query),
     }),
+    ...bind(declaredQueueContract, { add: ({ body }) => changes.addQueue(body) }),
     ...bind(bindingContract, {
       list: ({ query }) => listBindings(broker, query),
       add: ({ body }) => changes.addBinding(body),

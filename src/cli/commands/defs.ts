@@ -7,6 +7,7 @@ import type { Io } from '../support/io.ts'
 
 export interface DefsFlags extends StoreFlags, ShowFlags {
   readonly prune?: true
+  readonly virtualHost?: string
 }
 
 /** `godwit defs`: copies definitions between brokers. */
@@ -27,9 +28,9 @@ function command(name: string, description: string): Command {
 }
 
 const exportHelp = `
-Only the queues and streams of the configuration file are exported. Those that were created at run time are not; they
-are part of a backup. Of the outputs, only the stored ones are exported, without their connectors. Exchanges and
-bindings are exported if they and their queues are durable.`
+The queues and streams of the configuration file are exported, and the declarations of durable AMQP queues. Others are
+part of a backup. Of the outputs, only the stored ones are exported, without their connectors. Exchanges and bindings
+are exported if they and their queues are durable.`
 
 function exportCommand(io: Io): Command {
   return command('export', 'write the definitions as JSON, including password hashes')
@@ -46,12 +47,17 @@ const importHelp = `
 Named entries, such as users, are added or replaced one by one; the list of permissions is replaced as a whole. Nothing
 is changed if a definition is invalid. A running broker gets the changes at once.
 
-The dynamic-security.json of Mosquitto becomes users and permissions. Warnings name what cannot be carried over.`
+The definitions.json of RabbitMQ adds tenants, users, permissions, exchanges, queues and bindings to a running broker,
+and changes no existing user. The dynamic-security.json of Mosquitto becomes users and permissions. Warnings name what
+cannot be carried over.`
+
+const virtualHostHelp = "for RabbitMQ's export of one virtual host: its name"
 
 function importCommand(io: Io): Command {
   return showFlags(command('import', 'write definitions to the configuration file, the users file and the store'))
-    .argument('<file>', 'file of godwit defs export, dynamic-security.json of Mosquitto, or - for stdin')
+    .argument('<file>', 'file of godwit defs export, of RabbitMQ, dynamic-security.json of Mosquitto, or - for stdin')
     .option('--data <directory>', applyHelp)
+    .option('--virtual-host <name>', virtualHostHelp)
     .option('--prune', 'also remove definitions that are not in the file')
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--yes', 'do not ask before replacing or removing definitions')
@@ -64,6 +70,7 @@ function importCommand(io: Io): Command {
 function diffCommand(io: Io): Command {
   return showFlags(command('diff', 'list the changes from the configuration to a file; exit code 1 if there are any'))
     .option('--data <directory>', storeDataHelp)
+    .option('--virtual-host <name>', virtualHostHelp)
     .argument('<file>', 'file of godwit defs export, or - for stdin')
     .action(async (file: string, flags: DefsFlags) =>
       (await import('./defs/actions.ts')).diffDefinitions(file, flags, io),

@@ -15,7 +15,7 @@ const maxArgumentChars = (4096 * 4) / 3
 
 /** Unknown arguments are ignored. @param subject names the exchange in a refusal */
 export function exchangeOf(declaration: ExchangeDeclaration, subject: string): Exchange | string {
-  const { name, isDurable, isAutoDelete, isInternal, arguments: given } = declaration
+  const { name, isDurable, isAutoDelete, isInternal, isAlternateByPolicy, arguments: given } = declaration
   const invalid = (argument: string, why: string): string => `invalid arg '${argument}' for ${subject}: ${why}`
   const isDelayed = declaration.type === delayedType
   const type = exchangeTypes.find((one) => one === (isDelayed ? given.get('x-delayed-type') : declaration.type))
@@ -28,7 +28,16 @@ export function exchangeOf(declaration: ExchangeDeclaration, subject: string): E
   const alternate = given.get('alternate-exchange')
   if (alternate !== undefined && (typeof alternate !== 'string' || Buffer.byteLength(alternate) > 255))
     return invalid('alternate-exchange', 'it is not a name')
-  return { name, type, isDurable, isAutoDelete, isInternal, alternate, ...(isDelayed && { isDelayed }) }
+  return {
+    name,
+    type,
+    isDurable,
+    isAutoDelete,
+    isInternal,
+    alternate,
+    ...(isDelayed && { isDelayed }),
+    ...(isAlternateByPolicy && { isAlternateByPolicy }),
+  }
 }
 
 /** The type as clients name it. */
@@ -56,6 +65,7 @@ const compared: Record<string, (exchange: Exchange) => string | boolean | undefi
 /** Why a declaration is no repetition of the known one. */
 export function difference(wanted: Exchange, known: Exchange, subject: string): string | undefined {
   for (const [name, valueOf] of Object.entries(compared)) {
+    if (name === 'alternate-exchange' && known.isAlternateByPolicy && wanted.alternate === undefined) continue
     const [received, current] = [wanted, known]
       .map(valueOf)
       .map((value) => (value === undefined ? 'none' : `'${value}'`))

@@ -17,6 +17,8 @@ export interface Exchange {
   readonly isInternal: boolean
   /** The exchange that gets the messages for which this one has no recipient. */
   readonly alternate?: string | undefined
+  /** The operator has set `alternate`, and clients need not repeat it. */
+  readonly isAlternateByPolicy?: boolean | undefined
   /** It was declared as `x-delayed-message`, and `type` is its `x-delayed-type`. */
   readonly isDelayed?: boolean | undefined
 }
@@ -60,6 +62,7 @@ const rowShape = object<Row>({
       isAutoDelete: boolean,
       isInternal: boolean,
       alternate: optional(string),
+      isAlternateByPolicy: optional(boolean),
       isDelayed: optional(boolean),
     }),
   ),

@@ -187,6 +187,19 @@ describe('filters', () => {
     })
 })
 
+test.each([
+  [-1, true],
+  [0, false],
+  [1, false],
+])('with a denial of priority %i inside, a whole filter is allowed: %s', (priority, expected) => {
+  const denial = { ...rule('deny', everybody, ['publish', 'receive'], 'a/b'), priority }
+  const allowance = rule('allow', everybody, ['publish', 'receive'], 'a/#')
+  const client = new Permissions([compileRules([denial, allowance])]).for({ user: 'ann' }, 'x')
+  expect([client.publishesAll('a/#'), client.receivesAll(parseFilter('a/#').filter)]).toEqual([expected, expected])
+  const apart = new Permissions([compileRules([denial]), compileRules([allowance])]).for({ user: 'ann' }, 'x')
+  expect(apart.publishesAll('a/#')).toBe(false)
+})
+
 describe('the cache of decisions', () => {
   test('is limited, and never returns the result of another pair', () => {
     const decisions = new Decisions(4096)

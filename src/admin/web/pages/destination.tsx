@@ -132,6 +132,7 @@ function Summary({ kind, amqp, ...destination }: SourceSummary & { kind: Destina
     ...(amqp && {
       AMQP: <Code text={declarationText(amqp, destination.hasOneCopy)} />,
       Arguments: <Code text={JSON.stringify(amqp.arguments)} />,
+      ...(amqp.policy && { Policy: <Code text={JSON.stringify(amqp.policy)} /> }),
     }),
     Messages: atLeast(destination.messages, lacksMessages(destination)),
     Size: bytes(destination.bytes),

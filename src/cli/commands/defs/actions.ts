@@ -5,11 +5,11 @@ import { showPreview, storeCalls } from '../../support/access/store.ts'
 import { applyChanges, definitionsChange, usersChange } from '../../support/admin/apply.ts'
 import { withFileFaults } from '../../support/errors.ts'
 import { type Column, printRows, type ShowFlags } from '../../support/output.ts'
-import { confirm } from '../../support/confirm.ts'
+import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import type { DefsFlags } from '../defs.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
-import { escapeControlsInLines } from '../../support/terminal.ts'
+import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
 import { changeUsers } from '../users/file.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
 import { changeExchanges } from './exchanges.ts'
@@ -37,7 +37,8 @@ export async function exportDefinitions(file: string, flags: DefsFlags, io: Io):
 
 /** `godwit defs diff`. */
 export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { ofFiles, ofStore } = await compare(file, flags, io)
+  const { ofFiles, ofStore, warnings = [] } = await compare(file, flags, io)
+  showWarnings(warnings, io)
   const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) return note(io, 'no differences')
   print(changes, flags, io)
@@ -46,12 +47,13 @@ export async function diffDefinitions(file: string, flags: DefsFlags, io: Io): P
 
 /** `godwit defs import`. */
 export async function importDefinitions(file: string, flags: DefsFlags, io: Io): Promise<void> {
-  const { files, call, ...all } = await compare(file, flags, io)
+  const { files, call, warnings = [], ...all } = await compare(file, flags, io)
   const isWanted = ({ action }: DefinitionChange): boolean => flags.prune === true || action !== 'remove'
   const [ofFiles, ofStore] = [all.ofFiles.filter(isWanted), all.ofStore.filter(isWanted)]
   const changes = ofFiles.concat(ofStore)
   if (changes.length === 0) {
     if (!flags.dryRun) await createUsersFile(files, io)
+    showWarnings(warnings, io)
     return note(io, 'nothing to change')
   }
   const write = ofFiles.length > 0 ? prepareChanges(files!, ofFiles) : undefined
@@ -59,11 +61,14 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (call) await changeExchanges(call, ofStore, true, io)
   const isFelt = preview !== undefined && affectsClients(preview)
   print(changes, flags, io)
+  showWarnings(warnings, io)
   if (isFelt) showPreview(preview, io)
   if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
   const lost = changes.filter(({ action }) => action !== 'add').length
   if (lost > 0) await confirm(io, `Replace or remove ${plural(lost, 'definition')}?`, flags.yes)
   else if (isFelt) await confirm(io, `Add ${plural(changes.length, 'definition')}?`, flags.yes)
+  else if (warnings.length > 0)
+    await confirmOnTerminal(io, `Import with ${plural(warnings.length, 'warning')}?`, flags.yes)
   if (write) await withFileFaults('import the definitions', write)
   await createUsersFile(files, io)
   if (call) await changeStored(call, ofStore, false, io)
@@ -94,6 +99,10 @@ async function createUsersFile(files: Installation | undefined, io: Io): Promise
   if (file === undefined || existsSync(file)) return
   await withFileFaults(`write ${file}`, () => changeUsers(file, () => {}))
   note(io, `wrote ${file}, without users`)
+}
+
+function showWarnings(warnings: readonly string[], io: Io): void {
+  for (const warning of warnings) note(io, `warning: ${escapeControls(warning)}`)
 }
 
 type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }

@@ -3,7 +3,15 @@ import { definitionSections } from '../../../admin/api/configuration.ts'
 import { plainValues } from '../../../node/config/keys.ts'
 
 /** What the store of a running broker has. */
-export const storedSections = ['storedUsers', 'storedRules', 'bans', 'storedOutputs', 'exchanges', 'bindings'] as const
+export const storedSections = [
+  'storedUsers',
+  'storedRules',
+  'bans',
+  'storedOutputs',
+  'exchanges',
+  'declaredQueues',
+  'bindings',
+] as const
 export const sections = ['users', ...definitionSections, ...storedSections] as const
 
 /** The sections as they are written. Each is a map of named entries, or a list. */
@@ -27,6 +35,8 @@ export function changesBetween(from: DefinitionsFile, to: DefinitionsFile): Defi
   return sections.flatMap((section) =>
     differences(from[section], to[section])
       .filter((difference) => !isOnlySpelling(section, difference))
+      // Such a queue would end with its messages, so only godwit queues rm deletes it.
+      .filter(({ after }) => section !== 'declaredQueues' || after !== undefined)
       .map((difference): DefinitionChange => {
         const { before, after } = difference
         return {

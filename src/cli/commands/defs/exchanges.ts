@@ -1,4 +1,5 @@
-// The sections `exchanges` and `bindings`. A file has them as lists, and they are compared as maps.
+// The sections `declaredQueues`, `exchanges` and `bindings`. A file has them as lists, and they are compared as maps.
+import { type DeclaredQueue, queueDeclaration } from '../../../admin/api/declared-queues.ts'
 import {
   type BindingDefinition,
   bindingDefinition,
@@ -13,6 +14,7 @@ import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { withProgress } from '../../support/progress.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { countText } from '../../support/text.ts'
+import { readDeclaredQueues } from './declared-queues.ts'
 import type { DefinitionChange, DefinitionsFile } from './definitions.ts'
 
 /** What is not durable belongs to running applications, and is left out. So is an empty section. */
@@ -26,7 +28,8 @@ export async function readExchanges(call: ApiCall): Promise<DefinitionsFile> {
     .filter(({ durable, builtIn }) => durable && !builtIn)
     .map(({ builtIn: _, bindings: __, ...exchange }) => exchange)
   const bindings = await durableBindings(call, new Set(all.filter(({ durable }) => !durable).map(exchangeName)))
-  return { ...(exchanges.length > 0 && { exchanges }), ...(bindings.length > 0 && { bindings }) }
+  const sections = { declaredQueues: await readDeclaredQueues(call), exchanges, bindings }
+  return Object.fromEntries(Object.entries(sections).filter(([, entries]) => entries.length > 0))
 }
 
 async function durableBindings(call: ApiCall, transientExchanges: ReadonlySet<string>): Promise<BindingDefinition[]> {
@@ -43,11 +46,13 @@ async function durableBindings(call: ApiCall, transientExchanges: ReadonlySet<st
   })
 }
 
-/** The two sections of a checked file as maps, with all defaults. */
+/** The sections of a checked file as maps, with all defaults. */
 export function namedExchanges(file: DefinitionsFile): DefinitionsFile {
   const exchanges = exchangeDefinition.array().optional().parse(file.exchanges)
   const bindings = bindingDefinition.array().optional().parse(file.bindings)
+  const queues = queueDeclaration.array().optional().parse(file.declaredQueues)
   return definedOnly({
+    declaredQueues: queues && Object.fromEntries(queues.map((one) => [exchangeName(one), definedOnly(one)])),
     exchanges: exchanges && Object.fromEntries(exchanges.map((one) => [exchangeName(one), definedOnly(one)])),
     bindings: bindings && Object.fromEntries(bindings.map((one) => [bindingName(one), definedOnly(one)])),
   })
@@ -79,13 +84,15 @@ export async function changeExchanges(
   dryRun: boolean,
   io: Io,
 ): Promise<number> {
-  const own = ['exchanges', 'bindings'].flatMap((section) => changes.filter((one) => one.section === section))
+  const own = ['exchanges', 'declaredQueues', 'bindings'].flatMap((section) =>
+    changes.filter((one) => one.section === section),
+  )
   const removals = dryRun ? [] : own.filter(({ action }) => action === 'remove').reverse()
   const ordered = [...own.filter(({ action }) => action !== 'remove'), ...removals]
   const warnings: string[] = []
   await withProgress(io, async (progress) => {
     for (const [at, change] of ordered.entries()) {
-      progress.show(() => `exchanges and bindings: ${countText(at)} of ${countText(ordered.length)}`)
+      progress.show(() => `exchanges, queues and bindings: ${countText(at)} of ${countText(ordered.length)}`)
       await apply(call, change, dryRun).catch((error: unknown) => {
         if (!(error instanceof CliError)) throw error
         const why = `${change.section}: ${escapeControls(change.name!)}: ${error.message}`
@@ -100,6 +107,7 @@ export async function changeExchanges(
 }
 
 function apply(call: ApiCall, { section, before, after }: DefinitionChange, dryRun: boolean): Promise<unknown> {
+  if (section === 'declaredQueues') return call(api.declaredQueues.add, { ...(after as DeclaredQueue), dryRun })
   if (section === 'bindings')
     return after
       ? call(api.bindings.add, { ...(after as BindingDefinition), dryRun })

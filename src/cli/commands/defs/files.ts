@@ -45,15 +45,25 @@ export function readInstallation(given: string | undefined, usersOptional: boole
   return { config, usersFile, definitions: { users: entries, ...sectionsOf(config.written as DefinitionsFile) } }
 }
 
-/** Reads and checks an exported file, or the file of Mosquitto's plugin. @throws CliError, ConfigError */
-export async function readDefinitions(
-  file: string,
-  target: Installation | undefined,
-  io: Io,
-): Promise<DefinitionsFile> {
+export interface JsonFile {
+  readonly source: string
+  readonly text: string
+  readonly json: Record<string, unknown>
+}
+
+/** @throws CliError */
+export async function readJson(file: string, io: Io): Promise<JsonFile> {
   const source = file === '-' ? 'stdin' : file
   const text = await textOf(file, io)
-  const json = jsonOf(source, text)
+  return { source, text, json: jsonOf(source, text) }
+}
+
+/** Checks an exported file, or the file of Mosquitto's plugin. @throws CliError, ConfigError */
+export function definitionsIn(
+  { source, text, json }: JsonFile,
+  target: Installation | undefined,
+  io: Io,
+): DefinitionsFile {
   if (isDynamicSecurity(json)) return fromDynamicSecurity(source, text, target, io)
   if (Array.isArray(json))
     throw new CliError(

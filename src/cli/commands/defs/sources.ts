@@ -3,11 +3,13 @@ import type { ApiCall } from '../../../admin/api/index.ts'
 import { namesStore } from '../../support/access/flags.ts'
 import { configOf, findsBroker, located, storeCalls, usesStore } from '../../support/access/store.ts'
 import type { DefsFlags } from '../defs.ts'
-import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, usageError } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { changesBetween, type DefinitionChange, type DefinitionsFile, storedSections } from './definitions.ts'
 import { namedExchanges } from './exchanges.ts'
-import { type Installation, readDefinitions, readInstallation } from './files.ts'
+import { definitionsIn, type Installation, type JsonFile, readInstallation, readJson } from './files.ts'
+import { isOfRabbitmq, parseRabbitmq } from './rabbitmq/file.ts'
+import { planImport } from './rabbitmq/plan.ts'
 import { readStored, storedIn } from './stored.ts'
 
 // The definitions of a broker are in its files, and in its store.
@@ -43,12 +45,17 @@ interface Comparison {
   /** Undefined: the file has nothing for the store. */
   readonly call: ApiCall | undefined
   readonly ofStore: readonly DefinitionChange[]
+  /** What the changes leave out, with user text. */
+  readonly warnings?: readonly string[]
 }
 
 /** The changes from a broker to an exported file. An export of only files, or of only a store, leaves the other part alone. */
 export async function compare(file: string, flags: DefsFlags, io: Io): Promise<Comparison> {
   const files = await filesOf(flags, true, io)
-  const given = await readDefinitions(file, files, io)
+  const read = await readJson(file, io)
+  if (isOfRabbitmq(read.json)) return compareRabbitmq(read, files, flags, io)
+  if (flags.virtualHost !== undefined) throw usageError('--virtual-host is only for the definitions of RabbitMQ')
+  const given = definitionsIn(read, files, io)
   const forFiles = Object.fromEntries(
     Object.entries(given).filter(([key]) => !storedSections.some((one) => one === key)),
   )
@@ -75,4 +82,22 @@ export async function compare(file: string, flags: DefsFlags, io: Io): Promise<C
     call,
     ofStore: changesBetween(current, { ...current, ...(isWhole && { storedOutputs: {} }), ...forStore }),
   }
+}
+
+async function compareRabbitmq(
+  { source, json }: JsonFile,
+  files: Installation | undefined,
+  flags: DefsFlags,
+  io: Io,
+): Promise<Comparison> {
+  if (flags.prune)
+    throw usageError('--prune cannot be used with the definitions of RabbitMQ, whose import removes nothing')
+  const file = parseRabbitmq(source, json, flags.virtualHost)
+  if (!namesStore(flags) && !(await findsBroker(flags, io.env)))
+    throw new CliError(
+      Exit.failure,
+      'the definitions of RabbitMQ need a running broker with an AMQP and an admin listener: run godwit start first',
+    )
+  const call = await storeCalls(flags, io)
+  return { files, call, ...(await planImport(file, files, call)) }
 }

@@ -5,6 +5,7 @@ import { ruleId, type StoredUser } from '../../../peers/access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../../admin/api/access-changes.ts'
 import type { AccessPreview } from '../../../admin/api/access.ts'
 import { banContract } from '../../../admin/api/bans.ts'
+import { queueDeclaration } from '../../../admin/api/declared-queues.ts'
 import { bindingDefinition, exchangeDefinition } from '../../../admin/api/exchanges.ts'
 import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
 import { storedDefinition } from '../../../admin/api/stored-definition.ts'
@@ -64,6 +65,7 @@ export function storedProblems(source: string, file: DefinitionsFile): Problem[]
     bans: mapOf(banContract.add.body),
     storedOutputs: mapOf(storedDefinition),
     exchanges: z.array(exchangeDefinition, 'must be a list').optional(),
+    declaredQueues: z.array(queueDeclaration, 'must be a list').optional(),
     bindings: z.array(bindingDefinition, 'must be a list').optional(),
   })
   const issues = schema.safeParse(file).error?.issues ?? []

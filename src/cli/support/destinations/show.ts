@@ -236,6 +236,7 @@ function detailsText(
   const shown = Object.entries({
     ...stats,
     ...(amqp && { amqp: declarationText(amqp, hasOneCopy), arguments: tableText(amqp.arguments) }),
+    ...(amqp?.policy && { policy: tableText(amqp.policy) }),
   }).filter(([name]) => !['schemaVersion', 'filter', 'filters', 'partitionCount', 'earlierParts'].includes(name))
   const given = Object.entries({
     ...settings,

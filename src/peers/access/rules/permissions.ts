@@ -225,8 +225,10 @@ export class ClientPermissions {
     const decides = (allows: boolean) => (one: Statement) => one.allows === allows && (one.actions & action) !== 0
     let allowed = false
     for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
-      if (stage.overlapping(requested, subject).some(decides(false))) return false
-      allowed ||= stage.covering(requested, subject).some(decides(true))
+      const allowing = stage.covering(requested, subject).filter(decides(true))
+      const isOverridden = (denial: Statement) => allowing.some(({ priority = 0 }) => priority > (denial.priority ?? 0))
+      if (!stage.overlapping(requested, subject).filter(decides(false)).every(isOverridden)) return false
+      allowed ||= allowing.length > 0
     }
     return allowed
   }

@@ -3,6 +3,7 @@ import {
   argumentsOf,
   type ClientDefinition,
   type Declaration,
+  policyOf,
   queueDefaults,
   type QueueDefinition,
   streamDefaults,
@@ -78,6 +79,10 @@ const rules: Readonly<Record<string, ArgumentRule>> = {
   'x-single-active-consumer': { ...flag, kind: 'queue', effect: (one) => one.strategy === 'single-active' },
   'x-delivery-limit': { ...integer(-1), kind: 'queue', effect: (one) => one.maxDeliveries },
   'x-max-age': { ...age, kind: 'stream', effect: (one) => one.maxAgeSeconds },
+}
+
+export function hasEffect(argument: string): boolean {
+  return Object.hasOwn(rules, argument)
 }
 
 /** The arguments with an effect among the headers of a protocol that has only text. `definitionOf` checks their values. */
@@ -184,7 +189,8 @@ export function differenceOf(wanted: ClientDefinition, current: ClientDefinition
   if (asked.arguments === declared?.arguments) return undefined
   const given = argumentsOf(asked)
   const type = declared?.type ?? (current.kind === 'stream' ? 'stream' : 'classic')
-  if (declared === undefined ? wanted.kind !== current.kind : asked.type !== type)
+  const takesDefault = declared !== undefined && !given.has('x-queue-type') && policyOf(declared).has('x-queue-type')
+  if (declared === undefined ? wanted.kind !== current.kind : asked.type !== type && !takesDefault)
     return differs('x-queue-type', shown(given.get('x-queue-type')), shown(type))
   const own = declared && argumentsOf(declared)
   for (const [key, { effect }] of Object.entries(rules)) {

@@ -17,6 +17,8 @@ export interface DeclareRequest extends AboutQueue {
   readonly owner: string
   /** The client has found the queue, and its permission to create one is not checked. */
   readonly isRepetition?: boolean | undefined
+  /** The operator declares it, so the policy of the definition replaces that of the queue. */
+  readonly setsPolicy?: boolean | undefined
 }
 
 export interface DeleteRequest extends AboutQueue {
@@ -62,6 +64,7 @@ export const queueCall: JsonCall<QueueRequest, QueueReply> = {
       client: string,
       owner: string,
       isRepetition: optional(boolean),
+      setsPolicy: optional(boolean),
     }),
     delete: object<DeleteRequest>({ ...about, type: oneOf('delete'), ifUnused: boolean, ifEmpty: boolean }),
     inspect: object<PlainRequest<'inspect'>>({ ...about, type: oneOf('inspect') }),

@@ -17,6 +17,7 @@ import type {
   QueueReply,
   QueueRequest,
 } from './queue-call.ts'
+import { withPolicyOf } from './queue-policy.ts'
 
 type Reply = (reply: QueueReply) => void
 
@@ -60,14 +61,21 @@ export class QueueHost {
     }
   }
 
-  #compare(hosted: HostedDestination, { definition, subject }: DeclareRequest, reply: Reply): void {
+  #compare(hosted: HostedDestination, { definition, subject, setsPolicy }: DeclareRequest, reply: Reply): void {
     const current = hosted.state.definition as ClientDefinition
     if (isExclusive(definition) !== isExclusive(current)) return reply(refused('resourceLocked', lockedText(subject)))
     const why = differenceOf(definition, current, subject)
     if (why !== undefined) return reply(refused('preconditionFailed', why))
+    const hasNewPolicy = setsPolicy && definition.declared!.policy !== current.declared?.policy
+    if (hasNewPolicy && definition.declared!.type !== current.declared?.type)
+      return reply(
+        refused('preconditionFailed', `${subject} cannot get the policy, because it was not declared with this type`),
+      )
     hosted.markUsed()
-    if (current.declared?.isProvisional && !definition.declared!.isProvisional) {
-      hosted.update({ definition: withLimitsOf(definition, current) })
+    let next = hasNewPolicy ? withPolicyOf(definition, current) : current
+    if (current.declared?.isProvisional && !definition.declared!.isProvisional) next = withLimitsOf(definition, next)
+    if (next !== current) {
+      hosted.update({ definition: next })
       this.#effective.delete(hosted)
     }
     this.#whenEffective(hosted, () => reply({ counts: countsOf(hosted) }))

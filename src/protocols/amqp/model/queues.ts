@@ -4,11 +4,11 @@ import { gather, NodeCalls, servingJson } from '../../../coordination/port/node-
 import type { Peer } from '../../../peers/connections/peer.ts'
 import { isDestinationName, shownAddress } from '../../../destinations/address.ts'
 import { type ClientDefinition, isExclusive, isTemporary } from '../../../destinations/definition.ts'
-import { emptyTable } from '../../../base/message/amqp/field-table.ts'
+import { emptyTable, type FieldTable } from '../../../base/message/amqp/field-table.ts'
 import { decodeName, encodeName } from '../../../base/message/amqp/names.ts'
 import { directReplyName, generatedPrefix } from '../../../base/message/amqp/server-names.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
-import type { Namespace } from './operator.ts'
+import type { Namespace, Operator } from './operator.ts'
 import { provisionalOf } from './provisional-queues.ts'
 import { authorizeCreation, authorizeQueue } from './queue-access.ts'
 import { definitionOf, type QueueDeclaration } from './queue-arguments.ts'
@@ -21,6 +21,7 @@ import {
   type QueueRequest,
 } from './queue-call.ts'
 import { lockedText, QueueHost } from './queue-host.ts'
+import { definitionWithPolicy } from './queue-policy.ts'
 import { cannotNow, nodeWaitMs, queueUnavailable, restartWaitMs } from './unavailable.ts'
 
 export interface FoundQueue {
@@ -85,11 +86,25 @@ export class Queues {
 
   declare(peer: QueuePeer, declaration: QueueDeclaration, answer: Answer<QueueStatus>): void {
     const { name } = declaration
-    if (name.startsWith('amq.'))
-      return answer(new AmqpError('accessRefused', `queue name '${name}' contains reserved prefix 'amq.*'`))
-    if (name !== '' && !isDestinationName(encodeName(name)))
-      return answer(new AmqpError('preconditionFailed', 'the name of a queue has at most 249 bytes'))
+    const fault = nameFault(name)
+    if (fault !== undefined) return answer(fault)
     this.#declare(peer, name || generatedPrefix + this.randomText(), declaration, answer)
+  }
+
+  /** Checks a declaration of the operator. */
+  definitionFor(operator: Operator, declaration: QueueDeclaration, policy: FieldTable): ClientDefinition | AmqpError {
+    return (
+      nameFault(declaration.name) ?? definitionWithPolicy(declaration, policy, subjectOf(operator, declaration.name))
+    )
+  }
+
+  /** @param definition from `definitionFor` */
+  define(operator: Operator, name: string, definition: ClientDefinition, answer: Answer<QueueCounts>): void {
+    // The queues may belong to different applications, so each has its own share, like the operator's other queues.
+    const owner = addressOf(operator, definition.kind, encodeName(name))
+    const subject = subjectOf(operator, name)
+    const request = { type: 'declare', subject, definition, client: '', owner, setsPolicy: true } as const
+    this.#declarePermitted(operator, name, request, (create) => create(), answer)
   }
 
   /** Creates the temporary queue for the direct replies to one channel. `discard` deletes it. */
@@ -196,7 +211,7 @@ export class Queues {
    * @param mayCreate is asked once, when the queue is found to be missing. It answers a denial itself
    */
   #declarePermitted(
-    peer: QueuePeer,
+    peer: QueuePeer | Operator,
     name: string,
     wanted: Omit<DeclareRequest, 'address'>,
     mayCreate: (then: () => void) => void,
@@ -205,13 +220,14 @@ export class Queues {
     const { destinations, parts } = this.#broker
     const { definition, subject } = wanted
     const endMs = parts.now() + restartWaitMs
+    const client = 'session' in peer ? peer : undefined
     let isCreationAllowed = false
     const create = (): void => {
       isCreationAllowed = true
       next()
     }
     const next = (): void => {
-      if (peer.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
+      if (client?.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
       destinations.declared.deleteEnded()
       const found = this.#existing(peer, name)
       const request = { ...wanted, address: found?.address ?? addressOf(peer, definition.kind, encodeName(name)) }
@@ -232,7 +248,7 @@ export class Queues {
         if (result !== undefined) answer(result)
         else if (!this.#repeats(endMs, next)) answer(cannotNow(`declare ${subject}`, why))
       }
-      this.#call(node, request, replied, peer)
+      this.#call(node, request, replied, client)
     }
     next()
   }
@@ -314,6 +330,13 @@ export class Queues {
   randomText(): string {
     return Buffer.from(this.#broker.parts.host.random.bytes(15)).toString('base64url') + (++this.#names).toString(36)
   }
+}
+
+function nameFault(name: string): AmqpError | undefined {
+  if (name.startsWith('amq.'))
+    return new AmqpError('accessRefused', `queue name '${name}' contains reserved prefix 'amq.*'`)
+  if (name === '' || isDestinationName(encodeName(name))) return undefined
+  return new AmqpError('preconditionFailed', 'the name of a queue has at most 249 bytes')
 }
 
 const kinds = ['queue', 'stream'] as const

@@ -1,7 +1,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { onTestFinished } from 'vitest'
+import { shellWord } from '../../../../src/cli/support/terminal.ts'
 import { freePort, Program, root, startGodwit } from '../../../support/program.ts'
 
 const prefix = join(root, '.peers/rabbitmq')
@@ -15,6 +16,11 @@ export async function startWithAmqp(flags: readonly string[] = []): Promise<(sch
 
 /** Starts RabbitMQ on loopback. @returns its port */
 export async function startRabbitmq(): Promise<number> {
+  return (await startRabbitmqWithTools()).port
+}
+
+/** @returns also the words that a shell line needs before a tool such as `rabbitmqctl` */
+export async function startRabbitmqWithTools(): Promise<{ port: number; tools: string }> {
   // The scripts of RabbitMQ cannot handle the space in the name that `temporary` gives.
   const folder = mkdtempSync(join(tmpdir(), 'godwit-rabbitmq-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
@@ -47,5 +53,7 @@ export async function startRabbitmq(): Promise<number> {
   const server = new Program(rabbitmqScript, [], { env, cwd: folder, group: true })
   const ended = await Promise.race([server.out.until('completed with'), server.ended()])
   if (typeof ended !== 'string') throw new Error(`RabbitMQ has ended with ${ended.code}: ${ended.out}${ended.err}`)
-  return port
+  const variables = Object.entries({ ...env, PATH: `${dirname(rabbitmqScript)}:${env.PATH}`, LC_ALL: 'C.UTF-8' })
+  const exports = variables.map(([name, value]) => `export ${name}=${shellWord(value)}\n`).join('')
+  return { port, tools: `sh ${write('tools.sh', `${exports}exec "$@"\n`)}` }
 }

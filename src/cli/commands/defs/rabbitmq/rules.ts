@@ -1,0 +1,81 @@
+// The rules for a new user, beside those that the broker has.
+import { groupBy } from '../../../../base/util/group-by.ts'
+import { covers, overlaps } from '../../../../node/config/rule-review/pattern-index.ts'
+import { levelsOf } from '../../../../peers/access/rules/placeholders.ts'
+import { type Action, actions, type Rule, ruleText } from '../../../../peers/access/rules/rules.ts'
+import { allTopics, type Grants } from './grants.ts'
+
+/**
+ * Keeps the rights of the clients of a broker without rules. Imported users get a denial of the same priority, which each rule with the
+ * default priority overrides.
+ */
+export const openRule: Rule = {
+  effect: 'allow',
+  who: { everybody: true },
+  actions,
+  topics: [...allTopics, '$SYS/#', '$dlq/#', '$events/#', '$sparkplug/#', '$command/#'],
+  priority: -1,
+}
+
+/** @param receive a queue can get messages from any exchange, and `subscribe` decides which queues the user can read */
+export function allowingRules(user: string, { publish, subscribe }: Grants, receive: readonly string[]): Rule[] {
+  const granted: [Action, readonly string[]][] = [
+    ['publish', publish],
+    ['subscribe', subscribe],
+    ['receive', receive],
+    // For clients of RabbitMQ's MQTT plugin.
+    ['retain', publish.filter((topic) => topic === '#')],
+    ['will', publish.filter((topic) => topic === '#')],
+  ]
+  return rulesOf({ effect: 'allow', who: { users: [user] } }, granted)
+}
+
+/**
+ * Keeps the broker's rules from giving a new user more than its own ones do.
+ * @returns the text of a rule that no denial can cancel without also cancelling one of the user's own
+ */
+export function denyingRules(user: string, own: readonly Rule[], present: readonly Rule[]): Rule[] | string {
+  const denials: Rule[] = []
+  for (const rule of present) {
+    const { effect, who, priority = 0 } = rule
+    // A client can choose any id.
+    if (effect === 'deny' || !(who.everybody ?? who.clientIds ?? who.users?.includes(user))) continue
+    const denial = { effect: 'deny', who: { users: [user] }, ...(priority !== 0 && { priority }) } as const
+    // A rule that allows these features has no effect, but one that denies them has.
+    const topics = rule.topics.filter((topic) => !/^\$(?:delayed|tx)\//.test(topic))
+    const excess: [Action, string[]][] = []
+    // The other actions have no effect without these.
+    for (const action of rule.actions.filter((one) => ['publish', 'subscribe', 'receive'].includes(one))) {
+      const granted =
+        priority < 0 ? [] : own.flatMap((one) => (one.actions.includes(action) ? one.topics.map(levelsOf) : []))
+      const beyond = topics.filter((topic) => !granted.some((filter) => covers(filter, levelsOf(topic))))
+      if (beyond.some((topic) => granted.some((filter) => overlaps(filter, levelsOf(topic))))) return ruleText(rule)
+      excess.push([action, beyond])
+    }
+    denials.push(...rulesOf(denial, excess))
+  }
+  return denials
+}
+
+/** Actions with the same topics share a rule. */
+function rulesOf(
+  common: Omit<Rule, 'actions' | 'topics'>,
+  topicsByAction: readonly [Action, readonly string[]][],
+): Rule[] {
+  const groups = groupBy(topicsByAction, ([, topics]) => JSON.stringify(topics))
+  const rules = Array.from(groups.values(), (same) => ({
+    ...common,
+    actions: same.map(([action]) => action),
+    topics: same[0]![1],
+  }))
+  return rules.filter(({ topics }) => topics.length > 0)
+}
+
+/** Rules that differ only in their users become one. */
+export function joinedRules(rules: readonly Rule[]): Rule[] {
+  const groups = groupBy(rules, (rule) => JSON.stringify({ ...rule, who: undefined }))
+  return Array.from(groups.values(), (same) => ({
+    ...same[0]!,
+    who: { users: [...new Set(same.flatMap(({ who }) => who.users!))] },
+  }))
+}
