@@ -432,6 +432,7 @@ export class Broker implements BrokerSide {
     this.parts.commandDelivery.stop()
     this.commands.stop()
     this.publishing.sharedBacklogs.stop()
+    this.parts.delayed.stop()
     this.destinations.stop()
     this.parts.absentDestinations.stop()
   }

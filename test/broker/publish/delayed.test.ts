@@ -167,6 +167,22 @@ test('random delays: each message arrives once, in the order of their times', ()
   expect(delayed.size).toBe(1)
 })
 
+test('a broker that stops publishes no more of the messages that are due', () => {
+  const hand = new InProcessBroker()
+  const publisher = hand.client('publisher')
+  for (let count = 0; count < 500; count++) publisher.publish('$delayed/1/a')
+  const { delayed } = hand.broker.parts
+  let sizeAtStop = 500
+  for (let ticks = 0; ticks < 30 && sizeAtStop === 500; ticks++) {
+    hand.atEndOfTurn(() => {
+      sizeAtStop = delayed.size
+      if (sizeAtStop < 500) hand.broker.stop()
+    })
+    hand.advance(100)
+  }
+  expect([sizeAtStop, delayed.size]).toEqual([400, 400])
+})
+
 test('delayed messages survive restarts', async () => {
   const data = temporaryFolder()
   const first = await startBroker({ data })

@@ -32,7 +32,7 @@ test('reports lost data for a broker that deletes its data at each start', { tag
   const { findings } = await prove({ ...plan, cycles: 2, patienceSeconds: 1, broker, data }, () => {})
   const found = new Set(findings.map(({ kind }) => kind))
   expect([...found]).toEqual(expect.arrayContaining(['lost', 'session vanished', 'retained went back', 'will lost']))
-  expect(findings.some(({ what }) => /^AMQP message .* is lost/.test(what))).toBe(true)
+  expect(findings.some(({ what }) => /^AMQP message (?!.*delay).* is lost/.test(what))).toBe(true)
 })
 
 test('--help prints the usage', async () => {

@@ -3,6 +3,7 @@ import type { Message } from '../../../base/message/message.ts'
 import type { Timed, TimingWheel } from '../../../sessions/wheel.ts'
 import { Heap } from '../../../base/util/heap.ts'
 import type { StoredPublisher, PublishVerdict } from '../../../peers/access/authorization/stored-publisher.ts'
+import { isBacklogged, type Store } from '../../../store/port.ts'
 import { shortKey } from '../../../base/platform/fingerprint.ts'
 
 /** Messages that are published in one turn of the event loop. */
@@ -35,7 +36,7 @@ export interface ScheduleContext {
   readonly wheel: TimingWheel
   readonly clock: Clock
   /** `offsetMs` turns the clock's time into that of the store. */
-  readonly store: { readonly offsetMs: number }
+  readonly store: Store
   readonly target: () => DueTarget
   /** By their numbers of arrival, which give the order within a second. */
   readonly messages: {
@@ -61,6 +62,7 @@ interface WaitingLine {
 export class DelayedSchedule implements Timed {
   dueMs = Infinity
   tick = -1
+  isStopped = false
   readonly #context: ScheduleContext
   /** Message numbers by the second of the store's time in which they are due, then by number. */
   readonly #heap = new Heap<number>((a, b) => a - b)
@@ -116,10 +118,13 @@ export class DelayedSchedule implements Timed {
   }
 
   readonly #run = (): void => {
-    const { messages, clock } = this.#context
+    const { messages, clock, store } = this.#context
+    if (this.isStopped) return
     this.#isRunning = true
     for (let count = 0, heap = this.#dueHeap(); heap !== undefined; count++, heap = this.#dueHeap()) {
       if (count === messagesPerTurn) return clock.endOfTurn(this.#run)
+      // The messages that are due can be larger than the memory, where their copies wait for the disk.
+      if (isBacklogged(store)) break
       const [from, second] = [heap, heap.firstTime]
       const seq = from.take()
       if (!messages.has(seq)) {
@@ -147,6 +152,7 @@ export class DelayedSchedule implements Timed {
     let isAnswered = false
     this.#context.target().authorize(publisher, due, (verdict) => {
       isAnswered = true
+      if (this.isStopped) return
       this.#decided(seq, due, verdict)
       this.due()
     })

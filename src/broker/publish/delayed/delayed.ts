@@ -88,6 +88,11 @@ export class DelayedMessages extends StoredMessages {
     })
   }
 
+  /** Nothing more is read or published, because the store is about to close. */
+  stop(): void {
+    this.#schedule.isStopped = true
+  }
+
   /** Why a further message does not fit. The refusal is counted. */
   refusal(message: Message, publisher: StoredPublisher | undefined): string | undefined {
     return this.#shares.refuse(message, publisher)
@@ -268,6 +273,7 @@ export class DelayedMessages extends StoredMessages {
 
   /** The owners are stored with the messages. They are read after the start, which then need not wait for them. */
   #readOwners(from: number, end: number, isFetched = false): void {
+    if (this.#schedule.isStopped) return
     const stop = Math.min(end, from + ownersPerTurn)
     for (let seq = from; seq < stop; seq++) {
       if (!this.has(seq)) continue
@@ -297,7 +303,7 @@ export class DelayedMessages extends StoredMessages {
     const lsn = this.lsnOf(seq)
     this.context.store.fetch(lsn, (found) => {
       // The message may have been cancelled, or copied to another lsn, meanwhile.
-      if (!found && this.has(seq) && this.lsnOf(seq) === lsn) {
+      if (!found && !this.#schedule.isStopped && this.has(seq) && this.lsnOf(seq) === lsn) {
         this.context.ledger.loseUncounted('damaged', this)
         this.remove(seq)
       }

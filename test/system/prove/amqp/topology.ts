@@ -37,7 +37,7 @@ export const fixedRoutes: readonly Route[] = [
   { name: 'a rejection', exchange: '', routingKey: rejectingQueue, queues: [rejectingQueue, 'rejected'] },
   { name: 'an expiry', exchange: '', routingKey: 'wait', queues: ['due'] },
   { name: 'a short delay', exchange: 'later', routingKey: 'job', queues: ['scheduled'], delayMs: 350 },
-  { name: 'a long delay', exchange: 'later', routingKey: 'linked', queues: ['matched'], delayMs: 8000 },
+  { name: 'a long delay', exchange: 'later', routingKey: 'linked', queues: ['matched'], delayMs: 5000 },
   { name: 'a delayed dead letter', exchange: '', routingKey: 'retry', queues: ['scheduled'], delayMs: 1500 },
 ]
 
