@@ -19,7 +19,7 @@ const all = [...pages(), ...groupPages]
 const manual = all.filter(({ name }) => name.startsWith('docs/'))
 const allText = all.map(({ name }) => textOf(name)).join('\n')
 const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
-  .filter((name) => name.endsWith('.ts'))
+  .filter((name) => /\.tsx?$/.test(name))
   .map((name) => textOf(join('src', name)))
 
 test('the generated reference pages are up to date', { tags: ['slow'] }, async () => {
