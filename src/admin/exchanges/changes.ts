@@ -1,11 +1,12 @@
-import { isDeepStrictEqual } from 'node:util'
 import { ownerOf } from '../../base/quotas/quotas.ts'
 import type { Broker } from '../../broker/broker.ts'
 import type { KnownBinding } from '../../destinations/bindings/binding-index.ts'
-import { decodeArguments } from '../../destinations/bindings/binding.ts'
+import { decodeArguments, encodeArguments } from '../../destinations/bindings/binding.ts'
+import { Operator } from '../../destinations/bindings/operator.ts'
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
-import { existingModelOf, type QueueModel } from '../../protocols/amqp/model/model.ts'
-import { Operator } from '../../protocols/amqp/model/operator.ts'
+import type { QueueModel } from '../../protocols/amqp/model/model.ts'
+import type { AmqpServer } from '../../protocols/amqp/server.ts'
+import type { StompServer } from '../../protocols/stomp/server.ts'
 import type { AmqpError, Answer } from '../../protocols/amqp/wire/errors.ts'
 import type { DeclaredQueue } from '../api/declared-queues.ts'
 import type { BindingDefinition, ExchangeDefinition } from '../api/exchanges.ts'
@@ -118,10 +119,11 @@ export class ExchangeChanges {
   /** Arguments are compared as the list shows them, because JSON lacks some types of AMQP. */
   #matching(wanted: BindingDefinition): KnownBinding[] {
     const { index } = this.#broker.destinations.bindings
+    const encoded = encodeArguments(tableOfJson(wanted.arguments))
     return [...index.from(prefixOfTenant(wanted.tenant), wanted.exchange).values()].filter((known) => {
       if (known.binding.routingKey !== wanted.routingKey || destinationOf(known) !== wanted.destination) return false
       const item = bindingItem(known)
-      return item.destinationType === wanted.destinationType && isDeepStrictEqual(item.arguments, wanted.arguments)
+      return item.destinationType === wanted.destinationType && encodeArguments(tableOfJson(item.arguments)) === encoded
     })
   }
 
@@ -148,7 +150,9 @@ export class ExchangeChanges {
   }
 
   #model(): QueueModel {
-    const model = existingModelOf(this.#broker)
+    const { protocols } = this.#broker
+    const model =
+      (protocols.get('amqp') as AmqpServer | undefined) ?? (protocols.get('stomp') as StompServer | undefined)?.model
     if (model !== undefined) return model
     const why = 'exchanges need a listener for AMQP or STOMP: add one such as amqp://127.0.0.1:5672, and restart'
     throw new AdminProblem(409, 'no-amqp-listener', why)

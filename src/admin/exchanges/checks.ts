@@ -9,7 +9,7 @@ import {
   type ExchangeDeclaration,
   exchangeOf,
 } from '../../destinations/bindings/declarations.ts'
-import { isReservedForBindings } from '../../protocols/amqp/model/exchange-access.ts'
+import { isReservedForBindings } from '../../destinations/bindings/reserved-filters.ts'
 import type { BindRequest } from '../../protocols/amqp/model/exchanges.ts'
 import { AdminProblem, malformed, parseField } from '../http/problem.ts'
 

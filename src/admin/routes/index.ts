@@ -41,7 +41,6 @@ import { storedOutputRoutes } from './stored-outputs.ts'
 import { streamRoutes } from './streams.ts'
 import { topicRoutes } from './topics.ts'
 import { userCsvRoutes } from './user-csv.ts'
-import { hasLogIns } from '../../protocols/amqp/model/open-tenant.ts'
 import { tenantStats } from '../../peers/statistics/tenant-stats.ts'
 
 /** The parts of a node that the admin API shows and changes. */
@@ -86,7 +85,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...bind(statsContract, {
       tenants: () => ({
         ...tenantStats(broker.tenants, broker.retained),
-        ...(broker.protocols.has('amqp') && !hasLogIns(broker.parts) && { acceptsAll: true }),
+        ...(broker.protocols.has('amqp') && !broker.sessions.quotas.verifiesUsers() && { acceptsAll: true }),
       }),
       refusals,
     }),

@@ -3,28 +3,18 @@ import { notAllowed } from '../../../peers/access/authorization/authorization.ts
 import type { BrokerParts } from '../../../broker/parts.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
 import { filterOf } from '../../../destinations/bindings/binding.ts'
+import { notBindable } from '../../../destinations/bindings/reserved-filters.ts'
 import {
   authorizeFilters,
   countRefusedFilter,
   type FilterToCheck,
   reservedFilter,
-  subscribeDenial,
 } from '../../../destinations/consumers/subscribe-checks.ts'
 import { parseFilter } from '../../../base/message/topic.ts'
 import { AmqpError } from '../wire/errors.ts'
 import { publishDenial } from './queue-access.ts'
 
 type Decided = (denied: AmqpError | undefined) => void
-
-/** A key of `amq.topic` could give these filters, which do not subscribe to ordinary topics. */
-const notBindable = /^\$(?:share|queue|stream|godwit-partition)(?:\/|$)/
-
-/** Whether no rule could allow a binding with this filter. */
-export function isReservedForBindings(filter: string, hasTenant: boolean): boolean {
-  return (
-    notBindable.test(filter) || subscribeDenial({ rights: undefined, hasTenant }, parseFilter(filter)) !== undefined
-  )
-}
 
 /** A binding subscribes in the name of its creator. @param filters without the prefix of the tenant */
 export function authorizeBinding(parts: BrokerParts, peer: Peer, filters: readonly string[], then: Decided): void {

@@ -15,11 +15,6 @@ export interface QueueModel {
 
 const models = new WeakMap<Broker, QueueModel>()
 
-/** Undefined: the broker has no listener for AMQP or STOMP. */
-export function existingModelOf(broker: Broker): QueueModel | undefined {
-  return models.get(broker)
-}
-
 /** A broker has one model, because it registers tables and channels. Call it before the broker is restored. */
 export function queueModelOf(broker: Broker): QueueModel {
   let model = models.get(broker)

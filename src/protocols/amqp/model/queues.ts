@@ -8,7 +8,7 @@ import { emptyTable, type FieldTable } from '../../../base/message/amqp/field-ta
 import { decodeName, encodeName } from '../../../base/message/amqp/names.ts'
 import { directReplyName, generatedPrefix } from '../../../base/message/amqp/server-names.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
-import type { Namespace, Operator } from './operator.ts'
+import type { Namespace, Operator } from '../../../destinations/bindings/operator.ts'
 import { provisionalOf } from './provisional-queues.ts'
 import { authorizeCreation, authorizeQueue } from './queue-access.ts'
 import { definitionOf, type QueueDeclaration } from './queue-arguments.ts'

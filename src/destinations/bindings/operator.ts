@@ -1,4 +1,4 @@
-import type { Peer } from '../../../peers/connections/peer.ts'
+import type { Peer } from '../../peers/connections/peer.ts'
 
 /** Where the names of queues and exchanges are looked up. Only error texts use the virtual host. */
 export interface Namespace extends Pick<Peer, 'topicPrefix'> {
