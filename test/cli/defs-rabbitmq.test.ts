@@ -97,7 +97,7 @@ test('policies apply after a restart, applications repeat their declarations, an
     policies: [policy('^orders', { 'dead-letter-exchange': 'failed', 'alternate-exchange': 'failed' })],
   }
   const before = await state()
-  expect(await load(file, '--dry-run')).toContain('orders.new@shop')
+  expect(await load(file, '--dry-run')).toMatch(/allow publish.* for user shop[^]*orders.new@shop/)
   expect(await state()).toBe(before)
   await load(file)
   await restart()

@@ -108,12 +108,10 @@ function showWarnings(warnings: readonly string[], io: Io): void {
 type ChangeRow = Pick<DefinitionChange, 'action' | 'section' | 'name'> & { readonly detail: string }
 
 function print(changes: readonly DefinitionChange[], flags: ShowFlags, io: Io): void {
-  const rows = changes.map((one) => ({
-    action: one.action,
-    section: one.section,
-    name: one.name,
-    detail: detailOf(one),
-  }))
+  const rows = changes.flatMap((change) => {
+    const { action, section, name, details = [detailOf(change)] } = change
+    return details.map((detail) => ({ action, section, name, detail }))
+  })
   printRows(rows, columns, flags, io)
 }
 

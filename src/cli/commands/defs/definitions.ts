@@ -24,6 +24,8 @@ export interface DefinitionChange {
   readonly name: string | undefined
   readonly before: unknown
   readonly after: unknown
+  /** One line of the plan for each part of the change, in place of `detailOf`. */
+  readonly details?: readonly string[]
 }
 
 export function isRecord(value: unknown): value is Record<string, unknown> {

@@ -98,7 +98,7 @@ function fromDynamicSecurity(source: string, text: string, target: Installation 
 }
 
 /** For problems in a generated text, whose lines the user cannot see. */
-function errorWithoutLines(problems: readonly Problem[]): ConfigError {
+export function errorWithoutLines(problems: readonly Problem[]): ConfigError {
   return new ConfigError(
     problems.map(({ source, key, message }) => ({
       source,

@@ -1,8 +1,5 @@
 // The definitions that RabbitMQ 3 and 4 export, for all virtual hosts or for one. Unknown fields are ignored, as RabbitMQ does.
 import { z } from 'zod'
-import type { FieldTable } from '../../../../base/message/amqp/field-table.ts'
-import { exchangeTypes } from '../../../../destinations/bindings/binding.ts'
-import { bindingFault } from '../../../../destinations/bindings/declarations.ts'
 import { ConfigError } from '../../../../node/config/problem.ts'
 import { parseHash } from '../../../../peers/access/login/password-hash.ts'
 import { usageError } from '../../../support/io.ts'
@@ -126,7 +123,7 @@ export function parseRabbitmq(
   const only = onlyVirtualHost(source, json, virtualHost)
   const { data: file, error } = schemaFor(only)
     .superRefine(checkRepetitions, whenTyped)
-    .superRefine(checkBindings, whenTyped)
+
     .safeParse(json)
   if (error)
     throw new ConfigError(
@@ -154,21 +151,6 @@ function checkRepetitions(file: RabbitmqFile, context: z.RefinementCtx): void {
       seen.add(key)
     }
   }
-}
-
-/** The broker could check them only after it has created their exchanges. */
-function checkBindings({ exchanges, bindings }: RabbitmqFile, context: z.RefinementCtx): void {
-  const types = new Map(exchanges.map((one) => [JSON.stringify([one.vhost, one.name]), routingTypeOf(one)]))
-  for (const [at, { vhost, source, routing_key: routingKey, arguments: given }] of bindings.entries()) {
-    const type = exchangeTypes.find((one) => one === types.get(JSON.stringify([vhost, source])))
-    const message =
-      type && bindingFault({ type, routingKey, arguments: '' }, new Map(Object.entries(given)) as FieldTable)
-    if (message !== undefined) context.addIssue({ code: 'custom', path: ['bindings', at], message })
-  }
-}
-
-export function routingTypeOf({ type, arguments: given }: RabbitmqFile['exchanges'][number]): unknown {
-  return type === 'x-delayed-message' ? given['x-delayed-type'] : type
 }
 
 function onlyVirtualHost(source: string, json: Record<string, unknown>, given: string | undefined): string | undefined {

@@ -6,9 +6,10 @@
 import type { ApiCall } from '../../../../admin/api/index.ts'
 import { encodeName, mqttExchange } from '../../../../base/message/amqp/names.ts'
 import { usageError } from '../../../support/io.ts'
+import { bindingProblems } from '../binding-problems.ts'
 import { changesBetween, type DefinitionChange } from '../definitions.ts'
 import { namedExchanges, readExchanges } from '../exchanges.ts'
-import type { Installation } from '../files.ts'
+import { errorWithoutLines, type Installation } from '../files.ts'
 import { type RabbitmqFile, subjectOf, type Warn } from './file.ts'
 import { exchangeFilter } from './grants.ts'
 import { Policies } from './policies.ts'
@@ -39,12 +40,14 @@ export async function planImport(file: RabbitmqFile, files: Installation | undef
   const ofUsers = await planUsers({ file, target, places }, warn)
   warnOfParameters(file, warn)
   const all = [...topologies.values()]
-  const wanted = namedExchanges({
+  const wanted = {
     declaredQueues: all.flatMap(({ declaredQueues }) => declaredQueues),
     exchanges: all.flatMap(({ exchanges }) => exchanges),
     bindings: all.flatMap(({ bindings }) => bindings),
-  })
-  const ofStore = changesBetween(namedExchanges(await readExchanges(call)), wanted).filter(
+  }
+  const problems = bindingProblems('the imported definitions', wanted)
+  if (problems.length > 0) throw errorWithoutLines(problems)
+  const ofStore = changesBetween(namedExchanges(await readExchanges(call)), namedExchanges(wanted)).filter(
     ({ action }) => action !== 'remove',
   )
   return { ofFiles: [...ofTenants, ...ofUsers], ofStore, warnings: [...warnings] }

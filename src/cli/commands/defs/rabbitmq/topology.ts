@@ -4,7 +4,7 @@ import type { DeclaredQueue } from '../../../../admin/api/declared-queues.ts'
 import type { BindingDefinition, ExchangeDefinition } from '../../../../admin/api/exchanges.ts'
 import { decodeName } from '../../../../base/message/amqp/names.ts'
 import { exchangeTypes } from '../../../../destinations/bindings/binding.ts'
-import { type RabbitmqFile, routingTypeOf, subjectOf, type Warn } from './file.ts'
+import { type RabbitmqFile, subjectOf, type Warn } from './file.ts'
 import { builtInExchanges } from './grants.ts'
 import type { Policies, QueueType } from './policies.ts'
 import type { Target } from './target.ts'
@@ -130,7 +130,7 @@ function exchangesOf(
 function exchangeMisfit(exchange: RabbitmqFile['exchanges'][number]): string | undefined {
   const { durable, arguments: given } = exchange
   if (!durable) return temporary
-  const routing = routingTypeOf(exchange)
+  const routing = exchange.type === 'x-delayed-message' ? given['x-delayed-type'] : exchange.type
   if (!exchangeTypes.some((one) => one === routing))
     return `godwit lacks the type ${JSON.stringify(routing)}; use one of ${exchangeTypes.join(', ')}`
   const hashesOther = routing === 'x-consistent-hash' && ('hash-header' in given || 'hash-property' in given)

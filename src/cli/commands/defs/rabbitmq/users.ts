@@ -6,7 +6,7 @@ import { blockingHasher } from '../../../../base/platform/passwords/password-wor
 import { definedOnly } from '../../../../base/util/defined-only.ts'
 import { isName } from '../../../../peers/access/identity.ts'
 import { hashPassword } from '../../../../peers/access/login/password-hash.ts'
-import type { Rule } from '../../../../peers/access/rules/rules.ts'
+import { type Rule, ruleText } from '../../../../peers/access/rules/rules.ts'
 import { CliError, Exit } from '../../../support/io.ts'
 import { shellWord } from '../../../support/terminal.ts'
 import type { DefinitionChange } from '../definitions.ts'
@@ -82,9 +82,13 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
   if (rules.length === 0) return changes
   if (added.length > 0) checkFirstRules(target, warn)
   const before = target.files.definitions.permissions as unknown[] | undefined
+  const appended = [...added, ...joinedRules(rules)]
   // Shared lists would become YAML anchors.
-  const after: unknown = JSON.parse(JSON.stringify([...(before ?? added), ...joinedRules(rules)]))
-  return [...changes, { action: 'add', section: 'permissions', name: undefined, before, after }]
+  const after: unknown = JSON.parse(JSON.stringify([...(before ?? []), ...appended]))
+  return [
+    ...changes,
+    { action: 'add', section: 'permissions', name: undefined, before, after, details: appended.map(ruleText) },
+  ]
 }
 
 /** @throws CliError if `openRule` would change the rights of a client */
