@@ -8,6 +8,8 @@ const log = { name: 'log' }
 const group = { ...log, group: 'g' }
 const rule = { effect: 'deny', actions: ['publish'], topics: ['a'] }
 const definition = { connector: 'missing', filter: 'a' }
+const orders = { name: 'orders' }
+const binding = { exchange: 'orders', destination: 'jobs', routingKey: 'new' }
 const topics = { messages: 1, topics: ['door/open'] }
 
 type Change = readonly [request: string, body: object | undefined, outcome: string, target: object]
@@ -79,6 +81,11 @@ const changes: readonly Change[] = [
   ['DELETE /v1/queues/jobs/messages', undefined, 'done', jobs],
   ['DELETE /v1/queues/jobs', undefined, 'done', jobs],
   ['DELETE /v1/queues/jobs', undefined, 'failed', jobs],
+  ['POST /v1/exchanges', { ...orders, type: 'topic' }, 'failed', { ...orders, type: 'topic' }],
+  ['POST /v1/declared-queues', jobs, 'failed', jobs],
+  ['POST /v1/bindings', binding, 'failed', binding],
+  ['POST /v1/bindings/delete', binding, 'failed', binding],
+  ['POST /v1/exchanges/delete', orders, 'failed', orders],
   ['PUT /v1/streams/log', {}, 'done', log],
   ['POST /v1/streams/log/messages', message, 'done', { ...log, topic: 'door/open' }],
   ['POST /v1/streams/log/groups/reset', { group: 'g', to: 0 }, 'done', group],
