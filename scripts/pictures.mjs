@@ -1,5 +1,5 @@
 // npm run pictures: makes the pictures of the dashboard in docs/images, from a simulated fleet of pumps on loopback.
-// Needs Chromium and PostgreSQL (`scripts/install-peers.sh ui`). CHROMIUM names another executable of the browser.
+// Needs Chromium and PostgreSQL (`scripts/install-peers.sh ui`), and pngquant. CHROMIUM names another executable of the browser.
 import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -110,7 +110,10 @@ async function takePictures(page) {
     // Rates appear with the second update of a page.
     await sleep(3000)
     await page.evaluate('scrollTo(0, 0)')
-    await page.screenshot({ path: join(root, `docs/images/dashboard-${name}.png`), fullPage })
+    const path = join(root, `docs/images/dashboard-${name}.png`)
+    await page.screenshot({ path, fullPage })
+    // The pictures are in the package, and take less than half of the space with a palette.
+    await promisify(execFile)('pngquant', ['--force', '--ext', '.png', '--nofs', '--strip', path])
   }
   await page.goto(await godwit('dashboard'))
   await save('overview', 'Connected clients', true)
