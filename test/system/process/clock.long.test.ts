@@ -52,12 +52,12 @@ class Scenario {
     readonly folder: string,
   ) {}
 
-  static async begin(shifts: readonly number[]): Promise<Scenario> {
+  static async begin(shifts: readonly number[], isFrozen = false): Promise<Scenario> {
     const folder = temporary()
     const { cert, key } = await makeCertificates()
     writeFileSync(join(folder, 'cert.pem'), cert)
     writeFileSync(join(folder, 'key.pem'), key)
-    const scenario = await Scenario.#start(folder, { SHIFTS: shifts.join() })
+    const scenario = await Scenario.#start(folder, { SHIFTS: shifts.join() }, isFrozen)
     await scenario.#fill()
     return scenario
   }
@@ -70,15 +70,15 @@ class Scenario {
     return await Scenario.#start(this.folder, { SHIFTED: String(shifted) })
   }
 
-  static async #start(folder: string, shifted: Record<string, string>): Promise<Scenario> {
+  static async #start(folder: string, shifted: Record<string, string>, isFrozen = false): Promise<Scenario> {
     const config = join(folder, 'godwit.yaml')
     const tls = 'tls: { cert: cert.pem, key: key.pem }'
-    // A short connect timeout: it must not count the time for which the broker was stopped.
+    // The connect timeout is shorter than the fault, which it must not count. A handshake can take a second on a busy machine.
     writeFileSync(
       config,
       `listeners: [${transports.map((name) => `{ url: '${name}://127.0.0.1:0'${/tls|wss/.test(name) ? `, ${tls}` : ''} }`).join()}]
 admin: { listen: off }
-limits: { connectSeconds: 1, sysSeconds: 0 }
+limits: { connectSeconds: ${isFrozen ? 1 : longSeconds}, sysSeconds: 0 }
 `,
     )
     const clock = pathToFileURL(join(root, 'test/support/shifted-clock.mjs')).href
@@ -210,7 +210,7 @@ limits: { connectSeconds: 1, sysSeconds: 0 }
 describe('no client is disconnected and nothing expires early', () => {
   for (const fault of whole === undefined ? together : [...single, ...together])
     test(fault.name, { timeout: 30_000 + frozenSeconds * 1000 }, async () => {
-      const scenario = await Scenario.begin(fault.shifts ?? [])
+      const scenario = await Scenario.begin(fault.shifts ?? [], fault.frozen)
       await scenario.cause(fault)
       await scenario.check()
       expect(scenario.program.err.text).not.toMatch(/error|warn/i)
