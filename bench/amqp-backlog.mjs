@@ -1,11 +1,10 @@
 // node bench/amqp-backlog.mjs [--payload BYTES,…] [--megabytes N] [--main FILE]
 // Whether an AMQP queue returns a large backlog after a kill, with the memory of a container of 256 MiB. Each message has other
 // properties. One consumer has no prefetch limit and takes the first half; after another kill, one without acknowledgements takes the rest.
-import { writeFileSync } from 'node:fs'
-import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { freePorts, memoryOf, removeFolder, startServer, temporaryFolder } from './support/processes.mjs'
+import { memoryOf, removeFolder, startServer } from './support/processes.mjs'
+import { prepareBroker } from './queues/amqp-container.mjs'
 import { connect, declareQueue, fill, take } from './queues/amqp-numbered.mjs'
 
 const { values } = parseArgs({
@@ -21,14 +20,7 @@ const containerBytes = 256 * mib
 async function run(bytes) {
   const count = Math.ceil((Number(values.megabytes) * 1e6) / bytes)
   const half = Math.floor(count / 2)
-  const folder = temporaryFolder()
-  const [port] = await freePorts(1)
-  const config = {
-    listeners: [{ url: `amqp://127.0.0.1:${port}` }],
-    memory: { limitBytes: Math.floor(0.85 * containerBytes) },
-  }
-  writeFileSync(path.join(folder, 'godwit.yaml'), JSON.stringify(config))
-  const command = [process.execPath, path.resolve(values.main), 'start', '--config', 'godwit.yaml', '--data', 'data']
+  const { folder, port, command } = await prepareBroker(values.main, containerBytes)
   const steps = {
     publish: (peer) => declareQueue(peer).then(() => fill(peer, count, bytes)),
     'no prefetch limit': (peer) => take(peer, 0, half, bytes, true),

@@ -1,11 +1,10 @@
 // node bench/amqp-delayed.mjs [--messages N] [--payload BYTES] [--seconds N] [--main FILE]
 // Whether many messages wait in a delayed exchange with the default limits and the memory of a container of 512 MiB. The broker is
 // killed while they wait for `seconds`. Then a consumer checks that all arrive, in their order, and that the first is not early.
-import { writeFileSync } from 'node:fs'
-import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { freePorts, memoryOf, removeFolder, startServer, temporaryFolder } from './support/processes.mjs'
+import { memoryOf, removeFolder, startServer } from './support/processes.mjs'
+import { prepareBroker } from './queues/amqp-container.mjs'
 import { long, method, short } from './queues/amqp.mjs'
 import { check, connect, declareQueue, fill, take } from './queues/amqp-numbered.mjs'
 import { join, u16, u32 } from './queues/wire.mjs'
@@ -42,14 +41,7 @@ async function deliver(peer) {
   )
 }
 
-const folder = temporaryFolder()
-const [port] = await freePorts(1)
-const config = {
-  listeners: [{ url: `amqp://127.0.0.1:${port}` }],
-  memory: { limitBytes: Math.floor(0.85 * containerBytes) },
-}
-writeFileSync(path.join(folder, 'godwit.yaml'), JSON.stringify(config))
-const command = [process.execPath, path.resolve(values.main), 'start', '--config', 'godwit.yaml', '--data', 'data']
+const { folder, port, command } = await prepareBroker(values.main, containerBytes)
 for (const [name, step] of Object.entries({ publish, 'restart, wait and deliver': deliver })) {
   const server = await startServer(undefined, command, port, folder)
   try {
