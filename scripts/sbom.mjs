@@ -3,8 +3,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 
-/** Development dependencies whose code is part of dist/dashboard. */
-const bundled = { preact: '*', uplot: '*' }
+/** Development dependencies whose code is part of dist/dashboard or dist/command. */
+const bundled = { preact: '*', uplot: '*', yaml: '*' }
 
 /** @param lock a parsed package-lock.json of version 3 */
 export function sbomOf({ name, version, packages }) {

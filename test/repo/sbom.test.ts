@@ -30,7 +30,7 @@ test('npm run sbom: lists every production or bundled package with its hash, and
   const named = new Set(components.map((one) => `${one.name} ${one.version}`))
   type Locked = { readonly packages: Record<string, { version: string; dev?: boolean }> }
   const { packages } = read<Locked>('package-lock.json')
-  const bundled = ['node_modules/preact', 'node_modules/uplot']
+  const bundled = ['node_modules/preact', 'node_modules/uplot', 'node_modules/yaml']
   const shipped = Object.entries(packages).filter(
     ([place, { dev }]) => place !== '' && (dev !== true || bundled.includes(place)),
   )

@@ -96,7 +96,7 @@ test(
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest
     // Only the devDependencies that the build needs, because installing all of them is slow.
     const needed = Object.entries(manifest.devDependencies).filter(([name]) =>
-      /^(typescript-native|rolldown|vite|preact|uplot|@types\/.*)$/.test(name),
+      /^(typescript-native|rolldown|vite|preact|uplot|yaml|@types\/.*)$/.test(name),
     )
     const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
     writeFileSync(join(repository, 'package.json'), text)
