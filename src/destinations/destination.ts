@@ -12,6 +12,7 @@ import { type LogOwner, MessageLog } from './log/message-log.ts'
 import type { ProducerSequences } from './log/producer-sequences.ts'
 import { OutputPositions } from './output/positions.ts'
 import type { Quota } from '../base/quotas/quotas.ts'
+import type { StreamTransactions } from './stream/transactions.ts'
 import { keyOfSession } from './tables.ts'
 import type { BacklogMemory } from './queue/backlog-memory.ts'
 import type { Formats } from '../payloads/formats/formats.ts'
@@ -36,6 +37,7 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   readonly outputs: OutputPositions
   /** Only a stream has them. */
   readonly producers: ProducerSequences | undefined = undefined
+  readonly transactions: StreamTransactions | undefined = undefined
   /** A queue has none. */
   abstract readonly arrivals: ArrivalTimes | undefined
   abstract readonly tailLimit: LogOwner['tailLimit']

@@ -40,6 +40,7 @@ import type { RecoveredSession } from '../store/port.ts'
 import { anonymous } from '../base/quotas/quotas.ts'
 import type { GroupStarts } from './stream/group-starts.ts'
 import { type KafkaGroups, MessageStream } from './stream/stream.ts'
+import { StreamTransactions } from './stream/transactions.ts'
 import { destinationContext, type DestinationParts, spaceQuota } from './context.ts'
 import { Partitions } from './partitions/partitions.ts'
 import { Directory } from './remote/directory.ts'
@@ -573,6 +574,7 @@ export class Destinations {
     }
     this.bindings.restore(tables.bindings, restored)
     ProducerSequences.restore(tables.producers, tables.producers, (at) => restored.get(at)?.destination.producers)
+    StreamTransactions.restore(tables, (at) => restored.get(at)?.destination.transactions)
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
     for (const hosted of restored.values()) hosted?.beginRun(this.#newId())
     this.restored.begin(restored.values())

@@ -5,6 +5,7 @@ import type { Codec, Table } from '../store/tables/table.ts'
 import type { ExchangeBinding } from './bindings/binding.ts'
 import type { Definition } from './definition.ts'
 import type { StoredState } from './life/codec.ts'
+import { type OffsetPage, offsetPageCodec } from './log/offset-set.ts'
 
 // What the store has of a queue or stream. The client id of an internal session is `destinationPrefix` and the key.
 //
@@ -21,6 +22,9 @@ import type { StoredState } from './life/codec.ts'
 //   ADDRESS/client/KEY       stream-offsets                             the offset of a reader with a persistent session
 //   ADDRESS/output/NAME      output-positions                           the position of an output
 //   ADDRESS/producer/ID/…    producer-sequences                         the last batches of an idempotent producer
+//   ADDRESS/transaction/…    stream-transactions                        the last Kafka transaction of a producer
+//   ADDRESS/transaction/…/N  transaction-offsets                        a page of the offsets of its records, while it is open
+//   ADDRESS/log/0/hidden/N   transaction-offsets                        a page of the offsets of markers and aborted records
 //   ADDRESS/[EXCHANGE,…]     queue-bindings                             a binding of AMQP
 
 export const destinationPrefix = internalQueues.destination.prefix
@@ -138,6 +142,22 @@ export interface ProducerRow {
   readonly batches: readonly (readonly [sequence: number, count: number, offset: number])[]
 }
 
+/** Names a Kafka transaction. `epoch` and then `number` order those of one producer. */
+export interface TransactionRef {
+  readonly owner: string
+  /** The producer id in decimal digits. */
+  readonly producer: string
+  readonly epoch: number
+  readonly number: number
+}
+
+export interface TransactionRow extends TransactionRef {
+  /** The transactional id, and the Unix time of the join. Undefined: it has ended. */
+  readonly open?: { readonly id: string; readonly timeoutMs: number; readonly sinceMs: number } | undefined
+  /** Its epoch has ended with it. */
+  readonly isFenced?: boolean | undefined
+}
+
 /** The offsets [from, to). */
 export type OffsetRange = readonly [from: number, to: number]
 
@@ -232,6 +252,8 @@ export interface DestinationTables {
   readonly segments: Table<SegmentRow>
   readonly outputs: Table<OutputRow>
   readonly producers: Table<ProducerRow>
+  readonly transactions: Table<TransactionRow>
+  readonly offsetPages: Table<OffsetPage>
   readonly bindings: Table<ExchangeBinding>
 }
 
@@ -243,6 +265,8 @@ export function openDestinationTables(store: Store): DestinationTables {
     segments: store.table('segments', segmentCodec),
     outputs: store.table('output-positions', jsonCodec<OutputRow>()),
     producers: store.table('producer-sequences', jsonCodec<ProducerRow>()),
+    transactions: store.table('stream-transactions', jsonCodec<TransactionRow>()),
+    offsetPages: store.table('transaction-offsets', offsetPageCodec),
     bindings: store.table('queue-bindings', jsonCodec<ExchangeBinding>()),
   }
 }

@@ -122,8 +122,8 @@ export class LocalOutput implements HostedOutput {
 
   read(from: StreamStart | undefined, each: (record: OutputRecord) => boolean): void {
     const { source } = this
-    let record = source.read(from === undefined ? source.progress.offset : source.offsetOf(from), true)
-    while (record !== undefined && each(record)) record = source.read(record.offset + 1, true)
+    let record = source.readCommitted(from === undefined ? source.progress.offset : source.offsetOf(from))
+    while (record !== undefined && each(record)) record = source.readCommitted(record.offset + 1)
   }
 
   add(message: Message): boolean {

@@ -21,7 +21,7 @@ export function cursorAt({ priority = 0, offset }: { priority?: number | undefin
   return `${priority}-${offset}`
 }
 
-/** The messages from the cursor on, the highest priority first. The logs may change between two of them. */
+/** The committed messages from the cursor on, the highest priority first. The logs may change between two of them. */
 export function* positions(
   logs: readonly MessageLog[],
   { first, end, newest }: LogRange,
@@ -31,15 +31,18 @@ export function* positions(
   for (let priority = Math.min(highest, logs.length - 1); priority >= 0; priority--) {
     const log = logs[priority]!
     const from = priority === highest ? start : newest ? Infinity : 0
-    let offset = newest ? previous(log, Math.min(log.end, end, from + 1)) : log.seek(Math.max(first, from))
-    while (offset >= first && offset < Math.min(end, log.end)) {
+    const { committed } = log
+    let offset = newest
+      ? previous(log, Math.min(committed.end, end, from + 1))
+      : committed.seek(Math.max(first, from), end)
+    while (offset >= first && offset < Math.min(end, committed.end)) {
       yield { log, priority, offset }
-      offset = newest ? previous(log, offset) : log.seek(offset + 1)
+      offset = newest ? previous(log, offset) : committed.seek(offset + 1, end)
     }
   }
 }
 
-/** How many messages `positions` gives from this one on. */
+/** How many messages `positions` gives from this one on, or more in a stream with transactions. */
 export function countFrom(
   logs: readonly MessageLog[],
   range: LogRange,
@@ -52,6 +55,8 @@ export function countFrom(
 
 /** Offsets have gaps after a compaction or an expiry, so the messages are counted. */
 export function offsetOfLast(log: MessageLog, count: number): number {
+  const { hidden, end } = log.committed
+  if (hidden.pages > 0 || end < log.end) return offsetOfLastCommitted(log, count)
   let skipped = log.messages - count
   let offset = 0
   for (const { summary } of log.segments) {
@@ -63,8 +68,22 @@ export function offsetOfLast(log: MessageLog, count: number): number {
   return offset
 }
 
-/** The offset of the last message before `end`, or -1. A log only seeks forwards, so a long gap needs a binary search. */
+function offsetOfLastCommitted(log: MessageLog, count: number): number {
+  let offset = log.committed.end
+  for (let left = count; left > 0 && offset > 0; left--) offset = previous(log, offset)
+  return Math.max(0, offset)
+}
+
+/** As `previousStored`, for a message that is not hidden. */
 function previous(log: MessageLog, end: number): number {
+  const { hidden } = log.committed
+  let offset = previousStored(log, end)
+  while (hidden.has(offset)) offset = previousStored(log, hidden.skip(offset, -1) + 1)
+  return offset
+}
+
+/** The offset of the last message before `end`, or -1. A log only seeks forwards, so a long gap needs a binary search. */
+function previousStored(log: MessageLog, end: number): number {
   for (let offset = end - 1; offset >= Math.max(0, end - shortGap); offset--) if (log.has(offset)) return offset
   return partitionPoint(end, (offset) => log.seek(offset) < end) - 1
 }

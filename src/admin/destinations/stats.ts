@@ -90,7 +90,8 @@ export function groupSummaryOf(stream: MessageStream, reader: StreamReader): Gro
   const { log } = stream
   const { group = '', offset, dispatcher } = reader
   const { inFlight, acknowledged, redelivered } = dispatcher
-  const lag = Math.min(usedOffsets(log.gaps, offset, log.end), log.messages)
+  const unread = usedOffsets(log.gaps, offset, log.end) - log.committed.hidden.count(offset, log.end)
+  const lag = Math.min(unread, log.messages)
   return { group, offset, lag, consumers: stream.membersOf(reader), inFlight, acknowledged, redelivered }
 }
 

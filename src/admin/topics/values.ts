@@ -51,14 +51,14 @@ export async function storedValues(
 ): Promise<StoredValues> {
   const slices = new Slices(clock)
   const values: StoredValues['values'] = []
-  let [end, visited, bytes] = [Math.min(before, log.end), 0, 0]
+  let [end, visited, bytes] = [Math.min(before, log.committed.end), 0, 0]
   const decoder = new AnswerDecoder(formats)
   const isFull = (): boolean => values.length >= maxStoredValues || bytes >= maxStoredBytes || decoder.isFull
   while (log.seek(0) < end && visited < maxVisited && !isFull()) {
     const start = offsetBefore(log.gaps, end, blockOffsets)
     const found: number[] = []
     for (let offset = log.seek(start); offset < end; offset = log.seek(offset + 1), visited++) {
-      if (log.read(offset, true)?.message.topic.name === topic) found.push(offset)
+      if (!log.committed.hidden.has(offset) && log.read(offset, true)?.message.topic.name === topic) found.push(offset)
       if (slices.isOver()) await slices.next()
     }
     while (found.length > 0 && !isFull()) {

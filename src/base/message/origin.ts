@@ -41,6 +41,8 @@ interface RoutingFacts {
   readonly isUnretained: boolean
   /** It is a copy from an earlier part of its stream, which only Kafka consumers get. */
   readonly isKafkaCopy: boolean
+  /** It ends a Kafka transaction in a stream. Only Kafka consumers get it, as a control batch. */
+  readonly isTransactionMarker: boolean
   /** It enters a delayed exchange, which takes the time from its header `x-delay`, or leaves one. */
   readonly isOfDelayedExchange: boolean
   /** The properties that an AMQP client has sent, for `decodeContentProperties`. They are in memory of their own. */
@@ -94,6 +96,7 @@ const notRouted: RoutingFacts = {
   isOutdated: false,
   isUnretained: false,
   isKafkaCopy: false,
+  isTransactionMarker: false,
   isOfDelayedExchange: false,
   amqpProperties: undefined,
   firstExchange: undefined,
@@ -156,6 +159,7 @@ let lastInLog = { base: noOrigin, result: noOrigin }
 
 /** What a queue or a named stream stores: `originInStream`, and the publisher for searches. */
 export function originInLog(message: WithOrigin): Origin {
+  if (message.origin.isTransactionMarker) return message.origin
   const base = originInStream(message)
   const { client, user } = message.origin
   if (!isSearchablePublisher(client, user)) return base

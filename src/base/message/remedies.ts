@@ -83,6 +83,7 @@ export const remedies = {
   kafkaTopicRefused: 'remove the cause, or create the topic with godwit streams add',
   kafkaTransactions:
     'turn transactions off in the client; godwit events --type refused lists the clients that use them',
+  kafkaDeviceStream: 'write to a topic without a filter, or use a producer without transactional.id',
   kafkaRecords:
     'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',
   // Before CONNECT.

@@ -3,6 +3,7 @@ import type { Peer } from '../../peers/connections/peer.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { BatchSequence, SequenceRefusal } from '../../destinations/log/producer-sequences.ts'
 import { MessageStream } from '../../destinations/stream/stream.ts'
+import type { TransactionRefusal } from '../../destinations/stream/transactions.ts'
 import type { Message } from '../../base/message/message.ts'
 import { assert, MqttError, type Refusal } from '../../base/message/reason.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
@@ -33,7 +34,7 @@ export type BatchResult =
   /** The protocol confirms it in `stream.log.whenDurable`, also if it is a repetition. */
   | { readonly offset: number; readonly stream: MessageStream }
   | {
-      readonly refusal: SequenceRefusal | 'not-here' | 'denied' | 'full'
+      readonly refusal: SequenceRefusal | TransactionRefusal | 'not-here' | 'denied' | 'full'
       readonly why?: string
       /** The message that has caused the refusal. Undefined: it may apply to all of them. */
       readonly index?: number | undefined
@@ -87,7 +88,9 @@ export class PublishBatch {
     const hosted = target()
     if (!(hosted?.destination instanceof MessageStream)) return { refusal: 'not-here' }
     const stream = hosted.destination
-    const known = sequence && stream.producers.check(owner, sequence, messages.length)
+    const known =
+      sequence &&
+      (stream.transactions.check(owner, sequence) ?? stream.producers.check(owner, sequence, messages.length))
     if (known !== undefined) return typeof known === 'number' ? { offset: known, stream } : { refusal: known }
     const error = this.#overLimit(hosted, batch, owner)
     if (error !== undefined) {
@@ -98,6 +101,7 @@ export class PublishBatch {
     store.atomically(() => {
       this.#delivery.toStream(messages, stream)
       if (sequence) stream.producers.add(owner, sequence, messages.length, offset)
+      if (sequence?.isTransactional) stream.transactions.add(owner, sequence, messages.length, offset)
     })
     hosted.checkFull()
     this.#receipts.pace(from, store.next)
@@ -109,7 +113,9 @@ export class PublishBatch {
     if (store.full) return fullStore(store)
     const full = hosted.refusalOf(messages)
     if (full !== undefined) return noCapacity(full, remedies.streamFull)
-    const why = sequence && hosted.destination.producers!.reserve(owner, sequence)
+    const { producers, transactions } = hosted.destination
+    let why = sequence && producers!.reserve(owner, sequence)
+    if (sequence?.isTransactional) why ??= transactions!.refusalOfBatch(owner, sequence)
     return why === undefined ? undefined : noCapacity(why)
   }
 

@@ -10,6 +10,13 @@ import { authorizeFilters, countRefusedFilter, type FilterToCheck } from './subs
 /** Why `OffsetReader.read` has returned. After `disk`, the stream reports that it is readable. */
 export type ReadEnd = 'end' | 'full' | 'disk' | 'slice'
 
+export interface ReadRange {
+  next: number
+  readonly end: number
+  /** Leaves out aborted records, and stops at an open transaction. */
+  readonly isCommittedOnly: boolean
+}
+
 /** With more allowed streams, the hook is asked again. */
 const maxRemembered = 1000
 
@@ -56,21 +63,32 @@ export class OffsetReader {
    * Passes on the durable, permitted and unexpired messages from `range.next` to before `range.end`, and advances `next`.
    * @param take its entry is valid during the call. False: it has no space for it
    */
-  read(log: MessageLog, range: { next: number; readonly end: number }, take: (entry: LogEntry) => boolean): ReadEnd {
+  read(log: MessageLog, range: ReadRange, take: (entry: LogEntry) => boolean): ReadEnd {
     const { ledger, warnings, now } = this.#parts
     const session = this.#peer.session!
     const { traffic } = this.#peer.output
-    const end = Math.min(log.readableEnd(), range.end)
+    const { hidden } = log.committed
+    const end = Math.min((range.isCommittedOnly ? log.committed : log).readableEnd(), range.end)
+    let nextHidden = range.isCommittedOnly ? hidden.next(range.next) : Infinity
     const nowMs = now()
     const read = log.scanner()
     for (let steps = 0; range.next < end; steps++, range.next++) {
       if (steps === 4 * stepsPerRun) return 'slice'
       range.next = Math.min(log.seek(range.next), end)
       if (range.next === end) break
+      if (range.next > nextHidden) nextHidden = hidden.next(range.next)
+      const isHidden = range.next === nextHidden
+      // Of several hidden messages in a row, the reader needs only a marker at their end.
+      if (isHidden) range.next = Math.min(hidden.skip(range.next, 1), end) - 1
+      if (isHidden && !log.has(range.next)) continue
       const entry = read(range.next)
       if (entry === undefined) return 'disk'
       const { message } = entry
-      if (message.expiresAtMs <= nowMs) continue
+      if (message.origin.isTransactionMarker) {
+        if (take(entry)) continue
+        return 'full'
+      }
+      if (isHidden || message.expiresAtMs <= nowMs) continue
       if (session.rights?.receives(message.topic) === false) {
         warnings.notConsumed(session, message, 'not-allowed')
         ledger.lose('not-allowed', session, undefined)

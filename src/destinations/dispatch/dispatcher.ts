@@ -294,7 +294,7 @@ export class Dispatcher {
     const { log } = lane
     const { copiesEnd = 0 } = this.#policy
     const maxOpen = lane.cursor < end ? this.#open.most(this.attached.size) : 0
-    while (lane.cursor < end && (lane.cursor = log.seek(lane.cursor)) < end) {
+    while (lane.cursor < end && (lane.cursor = log.committed.seek(lane.cursor, end)) < end) {
       // Waiting messages of other priorities leave it some space.
       const isFull = this.#open.count - this.inFlight >= maxHeld && lane.size >= maxHeld / this.lanes.length
       if (this.#steps-- <= 0 || isFull || this.#open.count >= maxOpen) return false
@@ -339,7 +339,7 @@ export class Dispatcher {
   }
 
   #sendRun(lane: Lane, end: number, { consumer }: Member): boolean {
-    const run = lane.log.runAt(lane.cursor, end)
+    const run = lane.log.runAt(lane.cursor, Math.min(end, lane.log.committed.hidden.next(lane.cursor)))
     if (run === undefined || !consumer.takeRun!(run)) return false
     lane.cursor = run.end
     this.acknowledged += run.count

@@ -70,7 +70,8 @@ export class Lane {
 
   /** The last open message, unless a later one of the log is completed. So the cursor can go back to it. */
   get beforeCursor(): OpenMessage | undefined {
-    return this.#last && this.log.seek(this.#last.offset + 1) >= this.cursor ? this.#last : undefined
+    const { log, cursor } = this
+    return this.#last && log.committed.seek(this.#last.offset + 1, cursor) >= cursor ? this.#last : undefined
   }
 
   /** Opens the message at the cursor. */

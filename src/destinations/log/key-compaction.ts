@@ -38,6 +38,8 @@ export class KeyCompaction {
   compacted = 0
   /** When the next message is old enough, in the store's time. */
   dueMs = Infinity
+  /** No marker or aborted record is left before it. */
+  lastMarker: { readonly offset: number; readonly bytes: number } | undefined = undefined
   readonly #log: MessageLog
   readonly #destination: CompactedDestination
   readonly #keyOf: OwnKeyOf
@@ -73,7 +75,7 @@ export class KeyCompaction {
     this.dueMs = Infinity
     if (this.#keyBytes > 0 && log.messages === 0) this.forgetKeys()
     if (this.#removeTombstones(nowMs)) return true
-    if (this.compacted === this.#end) this.#end = log.durable
+    if (this.compacted === this.#end) this.#end = log.committed.stableEnd
     for (let steps = 0; (this.#next = log.seek(this.#next)) < this.#end; steps++) {
       if (steps === stepsPerRun) return true
       const entry = log.read(this.#next)
@@ -83,11 +85,12 @@ export class KeyCompaction {
         this.dueMs = Math.min(this.dueMs, dueMs)
         return this.#shrink()
       }
-      this.#replace(entry)
+      if (log.committed.hidden.has(this.#next)) this.#removeHidden(entry)
+      else this.#replace(entry)
       this.#next++
     }
     this.compacted = this.#end
-    return this.#shrink() || this.#end < log.durable
+    return this.#shrink() || this.#end < log.committed.stableEnd
   }
 
   /** Frees their part of the quota. */
@@ -126,6 +129,14 @@ export class KeyCompaction {
     const dueMs = arrivals.storeMs(offset, atMs) + this.#delayMs + (definition.kafka?.tombstoneMs ?? defaultTombstoneMs)
     this.#tombstones.set(key, dueMs)
     this.dueMs = Math.min(this.dueMs, dueMs)
+  }
+
+  /** The last marker stays, because it takes Kafka consumers to the end of the partition. */
+  #removeHidden({ offset, message }: LogEntry): void {
+    const bytes = sizeOf(message)
+    if (!message.origin.isTransactionMarker) return this.#remove(offset, bytes)
+    if (this.lastMarker) this.#remove(this.lastMarker.offset, this.lastMarker.bytes)
+    this.lastMarker = { offset, bytes }
   }
 
   /** True: there are more. */

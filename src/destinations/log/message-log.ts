@@ -9,6 +9,7 @@ import type { StoredContext } from '../../sessions/stored/stored-messages.ts'
 import type { Tasks } from '../../base/util/tasks.ts'
 import { dropSeconds, earlierExpiry } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables, type OffsetRange } from '../tables.ts'
+import { CommittedView } from './committed-view.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, searchSegments, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
@@ -64,6 +65,7 @@ export class MessageLog {
   /** See `gaps.ts`. */
   gaps: readonly OffsetRange[] = []
   readonly tail: Tail
+  readonly committed: CommittedView
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
   segments: LogSegment[] = []
   /** Called before the messages [from, end) are removed. @param bytes the size of a single message; 0: not known */
@@ -96,6 +98,7 @@ export class MessageLog {
     this.#owner = owner
     this.#wake = context.tasks.create(() => this.#run())
     this.tail = new Tail(`${destinationPrefix}${name}/tail`, context)
+    this.committed = new CommittedView(this, name, context.tables.offsetPages)
     for (const session of sessions) this.#restore(session)
     this.segments.sort((a, b) => a.summary.first - b.summary.first)
     this.#removePackedFromTail()
@@ -111,9 +114,7 @@ export class MessageLog {
     return this.tail.next
   }
 
-  /**
-   * `durable`, for a reader. Readers get only synced messages, so later ones are now synced at once, until the next `readable`.
-   */
+  /** `durable`, for a reader. Readers get only synced messages, so later ones are now synced at once, until the next `readable`. */
   readableEnd(): number {
     this.#hasWaitingReader = true
     if (this.durable < this.end) this.#store.requestSync(this.#lastLsn)

@@ -9,6 +9,7 @@ export interface BatchSequence {
   readonly epoch: number
   /** The number of its first message. */
   readonly first: number
+  readonly isTransactional?: boolean
   /** The producer has no earlier batch to send, so it may continue here if its last one is not known. */
   readonly mayResume?: boolean
 }

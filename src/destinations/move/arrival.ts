@@ -10,6 +10,7 @@ import { HostedDestination } from '../hosted-destination.ts'
 import { readLife, type StoredState, withLife } from '../life/codec.ts'
 import { Life } from '../life/life.ts'
 import { type LogOwner, MessageLog, sizeOf } from '../log/message-log.ts'
+import { offsetPageCodec } from '../log/offset-set.ts'
 import { ProducerSequences } from '../log/producer-sequences.ts'
 import { MessageStream } from '../stream/stream.ts'
 import { isHeldSession, type MoveAttempt } from '../tables.ts'
@@ -79,6 +80,7 @@ export class DestinationArrival implements LogOwner {
     else if (step.type === 'removed') this.#remove(step)
     else if (step.type === 'cut') this.#cut(step)
     else if (step.type === 'batch') this.#copy(step.log, reader)
+    else if (step.type === 'transactions') this.#copyTransactions(step, reader)
     else if (step.type === 'end') this.#end(step)
     else if (step.type === 'commit') this.#accept()
   }
@@ -182,6 +184,12 @@ export class DestinationArrival implements LogOwner {
     hosted.destination.logs[log]!.appendSegment(entries)
     hosted.checkFull()
     this.#requestNext()
+  }
+
+  #copyTransactions({ rows, pageKeys }: StepOf<'transactions'>, reader: RecordReader): void {
+    const { transactions } = this.#parts!.hosted.destination
+    for (const row of rows) transactions?.setRow(row)
+    for (const key of pageKeys) transactions?.addPage(key, offsetPageCodec.read(reader))
   }
 
   #remove({ removals }: StepOf<'removed'>): void {

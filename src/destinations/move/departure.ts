@@ -172,6 +172,7 @@ export class DestinationDeparture {
     if (this.#copy.left > 0) return
     this.#state.advance('sentAll')
     this.#copy.close()
+    this.#copy.sendTransactions()
     this.#sendEnd()
   }
 

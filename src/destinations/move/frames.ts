@@ -25,6 +25,7 @@ import type {
   PartCopies,
   ProducerRow,
   StoredOffset,
+  TransactionRow,
 } from '../tables.ts'
 import type { LastSerials } from './last-serials.ts'
 
@@ -48,6 +49,8 @@ export type MoveStep =
   /** Followed by messages: offset varint · arrival time f64 · body as in the store, with the expiry as the time left */
   | { readonly type: 'batch'; readonly log: number }
   | { readonly type: 'removed'; readonly removals: readonly Removal[] }
+  /** Followed by an `OffsetPage` for each key. Only for a stream that has had Kafka transactions. */
+  | { readonly type: 'transactions'; readonly rows: readonly TransactionRow[]; readonly pageKeys: readonly string[] }
   | {
       readonly type: 'end'
       /** The next offset of each log. */
@@ -149,6 +152,15 @@ const producer = object<ProducerRow>({
   batches: array(tuple<[number, number, number]>(number, number, number)),
 })
 
+const transaction = object<TransactionRow>({
+  owner: string,
+  producer: string,
+  epoch: number,
+  number,
+  open: optional(object({ id: string, timeoutMs: number, sinceMs: number })),
+  isFenced: optional(boolean),
+})
+
 const arrivalPeriod = object<ArrivalPeriod>({
   first: quantity,
   leadMs: quantity,
@@ -187,6 +199,7 @@ export const moveFrame = json(
       cut: object({ marks: byKey(array(number)) }),
       batch: object({ log: number }),
       removed: object({ removals: array(object<Removal>({ log: number, from: number, end: number, bytes: number })) }),
+      transactions: object({ rows: array(transaction), pageKeys: array(string) }),
       end: object({ ends: array(number), rows, periods: optional(array(arrivalPeriod)) }),
       refused: object({ why: string }),
       holding: noFields,

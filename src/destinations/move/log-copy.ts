@@ -1,11 +1,13 @@
 import { RecordWriter } from '../../store/records/codec.ts'
 import { writeBody } from '../../store/records/message.ts'
 import type { Destination } from '../destination.ts'
+import { offsetPageCodec } from '../log/offset-set.ts'
 import { segmentOffsets } from '../log/segment-content.ts'
 import type { MoveStep, Removal } from './frames.ts'
 import { batchBytes, windowBatches } from './protocol.ts'
 
 const removalsPerFrame = 4096
+const rowsPerFrame = 256
 
 /**
  * Sends the logs of a destination to another node, in rounds. A message never changes, so the copy stays equal to the logs
@@ -67,6 +69,19 @@ export class LogCopy {
   close(): void {
     this.#sendRemovals()
     for (const log of this.#destination.logs) log.onRemoval = undefined
+  }
+
+  /** Call it after the last round, when no transaction can change. */
+  sendTransactions(): void {
+    const { rows = [], pages = [] } = this.#destination.transactions?.stored ?? {}
+    for (let at = 0; at < rows.length; at += rowsPerFrame)
+      this.#send({ type: 'transactions', rows: rows.slice(at, at + rowsPerFrame), pageKeys: [] })
+    for (let at = 0; at < pages.length; at += rowsPerFrame) {
+      const some = pages.slice(at, at + rowsPerFrame)
+      const writer = new RecordWriter(4096)
+      for (const [, page] of some) offsetPageCodec.write(writer, page)
+      this.#send({ type: 'transactions', rows: [], pageKeys: some.map(([key]) => key) }, writer)
+    }
   }
 
   /** Sends the next messages of a log that fit into one segment. */

@@ -15,6 +15,7 @@ import { moveFrame, type MoveStep } from './frames.ts'
 //   detaches the consumers          ◀─ holding      all nodes know the subscription
 //   has all earlier messages        cut ─▶          drops the held messages that the copy contains
 //                                   batch ⇄ next    writes the rest
+//                                   transactions ─▶ stores which records are open or aborted
 //                                   end ─▶
 //   records the decision            ◀─ complete     the copy is durable; from now on only the old node decides
 //                                   commit ─▶       appends the held messages, and serves the destination

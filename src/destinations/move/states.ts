@@ -41,7 +41,7 @@ export const arrivalTransitions: Transitions<ArrivalState, MoveStep['type'] | Ar
   holding: { removed: 'holding', cut: 'atBarrier', abort: 'over' },
   // Waits until all messages that the copy contains have also come directly.
   atBarrier: { removed: 'atBarrier', barrierPassed: 'copying', abort: 'over' },
-  copying: { batch: 'copying', removed: 'copying', end: 'completing', abort: 'over' },
+  copying: { batch: 'copying', removed: 'copying', transactions: 'copying', end: 'completing', abort: 'over' },
   // The copy is not durable yet. `resumed`: it was committed before a start.
   completing: { recorded: 'complete', resumed: 'appending', abort: 'over' },
   // `orphaned`: the old node was evicted, so this is the only copy.

@@ -1,4 +1,5 @@
 import type { Table } from '../../store/tables/table.ts'
+import type { OffsetSet } from '../log/offset-set.ts'
 import type { OutputRow } from '../tables.ts'
 
 const unread: OutputRow = { offset: 0, atMs: 0, sent: 0, generation: 0, isPaused: false, rejected: [], dropped: 0 }
@@ -40,12 +41,12 @@ export class OutputPositions {
     this.#rows.set(this.#prefix + name, { ...row, rejected: row.rejected.filter((offset) => offset >= row.offset) })
   }
 
-  /** A limit has removed the messages before an offset. */
-  removedBefore(end: number): void {
+  /** A limit has removed the messages before an offset. @param hidden those that no output would have got */
+  removedBefore(end: number, hidden?: OffsetSet): void {
     for (const name of this.names) {
       const { offset, dropped, rejected } = this.of(name)
-      const letters = rejected.filter((at) => at < end).length
-      if (offset < end) this.update(name, { offset: end, dropped: dropped + end - offset - letters })
+      const unwanted = rejected.filter((at) => at < end).length + (hidden?.count(offset, end) ?? 0)
+      if (offset < end) this.update(name, { offset: end, dropped: dropped + end - offset - unwanted })
     }
   }
 

@@ -127,6 +127,7 @@ export class DeletedPartitions {
     for (const [at, log] of destination.logs.entries()) {
       const first = Math.max(state.passedOn?.[at] ?? 0, log.offsetAt(deletionMs, 0, log.end))
       for (let offset = log.seek(first); offset < log.end; offset = log.seek(offset + 1)) {
+        if (log.committed.hidden.has(offset) || destination.transactions?.isUndecided(offset)) continue
         const entry = log.read(offset, true)
         if (entry !== undefined) yield [at, entry]
       }

@@ -27,7 +27,7 @@ export class OwnKeys {
   /** Reads further messages. May wait for the disk. True: it has read all. */
   catchUp(): boolean {
     const { log } = this.#stream
-    for (let bytes = 0; (this.#next = log.seek(this.#next)) < log.end; this.#next++) {
+    for (let bytes = 0; (this.#next = log.committed.seek(this.#next, log.end)) < log.end; this.#next++) {
       if (bytes >= runBytes) return false
       const message = log.read(this.#next, true)?.message
       if (message === undefined) continue

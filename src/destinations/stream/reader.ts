@@ -113,7 +113,8 @@ export class StreamReader implements DispatchPolicy {
     const lane = this.#lane
     for (let open = lane.first; open !== undefined && open.offset < end; open = open.next)
       if (open.member === undefined && open.offset >= this.#removedTo) this.missed++
-    this.missed += usedOffsets(lane.log.gaps, Math.max(lane.cursor, this.#removedTo), Math.min(end, this.end))
+    const [from, to] = [Math.max(lane.cursor, this.#removedTo), Math.min(end, this.end)]
+    this.missed += usedOffsets(lane.log.gaps, from, to) - lane.log.committed.hidden.count(from, to)
     this.#removedTo = end
   }
 
@@ -150,7 +151,7 @@ export class StreamReader implements DispatchPolicy {
   }
 
   endOf(log: MessageLog): number {
-    return Math.min(log.readableEnd(), this.end)
+    return Math.min(log.committed.readableEnd(), this.end)
   }
 
   present({ offset, atMs, message }: LogEntry, failures: number): Message {

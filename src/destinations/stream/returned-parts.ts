@@ -135,7 +135,8 @@ export class ReturnedParts {
     const nowMs = this.#parts.clock.now()
     this.#send(node, { type: 'batch', address, id: state.id!, from }, (writer) => {
       let [bytes, count] = [0, 0]
-      for (let offset = log.seek(from); offset < log.durable; offset = log.seek(offset + 1)) {
+      const end = log.committed.stableEnd
+      for (let offset = log.committed.seek(from, end); offset < end; offset = log.committed.seek(offset + 1, end)) {
         const message = log.read(offset, true)?.message
         if (message === undefined) continue
         writer.varint(offset)

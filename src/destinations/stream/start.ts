@@ -54,7 +54,7 @@ export function offsetOf(
   given: StreamStart,
 ): number {
   const start = startInLog(given, log, context.clock.wall())
-  if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.end
+  if (typeof start === 'string') return start === 'earliest' ? log.seek(0) : log.committed.end
   return 'offset' in start ? log.seek(start.offset) : arrivals.offsetAt(timeOf(start, context.clock.wall()))
 }
 

@@ -25,6 +25,7 @@ import { FetchPositions } from './fetch-positions.ts'
 import type { GroupStarts } from './group-starts.ts'
 import { StreamReader } from './reader.ts'
 import { offsetOf } from './start.ts'
+import { StreamTransactions } from './transactions.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
 const offsetName = propertyName('stream-offset')
@@ -63,6 +64,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   readonly log: MessageLog
   readonly arrivals: ArrivalTimes
   override readonly producers: ProducerSequences
+  override readonly transactions: StreamTransactions
   readonly readers = new Set<StreamReader>()
   keyOf!: KeyOf
   /** Its index. Undefined: the stream has only one. */
@@ -102,6 +104,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
     this.producers = new ProducerSequences(address, context)
+    this.transactions = new StreamTransactions(this, context)
     this.#maintain = context.tasks.create(() => {
       const isCompacting = this.#compaction?.step(this.arrivals.nowMs) === true
       if (this.#applyRetention() || isCompacting) this.#maintain()
@@ -282,6 +285,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   readable(): void {
+    this.transactions.synced()
     this.#maintain()
     for (const { dispatcher } of this.readers) if (dispatcher.members.all.length > 0) dispatcher.wake()
     this.outputs.readable()
@@ -302,6 +306,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.saveTrimmed(this.trimmedTo)
     this.arrivals.check()
     this.producers.expire(nowMs)
+    this.transactions.tick(nowMs, this.#compaction?.lastMarker?.offset ?? 0)
     const dueMs = Math.min(this.#trimDueMs, this.#compaction?.dueMs ?? Infinity)
     const hasBurst = this.#takesBursts && this.log.bytes > this.definition.maxBytes!
     if (hasBurst || (this.log.messages > 0 && this.arrivals.nowMs >= dueMs)) this.#maintain()
@@ -320,6 +325,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     super.delete()
     this.arrivals.delete()
     this.producers.expire(Infinity)
+    this.transactions.delete()
   }
 
   /** Whether `maxBytes` is the `retention.bytes` of a Kafka topic, which waits for live consumers. */
@@ -357,7 +363,8 @@ export class MessageStream extends Destination<StreamDefinition> {
     const known = this.storedReader(key)
     const { groupStarts } = this.#context
     let offset = known === undefined || resets === true ? this.offsetOf(start) : known.offset
-    if (request.includesLast === true && start === 'latest') offset = this.log.seek(Math.max(0, offset - 1))
+    if (request.includesLast === true && start === 'latest')
+      offset = this.log.seek(Math.max(0, this.log.committed.hidden.skip(offset - 1, -1)))
     // Clocks can be set, so the time skips only messages that were here before this node was reachable again.
     if (key !== undefined && known === undefined && resets !== true && start === 'earliest')
       offset = Math.max(offset, Math.min(this.offsetOf(groupStarts.sessionStart(key, creationId)), this.#linkedEnd))
@@ -366,7 +373,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       groupStarts.setSession(key, creationId, this.partition === undefined ? undefined : start)
     reader.seek(offset)
     reader.keepSeconds = keepSeconds
-    if (isFinite === true) reader.end = this.log.end
+    if (isFinite === true) reader.end = this.log.committed.end
     return reader
   }
 
@@ -462,11 +469,12 @@ export class MessageStream extends Destination<StreamDefinition> {
   /** They count the offsets that they pass as dropped messages, so they are first moved over the gaps. */
   #moveOutputs(end: number): void {
     const { outputs } = this
+    const { hidden } = this.log.committed
     for (const [from, to] of this.log.gaps) {
       if (to > end) break
-      outputs.removedBefore(from)
+      outputs.removedBefore(from, hidden)
       for (const name of outputs.names) if (outputs.of(name).offset < to) outputs.update(name, { offset: to })
     }
-    outputs.removedBefore(end)
+    outputs.removedBefore(end, hidden)
   }
 }

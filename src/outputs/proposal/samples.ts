@@ -42,7 +42,7 @@ export function samplesOf(found: Iterable<OutputRecord>, filters: readonly strin
 /** The messages that an output sends next. */
 export function* waitingRecords(source: Pick<OutputSource, 'progress' | 'read'>): Generator<OutputRecord> {
   for (let record = source.read(source.progress.offset, true); record; record = source.read(record.offset + 1, true))
-    yield record
+    if (record.isDone !== true) yield record
 }
 
 /** What an expression gives for each record. Records for which it fails are left out. */

@@ -111,7 +111,7 @@ export class StoredSource implements OutputSource, PositionHolder {
 
   /** Only durable messages are read, so an offset never names two messages. A gap at the end must not look like waiting messages. */
   get end(): number {
-    return endBeforeGaps(this.gaps, Math.min(this.#log.readableEnd(), this.limit))
+    return endBeforeGaps(this.gaps, Math.min(this.#log.committed.readableEnd(), this.limit))
   }
 
   get gaps(): readonly OffsetRange[] {
@@ -142,6 +142,15 @@ export class StoredSource implements OutputSource, PositionHolder {
       if (!blocks) break
     }
     return undefined
+  }
+
+  /** For previews: passes the markers and aborted records, which `read` gives as done. May wait for the disk. */
+  readCommitted(from: number): OutputRecord | undefined {
+    const { committed } = this.#log
+    let record = this.read(from, true)
+    while (record && committed.hidden.has(record.offset))
+      record = this.read(committed.seek(record.offset, this.end), true)
+    return record
   }
 
   save(progress: OutputProgress): void {
@@ -238,7 +247,7 @@ export class StoredSource implements OutputSource, PositionHolder {
 
   #isDone(record: OutputRecord, row: OutputRow): boolean {
     const { offset } = record
-    if (record.message.origin.isKafkaCopy) return true
+    if (record.message.origin.isKafkaCopy || this.#log.committed.hidden.has(offset)) return true
     if (offset < (periodStart(row) ?? 0) && this.#letters?.has(offset) === true) return true
     if (offset < (row.rewind?.end ?? 0)) return this.#hasOriginal(record, row.rewind!.from)
     return !this.#stream.keepsSenders && this.others.give(record)

@@ -40,6 +40,7 @@ const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>
   routingKeys: texts(22),
   earlierTopics: texts(23),
   isOfDelayedExchange: flag(24),
+  isTransactionMarker: flag(25),
 }
 
 /** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */

@@ -40,6 +40,10 @@ export const tableNumbers = {
   'stream-arrivals': 25,
   /** The last batches of the idempotent producers of each stream. */
   'producer-sequences': 131,
+  /** The last Kafka transaction of each producer in each stream. */
+  'stream-transactions': 161,
+  /** The offsets of the records of open and aborted Kafka transactions, and of markers. */
+  'transaction-offsets': 162,
   /** Delayed messages that are due at a Unix time, or were moved to the end of their queue. */
   'delayed-schedule': 26,
   /** Recipients that this node did not have for messages that other nodes may send again. */

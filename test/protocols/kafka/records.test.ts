@@ -97,7 +97,8 @@ describe('Produce', () => {
     ['corruptMessage', Buffer.from(one).fill(0, 17, 21)],
     ['unsupportedForMessageFormat', Buffer.from(one).fill(1, 16, 17)],
     ['invalidRecord', Buffer.concat([one, one])],
-    ['unsupportedVersion', encodeBatch(values(1), { attributes: 16 })],
+    ['invalidRecord', encodeBatch(values(1), { attributes: 16 })],
+    ['invalidRecord', encodeBatch(values(1), { attributes: 48, producer: 1, sequence: 0 })],
     ['notEnoughReplicas', numbered(2)],
   ] as const)('refuses a whole batch with %s', (error, batch) => {
     const { client, server } = start()

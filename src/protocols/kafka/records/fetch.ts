@@ -1,5 +1,5 @@
 import { checkClient } from '../../../peers/connections/peer.ts'
-import type { ReadEnd } from '../../../destinations/consumers/offset-reader.ts'
+import type { ReadEnd, ReadRange } from '../../../destinations/consumers/offset-reader.ts'
 import { usedOffsets } from '../../../destinations/log/gaps.ts'
 import type { PositionHolder } from '../../../destinations/output/positions.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
@@ -23,7 +23,7 @@ import {
   uuid,
   type Written,
 } from '../wire/fields.ts'
-import { authorizeReading, logStartOf, readablePartition } from './leader.ts'
+import { authorizeReading, logStartOf, readablePartition, readCommitted } from './leader.ts'
 import { batchOffsets, BatchWriter } from './write-batch.ts'
 
 const topicFields = { name: string.until(12), id: uuid.from(13) }
@@ -41,6 +41,7 @@ const partitionAnswer = struct({
   highWatermark: int64.or(-1),
   lastStableOffset: int64.or(-1).from(4),
   logStartOffset: int64.or(-1).from(5),
+  /** Always empty, because the broker leaves out the aborted records itself. */
   abortedTransactions: array(struct({ producerId: int64, firstOffset: int64 })).from(4),
   preferredReplica: int32.or(-1).from(11),
   records: bytes.or(new Uint8Array(0)),
@@ -83,7 +84,14 @@ interface FetchHistory {
   /** The first record that had no memory. Its partition is read first, and only when `bytes` are reserved. */
   deferred?: { readonly address: string; readonly offset: number; readonly bytes: number } | undefined
   /** Offsets that had nothing for it. Some clients ask for the same offset until they get a record. */
-  readonly gaps: WeakMap<MessageStream, { readonly from: number; readonly to: number; readonly rulesVersion: number }>
+  readonly gaps: WeakMap<MessageStream, Gap>
+}
+
+interface Gap {
+  readonly from: number
+  readonly to: number
+  readonly rulesVersion: number
+  readonly isCommittedOnly: boolean
 }
 
 interface FetchedPartition extends Read<typeof partitionRequest> {
@@ -93,15 +101,13 @@ interface FetchedPartition extends Read<typeof partitionRequest> {
   cursor?: Cursor
 }
 
-interface Cursor {
+interface Cursor extends ReadRange {
   readonly stream: MessageStream
   readonly batch: BatchWriter
   readonly maxBytes: number
   readonly first: number
-  readonly end: number
   /** Only for the partition of a stand-in. */
   readonly stopListening: (() => void) | undefined
-  next: number
 }
 
 export function fetchService(context: KafkaContext): KafkaService {
@@ -229,8 +235,11 @@ class OpenFetch implements PositionHolder {
     if (offset < 0 || offset > log.end || isRemoved) return ErrorCode.offsetOutOfRange
     stream.fetched(this.#history, offset)
     const gap = this.#history.gaps.get(stream)
-    const next = gap?.from === offset && gap.rulesVersion === this.#rulesVersion ? gap.to : offset
-    const first = Math.max(offset, Math.min(log.seek(next), log.durable - 1))
+    const isCommittedOnly = this.#request.isolationLevel === readCommitted
+    const isSameView = gap?.rulesVersion === this.#rulesVersion && gap.isCommittedOnly === isCommittedOnly
+    const next = isSameView && gap.from === offset ? gap.to : offset
+    const end = isCommittedOnly ? log.committed.stableEnd : log.durable
+    const first = Math.max(offset, Math.min(log.seek(next), end - 1))
     partition.cursor = {
       stream,
       batch: new BatchWriter(first, stream.keyOf, stream.definition.kafka?.usesAppendTime),
@@ -238,6 +247,7 @@ class OpenFetch implements PositionHolder {
       first,
       end: first + batchOffsets,
       next,
+      isCommittedOnly,
       stopListening: isStandIn ? holder.onEnd(() => this.#abandon()) : undefined,
     }
     this.#cursors.push(partition.cursor)
@@ -331,21 +341,21 @@ class OpenFetch implements PositionHolder {
 
   #answer({ name, index, offset, errorCode, cursor }: FetchedPartition): Written<typeof partitionAnswer> {
     if (cursor === undefined) return { index, errorCode }
-    const { stream, batch, first, next } = cursor
+    const { stream, batch, first, next, isCommittedOnly } = cursor
     const hosted = readablePartition(this.#context, this.#call.peer, name!, index)
     if (typeof hosted === 'number') return { index, errorCode: hosted }
     if (hosted.destination !== stream) return { index, errorCode: ErrorCode.notLeaderOrFollower }
-    const { durable } = stream.log
+    const { durable, committed } = stream.log
     const empty = {
       index,
       errorCode,
       highWatermark: durable,
-      lastStableOffset: durable,
+      lastStableOffset: committed.stableEnd,
       logStartOffset: logStartOf(stream),
     }
     const { rulesVersion } = this.#context.broker.parts.sessions
     if (rulesVersion !== this.#rulesVersion || next <= first) return empty
-    if (batch.count === 0) this.#history.gaps.set(stream, { from: offset, to: next, rulesVersion })
+    if (batch.count === 0) this.#history.gaps.set(stream, { from: offset, to: next, rulesVersion, isCommittedOnly })
     // kafka-python 2.0, which uses this version, fails on a batch without records.
     return batch.count === 0 && this.#call.version === fetch.recordsFrom
       ? empty

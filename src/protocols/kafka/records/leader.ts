@@ -1,23 +1,26 @@
 import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
 import { gather } from '../../../coordination/port/node-calls.ts'
+import { baseAddress, publicFilters } from '../../../destinations/address.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import type { KafkaContext } from '../api.ts'
 import type { PartitionHolder } from '../holders.ts'
 import { ErrorCode } from '../wire/errors.ts'
 
+/** The isolation level of Fetch and ListOffsets that leaves out open and aborted transactions. */
+export const readCommitted = 1
+
 export type HostedStream = HostedDestination & { readonly destination: MessageStream }
 
 /** A partition, if this node or one of its stand-ins may give out its offsets now. It checks no permissions. */
-export function ledPartition(
-  { broker, topics, holders }: KafkaContext,
-  peer: Peer,
-  name: string,
-  index: number,
-): HostedStream | ErrorCode {
+export function ledPartition(context: KafkaContext, peer: Peer, name: string, index: number): HostedStream | ErrorCode {
+  return ledStream(context, context.topics.addressOf(peer, name, index))
+}
+
+/** As `ledPartition`. @param address undefined: this node knows no such partition */
+export function ledStream({ broker, holders }: KafkaContext, address: string | undefined): HostedStream | ErrorCode {
   const { alone, ready } = broker.parts.cluster
   if (!alone && !ready) return ErrorCode.notLeaderOrFollower
-  const address = topics.addressOf(peer, name, index)
   if (address === undefined) return ErrorCode.unknownTopicOrPartition
   const { hosted, directory } = holders.of(address).broker.destinations
   const found = hosted.get(address) as HostedStream | undefined
@@ -26,6 +29,11 @@ export function ledPartition(
   if (directory.isCopied(address) || directory.isOutranked(address, found)) return ErrorCode.notLeaderOrFollower
   const { log } = found.destination
   return log.readableEnd() < log.inheritedEnd ? ErrorCode.notLeaderOrFollower : found
+}
+
+/** Whether a filter or a binding gives it messages besides those for its own address. Each exchange is a prefix of MQTT topics. */
+export function takesMqttTopics({ destination: { address }, state, bindings }: HostedDestination): boolean {
+  return publicFilters(baseAddress(address), state.definition).length > 1 || bindings.size > 0
 }
 
 interface AskedTopic {

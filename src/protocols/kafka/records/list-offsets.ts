@@ -5,7 +5,7 @@ import { inOrder } from '../../../base/util/in-order.ts'
 import { type Api, type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { array, int16, int32, int64, int8, string, struct, type Written } from '../wire/fields.ts'
-import { authorizeReading, logStartOf, readablePartition, whenSynced } from './leader.ts'
+import { authorizeReading, logStartOf, readablePartition, readCommitted, whenSynced } from './leader.ts'
 
 const partitionRequest = struct({
   index: int32,
@@ -67,7 +67,7 @@ function list(
     if (typeof hosted === 'number') return { index, errorCode: hosted }
     if (seen.has(hosted) || timestamp < Place.maxTimestamp) return { index, errorCode: ErrorCode.invalidRequest }
     seen.add(hosted)
-    const found = find(hosted.destination, timestamp)
+    const found = find(hosted.destination, timestamp, request.isolationLevel)
     return { index, errorCode: ErrorCode.none, offsets: found.offset < 0 ? [] : [found.offset], ...found }
   }
   inOrder(
@@ -82,8 +82,11 @@ function list(
   )
 }
 
-function find(stream: MessageStream, timestamp: number): TimedOffset {
-  if (timestamp === Place.latest) return { offset: stream.log.durable, timestamp: -1 }
+function find(stream: MessageStream, timestamp: number, isolationLevel: number): TimedOffset {
+  const { log } = stream
+  const end = isolationLevel === readCommitted ? log.committed.stableEnd : log.durable
+  if (timestamp === Place.latest) return { offset: end, timestamp: -1 }
   if (timestamp === Place.earliest) return { offset: logStartOf(stream), timestamp: -1 }
-  return timestamp === Place.maxTimestamp ? firstOfLatest(stream.log) : firstSince(stream.log, timestamp)
+  const found = timestamp === Place.maxTimestamp ? firstOfLatest(log) : firstSince(log, timestamp)
+  return found.offset < end ? found : { offset: -1, timestamp: -1 }
 }

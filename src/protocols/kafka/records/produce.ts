@@ -18,7 +18,7 @@ import type { Written } from '../wire/fields.ts'
 import { BatchField } from './batch-format.ts'
 import { Budget } from './bounded.ts'
 import { HookMemory } from './hook-memory.ts'
-import { type HostedStream, ledPartition, logStartOf } from './leader.ts'
+import { type HostedStream, ledPartition, logStartOf, takesMqttTopics } from './leader.ts'
 import { readBatch } from './read-batch.ts'
 import { RefusedBatch } from './refused-batch.ts'
 import { ResumedProducers } from './resumed-producers.ts'
@@ -28,7 +28,6 @@ import { remedies } from '../../../base/message/remedies.ts'
 const errorCodes = {
   checksum: ErrorCode.corruptMessage,
   'old-format': ErrorCode.unsupportedForMessageFormat,
-  transaction: ErrorCode.unsupportedVersion,
   invalid: ErrorCode.invalidRecord,
   timestamp: ErrorCode.invalidTimestamp,
   'too-large': ErrorCode.messageTooLarge,
@@ -39,6 +38,7 @@ const errorCodes = {
   full: ErrorCode.notEnoughReplicas,
   'unknown-producer': ErrorCode.unknownProducerId,
   'old-epoch': ErrorCode.invalidProducerEpoch,
+  'transaction-state': ErrorCode.invalidTxnState,
   'out-of-order': ErrorCode.outOfOrderSequenceNumber,
 } as const
 
@@ -46,6 +46,9 @@ const unconfirmed = {
   outage: { errorCode: ErrorCode.notEnoughReplicasAfterAppend, errorMessage: outcomeUnknown },
   ended: { errorCode: ErrorCode.notLeaderOrFollower },
 } as const
+
+const holdsBackDevices =
+  'a transaction cannot write to a stream that takes MQTT topics, because it would hold back the messages of devices'
 
 /** The records of a request may expand to this multiple of `limits.packetBytes`, but exceed it by no more than these bytes. */
 const maxExpansion = { factor: 8, bytes: 14 * MiB }
@@ -94,7 +97,7 @@ export class Producers implements KafkaService {
 
   /** A random id needs no agreement between nodes, and is not repeated after a restore from a backup. */
   #newProducer(transactionalId: string | null): ResponseOf<typeof initProducerId> {
-    if (transactionalId) return { errorCode: errorCodes.transaction }
+    if (transactionalId) return { errorCode: ErrorCode.unsupportedVersion }
     const { random } = this.#context.broker.parts.host
     return {
       errorCode: ErrorCode.none,
@@ -184,10 +187,10 @@ export class Producers implements KafkaService {
     const definition = hosted?.destination.definition
     const nowMs = Math.floor(broker.parts.clock.wall())
     const batch = this.#read(peer, topic, definition, nowMs, records, budget)
-    const refuseRecords = ({ refusal, message, records: recordErrors }: RefusedBatch): void => {
+    const refuseRecords = ({ refusal, message, records: recordErrors }: RefusedBatch, remedy: string): void => {
       const isTooLarge = refusal === 'too-large'
       const reason = isTooLarge ? Reason.packetTooLarge : Reason.payloadFormatInvalid
-      const facts = { remedy: isTooLarge ? remedies.kafkaSizes : remedies.kafkaRecords }
+      const facts = { remedy: isTooLarge ? remedies.kafkaSizes : remedy }
       broker.parts.refusals.message(
         peer,
         topic.shown,
@@ -197,7 +200,9 @@ export class Producers implements KafkaService {
       answer.recordErrors = recordErrors
       refuse(errorCodeOf(refusal, records), message)
     }
-    if (batch instanceof RefusedBatch) return refuseRecords(batch)
+    if (batch instanceof RefusedBatch) return refuseRecords(batch, remedies.kafkaRecords)
+    if (batch.sequence?.isTransactional && hosted && takesMqttTopics(hosted))
+      return refuseRecords(new RefusedBatch('invalid', holdsBackDevices), remedies.kafkaDeviceStream)
     answer.logStartOffset = hosted && logStartOf(hosted.destination)
     const mayResume = place !== undefined && this.#resumed.mayResume(place.key, place.first)
     const sequence = batch.sequence && { ...batch.sequence, mayResume }

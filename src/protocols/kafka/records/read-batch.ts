@@ -61,8 +61,8 @@ export function readBatch(
   if (bytes.readUInt32BE(BatchField.crc) !== crc32c(bytes, BatchField.attributes))
     throw new RefusedBatch('checksum', 'the CRC of the batch is wrong')
   const attributes = bytes.readUInt16BE(BatchField.attributes)
-  if (attributes & (BatchAttribute.transactional | BatchAttribute.control))
-    throw new RefusedBatch('transaction', 'transactions are not supported')
+  if (attributes & BatchAttribute.control) throw new RefusedBatch('invalid', 'only the broker writes control batches')
+  const sequence = sequenceOf(bytes, (attributes & BatchAttribute.transactional) !== 0)
   const { maxBatchBytes = Infinity } = context.rules ?? {}
   if (bytes.length > maxBatchBytes)
     throw new RefusedBatch(
@@ -78,14 +78,15 @@ export function readBatch(
   while (messages.length < count) messages.push(decoder.next(messages.length))
   if (records.left > 0) throw malformedRecords('bytes follow the last record')
   decoder.faults.check()
-  return { messages, sequence: sequenceOf(bytes) }
+  return { messages, sequence }
 }
 
-function sequenceOf(bytes: Buffer): BatchSequence | undefined {
+function sequenceOf(bytes: Buffer, isTransactional: boolean): BatchSequence | undefined {
   const id = bytes.readBigInt64BE(BatchField.producerId)
   const epoch = bytes.readInt16BE(BatchField.producerEpoch)
   const first = bytes.readInt32BE(BatchField.baseSequence)
-  return id < 0 ? undefined : { producer: String(id), epoch, first }
+  if (id < 0 && isTransactional) throw new RefusedBatch('invalid', 'a transactional batch needs a producer id')
+  return id < 0 ? undefined : { producer: String(id), epoch, first, isTransactional }
 }
 
 class RecordDecoder {

@@ -15,7 +15,7 @@ interface NamedRecord {
 export class RefusedBatch extends Error {
   /** @param records empty: the batch is refused as a whole */
   constructor(
-    readonly refusal: RecordFault['refusal'] | 'checksum' | 'old-format' | 'transaction' | 'batch-too-large',
+    readonly refusal: RecordFault['refusal'] | 'checksum' | 'old-format' | 'batch-too-large',
     why: string,
     readonly records: readonly NamedRecord[] = [],
   ) {

@@ -13,6 +13,7 @@ import {
 } from '../../../payloads/formats/kafka-record.ts'
 import type { LogEntry } from '../../../destinations/log/tail.ts'
 import type { KeyOf } from '../../../destinations/message-key.ts'
+import { readMarker, type TransactionMarker } from '../../../destinations/stream/transaction-marker.ts'
 import { copyInto, RepeatedCopy, sameBytes, varintLength, writeVarint } from '../../../base/message/bytes.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { endOfText, isOneOf } from '../../../base/message/user-properties.ts'
@@ -27,6 +28,13 @@ const nullLength = 1
 /** Space for the record that turns out not to fit. */
 const slackBytes = 1024
 const payloads = new RepeatedCopy()
+/** A control record has the key `version i16 · type i16`, and the value `version i16 · epoch of the coordinator i32`. */
+const Control = {
+  abort: Uint8Array.of(0, 0, 0, 0),
+  commit: Uint8Array.of(0, 0, 0, 1),
+  value: new Uint8Array(6),
+  recordBytes: 17,
+} as const
 
 /** The most offsets that one batch can cover. */
 export const batchOffsets = 2 ** 30
@@ -51,6 +59,8 @@ class BatchHeader {
   count = 0
   baseMs = -1
   maxMs = -1
+  /** Set for a control batch, which has no other record. */
+  marker: TransactionMarker | undefined = undefined
 
   /** @param start its position in the written bytes */
   constructor(
@@ -61,7 +71,7 @@ class BatchHeader {
 
 /**
  * Writes records as one batch without compression. With `usesAppendTime`, each new timestamp begins another batch, because
- * consumers then take the timestamp of a batch for all its records.
+ * consumers then take the timestamp of a batch for all its records. The marker of a transaction is a batch of its own.
  */
 export class BatchWriter {
   count = 0
@@ -104,6 +114,9 @@ export class BatchWriter {
     const start = writer.at
     if (start + message.payloadLength > maxBytes) return false
     if (maxBytes !== Infinity) this.#maxBytes = maxBytes
+    const { isTransactionMarker } = message.origin
+    if (header.count > 0 && (isTransactionMarker || header.marker)) return this.#addInNewBatch(entry, maxBytes)
+    if (isTransactionMarker) return this.#addMarker(entry, maxBytes)
     const isAlike = this.#model !== undefined && differsOnlyInValue(this.#model, message)
     if (!isAlike) this.#modelMs = isRecord(message) ? recordTimestamp(message.properties!) : undefined
     const timestamp = this.#modelMs ?? atMs
@@ -128,7 +141,7 @@ export class BatchWriter {
   addFields({ timestamp, key, value, headers }: RecordFields): void {
     const writer = this.#writer
     const start = writer.at
-    this.#begin(timestamp, this.count)
+    this.#begin(timestamp, this.#header.count)
     this.#nullable(key)
     this.#nullable(value)
     writer.varint(2 * headers.length)
@@ -148,7 +161,7 @@ export class BatchWriter {
     return bytes
   }
 
-  #writeHeader(batch: Buffer, { baseOffset, baseMs, maxMs, count }: BatchHeader, end: number): void {
+  #writeHeader(batch: Buffer, { baseOffset, baseMs, maxMs, count, marker }: BatchHeader, end: number): void {
     // The leader epoch and the fields of the producer are -1.
     batch.fill(0xff, 0, BatchField.records)
     batch.writeBigInt64BE(BigInt(baseOffset), BatchField.baseOffset)
@@ -158,7 +171,23 @@ export class BatchWriter {
     batch.writeBigInt64BE(BigInt(baseMs), BatchField.baseTimestamp)
     batch.writeBigInt64BE(BigInt(maxMs), BatchField.maxTimestamp)
     batch.writeInt32BE(count, BatchField.count)
+    if (marker) {
+      batch.writeInt16BE(BatchAttribute.transactional | BatchAttribute.control, BatchField.attributes)
+      batch.writeBigInt64BE(marker.producer, BatchField.producerId)
+      batch.writeInt16BE(marker.epoch, BatchField.producerEpoch)
+    }
     sealBatch(batch)
+  }
+
+  /** Turns the current batch, which is empty, into a control batch. */
+  #addMarker({ offset, atMs, message }: LogEntry, maxBytes: number): boolean {
+    if (this.#writer.at + Control.recordBytes > maxBytes) return false
+    const marker = readMarker(message)
+    this.#header = new BatchHeader(this.#header.start, offset)
+    this.#header.marker = marker
+    const key = marker.commits ? Control.commit : Control.abort
+    this.addFields({ timestamp: atMs, key, value: Control.value, headers: [] })
+    return true
   }
 
   #addInNewBatch(entry: LogEntry, maxBytes: number): boolean {
