@@ -126,6 +126,9 @@ export function withTenantFilter(address: string, definition: ClientDefinition):
     : definition
 }
 
+/** The stream with the states of Kafka's transactional ids. It takes no topic, and neither clients nor operators can name it. */
+export const transactionsAddress = '$kafka/transactions'
+
 const bufferPrefix = '$output/'
 
 export function bufferAddress(output: string): string {
@@ -169,6 +172,7 @@ export function partitionOfTopic(topic: string): string | undefined {
 /** The topic filters of the messages that a destination takes, together with its other partitions. */
 export function publicFilters(address: string, definition: Definition): readonly string[] {
   if (definition.kind === 'buffer') return definition.filters
+  if (address === transactionsAddress) return []
   return [...new Set([topicOfAddress(address), ...bindingsOf(definition).map(({ filter }) => filter)])]
 }
 

@@ -1,6 +1,7 @@
 import type { BrokerServices } from '../peers/broker-services.ts'
 import type { Channel } from '../coordination/port/channel.ts'
 import type { Recovered } from '../store/port.ts'
+import { transactionsAddress } from './address.ts'
 import type { StreamRanges } from './creation/stream-ranges.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 import { offsetAfterRestore, smallGapFor } from './log/gaps.ts'
@@ -52,6 +53,8 @@ export class RestoredDestinations {
       const { kind } = hosted.state.definition
       if (mayHaveMoved && kind !== 'buffer') hosted.advance('restore')
       if (kind === 'stream' || (kind === 'buffer' && replica)) skipOffsets(hosted, offsetAfter)
+      const { address, logs } = hosted.destination
+      if (address === transactionsAddress && !replica?.isFailover) hosted.update({ staleBefore: logs[0]!.end })
     }
     const waits = mayHaveMoved ? ', and serve Kafka clients once all nodes are reachable' : ''
     host.log.info(

@@ -93,6 +93,8 @@ export interface DestinationState {
   readonly gaps?: readonly OffsetRange[] | undefined
   /** For a deleted partition: for each log, the offset before which `DeletedPartitions` has passed the messages on. */
   readonly passedOn?: readonly number[] | undefined
+  /** For `transactionsAddress`: the records before this offset come from a restore, which may have lost later ones. */
+  readonly staleBefore?: number | undefined
   /** See `MessageStream.trimmedTo`. */
   readonly trimmedTo?: number | undefined
   /** See `storedUnusedMs`. */

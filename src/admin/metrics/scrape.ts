@@ -1,3 +1,4 @@
+import { transactionsAddress } from '../../destinations/address.ts'
 import type { Refusals } from '../api/stats.ts'
 import { busiestTenants } from '../../peers/statistics/tenant-stats.ts'
 import { lazyModule } from '../../base/platform/process/descriptors.ts'
@@ -61,7 +62,9 @@ export async function scrape(node: ScrapedNode): Promise<string> {
     tenants: busiestTenants(tenants, retained, maxTenants),
   })
   answer.add(deviceMetrics, alarms.census.counts)
-  const hosted = [...broker.destinations.hosted.values()].filter(({ state }) => state.definition.kind !== 'buffer')
+  const hosted = [...broker.destinations.hosted.values()].filter(
+    ({ destination: { address, definition } }) => definition.kind !== 'buffer' && address !== transactionsAddress,
+  )
   if (hosted.length > 0) answer.add(destinationMetrics, destinationStats(hosted, broker.destinations))
   const running = Array.from(outputs.hosted.values(), (output) => output.stats())
   if (running.length > 0) answer.add(outputMetrics, running)

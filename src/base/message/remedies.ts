@@ -81,9 +81,9 @@ export const remedies = {
   kafkaSizes: raise('limits.packetBytes or limits.payloadBytes'),
   kafkaTopic: `create the topic with godwit streams add or with an admin client of Kafka, or set listeners.autoCreateTopics, ${reload}`,
   kafkaTopicRefused: 'remove the cause, or create the topic with godwit streams add',
-  kafkaTransactions:
-    'turn transactions off in the client; godwit events --type refused lists the clients that use them',
   kafkaDeviceStream: 'write to a topic without a filter, or use a producer without transactional.id',
+  kafkaTransactions: 'complete the upgrade of the cluster, or turn transactions off in the client',
+  kafkaProducer: 'change this setting of the producer',
   kafkaRecords:
     'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',
   // Before CONNECT.

@@ -37,6 +37,7 @@ export const ChannelKind = {
   destinationFilters: 39,
   lostSubscribers: 40,
   clocks: 41,
+  kafkaTransactions: 42,
   // The announcements of these two are not stored.
   temporaryQueues: 45,
   temporaryBindings: 46,

@@ -102,6 +102,7 @@ const state = object<StoredState>({
   passedOn: optional(array(number)),
   unusedMs: optional(number),
   trimmedTo: optional(quantity),
+  staleBefore: optional(quantity),
   copies: optional(object<PartCopies>({ next: record(number), end: number, messages: number, bytes: number })),
   lastMove: optional(string),
   firstOffsets: optional(array(number)),

@@ -2,7 +2,7 @@ import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { Holding } from '../../coordination/port/holdings.ts'
 import { type RecoveredSession, whyFull } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
-import { outputOfAddress } from '../address.ts'
+import { outputOfAddress, transactionsAddress } from '../address.ts'
 import type { Definition } from '../definition.ts'
 import { rankedNodes } from '../../base/util/hash.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
@@ -32,6 +32,8 @@ interface MoveFailure {
 
 /** Moves whole queues and streams between nodes: for a drain, and to the node that the setting `node` names. */
 export class Moves {
+  /** The other nodes that can coordinate Kafka's transactions. The Kafka listener replaces it. */
+  coordinators = (): readonly string[] => []
   // By address.
   readonly #departures = new Map<string, DestinationDeparture>()
   readonly #arrivals = new Map<string, DestinationArrival>()
@@ -161,6 +163,9 @@ export class Moves {
   }
 
   #fittingTargets(hosted: HostedDestination): string[] {
+    const able = hosted.destination.address === transactionsAddress ? this.coordinators() : []
+    const preferred = able.filter((node) => this.#drainTargets.includes(node))
+    if (preferred.length > 0) return preferred
     return this.#drainTargets.filter((node) => this.#context.outputNodes.fits(hosted.destination, node))
   }
 

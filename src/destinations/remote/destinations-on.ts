@@ -1,7 +1,14 @@
 import type { NodeDestination, NodeDestinations } from '../../coordination/port/cluster-port.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { HashKey } from '../../routing/path.ts'
-import { destinationKey, filtersOf, partitionIndex, publicFilters, topicOfAddress } from '../address.ts'
+import {
+  destinationKey,
+  filtersOf,
+  partitionIndex,
+  publicFilters,
+  topicOfAddress,
+  transactionsAddress,
+} from '../address.ts'
 import type { Destinations } from '../destinations.ts'
 import type { AnnouncedFilters } from './announced-filters.ts'
 
@@ -18,6 +25,7 @@ export function destinationsOn(
   const byFilter = new FilterIndex<string, string>(hashKey)
   for (const address of directory.addresses()) {
     if (!directory.nodesOf(address).includes(node) || directory.isCopied(address)) continue
+    if (address === transactionsAddress) continue
     const definition = configured.get(address)
     // A partition without a layout belongs to a deleted queue or stream.
     if (definition === undefined && partitionIndex(address) > 0) continue

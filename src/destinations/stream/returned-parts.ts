@@ -7,6 +7,7 @@ import { noOrigin, type Origin } from '../../base/message/origin.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
 import { MessageReader, writeBody } from '../../store/records/message.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
+import { transactionsAddress } from '../address.ts'
 import type { Destinations } from '../destinations.ts'
 import type { HostedDestination } from '../hosted-destination.ts'
 import { sizeOf } from '../log/message-log.ts'
@@ -106,6 +107,7 @@ export class ReturnedParts {
     const { destination, life } = hosted
     const { moves, directory } = this.#destinations
     if (!(destination instanceof MessageStream) || !life.allows('take-direct-message')) return false
+    if (destination.address === transactionsAddress) return false
     return !moves.has(destination.address) && !directory.isCopied(destination.address)
   }
 

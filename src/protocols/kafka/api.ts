@@ -4,6 +4,7 @@ import type { KafkaConnection } from './connection.ts'
 import type { PartitionHolders } from './holders.ts'
 import type { RequestGate } from './request-gate.ts'
 import type { KafkaTopics } from './topics.ts'
+import type { KafkaTransactions } from './transactions/transactions.ts'
 import type { AnyField, Read, Written } from './wire/fields.ts'
 
 /** One kind of request. Declare it with `satisfies Api`. */
@@ -59,6 +60,7 @@ export interface KafkaContext {
   readonly topics: KafkaTopics
   readonly holders: PartitionHolders
   readonly gate: RequestGate
+  readonly transactions: KafkaTransactions
 }
 
 /** Handlers with their shared state. It is built before the broker is restored, so it may open channels. */

@@ -102,9 +102,6 @@ export const missingApis = {
     },
     { replica: int32.from(3), topics: topicsOf(struct({ index: int32, current: int32.from(2), asked: int32 })) },
   ),
-  addPartitionsToTxn: missing(24, 3, 3, refusedTopics, { id: string, ...producer, topics: topicsOf(bareIndex) }),
-  addOffsetsToTxn: missing(25, 4, 3, { errorCode }),
-  endTxn: missing(26, 4, 3, { errorCode }),
   writeTxnMarkers: missing(
     27,
     1,

@@ -17,6 +17,7 @@ import { createServices } from './services.ts'
 import { apiVersions } from './tables/api-versions.ts'
 import { requestHeader } from './tables/request-header.ts'
 import { KafkaTopics } from './topics.ts'
+import { KafkaTransactions } from './transactions/transactions.ts'
 import { KafkaReader, KafkaWriter } from './wire/bytes.ts'
 import { ErrorCode, malformedRequest } from './wire/errors.ts'
 import { int32 } from './wire/fields.ts'
@@ -35,6 +36,7 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   readonly topics: KafkaTopics
   readonly holders: PartitionHolders
   readonly gate: RequestGate
+  readonly transactions: KafkaTransactions
   readonly apis: readonly Api[]
   readonly #log: LogThrottle
   readonly #memory: RequestMemory
@@ -51,6 +53,7 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
     this.topics = new KafkaTopics(broker.destinations)
     this.holders = new PartitionHolders(broker)
     this.gate = new RequestGate(this.holders)
+    this.transactions = new KafkaTransactions(broker)
     this.#log = new LogThrottle(broker.parts.clock)
     this.#memory = new RequestMemory(broker.parts)
     this.#logIns = new KafkaLogIns(broker)
@@ -66,7 +69,7 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
     this.apis = handlers.map(({ api }) => api).sort((a, b) => a.key - b.key)
   }
 
-  /** The stand-in's server has no clients. It answers the calls of other nodes for offsets and topics. */
+  /** The stand-in's server has no clients. It answers the calls of other nodes for offsets, topics and transactions. */
   forStandIn(standIn: Broker): KafkaServer {
     standIn.parts.cluster.whenReady(() => this.holders.add(standIn))
     this.gate.follow(standIn.parts.store)

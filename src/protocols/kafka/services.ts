@@ -7,6 +7,7 @@ import { deleteRecordsService } from './records/delete-records.ts'
 import { fetchService } from './records/fetch.ts'
 import { listOffsetsService } from './records/list-offsets.ts'
 import { Producers } from './records/produce.ts'
+import { transactionService } from './transactions/service.ts'
 import type { KafkaContext, KafkaService } from './api.ts'
 
 /** Everything that a client can ask for after its log-in. */
@@ -24,6 +25,7 @@ export function createServices(context: KafkaContext): readonly KafkaService[] {
     fetchService(context),
     listOffsetsService(context),
     deleteRecordsService(context),
+    transactionService(context),
 
     // Groups
     groupService(context),

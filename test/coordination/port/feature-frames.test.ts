@@ -13,6 +13,7 @@ import {
   tuple,
 } from '../../../src/coordination/port/wire/shapes.ts'
 import { topicCall } from '../../../src/protocols/kafka/admin/topic-call.ts'
+import { transactionCall } from '../../../src/protocols/kafka/transactions/calls.ts'
 import { offsetCall } from '../../../src/protocols/kafka/groups/offset-call.ts'
 import { readFrame } from '../../../src/broker/publish/deduplication/frames.ts'
 import { CorruptRecordError, type RecordWriter } from '../../../src/store/records/codec.ts'
@@ -63,6 +64,7 @@ test.each([
 const by = (shape: Shape<unknown>) => (sent: string) => checkedJson(shape, sent)
 const readers = {
   publisher: checkedPublisher,
+  transactionCall: by(transactionCall.request),
   offsetCall: by(offsetCall.request),
   offsetResult: by(offsetCall.response),
   topicRequest: by(topicCall.request),
@@ -76,6 +78,7 @@ test.each([
   ['publisher', { ...publisher, facts: { client: 'c', newer: 1 }, leftMs: 1.5, verifiedBy: 'other', groups: ['g'] }],
   ['offsetCall', { ...place, type: 'fetch' }],
   ['offsetCall', { type: 'list' }],
+  ['transactionCall', { type: 'end', owner: 'o', id: 't', producerId: 1, epoch: 0, commits: true }],
   ['offsetResult', { error: 999 }],
   [
     'topicRequest',
@@ -90,6 +93,7 @@ test.each([
   ['publisher', { ...publisher, client: 1 }, '$.client'],
   ['publisher', { ...publisher, facts: { user: 1 } }, '$.facts.user'],
   ['publisher', { ...publisher, groups: 'g' }, '$.groups'],
+  ['transactionCall', { type: 'end', owner: 'o', id: 't', producerId: 1, epoch: 0 }, '$.commits'],
   ['offsetCall', { ...place, type: 'commit', offset: '1', metadata: '' }, '$.offset'],
   ['offsetResult', { error: 0, rows: [['g']] }, '$.rows[0][1]'],
   ['topicRequest', { action: 'newer', base: 'b', owner: '' }, '$.action'],

@@ -2,8 +2,6 @@ import * as library from '@platformatic/kafka'
 import { expect, test } from 'vitest'
 import { kafkaAddressAlarms } from '../../../src/admin/alarms/settings.ts'
 import { describeCluster } from '../../../src/protocols/kafka/describe-cluster.ts'
-import { findCoordinator } from '../../../src/protocols/kafka/groups/membership.ts'
-import { initProducerId } from '../../../src/protocols/kafka/tables/init-producer-id.ts'
 import { metadata } from '../../../src/protocols/kafka/tables/metadata.ts'
 import { ErrorCode } from '../../../src/protocols/kafka/wire/errors.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
@@ -51,18 +49,6 @@ test.each([
   [3, ErrorCode.unsupportedEndpointType],
 ])('DescribeCluster refuses the endpoint type %i', (endpointType, errorCode) => {
   expect(start().client.call(describeCluster, { endpointType })).toMatchObject({ errorCode, brokers: [] })
-})
-
-test('a transactional producer learns that transactions are not supported, and so does the log', () => {
-  const { client, log } = start()
-  const errorCode = ErrorCode.unsupportedVersion
-  const why: unknown = expect.stringContaining("does not support Kafka's transactions")
-  expect(client.call(findCoordinator, { keyType: 1, keys: ['id'] }, 4).coordinators).toMatchObject([
-    { errorCode, errorMessage: why },
-  ])
-  expect(client.call(findCoordinator, { keyType: 1, key: 'id' }, 2).errorCode).toBe(ErrorCode.none)
-  expect(client.call(initProducerId, { transactionalId: 'id' })).toMatchObject({ errorCode })
-  expect(log.filter(({ fields }) => 'remedy' in fields)).toMatchObject([{ message: why }])
 })
 
 test.for([

@@ -9,6 +9,7 @@ import { deleteRecords } from '../../../src/protocols/kafka/records/delete-recor
 import { fetch } from '../../../src/protocols/kafka/records/fetch.ts'
 import { listOffsets } from '../../../src/protocols/kafka/records/list-offsets.ts'
 import { apiVersions } from '../../../src/protocols/kafka/tables/api-versions.ts'
+import { findCoordinator } from '../../../src/protocols/kafka/groups/membership.ts'
 import { initProducerId } from '../../../src/protocols/kafka/tables/init-producer-id.ts'
 import { produce } from '../../../src/protocols/kafka/tables/produce.ts'
 import { ErrorCode } from '../../../src/protocols/kafka/wire/errors.ts'
@@ -213,16 +214,20 @@ describe('options of clients', () => {
         client.lead({ sessionMs: 3000 })
         return [[2000, 5000].map((ms) => (cluster.run(ms), client.beat())), [none, ErrorCode.unknownMemberId]]
       },
+      'transactional.id': ({ client }) => {
+        client.call(findCoordinator, { keyType: 1, keys: ['t'] })
+        const init = () => client.call(initProducerId, { transactionalId: 't', timeoutMs: 1000 }).producerEpoch
+        return [
+          [init(), init()],
+          [0, 1],
+        ]
+      },
       validate_only: ({ client }) => {
         const request = { topics: [{ name: 'other' }], validatesOnly: true }
         return [[request, request].map((same) => client.call(createTopics, same).topics[0]!.errorCode), [none, none]]
       },
     },
     Refused: {
-      'transactional.id': ({ client }) => [
-        client.call(initProducerId, { transactionalId: 't' }).errorCode,
-        ErrorCode.unsupportedVersion,
-      ],
       'group.protocol=consumer': ({ client }) => {
         const keys = [missingApis.consumerGroupHeartbeat, missingApis.shareGroupHeartbeat].map(({ api }) => api.key)
         return [client.call(apiVersions, {}).apis.filter(({ key }) => keys.includes(key)), []]

@@ -26,8 +26,7 @@ import {
   topicsOfOthers,
   wideningBy,
 } from './permissions.ts'
-import { Reason, type Refusal } from '../../../base/message/reason.ts'
-import { remedies } from '../../../base/message/remedies.ts'
+import { transactionServer } from '../transactions/service.ts'
 
 export const findCoordinator = {
   key: 10,
@@ -135,7 +134,9 @@ export function membershipHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(findCoordinator, ({ key, keyType, keys }, { peer, version, respond }) => {
       const find = (name: string) => ({ key: name, ...locate(coordinator, peer, version, keyType, name) })
-      respond(version < 4 ? find(key) : { coordinators: keys.map(find) })
+      const answer = (): void => respond(version < 4 ? find(key) : { coordinators: keys.map(find) })
+      if (keyType === CoordinatorType.transaction) coordinator.context.transactions.elect(answer)
+      else answer()
     }),
     handler(joinGroup, (request, call) => join(coordinator, request, call)),
     handler(syncGroup, (request, call) => sync(coordinator, request, call)),
@@ -155,12 +156,6 @@ export function claimOf({ session }: Peer, { memberId, instanceId }: Omit<Member
 }
 
 const CoordinatorType = { group: 0, transaction: 1 } as const
-const noTransactions: Refusal = {
-  reason: Reason.implementationError,
-  message:
-    "godwit does not support Kafka's transactions: remove transactional.id, or set processing.guarantee=at_least_once in Kafka Streams",
-  facts: { remedy: remedies.kafkaTransactions },
-}
 
 function locate(coordinator: Coordinator, peer: KafkaConnection, version: number, keyType: number, name: string) {
   const unsupported = (errorMessage: string) => ({
@@ -168,12 +163,10 @@ function locate(coordinator: Coordinator, peer: KafkaConnection, version: number
     errorCode: ErrorCode.unsupportedVersion,
     errorMessage,
   })
-  if (keyType === CoordinatorType.transaction) {
-    coordinator.context.broker.parts.refusals.message(peer, '', noTransactions, 'transaction-failed')
-    // The Java client shows this message. librdkafka and KafkaJS, which use earlier versions, only show the error of InitProducerId.
-    if (version >= 4) return unsupported(noTransactions.message)
-  } else if (keyType !== CoordinatorType.group) return unsupported('godwit does not support share groups')
-  const node = coordinator.nodeOf(peer, name)
+  const isForGroup = keyType === CoordinatorType.group
+  if (!isForGroup && keyType !== CoordinatorType.transaction) return unsupported('godwit does not support share groups')
+  const node = isForGroup ? coordinator.nodeOf(peer, name) : transactionServer(coordinator.context, peer, version)
+  if (typeof node === 'object') return unsupported(node.message)
   const endpoint = node === undefined ? undefined : coordinator.context.brokers.endpointOf(node, peer)
   return { ...(endpoint ?? noEndpoint), errorCode: endpoint ? ErrorCode.none : ErrorCode.coordinatorNotAvailable }
 }

@@ -8,10 +8,9 @@ import type { Batch } from '../../../broker/publish/publish-batch.ts'
 import { outcomeUnknown } from '../../../store/replica-outage.ts'
 import { inOrder } from '../../../base/util/in-order.ts'
 import { MiB } from '../../../base/util/units.ts'
-import { type Call, handler, type KafkaContext, type KafkaService, type RequestOf, type ResponseOf } from '../api.ts'
+import { type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
 import type { KafkaConnection } from '../connection.ts'
 import type { PartitionHolder } from '../holders.ts'
-import { initProducerId } from '../tables/init-producer-id.ts'
 import { type partitionAnswer, produce } from '../tables/produce.ts'
 import { ErrorCode, malformedRequest } from '../wire/errors.ts'
 import type { Written } from '../wire/fields.ts'
@@ -71,13 +70,12 @@ interface PendingAnswer {
   readonly withdraw: (outcome: keyof typeof unconfirmed) => void
 }
 
-/** Produce and InitProducerId. */
+/** Serves Produce. */
 export class Producers implements KafkaService {
   readonly handlers = [
     handler(produce, (request, call) =>
       this.#context.gate.pass(call.peer, request.acks !== 0, () => this.#produce(request, call)),
     ),
-    handler(initProducerId, ({ transactionalId }, { respond }) => respond(this.#newProducer(transactionalId))),
   ]
   readonly #context: KafkaContext
   readonly #hookMemory: HookMemory
@@ -93,17 +91,6 @@ export class Producers implements KafkaService {
 
   closed(peer: Peer): void {
     this.#hookMemory.release(peer)
-  }
-
-  /** A random id needs no agreement between nodes, and is not repeated after a restore from a backup. */
-  #newProducer(transactionalId: string | null): ResponseOf<typeof initProducerId> {
-    if (transactionalId) return { errorCode: ErrorCode.unsupportedVersion }
-    const { random } = this.#context.broker.parts.host
-    return {
-      errorCode: ErrorCode.none,
-      producerId: BigInt(random.below(2 ** 26) * 2 ** 27 + random.below(2 ** 27)),
-      producerEpoch: 0,
-    }
   }
 
   #produce({ acks, topics }: RequestOf<typeof produce>, { peer, respond }: Call<typeof produce>): void {

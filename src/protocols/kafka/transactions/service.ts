@@ -1,0 +1,154 @@
+import { Reason, type Refusal } from '../../../base/message/reason.ts'
+import { noCapacity, remedies } from '../../../base/message/remedies.ts'
+import { topicOfAddress } from '../../../destinations/address.ts'
+import { type Call, handler, type KafkaContext, type KafkaService, type RequestOf } from '../api.ts'
+import type { KafkaConnection } from '../connection.ts'
+import { initProducerId } from '../tables/init-producer-id.ts'
+import { ErrorCode } from '../wire/errors.ts'
+import { addOffsetsToTxn, addPartitionsToTxn, endTxn } from './apis.ts'
+import type { Answer, CoordinatorCall } from './calls.ts'
+import { newProducerId } from './coordinator.ts'
+import { callerOf } from './transactions.ts'
+
+/** Kafka's `transaction.max.timeout.ms`. */
+const maxTimeoutMs = 15 * 60_000
+/** Each transaction stores its id several times, and once in each partition. */
+const maxIdChars = 1000
+/** The first versions that have the error PRODUCER_FENCED. */
+const fencedFrom = { init: 4, add: 2, end: 2 } as const
+const beginning = { type: 'add', mayBegin: true, partitions: [], offsetPartitions: [] } as const
+
+/** InitProducerId, and the other requests to the coordinator of transactions. */
+export function transactionService(context: KafkaContext): KafkaService {
+  return {
+    handlers: [
+      handler(initProducerId, (request, call) => init(context, request, call)),
+      handler(addPartitionsToTxn, (request, call) => addPartitions(context, request, call)),
+      // The rules for a group depend on its topics, so TxnOffsetCommit checks them.
+      handler(addOffsetsToTxn, (request, call) =>
+        ask(context, call, { ...callerOf(call.peer, request), ...beginning }, ({ error }) =>
+          call.respond({ errorCode: error }),
+        ),
+      ),
+      handler(endTxn, (request, call) =>
+        ask(context, call, { ...callerOf(call.peer, request), type: 'end', commits: request.commits }, ({ error }) =>
+          call.respond({ errorCode: error }),
+        ),
+      ),
+    ],
+    tick: (nowMs) => context.transactions.tick(nowMs),
+  }
+}
+
+/** The node that FindCoordinator names for transactions, or why the cluster has none. Undefined: the client must ask again. */
+export function transactionServer(
+  context: KafkaContext,
+  peer: KafkaConnection,
+  version: number,
+): string | Refusal | undefined {
+  const { brokers, transactions } = context
+  const { node, whyUnsupported } = transactions
+  if (node !== undefined) return brokers.nodesAndStandIns().includes(node) ? brokers.serverOf(node) : undefined
+  if (whyUnsupported === undefined) return undefined
+  // The Java client shows the message. librdkafka and KafkaJS, which use earlier versions, only show the error of InitProducerId.
+  return version >= 4 ? report(context, peer, unsupported(whyUnsupported)) : brokers.self
+}
+
+function init(
+  context: KafkaContext,
+  request: RequestOf<typeof initProducerId>,
+  call: Call<typeof initProducerId>,
+): void {
+  const { transactionalId, timeoutMs } = request
+  const { peer, respond } = call
+  const answer: Answer = ({ error, producer }) =>
+    respond({ errorCode: error, producerId: BigInt(producer?.producerId ?? -1), producerEpoch: producer?.epoch ?? -1 })
+  const refuse = (error: ErrorCode, message: string): void => {
+    report(context, peer, { reason: Reason.protocolError, message, facts: { remedy: remedies.kafkaProducer } })
+    answer({ error })
+  }
+  if (!transactionalId) {
+    const producerId = newProducerId(context.broker.parts.host.random)
+    return answer({ error: ErrorCode.none, producer: { producerId, epoch: 0 } })
+  }
+  if (transactionalId.length > maxIdChars)
+    return refuse(ErrorCode.invalidRequest, `transactional.id has more than ${maxIdChars} characters`)
+  if (timeoutMs < 1 || timeoutMs > maxTimeoutMs)
+    return refuse(ErrorCode.invalidTransactionTimeout, `transaction.timeout.ms must be from 1 to ${maxTimeoutMs}`)
+  const caller = callerOf(peer, { ...request, transactionalId })
+  ask(context, call, { ...caller, type: 'init', timeoutMs }, answer)
+}
+
+function addPartitions(
+  context: KafkaContext,
+  request: RequestOf<typeof addPartitionsToTxn>,
+  call: Call<typeof addPartitionsToTxn>,
+): void {
+  const { peer, respond } = call
+  const found = request.topics.map(({ name, partitions }) => writablePartitions(context, peer, name, partitions))
+  const answer: Answer = ({ error }) => {
+    const errorOf = (result: string | ErrorCode): ErrorCode => (typeof result === 'number' ? result : error)
+    const topics = request.topics.map(({ name, partitions }, topic) => ({
+      name,
+      partitions: partitions.map((index, at) => ({ index, errorCode: errorOf(found[topic]![at]!) })),
+    }))
+    respond({ topics })
+  }
+  const partitions = [...new Set(found.flat())]
+  if (!partitions.every((result) => typeof result === 'string'))
+    return answer({ error: ErrorCode.operationNotAttempted })
+  ask(context, call, { ...callerOf(peer, request), ...beginning, partitions }, answer)
+}
+
+/** The address or the error of each partition. A client learns nothing about a stream to which it may not write. */
+function writablePartitions(
+  context: KafkaContext,
+  peer: KafkaConnection,
+  name: string,
+  indexes: readonly number[],
+): (string | ErrorCode)[] {
+  const { topics, broker } = context
+  const base = topics.baseOf(peer, name)
+  if (base === undefined) return indexes.map(() => ErrorCode.invalidTopic)
+  const topic = broker.parts.topics.named(topicOfAddress(base))
+  if (peer.session!.mayPublish(topic))
+    return indexes.map((index) => topics.addressOf(peer, name, index) ?? ErrorCode.unknownTopicOrPartition)
+  const message = 'the rules do not allow the client to write to this stream'
+  report(context, peer, { reason: Reason.notAuthorized, message, facts: { remedy: remedies.publish } }, topic.shown)
+  return indexes.map(() => ErrorCode.topicAuthorizationFailed)
+}
+
+function ask(
+  context: KafkaContext,
+  { peer, version }: Pick<Call<typeof endTxn>, 'peer' | 'version'>,
+  call: Exclude<CoordinatorCall, { type: 'check' }>,
+  answer: Answer,
+): void {
+  const { transactions, brokers, gate } = context
+  const { whyUnsupported } = transactions
+  if (whyUnsupported !== undefined && call.type !== 'end') {
+    report(context, peer, unsupported(whyUnsupported))
+    return answer({ error: ErrorCode.unsupportedVersion })
+  }
+  gate.pass(peer, true, () => {
+    const { node } = transactions
+    // Requests do not name their transaction. One that is delayed between two nodes could end the next one.
+    if (node === undefined || brokers.serverOf(node) !== brokers.self)
+      return answer({ error: ErrorCode.notCoordinator })
+    peer.allowance?.lend(1, 0)
+    transactions.call(call, (result) => {
+      if (result.why !== undefined && peer.state === 'connected') report(context, peer, noCapacity(result.why))
+      const isUnknown = result.error === ErrorCode.producerFenced && version < fencedFrom[call.type]
+      answer(isUnknown ? { error: ErrorCode.invalidProducerEpoch } : result)
+    })
+  })
+}
+
+function unsupported(message: string): Refusal {
+  return { reason: Reason.implementationError, message, facts: { remedy: remedies.kafkaTransactions } }
+}
+
+function report({ broker }: KafkaContext, peer: KafkaConnection, refusal: Refusal, topic = ''): Refusal {
+  broker.parts.refusals.message(peer, topic, refusal, 'transaction-failed')
+  return refusal
+}
