@@ -6,6 +6,7 @@ import type { ExchangeBinding } from './bindings/binding.ts'
 import type { Definition } from './definition.ts'
 import type { StoredState } from './life/codec.ts'
 import { type OffsetPage, offsetPageCodec } from './log/offset-set.ts'
+import type { TransactionOffsets } from './stream/pending-offsets.ts'
 
 // What the store has of a queue or stream. The client id of an internal session is `destinationPrefix` and the key.
 //
@@ -122,6 +123,7 @@ export interface OffsetCommit {
   readonly metadata: string
   /** The committed offset, if it is negative or the stream had not reached it. */
   readonly ahead?: number | undefined
+  readonly transactions?: TransactionOffsets | undefined
 }
 
 export interface StoredOffset {

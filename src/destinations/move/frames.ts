@@ -16,6 +16,7 @@ import { bindingShape, type ExchangeBinding } from '../bindings/binding.ts'
 import type { StoredState } from '../life/codec.ts'
 import type { ArrivalPeriod } from '../log/arrival-times.ts'
 import { both, definitionShape, offsetRanges, originShape, quantity, storedField } from '../shapes.ts'
+import { transactionOffsetsShape } from '../stream/pending-offsets.ts'
 import type {
   FailureRow,
   FormerFilter,
@@ -114,9 +115,16 @@ const state = object<StoredState>({
   departure: absent,
 })
 
+const commit = object<OffsetCommit>({
+  epoch: quantity,
+  metadata: storedField(string),
+  ahead: optional(quantity),
+  transactions: optional(transactionOffsetsShape),
+})
+
 const offset = object<StoredOffset>({
   offset: quantity,
-  commit: optional(object<OffsetCommit>({ epoch: quantity, metadata: storedField(string), ahead: optional(quantity) })),
+  commit: optional(commit),
   copyId: optional(string),
   keepSeconds: optional(quantity),
   unusedMs: optional(number),

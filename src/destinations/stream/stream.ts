@@ -21,6 +21,7 @@ import { namedHolder } from '../../base/quotas/holder-uses.ts'
 import { partitionIndex } from '../address.ts'
 import { isKafkaTopic } from '../kafka-topic.ts'
 import { MiB } from '../../base/util/units.ts'
+import { sizeOfCommit } from './pending-offsets.ts'
 import { FetchPositions } from './fetch-positions.ts'
 import type { GroupStarts } from './group-starts.ts'
 import { StreamReader } from './reader.ts'
@@ -237,12 +238,12 @@ export class MessageStream extends Destination<StreamDefinition> {
     return dispatcher.members.all.length + (commit ? this.#context.kafkaGroups.members(this.address, group) : 0)
   }
 
-  /** Counts the memory of the metadata. */
+  /** Counts the memory of the metadata and of the pending offsets. */
   setCommit(reader: StreamReader, commit: OffsetCommit | undefined): void {
     const { sessionQuota } = this.#context
     const { owner = this.address } = reader
-    if (commit) sessionQuota.take(owner, 2 * commit.metadata.length)
-    if (reader.commit) sessionQuota.release(owner, 2 * reader.commit.metadata.length)
+    if (commit) sessionQuota.take(owner, sizeOfCommit(commit))
+    if (reader.commit) sessionQuota.release(owner, sizeOfCommit(reader.commit))
     reader.commit = commit
   }
 
@@ -297,7 +298,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       reader.save()
       const mayBeUsed = reader.commit !== undefined && !this.#context.kafkaGroups.areKnown()
       const keepSeconds = this.#keepSeconds(reader)
-      if (reader.dispatcher.members.all.length > 0) reader.usedMs = nowMs
+      if (reader.dispatcher.members.all.length > 0 || reader.commit?.transactions?.pending.length) reader.usedMs = nowMs
       // While a node is unreachable, as in each rolling restart, the time stands still.
       else if (mayBeUsed) reader.usedMs = Math.max(reader.usedMs, nowMs - (reader.unusedMs ?? 0))
       else if (nowMs >= reader.usedMs + keepSeconds * 1000) this.removeReader(reader)

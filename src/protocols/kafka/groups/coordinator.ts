@@ -12,6 +12,7 @@ import { Group, type GroupContext } from './group.ts'
 import type { Answer, Joined, JoinRequest } from './member.ts'
 import { groupOfOwner, isOccupied, joinOneOf } from './named-groups.ts'
 import { offsetCall } from './offset-call.ts'
+import { PendingOffsets } from './pending-offsets.ts'
 import { GroupPlacement } from './placement.ts'
 import {
   groupKey,
@@ -37,6 +38,7 @@ const maxOpenCallBytes = 64 * 1024 * 1024
 /** The groups that this node coordinates. Members are only in memory: when the coordinator changes, they join again. */
 export class Coordinator {
   readonly context: KafkaContext
+  readonly pendingOffsets: PendingOffsets
   /** By `groupKey`. */
   readonly #groups = new Map<string, readonly Group[]>()
   readonly #placement = new GroupPlacement()
@@ -66,6 +68,7 @@ export class Coordinator {
     this.#barriers = new Barriers(this.#calls, context.broker.destinations.voters, clock)
     this.#copied = new CopiedStreams(context.broker, this.#calls.channel)
     this.#offsets = new StoredOffsets(context.broker, this.#copied, (key) => this.#nodeOf(key))
+    this.pendingOffsets = new PendingOffsets(this.#copied)
     const { kafkaGroups } = context.broker.destinations.readers
     kafkaGroups.changed = (stream, name) => this.#copied.write(stream, name)
     kafkaGroups.members = (address, name) =>
@@ -128,12 +131,17 @@ export class Coordinator {
     const group = this.group(peer, name)
     const { owner } = peer.session!
     return (address, action, then) => {
-      const call = { ...action, address, group: name, owner, epoch: group?.epoch }
-      const bytes = 2 * (name.length + (action.type === 'commit' ? action.metadata.length : 0))
+      const sent = action.type === 'prepare' ? { ...action, isUnfenced: group?.unfenced.has(address) } : action
+      const call = { ...sent, address, group: name, owner, epoch: group?.epoch }
+      const bytes = 2 * (name.length + textCharsOf(action))
       const fencing: OffsetAnswer = (result) => {
         if (result.fencedBy !== undefined) {
           this.#epoch = Math.max(this.#epoch, result.fencedBy)
           group?.dissolve()
+        }
+        if (group && isOccupied(group) && !this.context.broker.parts.cluster.alone && result.error === ErrorCode.none) {
+          if (action.type !== 'fetch') group.unfenced.delete(address)
+          else if (action.isStable && result.isUnfenced) group.unfenced.add(address, owner)
         }
         then(result)
       }
@@ -248,6 +256,11 @@ export class Coordinator {
 
 function keyOf({ topicPrefix }: Peer, name: string): string {
   return groupKey(topicPrefix?.tenant, name)
+}
+
+function textCharsOf(action: PartitionAction): number {
+  if (action.type === 'prepare') return action.metadata.length + action.transaction.id.length
+  return action.type === 'commit' ? action.metadata.length : 0
 }
 
 export function firstError(results: readonly OffsetResult[]): ErrorCode | undefined {

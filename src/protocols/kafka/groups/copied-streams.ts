@@ -4,8 +4,8 @@ import type { Destinations } from '../../../destinations/destinations.ts'
 import { recordAnnouncement } from '../../../destinations/remote/announcements.ts'
 import { hashOfStream } from '../../../destinations/stream/known-readers.ts'
 import type { MessageStream } from '../../../destinations/stream/stream.ts'
-import { applyCommit, committedOffset, hasMqttMembers, servedStream } from './group-positions.ts'
-import { idOfCopy, type OffsetCopy, OffsetCopies, type Place } from './offset-copies.ts'
+import { applyCommit, committedOffset, hasMqttMembers, pendingOf, servedStream } from './group-positions.ts'
+import { idOfCopy, type OffsetCopy, OffsetCopies, type Place, type Position } from './offset-copies.ts'
 
 /** The progress of MQTT consumers is copied at this interval. */
 const reviewMs = 5000
@@ -67,12 +67,13 @@ export class CopiedStreams {
       if (copy?.offset !== undefined) this.copies.set(place, { ...copy, offset: undefined, metadata: '' }, 'reset')
       return
     }
-    const { epoch = 0, metadata = '' } = reader.commit ?? {}
-    const position = {
+    const { epoch = 0, metadata = '', transactions } = reader.commit ?? {}
+    const position: Position = {
       offset: committedOffset(this.#destinations, stream, reader),
       metadata,
       epoch,
       owner: reader.owner,
+      isTransactional: transactions && true,
     }
     reader.copyId = idOfCopy(this.copies.set(place, position, reader.copyId === undefined ? 'reset' : 'progress'))
     reader.save()
@@ -151,9 +152,16 @@ export class CopiedStreams {
     const known = stream.group(group)
     if (offset === undefined) return known && stream.removeReader(known)
     const reader = known ?? stream.restoreReader(stream.groupKeyOf(group), { offset: stream.log.end, owner })
-    applyCommit(stream, reader, offset, { epoch: Math.max(copy.epoch, reader.commit?.epoch ?? 0), metadata })
+    const epoch = Math.max(copy.epoch, reader.commit?.epoch ?? 0)
+    // The row may be older than the pending offsets, so they stay.
+    const isTransactional = copy.isTransactional ?? pendingOf(reader).length > 0
+    const transactions = isTransactional
+      ? (reader.commit?.transactions ?? { epoch, pending: [], ended: [] })
+      : undefined
+    applyCommit(stream, reader, offset, { epoch, metadata, transactions })
     reader.copyId = idOfCopy(copy)
     reader.save()
+    if (isTransactional && !copy.isTransactional) this.write(stream, group)
   }
 
   /** Undefined: there is no cluster, or the positions of this part of the stream do not count now. */

@@ -1,6 +1,7 @@
 import type { Destinations } from '../../../destinations/destinations.ts'
 import type { StreamReader } from '../../../destinations/stream/reader.ts'
 import { MessageStream } from '../../../destinations/stream/stream.ts'
+import type { PendingOffset } from '../../../destinations/stream/pending-offsets.ts'
 import type { OffsetCommit } from '../../../destinations/tables.ts'
 import { logStartOf } from '../records/leader.ts'
 
@@ -26,13 +27,17 @@ export function applyCommit(
   stream: MessageStream,
   reader: StreamReader,
   offset: number,
-  { epoch, metadata }: Omit<OffsetCommit, 'ahead'>,
+  commit: Omit<OffsetCommit, 'ahead'>,
 ): void {
   // `seekGroup` would skip gaps, but clients expect the offset that they have committed.
   if (offset >= 0) reader.seek(Math.min(offset, stream.log.end))
   else if (offset === earliest) reader.seek(logStartOf(stream))
-  stream.setCommit(reader, { epoch, metadata, ahead: offset < 0 || offset > stream.log.end ? offset : undefined })
+  stream.setCommit(reader, { ...commit, ahead: offset < 0 || offset > stream.log.end ? offset : undefined })
   reader.usedMs = stream.context.clock.now()
+}
+
+export function pendingOf(reader: StreamReader): readonly PendingOffset[] {
+  return reader.commit?.transactions?.pending ?? []
 }
 
 export function hasMqttMembers(reader: StreamReader): boolean {

@@ -12,6 +12,7 @@ import {
   noBytes,
   sizeOfMember,
 } from './member.ts'
+import { UnfencedReads } from './unfenced-reads.ts'
 
 export interface GroupContext {
   /** Members end with their clients, so they use its reserve. */
@@ -43,6 +44,7 @@ export class Group {
   protocolType = ''
   protocol = ''
   readonly members = new Map<string, Member>()
+  readonly unfenced: UnfencedReads
   readonly #context: GroupContext
   readonly #createdMs: number
   readonly #formerMembers: number
@@ -60,6 +62,7 @@ export class Group {
   ) {
     this.#formerMembers = formerMembers
     this.#context = context
+    this.unfenced = new UnfencedReads(context.memory)
     this.#createdMs = context.now()
   }
 
@@ -219,6 +222,7 @@ export class Group {
   #expel(members: readonly Member[], why: ErrorCode): void {
     if (members.length === 0) return
     for (const member of members) this.#remove(member, why)
+    if (this.members.size === 0) this.unfenced.clear()
     this.#rebalance()
   }
 

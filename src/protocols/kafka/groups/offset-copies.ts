@@ -2,7 +2,7 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { ReplicatedTable } from '../../../coordination/tables/table.ts'
 import type { Quota } from '../../../base/quotas/quotas.ts'
 import { json } from '../../../coordination/port/wire/fields.ts'
-import { number, object, optional, string } from '../../../coordination/port/wire/shapes.ts'
+import { number, object, oneOf, optional, string } from '../../../coordination/port/wire/shapes.ts'
 
 type CopyParts = Pick<BrokerServices, 'replicatedTables' | 'sessions' | 'clock'>
 
@@ -22,11 +22,13 @@ export interface Position {
   readonly epoch: number
   /** See `StreamReader.owner`. */
   readonly owner: string | undefined
+  /** It may have pending offsets, which only the node of its partition knows. */
+  readonly isTransactional?: true | undefined
 }
 
 /** Of two rows, the one with the greater `sinceMs`, `epoch`, `revision` and `node` wins. */
 export interface OffsetCopy extends Position {
-  /** The Unix time at which the position was created, reset or deleted, but above that of the row before. */
+  /** The Unix time at which the position has had its last `reset`, but above that of the row before. */
   readonly sinceMs: number
   readonly revision: number
   readonly node: string
@@ -37,13 +39,14 @@ const copyShape = object<OffsetCopy>({
   metadata: string,
   epoch: number,
   owner: optional(string),
+  isTransactional: optional(oneOf(true)),
   sinceMs: number,
   revision: number,
   node: string,
 })
 
 /**
- *   reset      the position begins again, or ends
+ *   reset      the position begins again, ends, or is set by a transaction
  *   progress   it has moved on the node of its partition
  *   absent     it has moved while that node is unreachable
  */
@@ -109,7 +112,7 @@ export class OffsetCopies {
     const before = this.get(place)
     const epoch = Math.max(position.epoch, before?.epoch ?? 0)
     const continues = before?.offset !== undefined && change !== 'reset'
-    if (continues && before.offset === position.offset)
+    if (continues && before.offset === position.offset && before.isTransactional === position.isTransactional)
       if (before.metadata === position.metadata && before.epoch === epoch) return before
     const sinceMs = continues ? before.sinceMs : Math.max(Math.floor(this.#clock.wall()), (before?.sinceMs ?? 0) + 1)
     const revision = (before?.revision ?? 0) + revisionSteps[change]

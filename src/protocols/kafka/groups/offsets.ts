@@ -72,7 +72,10 @@ interface Topic<Partition> {
   readonly partitions: readonly Partition[]
 }
 
-type AskedGroup = RequestOf<typeof offsetFetch>['groups'][number]
+type AskedGroup = RequestOf<typeof offsetFetch>['groups'][number] & { readonly isStable?: boolean | undefined }
+type Committer = Omit<RequestOf<typeof offsetCommit>, 'retentionMs' | 'topics'> & {
+  readonly topics: readonly Topic<unknown>[]
+}
 type PartitionResult = Omit<OffsetResult, 'error'> & { readonly index: number; readonly errorCode: ErrorCode }
 
 interface FetchedGroup {
@@ -101,8 +104,9 @@ export function offsetHandlers(coordinator: Coordinator): Handler[] {
       commit(coordinator, request, call)
     }),
     handler(offsetFetch, (request, { peer, version, respond }) => {
+      const isStable = version < 7 ? undefined : request.requiresStable
       const fetch = (asked: AskedGroup, then: (group: FetchedGroup) => void): void =>
-        fetchGroup(coordinator, peer, asked, (group) => {
+        fetchGroup(coordinator, peer, { ...asked, isStable }, (group) => {
           const mayBeUnstable = request.requiresStable && coordinator.group(peer, asked.group) !== undefined
           then(version < 2 ? group : forRetry(group, mayBeUnstable))
         })
@@ -142,11 +146,11 @@ function commit(
       topics,
       (name, { index, offset, metadata }, answer) => {
         const address = context.topics.addressOf(peer, name, index)
+        const invalid = commitRefusal(offset, metadata)
         if (denied.has(name)) answer({ error: ErrorCode.groupAuthorizationFailed })
         else if (error !== ErrorCode.none) answer({ error })
         else if (address === undefined) answer({ error: ErrorCode.unknownTopicOrPartition })
-        else if (metadata.length > maxMetadataChars) answer({ error: ErrorCode.offsetMetadataTooLarge })
-        else if (!Number.isSafeInteger(offset)) answer({ error: ErrorCode.offsetOutOfRange })
+        else if (invalid !== undefined) answer({ error: invalid })
         else offsets(address, { type: 'commit', offset, metadata }, answer)
       },
       (results) => respond({ topics: results }),
@@ -154,12 +158,23 @@ function commit(
   })
 }
 
-/** A client that selects its partitions itself has no generation. It may commit while the group has no members. */
-function checkCommitter(coordinator: Coordinator, peer: Peer, sent: RequestOf<typeof offsetCommit>): ErrorCode {
-  const group = coordinator.group(peer, sent.group)
-  const others = coordinator.groups(peer, sent.group).filter((each) => each !== group)
+export function commitRefusal(offset: number, metadata: string): ErrorCode | undefined {
+  if (metadata.length > maxMetadataChars) return ErrorCode.offsetMetadataTooLarge
+  return Number.isSafeInteger(offset) ? undefined : ErrorCode.offsetOutOfRange
+}
+
+/** Whether other users read one of the topics under the name of the group, in which the client's user is no member. */
+export function isReadByOthers(coordinator: Coordinator, peer: Peer, sent: Committer): boolean {
+  const own = coordinator.group(peer, sent.group)
+  const others = coordinator.groups(peer, sent.group).filter((each) => each !== own)
   const names = sent.topics.map(({ name }) => name)
-  if (groupsReading(others, names).length > 0) return ErrorCode.unknownMemberId
+  return groupsReading(others, names).length > 0
+}
+
+/** A client that selects its partitions itself has no generation. It may commit while the group has no members. */
+export function checkCommitter(coordinator: Coordinator, peer: Peer, sent: Committer): ErrorCode {
+  if (isReadByOthers(coordinator, peer, sent)) return ErrorCode.unknownMemberId
+  const group = coordinator.group(peer, sent.group)
   if (group) return group.checkCommit(claimOf(peer, sent), sent.generation)
   return sent.generation < 0 ? ErrorCode.none : ErrorCode.unknownMemberId
 }
@@ -167,12 +182,12 @@ function checkCommitter(coordinator: Coordinator, peer: Peer, sent: RequestOf<ty
 function fetchGroup(
   coordinator: Coordinator,
   peer: Peer,
-  { group, topics }: AskedGroup,
+  { group, topics, isStable }: AskedGroup,
   then: (fetched: FetchedGroup) => void,
 ): void {
   const { context } = coordinator
   const refusal = topics === null ? coordinator.refusal(peer, group) : coordinator.fetchRefusal(peer, group)
-  if (topics === null && refusal === undefined) return fetchAll(coordinator, peer, group, then)
+  if (topics === null && refusal === undefined) return fetchAll(coordinator, peer, { group, topics, isStable }, then)
   const offsets = coordinator.offsetsOf(peer, group)
   const asked = withoutRepetitions(topics ?? [])
   deniedTopics(context, peer, group, refusal ? [] : asked.map(({ name }) => name), 'use', (denied) =>
@@ -182,13 +197,16 @@ function fetchGroup(
         const address = context.topics.addressOf(peer, name, index)
         if (refusal !== undefined || denied.has(name)) answer({ error: refusal ?? ErrorCode.groupAuthorizationFailed })
         else if (address === undefined) answer(coordinator.knowsAllStreams ? { error: ErrorCode.none } : tryAgain)
-        else offsets(address, { type: 'fetch' }, answer)
+        else
+          offsets(address, { type: 'fetch', isStable }, (result) =>
+            answer(result.error === ErrorCode.unstableOffsetCommit ? { ...result, offset: storedOffset } : result),
+          )
       },
       (results) => {
-        // From version 2 on, clients try again only after an error of the whole group.
+        // From version 2 on, clients try again only after an error of the whole group, or for an unstable offset.
         const failed = results
           .flatMap(({ partitions }) => partitions)
-          .find(({ errorCode }) => errorCode !== ErrorCode.none)
+          .find(({ errorCode }) => errorCode !== ErrorCode.none && errorCode !== ErrorCode.unstableOffsetCommit)
         then({ group, topics: results, errorCode: refusal ?? failed?.errorCode ?? ErrorCode.none })
       },
     ),
@@ -204,7 +222,7 @@ function forRetry(answer: FetchedGroup, mayBeUnstable: boolean): FetchedGroup {
   const { group, errorCode } = answer
   if (errorCode !== tryAgain.error && errorCode !== ErrorCode.notCoordinator) return answer
   const isUsable = ({ errorCode: error }: PartitionResult): boolean =>
-    error === ErrorCode.none || error === tryAgain.error
+    error === ErrorCode.none || error === tryAgain.error || error === ErrorCode.unstableOffsetCommit
   const all = answer.topics.flatMap(({ partitions }) => partitions)
   if (!mayBeUnstable || all.length === 0 || !all.every(isUsable)) return { group, errorCode, topics: [] }
   const unstable = { errorCode: ErrorCode.unstableOffsetCommit, offset: storedOffset }
@@ -215,7 +233,12 @@ function forRetry(answer: FetchedGroup, mayBeUnstable: boolean): FetchedGroup {
   return { group, errorCode: ErrorCode.none, topics }
 }
 
-function fetchAll(coordinator: Coordinator, peer: Peer, group: string, then: (fetched: FetchedGroup) => void): void {
+function fetchAll(
+  coordinator: Coordinator,
+  peer: Peer,
+  { group, isStable }: AskedGroup,
+  then: (fetched: FetchedGroup) => void,
+): void {
   coordinator.list(peer, group, (rows) => {
     if (typeof rows === 'number') return then({ group, topics: [], errorCode: rows })
     const all = rows.map(([, address]) => ({
@@ -224,7 +247,7 @@ function fetchAll(coordinator: Coordinator, peer: Peer, group: string, then: (fe
     }))
     const names = all.map(({ name }) => name)
     deniedTopics(coordinator.context, peer, group, names, 'filter', (denied) =>
-      fetchGroup(coordinator, peer, { group, topics: all.filter(({ name }) => !denied.has(name)) }, then),
+      fetchGroup(coordinator, peer, { group, isStable, topics: all.filter(({ name }) => !denied.has(name)) }, then),
     )
   })
 }

@@ -2,6 +2,8 @@ import type { Broker } from '../../../broker/broker.ts'
 import { topicPrefixOf } from '../../../destinations/address.ts'
 import type { Destinations } from '../../../destinations/destinations.ts'
 import { MessageStream } from '../../../destinations/stream/stream.ts'
+import type { StreamReader } from '../../../destinations/stream/reader.ts'
+import { type PendingOffset, sizeOfPending } from '../../../destinations/stream/pending-offsets.ts'
 import { MqttError } from '../../../base/message/reason.ts'
 import type { Store } from '../../../store/port.ts'
 import type { Quota } from '../../../base/quotas/quotas.ts'
@@ -9,7 +11,8 @@ import { logStartOf } from '../records/leader.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import type { CopiedStreams } from './copied-streams.ts'
 import { isLongGroupId, shortGroupId } from './group-ids.ts'
-import { applyCommit, committedOffset, hasMqttMembers, servedStream } from './group-positions.ts'
+import { applyCommit, committedOffset, hasMqttMembers, pendingOf, servedStream } from './group-positions.ts'
+import { withPending } from './pending-offsets.ts'
 import { unlessOutage } from '../../../store/replica-outage.ts'
 
 interface Commit {
@@ -18,7 +21,19 @@ interface Commit {
   readonly metadata: string
 }
 
-export type PartitionAction = Commit | { readonly type: 'fetch' | 'delete' }
+interface Prepare extends PendingOffset {
+  readonly type: 'prepare'
+  /** See `UnfencedReads`. */
+  readonly isUnfenced?: boolean | undefined
+}
+
+interface Fetch {
+  readonly type: 'fetch'
+  /** Whether a pending offset makes the client wait. Undefined: its version of the request cannot say so. */
+  readonly isStable?: boolean | undefined
+}
+
+export type PartitionAction = Commit | Prepare | Fetch | { readonly type: 'delete' }
 
 export type PartitionCall = PartitionAction & {
   readonly address: string
@@ -49,14 +64,19 @@ export interface OffsetResult {
   readonly error: ErrorCode
   readonly offset?: number | undefined
   readonly metadata?: string | undefined
-  /** The higher epoch that has caused the error. */
+  /** The other epoch that has caused the error. */
   readonly fencedBy?: number
+  /** The fetch has not stored its epoch. See `UnfencedReads`. */
+  readonly isUnfenced?: boolean
   readonly rows?: readonly GroupPartition[]
 }
 
 /** Clients repeat the request after a pause, and stay in their group. */
 export const tryAgain: OffsetResult = { error: ErrorCode.coordinatorLoadInProgress }
 const done: OffsetResult = { error: ErrorCode.none }
+const unfenced: OffsetResult = { ...done, isUnfenced: true }
+/** What OffsetFetch answers for a group without a commit. */
+const noOffset = -1
 /** A list repeats the id of a group for each partition, and must fit into one frame. */
 const maxListedLongIdChars = 16 * 1024 * 1024
 
@@ -106,23 +126,24 @@ export class StoredOffsets {
     const { address, group } = call
     const { copies } = this.#copied
     const place = this.#copied.placeOn(node, address, group)
-    if (place === undefined || call.type === 'delete') return tryAgain
+    if (place === undefined || call.type === 'delete' || call.type === 'prepare') return tryAgain
     const copy = copies.get(place)
     const storedEpoch = copy?.epoch ?? 0
     const { epoch = storedEpoch } = call
     if (epoch < storedEpoch) return { error: ErrorCode.notCoordinator, fencedBy: storedEpoch }
     const known = copy?.offset === undefined ? undefined : copy
+    if (known?.isTransactional && (call.type === 'commit' || call.isStable !== false)) return tryAgain
     if (call.type === 'commit') {
       const position = { offset: call.offset, metadata: call.metadata, epoch, owner: (known ?? call).owner }
       if (!copies.hasSpace(place, position)) return { error: ErrorCode.invalidCommitOffsetSize }
       copies.set(place, position, 'absent')
       return done
     }
-    if (known) return { ...done, offset: known.offset, metadata: known.metadata }
+    if (known) return { ...unfenced, offset: known.offset, metadata: known.metadata }
     const { knownReaders, groupStarts } = this.#destinations.readers
     const hasLostOffset = knownReaders.hasReadOtherHash(`${address}/group/${group}`, place.streamHash)
     // Such a group begins with the oldest record, whose offset only the partition's node knows.
-    return hasLostOffset || groupStarts.readsAll(address, group) ? tryAgain : done
+    return hasLostOffset || groupStarts.readsAll(address, group) ? tryAgain : unfenced
   }
 
   /** Lists the offsets in the partitions of an unreachable node. */
@@ -153,34 +174,62 @@ export class StoredOffsets {
     if (call.type !== 'fetch' && reader && hasMqttMembers(reader))
       return { error: call.type === 'delete' ? ErrorCode.nonEmptyGroup : ErrorCode.inconsistentGroupProtocol }
     if (call.type === 'commit') return this.#commit(stream, call, epoch)
-    const hosted = this.#destinations.hosted.get(stream.address)!
-    // Without an offset, a client would begin at the end, and skip the first records of a new partition.
-    if (reader === undefined)
-      return hosted.hasLostOffset(stream.groupKeyOf(call.group)) || stream.isAllNewFor(call.group)
-        ? { ...done, offset: logStartOf(stream) }
-        : done
+    if (call.type === 'prepare') return this.#prepare(stream, call, epoch)
+    if (reader === undefined) return { ...unfenced, offset: this.#startOf(stream, call.group) }
     if (call.type === 'delete') {
       stream.removeReader(reader)
       return done
     }
     if (epoch > stored.epoch) stream.setCommit(reader, { ...stored, epoch })
     reader.save()
+    if (call.isStable && pendingOf(reader).length > 0) return { error: ErrorCode.unstableOffsetCommit }
     return { ...done, offset: committedOffset(this.#destinations, stream, reader), metadata: stored.metadata }
   }
 
-  #commit(
+  /** For a group without a position. Without an offset, a client would begin at the end, and skip the first records of a new partition. */
+  #startOf(stream: MessageStream, group: string): number | undefined {
+    const hosted = this.#destinations.hosted.get(stream.address)!
+    return hosted.hasLostOffset(stream.groupKeyOf(group)) || stream.isAllNewFor(group) ? logStartOf(stream) : undefined
+  }
+
+  #commit(stream: MessageStream, call: PartitionCall & Commit, epoch: number): OffsetResult {
+    const { group, offset, metadata } = call
+    const more = 2 * (metadata.length - (stream.group(group)?.commit?.metadata.length ?? 0))
+    return this.#change(stream, call, more, (reader) => applyCommit(stream, reader, offset, { epoch, metadata }))
+  }
+
+  #prepare(stream: MessageStream, call: PartitionCall & Prepare, epoch: number): OffsetResult {
+    const { group, transaction, offset, metadata } = call
+    const known = stream.group(group)
+    const before = known?.commit?.transactions
+    if (call.isUnfenced && before && before.epoch !== epoch)
+      return { error: ErrorCode.notCoordinator, fencedBy: before.epoch }
+    const transactions = withPending(before, { transaction, offset, metadata }, epoch)
+    if (transactions === undefined) return tryAgain
+    const start = known ? undefined : (this.#startOf(stream, group) ?? noOffset)
+    return this.#change(stream, call, sizeOfPending(call), (reader) => {
+      const commit = { metadata: '', ...reader.commit, epoch, transactions }
+      if (start === undefined) return stream.setCommit(reader, commit)
+      // Until a transaction commits, a fetch gets the same answer as without a position, and the group has read nothing.
+      reader.seek(logStartOf(stream))
+      applyCommit(stream, reader, start, commit)
+    })
+  }
+
+  /** Creates the position if it is missing. @param more the bytes of memory that the change adds */
+  #change(
     stream: MessageStream,
-    { group, owner, offset, metadata }: PartitionCall & Commit,
-    epoch: number,
+    { group, owner }: PartitionCall,
+    more: number,
+    change: (reader: StreamReader) => void,
   ): OffsetResult {
     const known = stream.group(group)
-    const more = 2 * (metadata.length - (known?.commit?.metadata.length ?? 0))
     const quota = this.#quota
     if (more > 0 && (known ? quota.refuseGrowth(known.owner ?? owner, more, 0) : quota.refuse(owner, more)))
       return { error: ErrorCode.invalidCommitOffsetSize }
     try {
       const reader = known ?? stream.placeGroup(group, 'latest', owner)
-      applyCommit(stream, reader, offset, { epoch, metadata })
+      change(reader)
       this.#copied.write(stream, group)
       reader.save()
       return done

@@ -107,7 +107,6 @@ export class KafkaTransactions {
   addOffsets(
     peer: Peer,
     producer: ProducerFields,
-    _group: string,
     offsetPartitions: readonly string[],
     then: (result: TransactionName | ErrorCode) => void,
   ): void {
