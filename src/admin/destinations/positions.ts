@@ -70,7 +70,15 @@ export function offsetOfLast(log: MessageLog, count: number): number {
 
 function offsetOfLastCommitted(log: MessageLog, count: number): number {
   let offset = log.committed.end
-  for (let left = count; left > 0 && offset > 0; left--) offset = previous(log, offset)
+  for (let left = count; left > 0 && offset > 0; left--) {
+    offset = previous(log, offset)
+    const summary = offset < 0 ? undefined : log.segmentAt(offset)?.summary
+    // The rest of a segment without removals is counted at once.
+    if (summary === undefined || summary.messages < summary.end - summary.first || offset - summary.first >= left)
+      continue
+    left -= offset - summary.first - log.committed.hidden.count(summary.first, offset)
+    offset = summary.first
+  }
   return Math.max(0, offset)
 }
 

@@ -212,7 +212,7 @@ export class Dispatcher {
     else if (
       this.pulls.isAnyWaiting &&
       !this.#awaitsDisk &&
-      this.lanes.every(({ log }) => this.#policy.endOf(log) >= log.end)
+      this.lanes.every(({ log }) => this.#policy.endOf(log) >= log.committed.end)
     )
       this.pulls.answerEmpty()
     this.#policy.dispatched()
