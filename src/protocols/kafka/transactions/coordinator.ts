@@ -86,7 +86,9 @@ export class TransactionCoordinator {
 
   serve(call: CoordinatorCall, answer: Answer): void {
     const result = this.#handle(call, answer)
-    if (result !== undefined) answerWhenDurable(this.#parts.store, answer, result)
+    // A participant that keeps waiting relies on nothing, so a long transaction causes no syncs.
+    if (call.type === 'check' && result === done) answer(result)
+    else if (result !== undefined) answerWhenDurable(this.#parts.store, answer, result)
   }
 
   /** Aborts an open transaction. Its producer is fenced, but may ask for the next epoch. */
@@ -120,7 +122,9 @@ export class TransactionCoordinator {
     const state = this.#ids.get(call)
     if (call.type === 'init') return this.#init(call, state, answer)
     if (call.type === 'check') return this.#check(call, state)
-    if (state === undefined || state.isStale || state.producerId !== call.producerId) return unknownProducer
+    const isKnown = state !== undefined && !state.isStale && state.producerId === call.producerId
+    // Clients take `unknownProducer` as an abort and write the records again, but an earlier attempt may have committed them.
+    if (!isKnown) return call.type === 'end' && call.commits ? fenced : unknownProducer
     if (state.epoch !== call.epoch || call.epoch > maxEpoch) return fenced
     return call.type === 'add' ? this.#add(call, state, answer) : this.#end(call, state)
   }

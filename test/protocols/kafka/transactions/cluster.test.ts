@@ -7,7 +7,7 @@ import type { TestClusterOptions } from '../../../cluster/support/test-cluster.t
 import { kafkaOf } from '../support/client.ts'
 import { Producer, TransactionCluster } from './kit.ts'
 
-const { none, concurrentTransactions, invalidProducerIdMapping } = ErrorCode
+const { none, concurrentTransactions, producerFenced } = ErrorCode
 
 function start(options?: TestClusterOptions) {
   const cluster = new TransactionCluster(['a', 'b', 'c'], options)
@@ -88,7 +88,7 @@ test('the transactions of an evicted coordinator are aborted, and its return dis
   evict(cluster, 'a')
   expect(cluster.committed(['t'])).toEqual([])
   producer.bootstrap = 'b'
-  expect([producer.end(true), producer.init()]).toEqual([invalidProducerIdMapping, none])
+  expect([producer.end(true), producer.init()]).toEqual([producerFenced, none])
   producer.write('next', ['t'])
   cluster.restart('a')
   cluster.run(20_000)
@@ -110,11 +110,7 @@ test.for([true, false])(
     cluster.restart('a')
     cluster.run(10_000)
     cluster.powerCycle('a')
-    expect([producer.end(true), cluster.committed(), producer.init()]).toEqual([
-      invalidProducerIdMapping,
-      ['first'],
-      none,
-    ])
+    expect([producer.end(true), cluster.committed(), producer.init()]).toEqual([producerFenced, ['first'], none])
     expect([producer.write('third', ['t']).end(true), cluster.committed()]).toEqual([none, ['first', 'third']])
   },
 )

@@ -64,6 +64,21 @@ test('a time-out begins again at a restart, and its producer can continue with t
   expect(cluster.lines).toContainEqual(expect.stringContaining('transaction.timeout.ms'))
 })
 
+test('an idle id outlasts many changes of another one, which take no space', () => {
+  const { cluster, producer, broker } = start()
+  producer.write('x')
+  const hosted = broker.destinations.hosted.get(transactionsAddress)!
+  const ids = new IdLog(broker, hosted)
+  for (let number = 0; number < 10_000; number++) {
+    ids.set({ ...ids.all()[0]!, id: 'busy', number, transaction: undefined })
+    if (number % 1000 === 0) cluster.run(100)
+  }
+  cluster.run(3000)
+  expect(hosted.destination.logs[0]!.storedBytes).toBeLessThan(2000)
+  cluster.powerCycle('a')
+  expect([producer.end(true), cluster.committed()]).toEqual([none, ['x', 'x']])
+})
+
 test('after the last epoch, an id gets a new producer id', () => {
   const { cluster, producer, broker } = start()
   producer.init()
