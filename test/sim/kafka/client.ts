@@ -13,13 +13,15 @@ export const topic = 's'
 /** The program of a client. It yields the milliseconds that it waits. */
 export type Steps<Result = void> = Generator<number, Result, void>
 
-export interface Environment {
+export interface Environment<Checker = History> {
   readonly cluster: TestCluster
   readonly random: SimulationRandom
-  readonly history: History
+  readonly history: Checker
   /** Producers begin nothing new, and clients no longer fail. */
   readonly isEnding: boolean
 }
+
+export type AnyEnvironment = Environment<{ readonly partitions: number }>
 
 interface Connection {
   readonly client: KafkaTestClient
@@ -30,12 +32,15 @@ const timeoutMs = 8000
 
 /** The connections of one Kafka client. It reaches all nodes, also while they do not reach each other. */
 export class SimulatedClient {
-  readonly #environment: Environment
+  readonly #environment: AnyEnvironment
+  /** The one whose leaders it knows. */
+  readonly topic: string
   readonly #connections = new Map<string, Connection>()
   /** By partition. A leader is used until it fails. */
   readonly leaders = new Map<number, string | undefined>()
 
-  constructor(environment: Environment) {
+  constructor(environment: AnyEnvironment, name = topic) {
+    this.topic = name
     this.#environment = environment
   }
 
@@ -56,7 +61,7 @@ export class SimulatedClient {
 
   *leaderOf(partition: number): Steps<string | undefined> {
     if (this.leaders.get(partition) === undefined) {
-      const response = yield* this.call(this.anyNode, metadata, { topics: [{ name: topic }] })
+      const response = yield* this.call(this.anyNode, metadata, { topics: [{ name: this.topic }] })
       const partitions = response?.topics[0]!.partitions ?? []
       assert([0, this.#environment.history.partitions].includes(partitions.length), 'Metadata lacks partitions')
       const leaderId = partitions[partition]?.leaderId

@@ -3,21 +3,22 @@ import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { kafkaOf } from '../../protocols/kafka/support/client.ts'
 import { SimulationRandom } from '../random.ts'
-import { destinations, eventually, Workload } from './workload.ts'
+import { eventually, type WorkloadClass } from './workload.ts'
 
-/** Three nodes with a partitioned stream. They crash, lose their links, and are drained and replaced while clients use it. */
+/** Three nodes with partitioned streams. They crash, lose their links, and are drained and replaced while clients use them. */
 export class KafkaSimulation {
   readonly random: SimulationRandom
   readonly cluster: TestCluster
   readonly #print: ((line: string) => void) | undefined
+  readonly #Workload: WorkloadClass
   readonly #names = ['d', 'e', 'f']
   readonly #errors: string[] = []
   #draining: Machine | undefined = undefined
 
-  constructor(seed: number, print?: (line: string) => void) {
+  constructor(Workload: WorkloadClass, seed: number, print?: (line: string) => void) {
     const random = (this.random = new SimulationRandom(seed).fork(9))
     const options: TestClusterOptions = {
-      destinations,
+      destinations: Workload.destinations,
       joinsAll: true,
       skewMs: random.pick([0, 3000, 600_000]),
       withBroker: kafkaOf,
@@ -28,6 +29,7 @@ export class KafkaSimulation {
         if (level !== 'debug') print?.(`  ${name}: ${message} ${JSON.stringify(fields)}`)
       },
     }
+    this.#Workload = Workload
     this.#print = print
     this.cluster = new TestCluster(['a', 'b', 'c'], options, seed)
   }
@@ -36,7 +38,7 @@ export class KafkaSimulation {
   run(): number {
     const { cluster, random } = this
     cluster.run(random.pick([0, 5000]))
-    const workload = new Workload(cluster, random)
+    const workload = new this.#Workload(cluster, random, (line) => this.log(line))
     for (let round = 0; round < 2; round++) {
       this.#disturb(8, 3000)
       this.#repair()

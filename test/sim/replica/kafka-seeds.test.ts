@@ -2,53 +2,58 @@ import { expect } from 'vitest'
 import type { TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { kafkaOf } from '../../protocols/kafka/support/client.ts'
 import { searchSeeds } from '../../support/search.ts'
-import { destinations, eventually, Workload } from '../kafka/workload.ts'
+import { TransactionWorkload } from '../kafka/transactions/workload.ts'
+import { eventually, Workload, type WorkloadClass } from '../kafka/workload.ts'
 import { Deployment } from './deployment.ts'
 
 const nodes = ['a', 'b', 'c']
 
-searchSeeds(
-  'Kafka clients keep their records, order and offsets across takeovers and returns',
-  [1, 2],
-  (seed, print) => {
-    const errors: unknown[] = []
-    const options: TestClusterOptions = {
-      destinations,
-      withBroker: kafkaOf,
-      logged: ({ level, message, fields }, { name }) => {
-        const isOutage = message.startsWith('the replica is not reachable')
-        if (level === 'error' && 'err' in fields && !isOutage) errors.push(fields.err)
-        if (level !== 'debug') site.print?.(`${name}: ${message} ${JSON.stringify(fields)}`)
-      },
-    }
-    const site: Deployment = new Deployment(nodes, options, seed)
-    site.print = print && ((line) => print(`${Math.floor(site.time.now())} ${line}`))
-    site.devices.length = 0
-    // Simulated brokers that start together have the same random numbers, and would give out the same producer ids.
-    for (const machine of site.machines.values()) {
-      machine.start()
-      site.until(() => machine.isUp)
-    }
-    const { random } = site.begin()
-    const workload = new Workload(site, random.fork(9))
-    for (let round = 0; round < 2; round++) {
-      site.run(random.between(1000, 5000))
-      const name = random.pick(nodes)
-      fail(site, name)
-      site.run(random.below(random.pick([3000, 8000, 16_000])))
-      const runner = site.database.rows.get(name)!.standIn
-      if (runner !== undefined && random.chance(0.5)) {
-        fail(site, runner)
-        // An isolated stand-in does not learn that its node has returned.
-        if (!site.machine(name).isRunning) site.restart(name)
-        site.run(random.below(8000))
-      }
-      repair(site)
-    }
-    expect(workload.finish()).toBeGreaterThan(0)
-    expect(errors).toEqual([])
-  },
+searchSeeds('Kafka clients keep their records, order and offsets across takeovers and returns', [1, 2], (seed, print) =>
+  run(Workload, seed, print),
 )
+
+searchSeeds('Kafka transactions are atomic across takeovers and returns', [1, 4], (seed, print) =>
+  run(TransactionWorkload, seed, print),
+)
+
+function run(Clients: WorkloadClass, seed: number, print?: (line: string) => void): void {
+  const errors: unknown[] = []
+  const options: TestClusterOptions = {
+    destinations: Clients.destinations,
+    withBroker: kafkaOf,
+    logged: ({ level, message, fields }, { name }) => {
+      const isOutage = message.startsWith('the replica is not reachable')
+      if (level === 'error' && 'err' in fields && !isOutage) errors.push(fields.err)
+      if (level !== 'debug') site.print?.(`${name}: ${message} ${JSON.stringify(fields)}`)
+    },
+  }
+  const site: Deployment = new Deployment(nodes, options, seed)
+  site.print = print && ((line) => print(`${Math.floor(site.time.now())} ${line}`))
+  site.devices.length = 0
+  // Simulated brokers that start together have the same random numbers, and would give out the same producer ids.
+  for (const machine of site.machines.values()) {
+    machine.start()
+    site.until(() => machine.isUp)
+  }
+  const { random } = site.begin()
+  const workload = new Clients(site, random.fork(9), site.print)
+  for (let round = 0; round < 2; round++) {
+    site.run(random.between(1000, 5000))
+    const name = random.pick(nodes)
+    fail(site, name)
+    site.run(random.below(random.pick([3000, 8000, 16_000])))
+    const runner = site.database.rows.get(name)!.standIn
+    if (runner !== undefined && random.chance(0.5)) {
+      fail(site, runner)
+      // An isolated stand-in does not learn that its node has returned.
+      if (!site.machine(name).isRunning) site.restart(name)
+      site.run(random.below(8000))
+    }
+    repair(site)
+  }
+  expect(workload.finish()).toBeGreaterThan(0)
+  expect(errors).toEqual([])
+}
 
 function fail(site: Deployment, name: string): void {
   if (!site.machine(name).ready) return
