@@ -133,7 +133,10 @@ test('an isolated node redirects the clients that have continued on its stand-in
   expect(valuesFrom(current, baseOffset)).toEqual(['v0', 'v1', 'v2'])
 })
 
-test('an isolated stand-in reports no missing batch after its node has returned', () => {
+test.each([
+  ['batch', batch(3)],
+  ['transaction', encodeBatch([{ value: 'v' }], { producer: 8, sequence: 0, attributes: 0x10 })],
+])('an isolated stand-in reports no missing %s after its node has returned', (_what, records) => {
   const { site, runner, client } = takeOver()
   expect(produced(client, batch(1)).errorCode).toBe(ErrorCode.none)
   const others = nodes.filter((node) => node !== runner)
@@ -141,8 +144,8 @@ test('an isolated stand-in reports no missing batch after its node has returned'
   site.partition([runner], others)
   site.restart(first)
   site.until(() => site.database.rows.get(first)!.standIn === undefined)
-  // The lease of the stand-in has not ended, but the node may already have batch 2.
-  expect(produced(client, batch(3)).errorCode).toBe(ErrorCode.notLeaderOrFollower)
+  // The lease of the stand-in has not ended, but the node may already have batch 2 or the transaction.
+  expect(produced(client, records).errorCode).toBe(ErrorCode.notLeaderOrFollower)
 })
 
 test('a node that holds its replica reports a missing batch and an offset after the end', () => {

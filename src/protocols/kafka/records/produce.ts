@@ -201,8 +201,9 @@ export class Producers implements KafkaService {
           const { refusal, why, index } = result
           if (index !== undefined) answer.recordErrors = [{ index, message: why ?? null }]
           setError(errorCodes[refusal], why)
-          if (answer.errorCode !== ErrorCode.outOfOrderSequenceNumber || store.replica === undefined) return then()
-          // A process that has replaced this one may have the missing batches. A write to the replica shows that there is none.
+          const isMissing = answer.errorCode === ErrorCode.outOfOrderSequenceNumber || refusal === 'transaction-state'
+          if (!isMissing || store.replica === undefined) return then()
+          // A process that has replaced this one may have the batches or the transaction. A write to the replica shows that there is none.
           return then({
             holder,
             wait: (done) => store.whenDurable(store.sync(), done),
