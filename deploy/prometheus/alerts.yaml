@@ -249,6 +249,14 @@ groups:
             godwit status names it. Restart or disconnect it; if a consumer of a queue needs more time, raise
             ackSeconds.
 
+      - alert: GodwitTransactionOpen
+        expr: godwit_alarms{kind="transaction-open"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A Kafka transaction holds back the readers of a stream on {{ $labels.instance }}'
+          description: >-
+            godwit streams transactions lists it. Restart its producer, or end it with godwit streams abort.
+
       - alert: GodwitQueuesFillDisk
         expr: godwit_alarms{kind="disk-filling"} > 0
         labels: { severity: warning }

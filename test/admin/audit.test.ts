@@ -91,6 +91,7 @@ const changes: readonly Change[] = [
   ['POST /v1/streams/log/groups/reset', { group: 'g', to: 0 }, 'done', group],
   ['POST /v1/streams/log/groups/rewind', { group: 'g', messages: 1 }, 'done', group],
   ['POST /v1/streams/log/groups/delete', { group: 'g' }, 'done', group],
+  ['POST /v1/kafka/transactions/abort', { id: 'copy', user: 'ann' }, 'failed', { id: 'copy', user: 'ann' }],
   ['POST /v1/streams/log/trim', { before: 1 }, 'done', log],
   ['POST /v1/streams/log/replay', { client: 'nobody', since: 0 }, 'failed', { ...log, client: 'nobody' }],
   ['DELETE /v1/streams/log', undefined, 'done', log],

@@ -8,6 +8,7 @@ import { BusiestSampler } from '../../src/admin/sessions/busiest.ts'
 import { messageRoutes } from '../../src/admin/routes/diagnostics.ts'
 import { deadLetterRoutes, delayedRoutes } from '../../src/admin/routes/stored-messages.ts'
 import { exchangeRoutes } from '../../src/admin/routes/exchanges.ts'
+import { kafkaTransactionRoutes } from '../../src/admin/routes/kafka-transactions.ts'
 import { streamRoutes } from '../../src/admin/routes/streams.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
@@ -81,6 +82,7 @@ export class SimOperator {
       ),
       ...workQueueRoutes(new DestinationAdmin('queue', services, self)),
       ...streamRoutes(new DestinationAdmin('stream', services, self), new SessionAdmin(services, self)),
+      ...kafkaTransactionRoutes(broker, self),
       ...exchangeRoutes(broker),
       ...deadLetterRoutes(services, self),
       ...delayedRoutes(services, self),

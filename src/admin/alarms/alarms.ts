@@ -27,6 +27,7 @@ import { OutputAlarms } from './outputs.ts'
 import { type ComparedNodes, kafkaAddressAlarms, type KafkaNodes, settingsAlarms } from './settings.ts'
 import { SlowReplicaAlarm } from './slow-replica.ts'
 import { TakeoverRoomAlarm } from './takeover-room.ts'
+import { transactionAlarms } from './transactions.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
@@ -83,6 +84,7 @@ export class Alarms {
       new ClientAlarms(services),
       new LimitAlarms(services),
       new ClockAlarms(node.broker.parts),
+      { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },
       { problems: () => namelessAlarms(this.census.overdue) },

@@ -24,6 +24,7 @@ export const alarmKinds = {
   'output-removed': { severity: 'warning', summary: 'an output that is no longer configured has unsent messages' },
   'dead-letters': { severity: 'warning', summary: 'there are new dead letters' },
   stalled: { severity: 'warning', summary: 'a consumer does not acknowledge its messages' },
+  'transaction-open': { severity: 'warning', summary: 'a Kafka transaction holds back the readers of a stream' },
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },
   limit: { severity: 'warning', summary: 'a shared limit is nearly reached, or refuses requests' },
   'replica-slow': { severity: 'warning', summary: 'the database of the replica answers slowly' },

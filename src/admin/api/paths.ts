@@ -184,6 +184,7 @@ export const paths = {
     preview: get('/v1/outputs/:name/preview'),
     why: post('/v1/why/outputs'),
   },
+  kafkaTransactions: { list: get('/v1/kafka/transactions'), abort: post('/v1/kafka/transactions/abort') },
   queues: { ...destinationPaths('/v1/queues'), purge: remove('/v1/queues/:name/messages') },
   streams: {
     ...destinationPaths('/v1/streams'),

@@ -61,13 +61,14 @@ export const clientOrders = ['published', 'copies', 'dropped'] as const
 
 const names = z.object({
   client: z.string().optional(),
-  user: z.string().optional().describe('A user whose clients cannot be told apart.'),
+  user: z.string().optional().describe('A user whose clients cannot be told apart, or the user of a transaction.'),
   tenant: z.string().optional(),
   source: z.string().optional().describe('`$queue/NAME` or `$stream/NAME`.'),
   group: z.string().optional().describe('A consumer group of the stream, or a group of devices.'),
   node: z.string().optional(),
   output: z.string().optional().describe('An output or bridge.'),
   command: z.string().optional().describe('The id of a command for devices.'),
+  transaction: z.string().optional().describe('The `transactional.id` of a Kafka producer.'),
   owner: z.string().optional().describe('Whose share of a limit it is.'),
   file: z.string().optional().describe('The file of a certificate, or of users.'),
 })

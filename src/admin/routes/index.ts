@@ -32,6 +32,7 @@ import { eventRoutes, messageRoutes, traceRoutes } from './diagnostics.ts'
 import { exchangeRoutes } from './exchanges.ts'
 import { healthRoutes } from './health.ts'
 import { historyRoutes } from './history.ts'
+import { kafkaTransactionRoutes } from './kafka-transactions.ts'
 import { liveRoutes, logInRoutes } from './dashboard.ts'
 import { outputRoutes } from './outputs.ts'
 import { queueRoutes, sessionRoutes } from './sessions.ts'
@@ -107,6 +108,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     }),
     ...workQueueRoutes(new DestinationAdmin('queue', services, node.name)),
     ...streamRoutes(new DestinationAdmin('stream', services, node.name), sessions),
+    ...kafkaTransactionRoutes(broker, node.name),
     ...exchangeRoutes(broker),
     ...outputRoutes(new OutputAdmin(broker, node.outputs, node.name)),
     ...storedOutputRoutes(broker, node.storedOutputs, node.outputs, node.name),

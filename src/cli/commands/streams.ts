@@ -23,6 +23,7 @@ import { parsePosition, positionRule } from '../support/destinations/position.ts
 import { listCommand, peekCommand, showCommand } from '../support/destinations/show.ts'
 import { plural } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
+import { abortCommand, transactionsCommand } from './streams/transactions.ts'
 
 /** A partition that is not counted has no figures, and a total has no offset. */
 type GroupRow = { readonly group: string } & Partial<
@@ -75,6 +76,8 @@ export function streamsCommand(io: Io): Command {
     .addCommand(partitionFlag(resetCommand(io)))
     .addCommand(partitionFlag(rewindCommand(io)))
     .addCommand(replayCommand(io))
+    .addCommand(transactionsCommand(io))
+    .addCommand(abortCommand(io))
 }
 
 function removeCommand(io: Io): Command {

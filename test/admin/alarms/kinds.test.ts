@@ -22,6 +22,7 @@ import { freePort, root } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
 import { liveEvents, openLink } from '../dashboard/kit.ts'
 import { type AdminNode, adminNode } from '../node.ts'
+import { nodeWithTransaction } from '../open-transaction.ts'
 import { ScriptedSink, scriptedOutput } from '../outputs/kit.ts'
 import { alarmsAt, offline, patient, destinations, subscribed, useClock, useCluster } from './kit.ts'
 
@@ -114,6 +115,12 @@ const causes: Record<AlarmKind, Cause> = {
       await client.disconnect()
     }
     return { node, names: { group: 'meters' }, end: () => pass(7200) }
+  },
+  async 'transaction-open'(pass) {
+    const node = await nodeWithTransaction('copy')
+    pass(31)
+    const end = () => node.ask('POST', '/v1/kafka/transactions/abort', { id: 'copy' })
+    return { node, names: { transaction: 'copy', source: '$stream/s' }, end }
   },
   async 'command-stopped'() {
     const node = await adminNode()

@@ -59,7 +59,9 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="dead-letters"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="dead-letters"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="stalled"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="transaction-open"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="stalled"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="transaction-open"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="disk-filling"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="disk-filling"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="limit"}', values: '0x90' }
@@ -126,6 +128,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitOutputRemoved"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDeadLetters"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitConsumerStalled"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitTransactionOpen"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitQueuesFillDisk"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitLimitReached"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReplicaSlow"}', value: 1 }
