@@ -58,7 +58,7 @@ test('the stores of the current format have a row in each table from format 7 on
     expect(await listed.code).toBe(0)
     for (const table of Object.keys((JSON.parse(listed.out.text) as { tables: object }).tables)) used.add(table)
   }
-  for (const folder of ['partition', 'kafka'])
+  for (const folder of ['partition', 'kafka', 'transactions'])
     for (const { disk, name } of machinesOf(nodeFolders(join(golden, folder))).machines.values())
       for (const [table, { size }] of readStore({ disk, storeId: name.charCodeAt(0) }).tables)
         if (size > 0) used.add(table)
