@@ -8,6 +8,7 @@ const file = (name, path) => ({ name, isThere: () => existsSync(path) })
 const compiler = [program('cc')]
 const mqload = [...compiler, file('libssl-dev', '/usr/include/openssl/ssl.h')]
 const postgres = [file('postgresql', '/usr/lib/postgresql')]
+const confluentKafka = file('python3-confluent-kafka', '/usr/lib/python3/dist-packages/confluent_kafka')
 const blockDevice = {
   name: 'a temporary folder on a block device',
   isThere() {
@@ -27,7 +28,7 @@ export const tinySizes = {
   'amqp-delayed': { runs: ['--messages 1000 --seconds 3'] },
   availability: {
     runs: ['--brokers godwit --runs 1 --megabytes 2 --only crash,partition,rate --baseline dist/main.js'],
-    needs: [...postgres, ...mqload, file('python3-confluent-kafka', '/usr/lib/python3/dist-packages/confluent_kafka')],
+    needs: [...postgres, ...mqload, confluentKafka],
   },
   cluster: { runs: ['--quick'] },
   commands: { runs: ['--connected 20 --sleeping 200'] },
@@ -42,7 +43,10 @@ export const tinySizes = {
   fleet: { runs: ['--rounds 1 --contenders godwit --only pairs,connect-tls'], needs: mqload },
   'idle-memory': { runs: ['--clients 30'] },
   instructions: { runs: ['.'], needs: [program('valgrind')] },
-  kafka: { runs: ['1', 'volume'], needs: [program('kcat')] },
+  kafka: {
+    runs: ['1', 'volume', 'transactions 1', 'against dist/main.js 1'],
+    needs: [program('kcat'), confluentKafka],
+  },
   metrics: { runs: ['--rounds 1 --connections 10'] },
   outputs: {
     runs: [
