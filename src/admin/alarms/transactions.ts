@@ -34,6 +34,6 @@ function alarmOf({ owner, id, first }: OpenTransaction, source: string): AlarmCa
       `and holds back the readers of ${source} at offset ${first}`,
     remedy:
       'restart its producer, or abort it (godwit streams abort ID --user NAME); if godwit streams transactions does not ' +
-      'list it as open, start the nodes that are down, and check that they have a Kafka listener',
+      'list it as open, check that all nodes run with a Kafka listener',
   }
 }
