@@ -60,7 +60,11 @@ function* sendBatches({ history }: Environment, client: SimulatedClient, index: 
 }
 
 /** It repeats nothing. Each connection has its own keys, because MQTT keeps no order between nodes. */
-export function* mqttPublisher(environment: Environment, name: string): Steps {
+export function* mqttPublisher(
+  environment: Environment<{ readonly confirmed: Set<string> }>,
+  name: string,
+  to?: string,
+): Steps {
   const { cluster, random, history } = environment
   for (let connections = 0; !environment.isEnding; connections++) {
     yield 100
@@ -76,7 +80,7 @@ export function* mqttPublisher(environment: Environment, name: string): Steps {
     while (!environment.isEnding && machine.process === process && client.state !== 'closed') {
       const key = `${client.id}-${random.below(6)}`
       const value = `${key} ${values.size}`
-      values.set(client.publish(`t/${key}`, value), value)
+      values.set(client.publish(to ?? `t/${key}`, value), value)
       yield random.below(random.pick([5, 300]))
     }
   }

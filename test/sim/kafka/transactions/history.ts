@@ -27,8 +27,19 @@ export interface Transaction {
   readonly offsets: Map<number, number>
 }
 
+export const compactedTopic = 'table'
+/** The start of each value that is written without a transaction. */
+export const plainPrefix = 'plain'
+
+/** The key of all records of a transaction. */
+export function keyOf(transaction: number): string {
+  return String(transaction % 11)
+}
+
 /** What the clients were told. Its methods throw when a guarantee is broken. A partition is named `TOPIC:INDEX`. */
 export class TransactionHistory {
+  /** Values without a transaction. */
+  readonly confirmed = new Set<string>()
   readonly #transactions: Transaction[] = []
   /** By producer id: the epochs that were given out. */
   readonly #epochs = new Map<number, number[]>()
@@ -72,6 +83,7 @@ export class TransactionHistory {
   }
 
   received(reader: string, value: string): void {
+    if (value.startsWith(plainPrefix)) return
     const transaction = this.#transactions[Number.parseInt(value)]
     assert(transaction, `${reader} has read ${JSON.stringify(value)}, which nobody has written`)
     this.committed(transaction, `${reader} has read "${value}"`)
@@ -80,7 +92,7 @@ export class TransactionHistory {
   /** A reader of committed records has moved from one offset to another, and has got `log` on the way. */
   read(partition: string, from: number, to: number, log: Log): void {
     for (const value of log.values()) this.received(`a reader of ${partition}`, value)
-    if (to > from) this.#reads.push({ partition, from, to, log })
+    if (to > from && !partition.startsWith(compactedTopic)) this.#reads.push({ partition, from, to, log })
   }
 
   /** @returns checks an answer of OffsetFetch with `require_stable` */
@@ -101,7 +113,8 @@ export class TransactionHistory {
     const records = this.#transactions.flatMap((one) => (one.state === 'committed' ? one.records : []))
     for (const { partition, offset, value } of records)
       assert(
-        logs.get(partition)!.get(offset) === value,
+        logs.get(partition)!.get(offset) === value ||
+          (partition.startsWith(compactedTopic) && isReplaced(logs.get(partition)!, offset, value)),
         `the committed "${value}" is missing at offset ${offset} of ${partition}`,
       )
     const values = new Set<string>()
@@ -110,11 +123,17 @@ export class TransactionHistory {
         assert(!values.has(value), `"${value}" is doubled in ${partition}`)
         values.add(value)
       }
+    for (const value of this.confirmed) assert(values.has(value), `"${value}" is lost`)
     for (const { partition, from, to, log } of this.#reads) {
       const expected = new Map([...logs.get(partition)!].filter(([offset]) => offset >= from && offset < to))
       assert.deepEqual(log, expected, `a reader has got other records from ${from} to ${to} of ${partition}`)
     }
   }
+}
+
+function isReplaced(log: Log, offset: number, value: string): boolean {
+  const key = keyOf(Number.parseInt(value))
+  return [...log].some(([at, later]) => at > offset && keyOf(Number.parseInt(later)) === key)
 }
 
 /** The target has one copy of each record of the source, in the same order. */

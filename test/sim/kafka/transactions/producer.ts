@@ -11,7 +11,7 @@ import type { Request } from '../../../protocols/kafka/support/client.ts'
 import { encodeBatch, produceRequest } from '../../../protocols/kafka/support/record-batches.ts'
 import { SimulatedClient, type Steps, topic as source } from '../client.ts'
 import { coordinatorOf, group, type GroupMember, mustJoin } from '../member.ts'
-import type { Identity, Transaction } from './history.ts'
+import { type Identity, keyOf, type Transaction } from './history.ts'
 import { transactionalBit, type TransactionEnvironment } from './readers.ts'
 
 /** One batch. */
@@ -107,7 +107,10 @@ export class TransactionalProducer {
     yield* this.#pause(0.003)
     const sequence = this.#sequences.get(partition) ?? 0
     this.#sequences.set(partition, sequence + suffixes.length)
-    const values = suffixes.map((suffix, at) => ({ value: `${number}.${records.length + at}${suffix}` }))
+    const values = suffixes.map((suffix, at) => ({
+      key: keyOf(number),
+      value: `${number}.${records.length + at}${suffix}`,
+    }))
     const batch = encodeBatch(values, {
       producer: identity.producerId,
       epoch: identity.producerEpoch,

@@ -36,7 +36,7 @@ export function* readCommitted(
   const partition = `${client.topic}:${index}`
   // A small answer ends within a transaction.
   const topics = [{ name: client.topic, partitions: [{ index, offset, maxBytes: random.pick([150, 20_000, 20_000]) }] }]
-  const request = { maxWaitMs: 200, minBytes: 1, isolationLevel: 1, topics }
+  const request = { maxWaitMs: 400, minBytes: 1, isolationLevel: 1, topics }
   const result = (yield* client.call(yield* client.leaderOf(index), fetch, request, 12))?.topics[0]!.partitions[0]
   if (result === undefined || retriable.includes(result.errorCode)) return void client.leaders.delete(index)
   assert(result.errorCode === ErrorCode.none, `offset ${offset} of ${partition} has error ${result.errorCode}`)

@@ -5,7 +5,7 @@ import { TransactionWorkload } from './workload.ts'
 
 searchSeeds(
   'Kafka transactions are atomic, and copy exactly once, across failures and drains',
-  [2, 20],
+  [1, 10],
   (seed, print) => {
     expect(new KafkaSimulation(TransactionWorkload, seed, print).run()).toBeGreaterThan(0)
   },

@@ -5,8 +5,9 @@ import type { SimulationRandom } from '../../random.ts'
 import { SimulatedClient, type Steps, topic as source } from '../client.ts'
 import type { Log } from '../history.ts'
 import { type Consume, coordinatorOf, GroupMember } from '../member.ts'
+import { mqttPublisher } from '../producers.ts'
 import { eventually, start } from '../workload.ts'
-import { checkCopies, TransactionHistory } from './history.ts'
+import { checkCopies, compactedTopic, plainPrefix, TransactionHistory } from './history.ts'
 import { TransactionalProducer } from './producer.ts'
 import {
   kafkaReader,
@@ -19,17 +20,21 @@ import {
 } from './readers.ts'
 
 const target = 'out'
+const topics = [source, target, compactedTopic]
 const indexes = [0, 1, 2]
 
-/** Writers commit and abort transactions in two topics, and the members of a group copy the first topic into the second. */
+/** Writers commit and abort transactions in three topics, and the members of a group copy the first topic into the second. */
 export class TransactionWorkload implements TransactionEnvironment {
   static readonly destinations = new Map(
-    [source, target].map((name) => [`$stream/${name}`, { ...streamDefaults, partitions: indexes.length }]),
+    topics.map((name) => [
+      `$stream/${name}`,
+      { ...streamDefaults, partitions: indexes.length, compact: name === compactedTopic, compactAfterSeconds: 1 },
+    ]),
   )
 
   readonly history: TransactionHistory
   isEnding = false
-  readonly #writers: readonly (() => boolean)[]
+  readonly #writers: (() => boolean)[]
   readonly #receivedByMqtt = new Set<string>()
 
   constructor(
@@ -44,11 +49,13 @@ export class TransactionWorkload implements TransactionEnvironment {
       new TransactionalProducer(this, 'shared', { hasRival: true }),
     ]
     this.#writers = writers.map((producer) => start(cluster, this.#write(producer)))
+    if (random.chance(0.5)) this.#writers.push(start(cluster, mqttPublisher(this, plainPrefix, `$stream/${target}`)))
     for (const [at, instanceId] of [null, null, 'static'].entries()) {
       const copy = this.#copier(new TransactionalProducer(this, `copier-${at}`))
       start(cluster, new GroupMember(this, instanceId).run(copy))
     }
     for (const index of indexes) start(cluster, kafkaReader(this, target, index))
+    start(cluster, kafkaReader(this, compactedTopic, 0))
     start(cluster, mqttReader(this, target, this.#receivedByMqtt))
     // Its requests also fence former members, which could hide that those of the members do not.
     if (random.chance(0.5)) start(cluster, watchOffsets(this))
@@ -63,7 +70,7 @@ export class TransactionWorkload implements TransactionEnvironment {
       'a writer cannot finish',
     )
     const logs = new Map<string, Log>()
-    for (const name of [source, target])
+    for (const name of topics)
       for (const index of indexes) {
         const partition = `${name}:${index}`
         const { log, next } = this.#complete(readToEnd(this, name, index), `a transaction stays open in ${partition}`)
@@ -86,7 +93,7 @@ export class TransactionWorkload implements TransactionEnvironment {
     while (!this.isEnding) {
       yield random.below(random.pick([1, 600]))
       const writes = Array.from({ length: 1 + random.below(4) }, () => ({
-        topic: random.pick([source, target]),
+        topic: random.pick(topics),
         index: random.pick(indexes),
         suffixes: Array.from({ length: 1 + random.below(4) }, () => ''),
       }))
