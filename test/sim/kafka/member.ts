@@ -40,14 +40,14 @@ export class GroupMember {
     this.claim = { group, memberId: '', generation: -1, instanceId }
   }
 
-  *run(consume: Consume): Steps {
+  *run(consume: Consume, maxPauseMs = 1000): Steps {
     const { random } = this.#environment
     for (;;) {
       yield random.below(200)
       const partitions = yield* this.#join()
       const positions = new Map<number, number>()
       while (this.#isAssigned) {
-        yield random.below(random.pick([50, 1000]))
+        yield random.below(random.pick([50, maxPauseMs]))
         if (partitions.length > 0) yield* consume(this, random.pick(partitions), positions)
         this.accepts(yield* this.client.call(this.coordinator, heartbeat, this.claim))
         if (this.#environment.isEnding || !random.chance(0.01)) continue

@@ -13,7 +13,15 @@ const partitions = 4
 /** Clients that use a cluster with `destinations` from their construction until `finish`. */
 export interface WorkloadClass {
   readonly destinations: Definitions
-  new (cluster: TestCluster, random: SimulationRandom, log?: (line: string) => void): { finish(): number }
+  new (
+    cluster: TestCluster,
+    random: SimulationRandom,
+    log?: (line: string) => void,
+  ): {
+    finish(): number
+    /** A node starts with an empty disk, and no other one has stood in for it. */
+    restoring?(): void
+  }
 }
 
 /** Producers and a consumer group. */

@@ -37,6 +37,11 @@ function run(Clients: WorkloadClass, seed: number, print?: (line: string) => voi
   }
   const { random } = site.begin()
   const workload = new Clients(site, random.fork(9), site.print)
+  const restart = (name: string): void => {
+    const isEmpty = site.machine(name).disk.list('').length === 0
+    if (isEmpty && site.database.rows.get(name)!.standIn === undefined) workload.restoring?.()
+    site.restart(name)
+  }
   for (let round = 0; round < 2; round++) {
     site.run(random.between(1000, 5000))
     const name = random.pick(nodes)
@@ -46,10 +51,10 @@ function run(Clients: WorkloadClass, seed: number, print?: (line: string) => voi
     if (runner !== undefined && random.chance(0.5)) {
       fail(site, runner)
       // An isolated stand-in does not learn that its node has returned.
-      if (!site.machine(name).isRunning) site.restart(name)
+      if (!site.machine(name).isRunning) restart(name)
       site.run(random.below(8000))
     }
-    repair(site)
+    repair(site, restart)
   }
   expect(workload.finish()).toBeGreaterThan(0)
   expect(errors).toEqual([])
@@ -72,12 +77,12 @@ function fail(site: Deployment, name: string): void {
   act()
 }
 
-function repair(site: Deployment): void {
+function repair(site: Deployment, restart: (name: string) => void): void {
   site.print?.('* repair')
   site.database.cut.clear()
   site.heal()
   const isRepaired = eventually(site, () => {
-    for (const name of nodes) if (!site.machine(name).isRunning) site.restart(name)
+    for (const name of nodes) if (!site.machine(name).isRunning) restart(name)
     return nodes.every((name) => site.machine(name).ready && site.database.rows.get(name)!.standIn === undefined)
   })
   expect(isRepaired).toBe(true)

@@ -40,6 +40,8 @@ export function keyOf(transaction: number): string {
 export class TransactionHistory {
   /** Values without a transaction. */
   readonly confirmed = new Set<string>()
+  /** Restores that are no failover. The copy may be an old one, so a restored coordinator ends all producer ids. */
+  restores = 0
   readonly #transactions: Transaction[] = []
   /** By producer id: the epochs that were given out. */
   readonly #epochs = new Map<number, number[]>()

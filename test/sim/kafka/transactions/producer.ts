@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { Api } from '../../../../src/protocols/kafka/api.ts'
-import { findCoordinator } from '../../../../src/protocols/kafka/groups/membership.ts'
+import { findCoordinator, leaveGroup } from '../../../../src/protocols/kafka/groups/membership.ts'
 import { txnOffsetCommit } from '../../../../src/protocols/kafka/groups/transaction-offsets.ts'
 import { initProducerId } from '../../../../src/protocols/kafka/tables/init-producer-id.ts'
 import { produce } from '../../../../src/protocols/kafka/tables/produce.ts'
@@ -57,6 +57,7 @@ export class TransactionalProducer {
   #coordinator: string | undefined = undefined
   #groupCoordinator: string | undefined = undefined
   #identity: Identity | undefined = undefined
+  #restoresBefore = 0
   #beganMs = 0
   /** How often the last request to the coordinator was sent. */
   #attempts = 0
@@ -74,6 +75,7 @@ export class TransactionalProducer {
     const { random, history } = this.#environment
     while (this.#identity === undefined) {
       if (this.#hasRival) yield random.below(4000)
+      this.#restoresBefore = history.restores
       const request = { transactionalId: this.#id, timeoutMs: this.#timeoutMs }
       const { errorCode, producerId, producerEpoch } = yield* this.#ask(initProducerId, request, errorCodeOf)
       assert(errorCode === ErrorCode.none, `${this.#id} cannot begin: error ${errorCode}`)
@@ -91,6 +93,7 @@ export class TransactionalProducer {
     this.#beganMs = cluster.time.now()
     for (const write of writes) if (!(yield* this.#write(transaction, write))) return false
     const mayCommit = progress === undefined || (yield* this.#sendOffset(transaction, progress))
+    if (progress && mayCommit) yield* this.#exceedPollInterval(progress.member)
     if (this.#fails(0.02)) this.#identity = undefined
     if (this.#identity === undefined) return false
     return yield* this.#end(transaction, mayCommit && !this.#fails(0.2))
@@ -104,7 +107,7 @@ export class TransactionalProducer {
       const added = yield* this.#ask(addPartitionsToTxn, request, firstErrorOf)
       if (!this.#accepts(transaction, `add ${partition}`, firstErrorOf(added))) return false
     }
-    yield* this.#pause(0.003)
+    yield* this.#pause()
     const sequence = this.#sequences.get(partition) ?? 0
     this.#sequences.set(partition, sequence + suffixes.length)
     const values = suffixes.map((suffix, at) => ({
@@ -138,7 +141,7 @@ export class TransactionalProducer {
     const { identity, number } = transaction
     const added = yield* this.#ask(addOffsetsToTxn, { ...identity, group }, errorCodeOf)
     if (!this.#accepts(transaction, 'add offsets', added.errorCode)) return false
-    yield* this.#pause(0.03)
+    yield* this.#exceedPollInterval(member)
     transaction.offsets.set(index, offset)
     const topics = [{ name: source, partitions: [{ index, offset, metadata: String(number) }] }]
     const request = { ...identity, ...member.claim, topics }
@@ -155,14 +158,14 @@ export class TransactionalProducer {
 
   *#end(transaction: Transaction, commits: boolean): Steps<boolean> {
     const { history } = this.#environment
-    yield* this.#pause(transaction.offsets.size > 0 ? 0.03 : 0.005)
+    yield* this.#pause()
     if (commits) history.beginCommit(transaction)
     else history.aborted(transaction)
     const { errorCode } = yield* this.#ask(endTxn, { ...transaction.identity, commits }, errorCodeOf)
     const isEnded = this.#accepts(transaction, commits ? 'commit' : 'abort', errorCode)
     if (isEnded && commits) history.committed(transaction, 'a commit is confirmed')
-    // Before a rival has taken the id, an earlier attempt may have committed.
-    else if (!this.#hasRival || this.#attempts === 1) history.aborted(transaction)
+    // Before it has lost its id, an earlier attempt may have committed.
+    else if (!this.#mayLoseId || this.#attempts === 1) history.aborted(transaction)
     return isEnded && commits
   }
 
@@ -184,23 +187,41 @@ export class TransactionalProducer {
     }
   }
 
-  /** Only a rival or the time limit may end a transaction. It must survive each failure of a node. */
+  /** Only a rival, a restore or the time limit may end a transaction. It must survive all other failures. */
   #accepts({ number, identity }: Transaction, step: string, errorCode: number): boolean {
     const { cluster, history } = this.#environment
     const text = `transaction ${number} of ${this.#id}/${identity.producerEpoch}: ${step}: error ${errorCode}`
     history.log(text)
     if (errorCode === ErrorCode.none) return true
     const ageMs = cluster.time.now() - this.#beganMs
-    assert(fencingErrors.includes(errorCode), text)
-    assert(this.#hasRival || ageMs >= this.#timeoutMs, `${text} after ${ageMs} of ${this.#timeoutMs} ms`)
+    assert(
+      fencingErrors.includes(errorCode) || (errorCode === ErrorCode.invalidProducerIdMapping && this.#hasSeenRestore),
+      text,
+    )
+    assert(this.#mayLoseId || ageMs >= this.#timeoutMs, `${text} after ${ageMs} of ${this.#timeoutMs} ms`)
     this.#identity = undefined
     return false
   }
 
+  get #hasSeenRestore(): boolean {
+    return this.#environment.history.restores > this.#restoresBefore
+  }
+
+  get #mayLoseId(): boolean {
+    return this.#hasRival || this.#hasSeenRestore
+  }
+
   /** A stall is longer than the session of a member. */
-  *#pause(stallProbability: number): Steps {
+  *#pause(): Steps {
     const { random } = this.#environment
-    yield this.#fails(stallProbability) ? 8000 : random.below(random.pick([1, 1, 100]))
+    yield this.#fails(0.004) ? 8000 : random.below(random.pick([1, 1, 100]))
+  }
+
+  /** Now and then, a client leaves the group in the background, and its application continues the transaction later. */
+  *#exceedPollInterval({ client, coordinator, claim }: GroupMember): Steps {
+    if (!this.#fails(0.05)) return
+    yield* client.call(coordinator, leaveGroup, { group, members: [claim] })
+    yield this.#environment.random.below(2500)
   }
 
   #fails(probability: number): boolean {

@@ -52,13 +52,17 @@ export class TransactionWorkload implements TransactionEnvironment {
     if (random.chance(0.5)) this.#writers.push(start(cluster, mqttPublisher(this, plainPrefix, `$stream/${target}`)))
     for (const [at, instanceId] of [null, null, 'static'].entries()) {
       const copy = this.#copier(new TransactionalProducer(this, `copier-${at}`))
-      start(cluster, new GroupMember(this, instanceId).run(copy))
+      start(cluster, new GroupMember(this, instanceId).run(copy, 200))
     }
     for (const index of indexes) start(cluster, kafkaReader(this, target, index))
     start(cluster, kafkaReader(this, compactedTopic, 0))
     start(cluster, mqttReader(this, target, this.#receivedByMqtt))
     // Its requests also fence former members, which could hide that those of the members do not.
     if (random.chance(0.5)) start(cluster, watchOffsets(this))
+  }
+
+  restoring(): void {
+    this.history.restores++
   }
 
   /** @returns the number of copied records @throws when a guarantee is broken */
