@@ -44,8 +44,6 @@ export class OffsetSet {
   }
 
   has(offset: number): boolean {
-    // Readers ask for each message, and most streams have no transactions.
-    if (this.#pages.length === 0) return false
     const page = this.#pages[this.#indexOf(offset)]
     return page !== undefined && contains(page, offset)
   }
