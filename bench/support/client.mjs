@@ -60,6 +60,11 @@ export class Client {
     return (await this.#answer('puback', messageId)).reasonCode ?? 0
   }
 
+  ping() {
+    this.#send({ cmd: 'pingreq' })
+    return this.#answer('pingresp', undefined)
+  }
+
   end() {
     this.#socket.destroy()
   }

@@ -47,6 +47,7 @@ export const tinySizes = {
     runs: ['1', 'volume', 'transactions 1', 'against dist/main.js 1'],
     needs: [program('kcat'), confluentKafka],
   },
+  'large-fleet': { runs: ['--devices 200 --idle-seconds 1'] },
   metrics: { runs: ['--rounds 1 --connections 10'] },
   outputs: {
     runs: [
