@@ -113,6 +113,16 @@ describe.each(setups)('%s', (_, setup) => {
     expect(stream.tryWrite!(Buffer.from('late'), 4)).toBe(0)
   })
 
+  test('names the cause of each reset', async () => {
+    const { pair } = await listen(setup)
+    for (let count = 0; count < 2; count++) {
+      const [, { closed, chunks }, plain] = await pair('first')
+      await expect.poll(() => textOf(chunks)).toBe('first')
+      plain.resetAndDestroy()
+      expect(await closed).toMatchObject({ code: 'ECONNRESET', message: 'read ECONNRESET' })
+    }
+  })
+
   test('takes the address from a PROXY header, and passes on what follows it', async () => {
     const { pair } = await listen({ ...setup, proxies: ['127.0.0.1'] })
     const [, { stream, chunks }] = await pair('rest', 'PROXY TCP4 192.0.2.1 192.0.2.2 5000 1883\r\n')

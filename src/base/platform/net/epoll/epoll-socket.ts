@@ -3,7 +3,7 @@ import { viewOf } from '../../../message/bytes.ts'
 import { lingerMs } from '../base-stream.ts'
 import { countReceived } from '../chunks.ts'
 import { type EpollEngine, Ready, type Watched } from './engine.ts'
-import { EAGAIN, EINTR, piecesPerWrite, systemError } from './system-calls.ts'
+import { EAGAIN, EINTR, piecesPerWrite, socketError } from './system-calls.ts'
 import { noEvents, type SocketWire, type WireEvents } from './wire.ts'
 
 /** Full reads of one socket before the next socket is served. */
@@ -173,7 +173,7 @@ export class EpollSocket implements SocketWire, Watched {
   /** After EAGAIN and EINTR the engine reports the socket again. */
   #failed(syscall: string): void {
     const errno = this.#engine.calls.errno()
-    if (errno !== EAGAIN && errno !== EINTR) this.destroy(systemError(syscall, errno))
+    if (errno !== EAGAIN && errno !== EINTR) this.destroy(socketError(syscall, errno))
   }
 
   #watch(): void {

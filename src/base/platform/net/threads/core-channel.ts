@@ -157,7 +157,8 @@ class ThreadConnection implements LayerEvents {
 }
 
 function faultOf(error: Error): ThreadError {
-  const { message, code } = error as NodeJS.ErrnoException
+  const { message, code, syscall, errno } = error as NodeJS.ErrnoException
   if (error instanceof MqttError) return { message, reason: error.reason, clause: error.clause }
+  if (syscall !== undefined && errno !== undefined) return { message, syscall, errno }
   return code === undefined ? { message } : { message, code }
 }

@@ -6,6 +6,7 @@ import { chunkOf, countReceived } from '../chunks.ts'
 import { MqttError, type Reason } from '../../../message/reason.ts'
 import type { EpollEngine } from '../epoll/engine.ts'
 import type { LayerSettings } from '../epoll/layers.ts'
+import { socketError } from '../epoll/system-calls.ts'
 import type { LayerEvents, SocketWire } from '../epoll/wire.ts'
 import type { UpgradeRequest } from '../upgrade-check.ts'
 import { RingChannel, type Direction, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
@@ -24,6 +25,9 @@ export interface ThreadData {
 export interface ThreadError {
   readonly message: string
   readonly code?: string
+  readonly syscall?: string
+  /** Negative, as in Node.js. */
+  readonly errno?: number
   readonly reason?: Reason
   readonly clause?: string
 }
@@ -189,7 +193,8 @@ export class IoThread extends RingChannel {
 }
 
 function errorOf(json: Bytes): Error {
-  const { message, code, reason, clause } = fromJson(json) as ThreadError
+  const { message, code, syscall, errno, reason, clause } = fromJson(json) as ThreadError
+  if (syscall !== undefined && errno !== undefined) return socketError(syscall, -errno)
   if (reason !== undefined && clause !== undefined) return new MqttError(reason, clause, message)
   return Object.assign(new Error(message), code !== undefined && { code })
 }
