@@ -113,10 +113,11 @@ export class SubscribeHandler {
     const { gate, cluster } = this.#parts
     const session = from.session!
     const answer: SubscribeAnswer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
+    // Replaces what earlier subscriptions to these filters have not sent yet.
+    if (session.retainedFeedBytes > 0)
+      session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     // Retained messages are sent after SUBACK.
     session.holdRetained()
-    // Replaces what earlier subscriptions to these filters have not sent yet.
-    session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     for (const request of requests) this.#grantOne(from, request, packet.subscriptionId, answer)
     if (answer.lsn > 0) this.#unconfirmed.set(session, answer.lsn)
     const confirmation = this.#sendEndMarker(from, packet)
@@ -308,7 +309,7 @@ function withOptions(
     denied: new MqttError(Reason.topicFilterInvalid, 'MQTT-3.9.3', why),
   })
   const destination = parseDestinationFilter(parsed)
-  if (/^\$(queue|stream):/.test(parsed.group ?? '') && !destination?.routesByFilter)
+  if (parsed.group !== undefined && /^\$(queue|stream):/.test(parsed.group) && !destination?.routesByFilter)
     return invalid('the form is $share/$queue:NAME/FILTER or $share/$stream:NAME[:GROUP]/FILTER, with a valid name')
   const { group } = destination ?? parsed
   if (conditions !== undefined && !fitsInHandover(filter, conditions))

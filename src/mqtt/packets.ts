@@ -212,11 +212,12 @@ export class PacketDecoder {
    */
   subscribe(frame: Uint8Array, body: number, version: ProtocolVersion, bridge = false): SubscribePacket {
     const reader = this.#reader.over(frame, body, frame.length)
-    checkPacketId(reader)
-    if (version === 5) this.#check(PropertyPlace.subscribe)
+    const packetId = readPacketId(reader)
+    const block = version === 5 ? this.#check(PropertyPlace.subscribe) : undefined
     if (reader.left === 0) throw protocolError('MQTT-3.8.3-2', 'SUBSCRIBE without a topic filter')
-    for (let filters = 1; reader.left > 0; filters++) {
-      this.#checkFilters(filters)
+    const entries: SubscribeEntry[] = []
+    while (reader.left > 0) {
+      this.#checkFilters(entries.length + 1)
       const filter = reader.topic()
       const options = reader.u8()
       if ((options & 3) === 3) throw malformed('MQTT-3.8.3-5', 'subscription QoS 3')
@@ -224,28 +225,26 @@ export class PacketDecoder {
       if ((options & 0x30) === 0x30) throw protocolError('MQTT-3.8.3.1', 'retain handling 3')
       if (options & 4 && filter.startsWith('$share/'))
         throw protocolError('MQTT-3.8.3-4', 'no local on a shared subscription')
+      entries.push({
+        filter,
+        qos: (options & 3) as QoS,
+        noLocal: (options & 4) !== 0 || (bridge && !filter.startsWith('$share/')),
+        retainAsPublished: (options & 8) !== 0 || bridge,
+        retainHandling: (options >> 4) as 0 | 1 | 2,
+      })
     }
-    const packet = this.#reference.decode(frame, version) as ISubscribePacket
-    const userProperties = Object.entries(packet.properties?.userProperties ?? {}).flatMap(([name, values]) =>
+    if (block === undefined || block.start === block.end) return { packetId, subscriptionId: 0, entries }
+    const { properties } = this.#reference.decode(frame, version) as ISubscribePacket
+    const userProperties = Object.entries(properties?.userProperties ?? {}).flatMap(([name, values]) =>
       [values].flat().map((value) => [name, value] as const),
     )
-    return {
-      ...(userProperties.length > 0 && { userProperties }),
-      packetId: packet.messageId!,
-      subscriptionId: packet.properties?.subscriptionIdentifier ?? 0,
-      entries: packet.subscriptions.map(({ topic, qos, nl, rap, rh }) => ({
-        filter: topic,
-        qos,
-        noLocal: nl === true || (bridge && !topic.startsWith('$share/')),
-        retainAsPublished: rap === true || bridge,
-        retainHandling: (rh ?? 0) as 0 | 1 | 2,
-      })),
-    }
+    const subscriptionId = properties?.subscriptionIdentifier ?? 0
+    return { packetId, subscriptionId, entries, ...(userProperties.length > 0 && { userProperties }) }
   }
 
   unsubscribe(frame: Uint8Array, body: number, version: ProtocolVersion): UnsubscribePacket {
     const reader = this.#reader.over(frame, body, frame.length)
-    checkPacketId(reader)
+    readPacketId(reader)
     if (version === 5) this.#check(PropertyPlace.unsubscribe)
     if (reader.left === 0) throw protocolError('MQTT-3.10.3-2', 'UNSUBSCRIBE without a topic filter')
     for (let filters = 1; reader.left > 0; filters++) {
@@ -370,8 +369,10 @@ export function withoutUnusedFlags(first: number): number {
   return (type << 4) | (type === 6 || type === 8 || type === 10 ? 2 : 0)
 }
 
-function checkPacketId(reader: ByteReader): void {
-  if (reader.u16() === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
+function readPacketId(reader: ByteReader): number {
+  const packetId = reader.u16()
+  if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
+  return packetId
 }
 
 /** @throws MqttError 0x99 when a payload that is marked as text is not UTF-8 (MQTT 5.0, 3.3.2.3.2) */

@@ -1,6 +1,6 @@
-import mqttPacket, { type Packet } from 'mqtt-packet'
+import mqttPacket, { type ISubackPacket, type Packet } from 'mqtt-packet'
 import type { Clock, ByteStream } from '../base/host.ts'
-import { varintLength } from '../base/message/bytes.ts'
+import { varintLength, writeVarint } from '../base/message/bytes.ts'
 import type { Message } from '../base/message/message.ts'
 import { Output } from './output.ts'
 import type { OutputTurn } from './output-turn.ts'
@@ -186,11 +186,23 @@ export class PacketSender extends Output {
       }
       delete properties.reasonString
     }
-    const frame = mqttPacket.generate(packet, options)
+    const isPlainSuback = packet.cmd === 'suback' && properties === undefined
+    const frame = isPlainSuback ? encodeSuback(packet, this.#version) : mqttPacket.generate(packet, options)
     if (frame.length > this.#maximumPacketBytes) return false
     this.frame(frame)
     return true
   }
+}
+
+/** A SUBACK without properties. Most devices get one in each connection, and mqtt-packet would create several buffers for it. */
+function encodeSuback({ messageId = 0, granted }: ISubackPacket, version: ProtocolVersion): Uint8Array {
+  // In MQTT 5, a zero for the length of the properties follows the packet id.
+  const remaining = (version === 5 ? 3 : 2) + granted.length
+  const frame = Buffer.alloc(1 + varintLength(remaining) + remaining)
+  frame[0] = 0x90
+  frame.writeUInt16BE(messageId, writeVarint(frame, 1, remaining))
+  frame.set(granted as number[], frame.length - granted.length)
+  return frame
 }
 
 const ackNames = { 0x40: 'puback', 0x50: 'pubrec', 0x62: 'pubrel', 0x70: 'pubcomp' } as const

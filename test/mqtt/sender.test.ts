@@ -242,3 +242,13 @@ test.for([
     }
   }
 })
+
+test.for([3, 4, 5] as const)('SUBACK of version %i has the bytes that mqtt-packet gives it', (version) => {
+  for (const length of [1, 3, 124, 125, 126, 20_000]) {
+    const line = new TestContext().open(version)
+    const granted = Array.from({ length }, (_, at) => [0, 1, 2, 0x80][at % 4]!)
+    line.connection.suback(0xfe01, granted)
+    const expected = Buffer.from(encode({ cmd: 'suback', messageId: 0xfe01, granted }, version)).toString('hex')
+    expect(received(line).map(({ bytes }) => Buffer.from(bytes).toString('hex'))).toEqual([expected])
+  }
+})
