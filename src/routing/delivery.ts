@@ -8,6 +8,11 @@ export interface Subscriber {
   readonly freeSlots: number
   /** It has many messages in flight, and none waits. */
   readonly isBusy?: boolean
+  /**
+   * Saves an entry in a map, for a kind of subscriber of which there can be millions. It begins as 0, and only a
+   * `SubscriberTable` changes it.
+   */
+  subscriberNumber?: number
   /** Whether it may be sent messages on the topic. */
   mayReceive(topic: Topic): boolean
 }

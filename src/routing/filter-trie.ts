@@ -84,7 +84,7 @@ export class FilterTrie {
       const level = levels.intern(path, at)
       // A level without uses has no nodes.
       const child = levels.uses(level) === 0 ? 0 : this.#child(node, level, isPlus)
-      node = child || this.#trie.add(node, level, isPlus)
+      node = child || this.#trie.add(node, level, at, isPlus)
       reached(path, at, level, node)
     }
     return node * 2 + (path.endsInHash ? wildcardList : exactList)
@@ -94,10 +94,7 @@ export class FilterTrie {
   hold(path: TopicPath): void {
     const { levels } = this.#trie
     this.#countWildcards(path, 1)
-    for (let at = path.endsInHash ? path.length - 2 : path.length - 1; at >= 0; at--) {
-      levels.hold(path.levels[at]!)
-      levels.markPosition(path.levels[at]!, at)
-    }
+    for (let at = path.endsInHash ? path.length - 2 : path.length - 1; at >= 0; at--) levels.hold(path.levels[at]!)
   }
 
   /** Counts one subscription less. Call it before `prune`. */
@@ -186,7 +183,7 @@ export class FilterTrie {
     const { levels } = this.#trie
     for (let at = 0; at < topic.length; at++) {
       const level = (this.#levels[at] = levels.find(topic, at))
-      if (this.#plusAt[at] || (level !== 0 && levels.mayBeAt(level, at))) continue
+      if (this.#plusAt[at] || (level !== 0 && this.#trie.mayBeAt(level, at))) continue
       let last = at
       while (last > 0 && !this.#hashAt[last]) last--
       return last

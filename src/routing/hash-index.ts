@@ -6,6 +6,8 @@ const maxDepth = 16
 const header = 2
 const depthField = 0
 const countField = 1
+/** A copy of the segment that is being split. */
+const splitting = new Int32Array(header + initialSlots * 2)
 
 /**
  * Maps hashes to record ids. Several records may have the same hash, so the caller compares: `for (let id =
@@ -102,13 +104,13 @@ export class HashIndex {
     }
     const bit = 1 << depth
     const upper = segmentOf(initialSlots, depth + 1)
+    // Inserting all entries again is faster than closing the gap of each one that moves.
+    splitting.set(slots)
+    slots.fill(0)
     slots[depthField] = depth + 1
-    for (let at = header; at < slots.length;)
-      if (slots[at + 1] === 0 || (slots[at]! & bit) === 0) at += 2
-      else {
-        insertInto(upper, slots[at]!, slots[at + 1]!)
-        removeAt(slots, at)
-      }
+    for (let at = header; at < splitting.length; at += 2)
+      if (splitting[at + 1] !== 0)
+        insertInto((splitting[at]! & bit) === 0 ? slots : upper, splitting[at]!, splitting[at + 1]!)
     this.#replace(hash | bit, depth + 1, upper)
     if (depth + 1 === this.#depth) this.#atDepth += 2
   }

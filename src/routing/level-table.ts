@@ -2,28 +2,32 @@ import { HashIndex } from './hash-index.ts'
 import { type TopicPath, wordAt } from './path.ts'
 import { RecordPages } from './record-pages.ts'
 
-// A level:   hash · uses · length in bytes · its first 12 bytes · first cell with further bytes · positions in filters
+// A level:   hash · uses · length in bytes · its first 16 bytes · first cell with further bytes · the owner's fields
 const hashed = 0
 const uses = 1
 const length = 2
 const text = 3
-const words = 3
+const words = 4
 const rest = text + words
-const positions = rest + 1
-// A cell:    next cell · 12 bytes of text
+const firstOwnField = rest + 1
+// A cell:    next cell · 16 bytes of text
 const next = 0
 
 /**
- * Stores each distinct level of all filters once and numbers it, from 1. A million filters have a few thousand distinct
- * levels.
+ * Stores each distinct level once, outside of V8's heap, and numbers it, from 1.
  *
  *   "sensor"                 level 7:  hash · 2 uses · 6 · "sensor"
- *   "temperature-outdoor"    level 8:  hash · 1 use · 19 · "temperature-" · cell 3 ─▶ "outdoor"
+ *   "temperature-outdoor"    level 8:  hash · 1 use · 19 · "temperature-outd" · cell 3 ─▶ "oor"
  */
 export class LevelTable {
-  readonly #levels = new RecordPages(positions + 1)
+  readonly #levels: RecordPages
   readonly #cells = new RecordPages(1 + words)
   readonly #index = new HashIndex()
+
+  /** @param ownFields number of 32-bit fields that the owner needs in each level; they begin as 0 */
+  constructor(ownFields: number) {
+    this.#levels = new RecordPages(firstOwnField + ownFields)
+  }
 
   get size(): number {
     return this.#index.size
@@ -67,14 +71,26 @@ export class LevelTable {
     return this.#levels.get(id, uses)
   }
 
-  /** Records that a filter has the level at position `at`. It is forgotten when the level is freed. */
-  markPosition(id: number, at: number): void {
-    this.#levels.set(id, positions, this.#levels.get(id, positions) | positionBit(at))
+  has(id: number): boolean {
+    return this.#levels.hasPageOf(id) && this.uses(id) > 0
   }
 
-  /** False: no filter has the level at position `at`. */
-  mayBeAt(id: number, at: number): boolean {
-    return (this.#levels.get(id, positions) & positionBit(at)) !== 0
+  text(id: number): string {
+    const size = this.#levels.get(id, length)
+    const bytes = Buffer.allocUnsafe(size + words * 4)
+    let at = 0
+    for (let field = text; field < rest; field++) at = bytes.writeInt32LE(this.#levels.get(id, field), at)
+    for (let cell = this.#levels.get(id, rest); cell !== 0; cell = this.#cells.get(cell, next))
+      for (let word = 1; word <= words; word++) at = bytes.writeInt32LE(this.#cells.get(cell, word), at)
+    return bytes.toString('utf8', 0, size)
+  }
+
+  get(id: number, ownField: number): number {
+    return this.#levels.get(id, firstOwnField + ownField)
+  }
+
+  set(id: number, ownField: number, value: number): void {
+    this.#levels.set(id, firstOwnField + ownField, value)
   }
 
   #equals(id: number, bytes: Uint8Array, start: number, end: number): boolean {
@@ -106,9 +122,4 @@ export class LevelTable {
     this.#index.insert(hash, id)
     return id
   }
-}
-
-/** The last bit stands for all further positions. */
-function positionBit(at: number): number {
-  return 1 << Math.min(at, 31)
 }

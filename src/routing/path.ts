@@ -53,10 +53,18 @@ export class TopicPath {
   }
 
   readText(text: string): this {
-    const scratch = this.#lastScratch.length < text.length * 3 ? new Uint8Array(text.length * 3) : this.#lastScratch
-    this.#lastScratch = this.#scratch
-    this.#scratch = scratch
+    const scratch = this.#nextScratch(text)
     return this.read(scratch, encode(text, scratch))
+  }
+
+  /** Reads a text as one level, even if it has slashes. */
+  readLevel(text: string): this {
+    this.bytes = this.#nextScratch(text)
+    this.length = 1
+    this.knownNodes = this.starts[0] = 0
+    this.#size = this.ends[0] = encode(text, this.bytes)
+    this.#hashes[0] = undefined
+    return this
   }
 
   /** It is computed on first use, because filters such as `plant/+/#` need few levels of a topic. */
@@ -73,6 +81,12 @@ export class TopicPath {
   get endsInHash(): boolean {
     const start = this.starts[this.length - 1]!
     return this.ends[this.length - 1] === start + 1 && this.bytes[start] === hash
+  }
+
+  #nextScratch(text: string): Uint8Array {
+    const scratch = this.#lastScratch.length < text.length * 3 ? new Uint8Array(text.length * 3) : this.#lastScratch
+    this.#lastScratch = this.#scratch
+    return (this.#scratch = scratch)
   }
 
   /** How many levels at the start are complete and equal to those of the previous path. */

@@ -43,6 +43,11 @@ export class RecordPages {
     return value
   }
 
+  /** False: the record and all others of its page are free, and their fields cannot be read. */
+  hasPageOf(id: number): boolean {
+    return (this.#pages[id >>> pageBits] ?? freedPage) !== freedPage
+  }
+
   /** Returns a new record whose fields are 0. */
   allocate(): number {
     if (this.#pagesWithSpace.length === 0) this.#pagesWithSpace.push(this.#pages.push(freedPage) - 1)

@@ -1,10 +1,8 @@
-import { isPlain, type Merger, type Subscriber, plainGrantCount } from './delivery.ts'
+import { isPlain, type Merger, type Subscriber } from './delivery.ts'
+import { RecordPages } from './record-pages.ts'
 
-/** A subscriber with at least one subscription. */
+/** What a subscriber needs for matches that have several subscriptions. */
 export class SubscriberSlot<S extends Subscriber, D extends Merger> {
-  subscriptions = 0
-  /** See `SubscriptionTree.retire`. */
-  isRetired = false
   // Used while a match is computed: the last match that included the subscriber, the index of its delivery there,
   // its first grant, and whether further grants were merged into the delivery.
   lastMatch = 0
@@ -17,52 +15,75 @@ export class SubscriberSlot<S extends Subscriber, D extends Merger> {
    */
   #plain: (D | undefined)[] | undefined = undefined
 
-  constructor(
-    readonly subscriber: S,
-    readonly number: number,
-  ) {}
+  constructor(readonly subscriber: S) {}
 
   delivery(grant: number, newDelivery: (subscriber: S) => D): D {
     if (!isPlain(grant)) return newDelivery(this.subscriber).add(grant)
-    const plain = (this.#plain ??= [])
-    while (plain.length <= grant && plain.length < plainGrantCount) plain.push(undefined)
+    // An array that grows by assignment gets space for 16 more.
+    const plain = (this.#plain ??= new Array<D | undefined>(grant + 1))
     return (plain[grant] ??= newDelivery(this.subscriber).add(grant))
   }
 }
 
-/** Numbers subscribers, so that a subscription refers to one with four bytes. */
+// A subscriber:   number of subscriptions · 1 if it is retired
+const subscriptionsField = 0
+const retiredField = 1
+
+/** Numbers the subscribers that have a subscription, from 1, so that a subscription refers to one with four bytes. */
 export class SubscriberTable<S extends Subscriber, D extends Merger = Merger> {
-  readonly #slots: (SubscriberSlot<S, D> | undefined)[] = []
-  readonly #numbers = new Map<S, SubscriberSlot<S, D>>()
-  readonly #free: number[] = []
+  readonly #records = new RecordPages(2)
+  /** By number. A subscriber is replaced by its slot when it needs one. */
+  readonly #subscribers: (S | SubscriberSlot<S, D> | undefined)[] = [undefined]
+  /** The subscribers that have no `subscriberNumber`, or have that of another table. */
+  readonly #numbers = new Map<S, number>()
 
-  get(number: number): SubscriberSlot<S, D> {
-    return this.#slots[number]!
+  get(number: number): S | undefined {
+    const known = this.#subscribers[number]
+    return known instanceof SubscriberSlot ? known.subscriber : known
   }
 
-  find(subscriber: S): SubscriberSlot<S, D> | undefined {
-    return this.#numbers.get(subscriber)
+  slot(number: number): SubscriberSlot<S, D> {
+    const known = this.#subscribers[number]!
+    return known instanceof SubscriberSlot ? known : (this.#subscribers[number] = new SubscriberSlot<S, D>(known))
   }
 
-  /** The subscriber's entry, after counting one subscription more. */
-  addSubscription(subscriber: S): SubscriberSlot<S, D> {
-    const slot = this.#numbers.get(subscriber) ?? this.#add(subscriber)
-    slot.subscriptions++
-    return slot
+  /** The subscriber's number; 0 when it has no subscription. */
+  find(subscriber: S): number {
+    const number = subscriber.subscriberNumber ?? 0
+    if (this.get(number) === subscriber) return number
+    return this.#numbers.size === 0 ? 0 : (this.#numbers.get(subscriber) ?? 0)
   }
 
-  /** Counts one subscription less. An entry without subscriptions is removed. */
-  removeSubscription(slot: SubscriberSlot<S, D>): void {
-    if (--slot.subscriptions > 0) return
-    this.#numbers.delete(slot.subscriber)
-    this.#slots[slot.number] = undefined
-    this.#free.push(slot.number)
+  /** The subscriber's number, after counting one subscription more. */
+  addSubscription(subscriber: S): number {
+    const number = this.find(subscriber) || this.#add(subscriber)
+    this.#records.add(number, subscriptionsField, 1)
+    return number
   }
 
-  #add(subscriber: S): SubscriberSlot<S, D> {
-    const slot = new SubscriberSlot<S, D>(subscriber, this.#free.pop() ?? this.#slots.length)
-    this.#slots[slot.number] = slot
-    this.#numbers.set(subscriber, slot)
-    return slot
+  /** Counts one subscription less. A subscriber without subscriptions is removed. */
+  removeSubscription(number: number): void {
+    if (this.#records.add(number, subscriptionsField, -1) > 0) return
+    const subscriber = this.get(number)!
+    if (!this.#numbers.delete(subscriber)) subscriber.subscriberNumber = 0
+    this.#subscribers[number] = undefined
+    this.#records.free(number)
+  }
+
+  /** See `SubscriptionTree.retire`. */
+  retire(number: number): void {
+    this.#records.set(number, retiredField, 1)
+  }
+
+  isRetired(number: number): boolean {
+    return this.#records.get(number, retiredField) !== 0
+  }
+
+  #add(subscriber: S): number {
+    const number = this.#records.allocate()
+    this.#subscribers[number] = subscriber
+    if (subscriber.subscriberNumber === 0) subscriber.subscriberNumber = number
+    else this.#numbers.set(subscriber, number)
+    return number
   }
 }

@@ -1,3 +1,4 @@
+import { isPlain, plainGrantCount } from './delivery.ts'
 import { HashIndex, pairHash } from './hash-index.ts'
 import { RecordPages } from './record-pages.ts'
 
@@ -8,13 +9,19 @@ const grantField = 2
 const previousField = 3
 const nextField = 4
 
+const inlineGrantBits = Math.log2(plainGrantCount)
+const maxInlineOwner = 2 ** (31 - inlineGrantBits) - 1
+
 /**
  * The subscriptions of each filter, as a doubly linked list. One hash table for all lists, (list, owner) → entry, makes
  * finding, adding and removing an entry equally fast in long lists. The head of a list is not in the table, as it is
  * found without it: most lists have one entry.
  *
- *   head ─ group ⇄ subscriber ⇄ subscriber ⇄ group      owner: number of a subscriber (0 or above),
+ *   head ─ group ⇄ subscriber ⇄ subscriber ⇄ group      owner: number of a subscriber (above 0),
  *    ╰──── previous ─────────────────────────╯            or of a group (below 0)
+ *
+ * A list of one subscriber without a subscription id needs no record. Its entry is inline: the negative number
+ * ~(owner · grant).
  *
  * Invariant: `previous` of the head is the tail.
  */
@@ -34,40 +41,39 @@ export class SubscriptionLists {
   /** The entry of `owner` in the list that starts at `head`; 0 when there is none. */
   find(head: number, list: number, owner: number): number {
     const entries = this.#entries
-    if (head === 0 || entries.get(head, ownerField) === owner) return head
-    if (entries.get(head, nextField) === 0) return 0
+    if (head === 0 || this.ownerOf(head) === owner) return head
+    if (this.nextOf(head) === 0) return 0
     for (let id = this.#index.first(pairHash(this.#secret, list, owner)); id !== 0; id = this.#index.next())
       if (entries.get(id, listField) === list && entries.get(id, ownerField) === owner) return id
     return 0
   }
 
   ownerOf(entry: number): number {
-    return this.#entries.get(entry, ownerField)
+    return entry < 0 ? ~entry >> inlineGrantBits : this.#entries.get(entry, ownerField)
   }
 
   /** A subscriber's packed grant, or the index of a group. */
   grant(entry: number): number {
-    return this.#entries.get(entry, grantField)
+    return entry < 0 ? ~entry & (plainGrantCount - 1) : this.#entries.get(entry, grantField)
   }
 
-  setGrant(entry: number, grant: number): void {
+  /** Changes an entry of the list that starts at `head`. Returns the new head. */
+  setGrant(head: number, entry: number, grant: number): number {
+    if (entry < 0) return this.#newList(this.ownerOf(entry), grant)
     this.#entries.set(entry, grantField, grant)
+    return head
   }
 
   nextOf(entry: number): number {
-    return this.#entries.get(entry, nextField)
+    return entry < 0 ? 0 : this.#entries.get(entry, nextField)
   }
 
   /** Adds an entry to the list that starts at `head` (0: empty list). Returns the new head. */
   add(head: number, list: number, owner: number, grant: number): number {
+    if (head === 0) return this.#newList(owner, grant)
+    if (head < 0) head = this.#newRecord(this.ownerOf(head), this.grant(head))
     const entries = this.#entries
-    const entry = entries.allocate()
-    entries.set(entry, ownerField, owner)
-    entries.set(entry, grantField, grant)
-    if (head === 0) {
-      entries.set(entry, previousField, entry)
-      return entry
-    }
+    const entry = this.#newRecord(owner, grant)
     entries.set(entry, listField, list)
     this.#index.insert(pairHash(this.#secret, list, owner), entry)
     const tail = entries.get(head, previousField)
@@ -79,6 +85,7 @@ export class SubscriptionLists {
 
   /** Removes an entry from the list that starts at `head`. Returns the new head. */
   remove(head: number, entry: number): number {
+    if (entry < 0) return 0
     const entries = this.#entries
     const previous = entries.get(entry, previousField)
     const following = entries.get(entry, nextField)
@@ -90,5 +97,20 @@ export class SubscriptionLists {
     if (list !== 0) this.#index.remove(pairHash(this.#secret, list, entries.get(entry, ownerField)), entry)
     entries.free(entry)
     return newHead
+  }
+
+  #newList(owner: number, grant: number): number {
+    const fitsInline = owner > 0 && owner <= maxInlineOwner && isPlain(grant)
+    return fitsInline ? ~((owner << inlineGrantBits) | grant) : this.#newRecord(owner, grant)
+  }
+
+  /** An entry that is a list of its own. */
+  #newRecord(owner: number, grant: number): number {
+    const entries = this.#entries
+    const entry = entries.allocate()
+    entries.set(entry, ownerField, owner)
+    entries.set(entry, grantField, grant)
+    entries.set(entry, previousField, entry)
+    return entry
   }
 }

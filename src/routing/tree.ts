@@ -13,7 +13,7 @@ import { FilterTrie } from './filter-trie.ts'
 import { SubscriptionLists } from './subscription-lists.ts'
 import { type HashKey, TopicPath } from './path.ts'
 import { SubscriptionChanges, CachedMatch, compact, LargeMatches, outdated } from './cached-match.ts'
-import { type SubscriberSlot, SubscriberTable } from './subscriber-table.ts'
+import { SubscriberTable } from './subscriber-table.ts'
 import { SharedGroup } from './shared.ts'
 
 /** Up to about 8 MiB, as deliveries are shared; 100 MiB if each subscription has its own id. */
@@ -65,6 +65,8 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   /** Topics whose first `#decidingBytes` are those of `#lastName` have the recipients of `#lastMerged`. */
   #lastName: Uint8Array = new Uint8Array(0)
   #decidingBytes: number | undefined = undefined
+  /** Until then, as during the start of a broker, a change has no cached match to make outdated. */
+  #hasSearched = false
   #matchCount = 0
   #size = 0
 
@@ -135,9 +137,9 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** No later match has the subscriber, except in its groups. So the caller can take its time to unsubscribe it. */
   retire(subscriber: S): void {
-    const slot = this.#subscribers.find(subscriber)
-    if (slot === undefined) return
-    slot.isRetired = true
+    const owner = this.#subscribers.find(subscriber)
+    if (owner === 0) return
+    this.#subscribers.retire(owner)
     this.#lastMerged = undefined
     this.#changes.addAll()
   }
@@ -181,6 +183,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
    * @returns a function that runs one step; true: it was the last
    */
   matchInSteps(topic: Topic): () => boolean {
+    this.#hasSearched = true
     const search = new FilterSearch()
     const { version } = this.#changes
     return () => {
@@ -224,6 +227,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     const first = topic.route as CachedMatch<S, D> | undefined
     for (let route = first; route !== undefined; route = route.next as CachedMatch<S, D> | undefined)
       if (route.owner === this) return route
+    this.#hasSearched = true
     const route = new CachedMatch<S, D>(this)
     if (first === undefined) return (topic.route = route)
     route.next = first.next
@@ -248,19 +252,24 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
     const deliveries: (D & Merger)[] = []
     const groups: SharedGroup<S>[] = []
     const match = ++this.#matchCount
+    const isSingle = count === 1 && this.#lists.nextOf(heads[0]!) === 0
     for (let i = 0; i < count; i++)
       for (let entry = heads[i]!; entry !== 0; entry = this.#lists.nextOf(entry)) {
         const owner = this.#lists.ownerOf(entry)
-        if (owner >= 0) this.#merge(deliveries, this.#subscribers.get(owner), this.#lists.grant(entry), match)
-        else groups.push(this.#groups[this.#lists.grant(entry)]!)
+        const grant = this.#lists.grant(entry)
+        if (owner < 0) groups.push(this.#groups[grant]!)
+        else if (this.#subscribers.isRetired(owner)) continue
+        // A slot would stay in memory for each device that has ever got a message on a topic of its own.
+        else if (isSingle) deliveries.push(this.#newDelivery(this.#subscribers.get(owner)!).add(grant))
+        else this.#merge(deliveries, owner, grant, match)
       }
     this.#largeMatches.update(route, compact(deliveries), compact(groups))
     route.version = this.#changes.version
   }
 
   /** Merges a matching subscription into the subscriber's delivery. */
-  #merge(deliveries: (D & Merger)[], slot: SubscriberSlot<S, D & Merger>, grant: number, match: number): void {
-    if (slot.isRetired) return
+  #merge(deliveries: (D & Merger)[], owner: number, grant: number, match: number): void {
+    const slot = this.#subscribers.slot(owner)
     if (slot.lastMatch !== match) {
       slot.lastMatch = match
       slot.deliveryIndex = deliveries.length
@@ -282,26 +291,25 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   }
 
   #add(number: number, subscriber: S, grant: number): boolean {
-    const known = this.#subscribers.find(subscriber)
-    const entry = known === undefined ? 0 : this.#findEntry(number, known.number)
+    const entry = this.#findEntry(number, this.#subscribers.find(subscriber))
     if (entry !== 0) {
       // A client that reconnects often repeats its subscriptions: without a change, cached matches stay valid.
       if (this.#lists.grant(entry) !== grant) {
-        this.#lists.setGrant(entry, grant)
+        this.#filters.setHead(number, this.#lists.setGrant(this.#filters.head(number), entry, grant))
         this.#markChanged()
       }
       return false
     }
-    this.#addEntry(number, this.#subscribers.addSubscription(subscriber).number, grant)
+    this.#addEntry(number, this.#subscribers.addSubscription(subscriber), grant)
     return true
   }
 
   #remove(number: number, subscriber: S): boolean {
-    const slot = this.#subscribers.find(subscriber)
-    const entry = slot === undefined ? 0 : this.#findEntry(number, slot.number)
-    if (slot === undefined || entry === 0) return false
+    const owner = this.#subscribers.find(subscriber)
+    const entry = this.#findEntry(number, owner)
+    if (entry === 0) return false
     this.#removeEntry(number, entry)
-    this.#subscribers.removeSubscription(slot)
+    this.#subscribers.removeSubscription(owner)
     return true
   }
 
@@ -338,7 +346,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
 
   /** The entry of a subscriber or group in the list of filter `number`; 0 when there is none. */
   #findEntry(number: number, owner: number): number {
-    return this.#lists.find(this.#filters.head(number), number, owner)
+    return owner === 0 ? 0 : this.#lists.find(this.#filters.head(number), number, owner)
   }
 
   /** As `#findEntry`. The owner of a group's entry is the negative level number of its name, which `#groupPath` has afterwards. */
@@ -363,6 +371,7 @@ export class SubscriptionTree<S extends Subscriber, D = Delivery<S>> {
   }
 
   #markChanged(): void {
+    if (!this.#hasSearched) return
     this.#lastMerged = undefined
     this.#changes.add(this.#path, this.#filters.levels)
   }

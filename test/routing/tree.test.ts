@@ -261,16 +261,59 @@ test('tables grow, shrink and reuse their space', { tags: 'slow' }, () => {
   }
 })
 
-test('the slot of a subscriber is freed with its last subscription and reused', () => {
-  const table = new SubscriberTable<Session>()
-  const [one, two] = sessions as [Session, Session]
-  const slot = table.addSubscription(one)
-  expect(table.addSubscription(one)).toBe(slot)
-  table.removeSubscription(slot)
-  expect(table.find(one)).toBe(slot)
-  table.removeSubscription(slot)
-  expect([table.find(one), table.get(slot.number)]).toEqual([undefined, undefined])
-  expect(table.addSubscription(two).number).toBe(slot.number)
+test.each([{}, { subscriberNumber: 0 }])(
+  'a subscriber with %j has a number in each table until its last subscription ends',
+  (field) => {
+    const tables = [new SubscriberTable<Session>(), new SubscriberTable<Session>()]
+    const [one, two, three] = sessions.map((session) => ({ ...session, ...field })) as [Session, Session, Session]
+    tables[1]!.addSubscription(three)
+    expect(tables.map((table) => table.addSubscription(one))).toEqual([1, 2])
+    expect(tables[0]!.find(three)).toBe(0)
+    for (const [at, table] of tables.entries()) {
+      const number = at + 1
+      expect(table.addSubscription(one)).toBe(number)
+      expect(table.slot(number).subscriber).toBe(one)
+      table.retire(number)
+      table.removeSubscription(number)
+      expect(table.find(one)).toBe(number)
+      table.removeSubscription(number)
+      expect([table.find(one), table.get(number)]).toEqual([0, undefined])
+      expect([table.addSubscription(two), table.isRetired(number)]).toEqual([number, false])
+    }
+    expect(one).toEqual({ ...sessions[0], ...field })
+  },
+)
+
+test('levels with few and with many children agree with a set of filters', () => {
+  const names = ['a', 'b', '0'].flatMap((parent) => Array.from({ length: 14 }, (_, child) => `${parent}/${child}`))
+  fc.assert(
+    fc.property(fc.array(fc.constantFrom(...names), { minLength: 150, maxLength: 150 }), (toggled) => {
+      const tree = new SubscriptionTree<Session>()
+      const table = new TopicTable()
+      const held = new Set<string>()
+      const toggle = (name: string): void => {
+        if (held.delete(name)) assert(tree.unsubscribe(sessions[0]!, parseFilter(name)))
+        else {
+          held.add(name)
+          assert(!tree.subscribe(sessions[0]!, parseFilter(name), plain))
+        }
+        assert.equal(tree.match(table.named(name)).deliveries.length, held.has(name) ? 1 : 0)
+      }
+      toggled.forEach(toggle)
+      held.forEach(toggle)
+      expect([tree.nodes, tree.levels]).toEqual([0, 0])
+    }),
+  )
+})
+
+test('the tables take under 200 bytes for a device with three filters of its own', () => {
+  const tree = new SubscriptionTree<Session>()
+  const devices = 10_000
+  for (let at = 0; at < devices; at++) {
+    const device = { ...sessions[0]!, subscriberNumber: 0 }
+    for (const end of ['set', 'config', 'update/#']) tree.subscribe(device, parseFilter(`d/${1e14 + at}/${end}`), plain)
+  }
+  expect(tree.bytes / devices).toBeLessThan(200)
 })
 
 test('matching a topic does not visit every combination of "+"', () => {
