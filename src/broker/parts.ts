@@ -148,7 +148,7 @@ export function createParts(
   })
   sessions.messageMemory.onReleased = (bytes) => memory.countGarbage(bytes)
   sessions.quotas.verifiesUsers = () => requiresLogIn(access) || hooks.authenticate !== undefined
-  retained.share(sessions.quotas, limits)
+  retained.share(sessions.quotas, limits, tree.hashKey)
   sessions.queueQuotas.usedByOthers = () => sessions.sessionQuota.used + retained.bytes
   const activity = new TopicActivity(clock)
   if (options.memory) activity.fitInto(options.memory.limitBytes)

@@ -3,20 +3,16 @@ import { isNewer, type Stamp } from '../base/message/stamp.ts'
 import { hiddenPrefixLength } from '../base/message/tenant-name.ts'
 import type { TopicFilter } from '../base/message/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
-import { OrderedItems, type ItemPosition } from './ordered.ts'
+import { OrderedItems, type ItemPosition } from '../base/util/ordered-items.ts'
 import { MessagePacker, type PackedRetained, stampBytes } from '../store/records/packed-message.ts'
 import { publisherOf } from '../store/records/records.ts'
 import { anonymous, type Quotas } from '../base/quotas/quotas.ts'
 import { defaultOwner, publishingOwner, relayedOwner, tenantNameOf } from './owners.ts'
 import { FilterScan } from './scan.ts'
 import { SetTimes } from './set-times.ts'
-import {
-  noVolume,
-  type RetainedDemand,
-  type RetainedShareRefusal,
-  RetainedShares,
-  type RetainedVolume,
-} from './shares.ts'
+import type { HashKey } from '../routing/path.ts'
+import { noVolume, type RetainedVolume } from './publisher-volumes.ts'
+import { type RetainedDemand, type RetainedShareRefusal, RetainedShares } from './shares.ts'
 import { Tombstone, Tombstones } from './tombstones.ts'
 import { ownText } from '../base/message/own-text.ts'
 
@@ -92,8 +88,12 @@ export class RetainedStore {
   }
 
   /** Gives each owner a share of the limits. Call it before the first message. */
-  share(quotas: Quotas, limits: { readonly retainedMessages: number; readonly retainedBytes: number }): void {
-    this.#shares = new RetainedShares(quotas, limits)
+  share(
+    quotas: Quotas,
+    limits: { readonly retainedMessages: number; readonly retainedBytes: number },
+    hashKey: HashKey,
+  ): void {
+    this.#shares = new RetainedShares(quotas, limits, hashKey)
   }
 
   /** See `RetainedReserve`. */
@@ -151,7 +151,7 @@ export class RetainedStore {
     for (const kept of this.#messages.all()) {
       if (kept.stamp !== undefined || !isShared(kept.name)) continue
       const { bytes } = kept
-      this.#shares?.release(kept)
+      this.#shares?.release(kept, bytes)
       kept.stamp = stamp
       this.#shares?.charge(kept)
       this.#count(kept.name, 0, kept.bytes - bytes)
@@ -218,7 +218,7 @@ export class RetainedStore {
       if (owner !== undefined && owner !== anonymous) message.origin = { ...message.origin, retainedOwner: owner }
       packed.owner = message.origin.retainedOwner
       if (kept !== undefined) this.#packer.recycle(kept.packed)
-      this.#store(packed, kept)
+      this.#store(packed, kept, publisherOf(message))
     } else if (!refusal.isQuota && owner !== undefined) this.#shares?.[refusal.limit].countRefusal(owner)
     return refusal === undefined
   }
@@ -251,6 +251,7 @@ export class RetainedStore {
     if (isSysTopic(name)) return undefined
     const isNew = kept === undefined
     const more = growthOf(message, kept)
+    if (!isNew && more <= 0) return undefined
     const { messages, bytes } = this.#sysVolume
     const limit = exceeded(this.size - messages, this.#bytes - bytes, isNew, more, this.#limits)
     if (limit !== undefined && !this.#fitsReserve(message, kept, owner)) return { limit, isQuota: false }
@@ -276,17 +277,17 @@ export class RetainedStore {
   /** Restores a message or tombstone that was read from the store, whatever the limits are now. */
   restore(message: PackedRetained): void {
     if (message.isEmpty) return void this.clear(message, message.stamp, anonymous)
-    message.publisher = this.#packer.publisherIn(message.packed)
-    this.#store(message, this.#messages.find(message.name))
+    this.#store(message, this.#messages.find(message.name), message.publisher)
   }
 
   /** @param kept the topic's current message */
-  #store(message: PackedRetained, kept: PackedRetained | undefined): void {
-    const { name, stamp, expiresAtMs } = message
+  #store(message: PackedRetained, kept: PackedRetained | undefined, publisher: string | undefined): void {
+    const { name, stamp, expiresAtMs, bytes } = message
+    const keptBytes = kept === undefined ? 0 : bytes - message.contentBytes + kept.contentBytes
     message.owner = this.#shares === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
-    this.#shares?.charge(message)
-    if (kept !== undefined) this.#shares?.release(kept)
-    this.#count(name, kept === undefined ? 1 : 0, message.bytes - (kept?.bytes ?? 0))
+    this.#shares?.charge(message, publisher, bytes)
+    if (kept !== undefined) this.#shares?.release(kept, keptBytes)
+    this.#count(name, kept === undefined ? 1 : 0, bytes - keptBytes)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (kept === undefined) this.#messages.insert(message)
     else {
@@ -296,7 +297,7 @@ export class RetainedStore {
       kept.expiresAtMs = expiresAtMs
       kept.stamp = stamp
       kept.owner = message.owner
-      kept.publisher = message.publisher
+      kept.publisherNumber = message.publisherNumber
     }
     const current = kept ?? message
     current.serial = ++this.#lastSerial
@@ -457,6 +458,7 @@ export class RetainedStore {
       const { name } = kept
       let nextName: string | undefined = name
       if (!scan.matches(name)) {
+        if (misses === 0 && !name.startsWith(scan.start)) return
         if (++misses % maxConsecutiveMisses === 0) nextName = scan.nextCandidate(name)
         if (nextName === undefined) return
       } else if (kept.expiresAtMs !== undefined && kept.expiresAtMs <= nowMs) this.#expireMessage(kept)
@@ -503,7 +505,7 @@ export class RetainedStore {
     this.#notifyRemoved(kept.name, kept.stamp)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)
-    this.#shares?.release(kept)
+    this.#shares?.release(kept, kept.bytes)
     this.#count(kept.name, -1, -kept.bytes)
   }
 
@@ -539,9 +541,9 @@ function demandOf(
 
 /** The bytes that must fit into the limits. A short state needs none, so that "offline" always replaces "online". */
 function growthOf(message: PackedRetained, kept: PackedRetained | undefined, addedBytes = 0): number {
-  const more = message.bytes + addedBytes - (kept?.bytes ?? 0)
-  const isShort = message.packed.length - (message.publisher?.length ?? 0) <= shortStateBytes
-  return isShort && more <= shortStateBytes ? Math.min(0, more) : more
+  const more = addedBytes + (kept === undefined ? message.bytes : message.contentBytes - kept.contentBytes)
+  if (more <= 0 || more > shortStateBytes) return more
+  return message.packed.length - (message.publisher?.length ?? 0) <= shortStateBytes ? 0 : more
 }
 
 function tenantPrefixOf(topicName: string): string {
@@ -550,7 +552,7 @@ function tenantPrefixOf(topicName: string): string {
 
 /** Whether the topic is a `$SYS` topic of the broker. Clients may publish the state of bridges below `$SYS`. */
 function isSysTopic(topicName: string): boolean {
-  return topicName.startsWith('$SYS/') && !topicName.startsWith('$SYS/broker/connection/')
+  return topicName[0] === '$' && topicName.startsWith('$SYS/') && !topicName.startsWith('$SYS/broker/connection/')
 }
 
 /** @param more difference in bytes; may be negative */

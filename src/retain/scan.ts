@@ -15,17 +15,18 @@ const afterDollar = '%'
  */
 export class FilterScan {
   readonly #filter: string
-  readonly #levels: readonly string[]
+  /** Split on first use, because the filter of a device needs no `nextCandidate`. */
+  #levels: readonly string[] | undefined = undefined
   readonly #startsWithWildcard: boolean
-  /** The first name that can match. */
+  /** The first name that can match. All others begin with it. */
   readonly start: string
 
   constructor(filter: string) {
     this.#filter = filter
-    this.#levels = filter.split(slash)
-    this.#startsWithWildcard = this.#levels[0] === '+' || this.#levels[0] === '#'
-    const wildcard = this.#levels.findIndex((level) => level === '+' || level === '#')
-    this.start = this.#levels.slice(0, wildcard < 0 ? undefined : wildcard).join(slash)
+    const plus = filter.indexOf('+')
+    const wildcard = plus < 0 ? filter.indexOf('#') : plus
+    this.#startsWithWildcard = wildcard === 0
+    this.start = wildcard < 0 ? filter : filter.slice(0, Math.max(0, wildcard - 1))
   }
 
   /** The first name behind `name` that can match. The empty text is before all names. */
@@ -41,6 +42,7 @@ export class FilterScan {
   /** For a name that does not match: the next name that could. Undefined when no later name can match. */
   nextCandidate(name: string): string | undefined {
     if (this.#startsWithWildcard && name.startsWith('$')) return afterDollar
+    this.#levels ??= this.#filter.split(slash)
     let start = 0
     for (const level of this.#levels) {
       const stop = levelEnd(name, start)

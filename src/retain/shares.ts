@@ -1,19 +1,8 @@
 import { type Quota, type Quotas, sessionShareOf, sessionShareUsedUp, shareUsedUp } from '../base/quotas/quotas.ts'
 import type { PackedRetained } from '../store/records/packed-message.ts'
-import { ownText } from '../base/message/own-text.ts'
+import type { HashKey } from '../routing/path.ts'
+import { noVolume, PublisherVolumes, type RetainedVolume } from './publisher-volumes.ts'
 import { RetainedReserve } from './reserve.ts'
-
-export interface RetainedVolume {
-  messages: number
-  bytes: number
-}
-
-export const noVolume: Readonly<RetainedVolume> = { messages: 0, bytes: 0 }
-
-/** The retained messages of one client id. They outlive its sessions, so a client cannot reset them with a clean start. */
-interface PublisherVolume extends RetainedVolume {
-  readonly key: string
-}
 
 /** A message that is about to be retained. */
 export interface RetainedDemand {
@@ -38,25 +27,35 @@ export class RetainedShares {
   readonly quotas: Quotas
   readonly retainedMessages: Quota
   readonly retainedBytes: Quota
-  readonly #publishers = new Map<string, PublisherVolume>()
+  readonly #publishers: PublisherVolumes
 
-  constructor(quotas: Quotas, limits: { readonly retainedMessages: number; readonly retainedBytes: number }) {
+  constructor(
+    quotas: Quotas,
+    limits: { readonly retainedMessages: number; readonly retainedBytes: number },
+    hashKey: HashKey,
+  ) {
     const { reserve } = this
     this.quotas = quotas
     this.retainedMessages = quotas.create('limits.retainedMessages', () => reserve.addedTo(limits.retainedMessages))
     this.retainedBytes = quotas.create('limits.retainedBytes', () => reserve.addedTo(limits.retainedBytes))
-    this.retainedMessages.visitClients = (visit) =>
-      this.#publishers.forEach(({ messages }, key) => visit(key, messages))
-    this.retainedBytes.visitClients = (visit) => this.#publishers.forEach(({ bytes }, key) => visit(key, bytes))
+    this.#publishers = new PublisherVolumes(hashKey)
+    this.retainedMessages.visitClients = (visit) => this.#publishers.visit('messages', visit)
+    this.retainedBytes.visitClients = (visit) => this.#publishers.visit('bytes', visit)
   }
 
   /** The share of the owner or the publisher that has no space in the limits of the node. */
   refusal(demand: RetainedDemand): RetainedShareRefusal | undefined {
+    // Mostly there would be space even if all messages were of this publisher, which then need not be looked up.
+    if (this.#refusalWith(demand, this.retainedMessages.used, this.retainedBytes.used) === undefined) return undefined
+    const { messages, bytes } = this.#volumeOf(demand)
+    return this.#refusalWith(demand, messages, bytes)
+  }
+
+  #refusalWith(demand: RetainedDemand, ownMessages: number, ownBytes: number): RetainedShareRefusal | undefined {
     const { owner, isNew, moreBytes } = demand
-    const own = this.#volumeOf(demand)
-    const ofCount = isNew ? this.retainedMessages.refusal(owner, 1, own.messages) : undefined
+    const ofCount = isNew ? this.retainedMessages.refusal(owner, 1, ownMessages) : undefined
     if (ofCount !== undefined) return { limit: 'retainedMessages', why: ofCount }
-    const ofBytes = moreBytes > 0 ? this.retainedBytes.refusal(owner, moreBytes, own.bytes) : undefined
+    const ofBytes = moreBytes > 0 ? this.retainedBytes.refusal(owner, moreBytes, ownBytes) : undefined
     return ofBytes === undefined ? undefined : { limit: 'retainedBytes', why: ofBytes }
   }
 
@@ -82,41 +81,28 @@ export class RetainedShares {
     )
   }
 
-  /** Counts a message that has an owner. All messages of an owner or a publisher then refer to one text. */
-  charge(message: PackedRetained): void {
-    const { owner, publisher, bytes } = message
+  /** Counts a message that has an owner. All messages of an owner then refer to one text. */
+  charge(message: PackedRetained, publisher = message.publisher, bytes = message.bytes): void {
+    const { owner } = message
     if (owner === undefined) return
     this.retainedMessages.take(owner, 1)
     message.owner = this.retainedBytes.take(owner, bytes).owner
-    if (publisher === undefined) return
-    const volume = this.#publishers.get(publisher) ?? this.#addPublisher(ownText(publisher))
-    volume.messages++
-    volume.bytes += bytes
-    message.publisher = volume.key
+    if (publisher !== undefined) message.publisherNumber = this.#publishers.add(publisher, bytes)
   }
 
-  release({ owner, publisher, bytes }: PackedRetained): void {
+  release({ owner, publisherNumber }: PackedRetained, bytes: number): void {
     if (owner === undefined) return
     this.retainedMessages.release(owner, 1)
     this.retainedBytes.release(owner, bytes)
-    if (publisher === undefined) return
-    const volume = this.#publishers.get(publisher)!
-    volume.bytes -= bytes
-    if (--volume.messages === 0) this.#publishers.delete(publisher)
+    if (publisherNumber !== 0) this.#publishers.remove(publisherNumber, bytes)
   }
 
   tick(): void {
     this.reserve.closeIfUnneeded([this.retainedMessages, this.retainedBytes])
   }
 
-  #addPublisher(key: string): PublisherVolume {
-    const volume = { key, messages: 0, bytes: 0 }
-    this.#publishers.set(key, volume)
-    return volume
-  }
-
   /** A bridge or an output is its own owner, so it has nobody to leave space for within its share. */
   #volumeOf({ owner, publisher }: RetainedDemand): Readonly<RetainedVolume> {
-    return (publisher === undefined || owner.startsWith('$') ? undefined : this.#publishers.get(publisher)) ?? noVolume
+    return publisher === undefined || owner.startsWith('$') ? noVolume : this.#publishers.of(publisher)
   }
 }

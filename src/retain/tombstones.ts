@@ -2,7 +2,7 @@ import { Message } from '../base/message/message.ts'
 import type { Stamp } from '../base/message/stamp.ts'
 import type { QoS, Topic } from '../base/message/topic.ts'
 import { ExpiryHeap, type HeapItem } from './expiry.ts'
-import { OrderedItems, type ItemPosition } from './ordered.ts'
+import { OrderedItems, type ItemPosition } from '../base/util/ordered-items.ts'
 import { tenantNameOf } from './owners.ts'
 
 /** Records that the message of a topic was cleared or has expired, with the stamp of that change. */

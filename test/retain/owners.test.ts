@@ -106,7 +106,7 @@ test.each([
   ['topics without a message', '$tenant/north/', () => undefined],
 ])('deletions of %s do not displace a tombstone', (_, prefix, ownerAt) => {
   const store = new RetainedStore({ messages: 20, bytes: Infinity }, 5)
-  store.share(new Quotas(limits), { ...limits, retainedBytes: Infinity })
+  store.share(new Quotas(limits), { ...limits, retainedBytes: Infinity }, [1, 2])
   const remove = (name: string, owner: string | undefined, ms: number): void => {
     if (owner !== undefined) store.set(retainedMessage(name, undefined, { ...noOrigin, retainedOwner: owner }))
     store.clear({ name }, { ms, count: 0, node: 'a' })

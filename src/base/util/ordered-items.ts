@@ -22,15 +22,16 @@ export class OrderedItems<T extends { readonly name: string }> {
   /** Incremented by each insert and removal. A position with another version must be searched again. */
   #version = 0
   #size = 0
+  // Where `#locate` has found its name, or where that name belongs.
+  #leaf = 0
+  #index = 0
 
   get size(): number {
     return this.#size
   }
 
   find(name: string): T | undefined {
-    const leaf = this.#leaves[this.#leafOf(name)]!
-    const item = leaf[lowerBound(leaf, name, 0)]
-    return item?.name === name ? item : undefined
+    return this.#locate(name) ? this.#leaves[this.#leaf]![this.#index] : undefined
   }
 
   /** The first name that is `start` or later. @param position makes a series of ascending searches faster */
@@ -38,11 +39,14 @@ export class OrderedItems<T extends { readonly name: string }> {
     return this.seek(position, start)?.name
   }
 
-  /** Adds an item whose name is not there yet. */
+  /** Adds an item, or replaces the one with its name. */
   insert(item: T): void {
-    const at = this.#leafOf(item.name)
+    const isKnown = this.#locate(item.name)
+    const at = this.#leaf
     const leaf = this.#leaves[at]!
-    leaf.splice(lowerBound(leaf, item.name, 0), 0, item)
+    if (isKnown || this.#index === leaf.length) leaf[this.#index] = item
+    else leaf.splice(this.#index, 0, item)
+    if (isKnown) return
     this.#version++
     this.#size++
     if (leaf.length <= maxLeafItems) return
@@ -53,9 +57,10 @@ export class OrderedItems<T extends { readonly name: string }> {
 
   /** Removes an item, which must be there. */
   remove(item: T): void {
-    const at = this.#leafOf(item.name)
+    this.#locate(item.name)
+    const at = this.#leaf
     const leaf = this.#leaves[at]!
-    leaf.splice(lowerBound(leaf, item.name, 0), 1)
+    leaf.splice(this.#index, 1)
     this.#version++
     this.#size--
     // A bound would keep the name in memory.
@@ -94,6 +99,22 @@ export class OrderedItems<T extends { readonly name: string }> {
     return this.#itemAt(position)
   }
 
+  /** Sets `#leaf` and `#index`, and returns whether the name is there. Names that repeat or come in order need no search. */
+  #locate(name: string): boolean {
+    const recent = this.#leaves[this.#leaf]
+    if (recent !== undefined) {
+      if (this.#leaf === this.#leaves.length - 1 && recent.length > 0 && recent[recent.length - 1]!.name < name) {
+        this.#index = recent.length
+        return false
+      }
+      if (hasNameAt(recent, this.#index, name) || hasNameAt(recent, ++this.#index, name)) return true
+    }
+    this.#leaf = this.#leafOf(name)
+    const leaf = this.#leaves[this.#leaf]!
+    this.#index = lowerBound(leaf, name, 0)
+    return hasNameAt(leaf, this.#index, name)
+  }
+
   #itemAt(position: ItemPosition): T | undefined {
     let leaf = this.#leaves[position.leaf]!
     while (position.index === leaf.length && position.leaf < this.#leaves.length - 1) {
@@ -114,6 +135,10 @@ export class OrderedItems<T extends { readonly name: string }> {
     }
     return low
   }
+}
+
+function hasNameAt(leaf: readonly { readonly name: string }[], index: number, name: string): boolean {
+  return index < leaf.length && leaf[index]!.name === name
 }
 
 /** The index, from `low` on, of the first name in `leaf` that is `name` or later. */

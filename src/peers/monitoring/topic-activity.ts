@@ -2,7 +2,7 @@ import type { Clock } from '../../base/host.ts'
 import { exchangePrefix } from '../../base/message/amqp/names.ts'
 import { isForServerNamedQueue } from '../../base/message/amqp/server-names.ts'
 import type { Message } from '../../base/message/message.ts'
-import { OrderedItems } from '../../retain/ordered.ts'
+import { OrderedItems } from '../../base/util/ordered-items.ts'
 import { followedPayloadBytes, FollowedTopic, type SeenValue, seenValue, valueBytes } from './topic-values.ts'
 import { ownText } from '../../base/message/own-text.ts'
 

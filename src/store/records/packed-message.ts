@@ -1,4 +1,4 @@
-import { copyInto } from '../../base/message/bytes.ts'
+import { asBuffer, copyInto } from '../../base/message/bytes.ts'
 import { Message } from '../../base/message/message.ts'
 import type { Stamp } from '../../base/message/stamp.ts'
 import { type QoS, Topic } from '../../base/message/topic.ts'
@@ -42,8 +42,8 @@ export class PackedRetained {
   serial = 0
   /** Whose quotas it uses in the retained store. Undefined: it is not counted. */
   owner: string | undefined = undefined
-  /** The session key of its publisher, for the quotas. The retained store sets it for a message that it restores. */
-  publisher: string | undefined = undefined
+  /** The number of its publisher in the quotas of the retained store; 0: none. */
+  publisherNumber = 0
 
   constructor(
     /** Topic name. */
@@ -56,10 +56,14 @@ export class PackedRetained {
 
   /** Memory that it takes, which counts in limits. */
   get bytes(): number {
-    const { name, packed } = this
+    const { name } = this
+    return fixedBytes + (hasCodesUpTo(name, 0xff) ? name.length : 2 * name.length) + this.contentBytes
+  }
+
+  /** The part of `bytes` in which two messages of a topic can differ. */
+  get contentBytes(): number {
+    const { packed } = this
     return (
-      fixedBytes +
-      (isOneByte(name) ? name.length : 2 * name.length) +
       packed.length +
       (typeof packed === 'string' ? 0 : arrayBytes) +
       (this.expiresAtMs === undefined ? 0 : expiryBytes) +
@@ -74,8 +78,21 @@ export class PackedRetained {
 
   /** It is stored on disk: its durability class is not `memory`. */
   get isPersistent(): boolean {
-    const flags = typeof this.packed === 'string' ? this.packed.charCodeAt(0) : this.packed[0]!
-    return (flags & Flags.persistent) !== 0
+    return (byteAt(this.packed, 0) & Flags.persistent) !== 0
+  }
+
+  /** The session key of its publisher. The text may keep the whole message in memory. */
+  get publisher(): string | undefined {
+    const { packed } = this
+    const flags = byteAt(packed, 0)
+    if ((flags & Flags.publisher) === 0) return undefined
+    const at = flags & Flags.properties ? blockEnd(packed, 1) : 1
+    const end = blockEnd(packed, at)
+    let start = at + 1
+    while (byteAt(packed, start - 1) > 0x7f) start++
+    if (typeof packed !== 'string') return asBuffer(packed).toString('utf8', start, end)
+    const bytes = packed.slice(start, end)
+    return hasCodesUpTo(bytes, 0x7f) ? bytes : Buffer.from(bytes, 'latin1').toString()
   }
 }
 
@@ -95,9 +112,7 @@ export class MessagePacker {
     if (properties !== undefined) writer.block(properties, 0, properties.length)
     if (publisher !== undefined) writer.text(publisher)
     const packed = this.end(source, payloadStart, payloadEnd)
-    const retained = new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
-    retained.publisher = publisher
-    return retained
+    return new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
   }
 
   /**
@@ -165,18 +180,6 @@ export class MessagePacker {
     return message
   }
 
-  /** Reads the session key of the publisher of a message that is not empty. */
-  publisherIn(packed: PackedMessage): string | undefined {
-    const isString = typeof packed === 'string'
-    if (isString) this.#makeSpace(packed.length)
-    const start = isString ? this.#used : 0
-    if (isString) this.#page.write(packed, start, 'latin1')
-    const reader = this.#reader.over(isString ? this.#page : packed, start, start + packed.length)
-    const flags = reader.u8()
-    if (flags & Flags.properties) reader.block()
-    return flags & Flags.publisher ? reader.text() : undefined
-  }
-
   #makeSpace(bytes: number): void {
     if (this.#used + bytes <= this.#page.length) return
     this.#page = Buffer.allocUnsafeSlow(Math.max(pageBytes, bytes))
@@ -184,8 +187,21 @@ export class MessagePacker {
   }
 }
 
-/** Does V8 store the text with one byte for each character? */
-function isOneByte(text: string): boolean {
-  for (let at = 0; at < text.length; at++) if (text.charCodeAt(at) > 0xff) return false
+/** Up to 0xff, V8 stores a text with one byte for each character. */
+function hasCodesUpTo(text: string, maxCode: number): boolean {
+  for (let at = 0; at < text.length; at++) if (text.charCodeAt(at) > maxCode) return false
   return true
+}
+
+function byteAt(packed: PackedMessage, at: number): number {
+  return typeof packed === 'string' ? packed.charCodeAt(at) : packed[at]!
+}
+
+/** The end of the block whose length begins at `at`. */
+function blockEnd(packed: PackedMessage, at: number): number {
+  for (let length = 0, shift = 0; ; shift += 7) {
+    const byte = byteAt(packed, at++)
+    length |= (byte & 0x7f) << shift
+    if (byte <= 0x7f) return at + length
+  }
 }

@@ -220,9 +220,7 @@ export class RecordReplay implements WalVisitor {
   }
 
   loadRetained({ buffer, at, end }: RecordReader): void {
-    const message = this.#message.overBody(buffer, at, end).packed(this.#packer)
-    if (this.replayFrom === 0) this.retained.add(message)
-    else this.retained.change(message)
+    this.retained.change(this.#message.overBody(buffer, at, end).packed(this.#packer))
   }
 
   #indexedSession(number: number): SessionBuilder {
