@@ -1,4 +1,5 @@
-import { parseFilter } from '../base/message/topic.ts'
+import { ownText } from '../base/message/own-text.ts'
+import { parseFilter, type TopicFilter } from '../base/message/topic.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { isInternalSession } from '../sessions/stored/stored-sessions.ts'
 import { convertSubscription } from '../sessions/older-formats/subscriptions.ts'
@@ -40,7 +41,7 @@ export function* restoreState(parts: BrokerParts, recovered: Recovered): Steps<v
       continue
     }
     const session = parts.sessions.restore(stored)
-    for (const [filter, packed] of [...session.subscriptions]) resubscribe(parts, session, filter, packed)
+    session.subscriptions.forEach((packed, filter) => resubscribe(parts, session, filter, packed))
     cluster.handover.began(session)
     if (++items % itemsPerStep === 0) yield
   }
@@ -68,7 +69,17 @@ function keepForCluster(parts: BrokerParts, sessions: readonly RecoveredSession[
     host.log.warn({ messages }, 'messages for other nodes wait here, and this node was started without its cluster')
 }
 
-function resubscribe(parts: BrokerParts, session: Session, filter: string, packed: number): void {
-  if (convertSubscription(session, filter, parts.sessions, parts.host.log)) return
-  parts.tree.subscribe(session, parseFilter(filter), unpackGrant(packed))
+function resubscribe(
+  { tree, cluster, sessions, host }: BrokerParts,
+  session: Session,
+  text: string,
+  packed: number,
+): void {
+  // A filter without "$" has no group and no older form, and was checked before it was stored.
+  const isOrdinary = !text.startsWith('$')
+  // Only groups and a cluster keep the text.
+  const filter = isOrdinary && cluster.alone ? text : ownText(text)
+  if (isOrdinary) tree.subscribePacked(session, { filter: filter as TopicFilter }, packed)
+  else if (!convertSubscription(session, filter, sessions, host.log))
+    tree.subscribe(session, parseFilter(filter), unpackGrant(packed))
 }

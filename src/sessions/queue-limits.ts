@@ -78,7 +78,8 @@ export class QueueQuotas {
   readonly cleanReserve: Quota
   /** The memory that sessions and retained messages use. */
   usedByOthers: () => number = () => 0
-  readonly #shares = new Map<string, QueueShares>()
+  readonly #cleanShares = new Map<string, QueueShares>()
+  readonly #persistentShares = new Map<string, QueueShares>()
   readonly #memoryLimitBytes: () => number
 
   /** @param memoryLimitBytes of the process; Infinity: it is not known */
@@ -127,12 +128,22 @@ export class QueueQuotas {
 
   /** Counts a queue for an owner. */
   take(owner: string, isClean: boolean, queue: QueueContents): QueueShares {
-    const key = keyOf(owner, isClean)
-    let shares = this.#shares.get(key)
-    if (shares === undefined) this.#shares.set(key, (shares = new QueueShares(this, owner, isClean)))
+    const shares = this.sharesOf(owner, isClean)
     shares.queues++
     shares.add(queue.bytes, queue.storedBytes, queue.storedMessages, queue.memoryMessages)
     return shares
+  }
+
+  /** For an owner that has a queue, or gets one now. */
+  sharesOf(owner: string, isClean: boolean): QueueShares {
+    const byOwner = this.#byOwner(isClean)
+    let shares = byOwner.get(owner)
+    if (shares === undefined) byOwner.set(owner, (shares = new QueueShares(this, owner, isClean)))
+    return shares
+  }
+
+  #byOwner(isClean: boolean): Map<string, QueueShares> {
+    return isClean ? this.#cleanShares : this.#persistentShares
   }
 
   /** Undoes `take`. */
@@ -141,14 +152,10 @@ export class QueueQuotas {
     shares.add(0 - queue.bytes, 0 - queue.storedBytes, 0 - queue.storedMessages, 0 - queue.memoryMessages)
     if (--shares.queues > 0) return
     const { owner, isClean } = shares
-    this.#shares.delete(keyOf(owner, isClean))
+    this.#byOwner(isClean).delete(owner)
     for (const quota of [this.size, this.memory, this.disk]) quota.release(owner, 0)
     if (isClean) this.cleanReserve.release(owner, 0)
   }
-}
-
-function keyOf(owner: string, isClean: boolean): string {
-  return [isClean, owner].join()
 }
 
 /** What the queues of the clean sessions, or of the persistent sessions, of one owner use of the totals. */

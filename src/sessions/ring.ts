@@ -119,6 +119,12 @@ export abstract class Ring implements QueueView, QueueContents {
     this.shares = owner === undefined ? undefined : quotas.take(owner, isClean, this)
   }
 
+  /** Its messages were restored from a sleeping queue, which is counted in these shares and in `queued` already. */
+  takeOverCharge(shares: QueueShares): void {
+    this.shares = shares
+    this.context.queued.bytes -= this.#bytes
+  }
+
   /** Message `seq`, if it is in memory. */
   messageAt(seq: number): { readonly message: Message; readonly options: DeliveryOptions } | undefined {
     const offset = seq - this.#head

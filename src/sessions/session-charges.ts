@@ -154,7 +154,8 @@ export class SessionCharges {
   }
 
   #chargeTo(session: Session, owner: string): void {
-    const { subscriptions, filterBytes, propertyFilters } = session
+    // A sleeping queue must wake before its owner changes.
+    const { subscriptions, filterBytes, propertyFilters, outbox } = session
     const bytes =
       sessionSize(session.clientId, session.will) +
       subscriptionsSize(subscriptions.size, filterBytes, this.#isClustered) +
@@ -172,7 +173,7 @@ export class SessionCharges {
       session.usesCleanReserve = isClean
       session.keptBytes = bytes
     }
-    session.outbox?.chargeTo(this.#queueQuotas, session.owner, isClean)
+    outbox?.chargeTo(this.#queueQuotas, session.owner, isClean)
   }
 
   #countInTenant({ tenant, subscriptions }: Session, owner: string, sessions: 1 | -1): void {

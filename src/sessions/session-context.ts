@@ -6,7 +6,7 @@ import type { Delivery } from '../routing/delivery.ts'
 import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
 import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './outbox-context.ts'
-import type { QueueTotals } from './queue-limits.ts'
+import type { QueueQuotas, QueueTotals } from './queue-limits.ts'
 import type { Rights } from './rights.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { QueueScheduler } from './queue-scheduler.ts'
@@ -63,6 +63,7 @@ export interface SessionContext extends OutboxContext {
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds
   readonly charges: SessionCharges
+  readonly queueQuotas: QueueQuotas
   readonly scheduler: QueueScheduler
   readonly listeners: SessionListeners
   now(): number
@@ -77,7 +78,10 @@ export interface SessionContext extends OutboxContext {
 }
 
 /** Read-only view: `Session.subscribe` and `unsubscribe` change the subscriptions. */
-export type SessionSubscriptions = Pick<PackedSubscriptions, 'size' | 'get' | 'has' | 'keys' | typeof Symbol.iterator>
+export type SessionSubscriptions = Pick<
+  PackedSubscriptions,
+  'size' | 'get' | 'has' | 'keys' | 'forEach' | typeof Symbol.iterator
+>
 
 /** The retained messages of the broker; see `RetainedStore.matching`. */
 export interface RetainedSource {

@@ -32,8 +32,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** False drops the message. Set after a handover, while the session may get a message from two nodes. */
   deliveryFilter: ((message: Message, delivery: Delivery<LocalSubscriber>) => boolean) | undefined = undefined
   propertyFilters: PropertyFilters | undefined = undefined
-  /** Created for the first message with QoS 1 or 2. */
-  outbox: Outbox | undefined = undefined
+  /** Created for the first message with QoS 1 or 2. The queue of a connected client never sleeps, so its code reads this field. */
+  protected awakeOutbox: Outbox | undefined = undefined
   protected retainedFeeds: RetainedFeeds | undefined = undefined
   /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
   copies = 0
@@ -45,17 +45,21 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   deadLetters = 0
   /** Names the session in the store; 0 until something of it must survive a restart. */
   number = 0
+  /** Only the subscription tree uses it. */
+  subscriberNumber = 0
   #fetchingLsn: Lsn = 0
   #window = 0
   #leastWindow = 0
   #receiveMaximum = 0
   #adaptiveWindow: AdaptiveWindow | undefined = undefined
   #memoryAccount: MemoryAccount | undefined = undefined
+  abstract readonly outbox: Outbox | undefined
   abstract readonly owner: string
   abstract readonly clientId: string
   abstract readonly persistent: boolean
 
   abstract openOutbox(): Outbox
+  abstract isFullFor(qos: number, isPersistent: boolean): boolean
 
   get online(): boolean {
     return this.connection !== undefined
@@ -91,7 +95,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   get isBusy(): boolean {
-    const outbox = this.outbox
+    const outbox = this.awakeOutbox
     return this.online && outbox?.waiting === 0 && outbox.unacked >= busyMessages
   }
 
@@ -105,12 +109,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** Whether the queue is full and the overflow policy is to refuse the publish. */
   rejectsOverflow(qos: number, isPersistent: boolean): boolean {
-    return qos > 0 && this.context.limits.overflow === 'reject' && this.outbox?.isFullFor(qos, isPersistent) === true
-  }
-
-  /** Queued and in-flight messages. */
-  get pending(): number {
-    return this.outbox?.pending ?? 0
+    return qos > 0 && this.context.limits.overflow === 'reject' && this.isFullFor(qos, isPersistent)
   }
 
   /**
@@ -235,7 +234,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * as dead code.
    */
   prefetch(): number {
-    return this.outbox === undefined ? 0 : this.outbox.prefetch()
+    return this.awakeOutbox === undefined ? 0 : this.awakeOutbox.prefetch()
   }
 
   /** Continues the session on a connection: unacknowledged messages are sent again, then queued ones. */
@@ -271,7 +270,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.#memoryAccount ??= new MemoryAccount(this.context.messageMemory, this.owner, () => this.pump())
     if (onAvailable !== undefined) this.#memoryAccount.onAvailable = onAvailable
     if (bytes !== undefined) return this.#memoryAccount.admits(bytes)
-    const { nextBytes, bytes: queuedBytes } = this.outbox!
+    const { nextBytes, bytes: queuedBytes } = this.awakeOutbox!
     return this.#memoryAccount.admits(nextBytes, queuedBytes - nextBytes)
   }
 
@@ -292,7 +291,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const connection = this.#connected()
     if (connection === undefined) return
     const nowMs = this.context.now()
-    const outbox = this.outbox
+    const outbox = this.awakeOutbox
     if (outbox !== undefined) {
       if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
       const missing = outbox.pump(connection.sender, nowMs)
@@ -305,7 +304,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       }
     }
     const { waitingBytes, limitBytes } = connection.output
-    if (waitingBytes * 2 < limitBytes && this.outbox?.halfEmpty !== false) this.context.backpressure.release(this)
+    if (waitingBytes * 2 < limitBytes && this.awakeOutbox?.halfEmpty !== false) this.context.backpressure.release(this)
     this.retainedFeeds?.pump(connection.output, nowMs)
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
   }
@@ -331,7 +330,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** `pump`, also for the borrowers of the outbox. */
   pumpAll(): void {
     this.pump()
-    this.outbox?.lent?.wake()
+    this.awakeOutbox?.lent?.wake()
   }
 
   /** A message waits. If the window or a packet id is the reason, the acknowledgements are watched from now on. */
@@ -345,13 +344,13 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   resetWindow(): void {
     if (this.#adaptiveWindow !== undefined) this.context.wheel.cancel(this.#adaptiveWindow)
     this.#adaptiveWindow = undefined
-    this.outbox?.setWindow(this.#window, this.#leastWindow)
+    this.awakeOutbox?.setWindow(this.#window, this.#leastWindow)
   }
 
   /** For a consumer whose prefetch limits its messages. It may hold many of them for long, and must still get others. */
   useNormalWindow(): void {
     this.#leastWindow = this.#window
-    this.outbox?.setWindow(this.#window, Math.max(this.#window, this.outbox.pacedWindow))
+    this.awakeOutbox?.setWindow(this.#window, Math.max(this.#window, this.awakeOutbox.pacedWindow))
   }
 
   /** Continues although the client has not acknowledged a message whose packet id is needed; see `Outbox.freePacketIds`. */
@@ -387,7 +386,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   puback(packetId: number, reason: number): boolean {
-    const known = this.outbox?.puback(packetId, reason) ?? false
+    const known = this.awakeOutbox?.puback(packetId, reason) ?? false
     this.lastAckSeconds = this.context.seconds
     if (known) {
       this.acks++
@@ -399,11 +398,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** @returns the lsn that must be durable before PUBREL is sent; -1 when no such message is in flight */
   pubrec(packetId: number, reason: number): Lsn {
-    if (this.outbox?.awaitsReceipt(packetId) === true) {
+    if (this.awakeOutbox?.awaitsReceipt(packetId) === true) {
       this.acks++
       this.#adaptiveWindow?.count(1, reason >= 0x80 ? 1 : 0)
     }
-    const lsn = this.outbox?.pubrec(packetId, reason) ?? -1
+    const lsn = this.awakeOutbox?.pubrec(packetId, reason) ?? -1
     this.lastAckSeconds = this.context.seconds
     if (lsn < 0) this.#rejectWrongAck('PUBREC', packetId)
     else if (reason >= 0x80) this.#pumpIfBehind()
@@ -411,7 +410,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   pubcomp(packetId: number): boolean {
-    const known = this.outbox?.pubcomp(packetId) ?? false
+    const known = this.awakeOutbox?.pubcomp(packetId) ?? false
     this.lastAckSeconds = this.context.seconds
     if (known) this.#adaptiveWindow?.count(0, 1)
     else this.#rejectWrongAck('PUBCOMP', packetId)
@@ -421,7 +420,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** An acknowledgement for an unknown packet id is harmless. One of the wrong type is a protocol error. */
   #rejectWrongAck(type: string, packetId: number): void {
-    if (this.outbox?.isInFlight(packetId) === true)
+    if (this.awakeOutbox?.isInFlight(packetId) === true)
       throw protocolError('MQTT-4.13.1-1', `${type} for packet id ${packetId}, whose message awaits another answer`)
   }
 
@@ -444,7 +443,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   }
 
   #pumpIfBehind(): void {
-    if (this.retainedFeeds !== undefined || this.outbox?.hasUnsent === true) this.pump()
+    if (this.retainedFeeds !== undefined || this.awakeOutbox?.hasUnsent === true) this.pump()
   }
 }
 

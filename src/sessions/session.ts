@@ -13,6 +13,8 @@ import type { Rights } from './rights.ts'
 import type { RetainedSource, SessionContext, SessionSubscriptions } from './session-context.ts'
 import { SessionDelivery } from './session-delivery.ts'
 import { filterSize } from './session-size.ts'
+import { canSleep, contentsOf } from './sleeping-queue.ts'
+import type { QueueContents } from './queue-limits.ts'
 import type { FeedProgress } from './stored-feeds.ts'
 import type { StoredFingerprints } from './stored-fingerprints.ts'
 import type { Tenant } from './tenant.ts'
@@ -62,6 +64,9 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    */
   #incomingIds: PacketIds | undefined = undefined
   #incomingLsn: Lsn = 0
+  /** The restored queue and its `sentTo`, until `outbox` is read. It counts in the shares of `owner`. */
+  #sleepingQueue: RecoveredSession['queue'] | undefined = undefined
+  #sleepingSentTo = 0
 
   constructor(
     readonly clientId: string,
@@ -72,7 +77,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     super(context)
     this.expirySeconds = expirySeconds
     this.#subscriptions = subscriptions
-    if (subscriptions.size > 0) for (const [filter] of subscriptions) this.filterBytes += filterSize(filter)
+    if (subscriptions.size > 0) subscriptions.forEach((_, filter) => (this.filterBytes += filterSize(filter)))
     // With Infinity as their initial value, V8 would allocate a number for each of these fields.
     this.willDueMs = this.endDueMs = this.dueMs = Infinity
   }
@@ -134,8 +139,49 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.online ? undefined : this.sinceSeconds * 1000
   }
 
+  /** Wakes a sleeping queue. Code that visits all sessions reads `queue`, `queueContents`, `pending` or `waiting` instead. */
+  get outbox(): Outbox | undefined {
+    return this.awakeOutbox ?? (this.#sleepingQueue && this.#wake(this.#sleepingQueue))
+  }
+
+  get isQueueAsleep(): boolean {
+    return this.#sleepingQueue !== undefined
+  }
+
+  /** Valid until `outbox` is read. */
   get queue(): QueueView | undefined {
-    return this.outbox
+    return this.awakeOutbox ?? this.#sleepingQueue
+  }
+
+  get queueContents(): QueueContents | undefined {
+    return this.awakeOutbox ?? (this.#sleepingQueue && contentsOf(this.#sleepingQueue))
+  }
+
+  /** Queued and in-flight messages. */
+  get pending(): number {
+    return this.awakeOutbox?.pending ?? this.waiting
+  }
+
+  /** Messages that have not been sent yet. */
+  get waiting(): number {
+    return this.awakeOutbox?.waiting ?? this.queueContents?.storedMessages ?? 0
+  }
+
+  /** Messages that are sent and not acknowledged. */
+  get unacked(): number {
+    return this.awakeOutbox?.unacked ?? 0
+  }
+
+  /** See `Outbox.isFullFor`. A sleeping queue wakes only if it has reached a limit. */
+  isFullFor(qos: number, isPersistent: boolean): boolean {
+    if (this.#sleepingQueue !== undefined && this.#isBelowLimits(contentsOf(this.#sleepingQueue))) return false
+    return this.outbox?.isFullFor(qos, isPersistent) === true
+  }
+
+  #isBelowLimits(contents: QueueContents): boolean {
+    const { limits, queueQuotas } = this.context
+    if (contents.bytes >= limits.queueBytes || contents.storedMessages >= limits.queueMessages) return false
+    return queueQuotas.sharesOf(this.owner, false).exhausted(contents, true) === undefined
   }
 
   incoming(): Iterable<number> {
@@ -150,16 +196,38 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.context.conditions.restore(this)
     // The records that were read may not be durable yet, so PUBREC for a repeated message waits for them.
     for (const packetId of recovered.incoming) this.addIncoming(packetId, this.context.store.written)
-    if (recovered.queue.next === 0) return
+    const { queue, sentTo = queue.next } = recovered
+    if (queue.next === 0) return
+    if (this.persistent && this.keptBytes !== 0 && canSleep(queue)) return this.#keepAsleep(queue, sentTo)
     const outbox = this.openOutbox()
-    outbox.restore(recovered.queue, sent, recovered.sentTo)
-    recovered.queue.release()
+    outbox.restore(queue, sent, sentTo)
+    queue.release()
     if (outbox.nextExpiry !== 0) this.context.scheduler.scheduleExpiry(this, outbox.nextExpiry)
+  }
+
+  #keepAsleep(queue: RecoveredSession['queue'], sentTo: number): void {
+    const { queued, queueQuotas, scheduler } = this.context
+    const contents = contentsOf(queue)
+    this.#sleepingQueue = queue
+    this.#sleepingSentTo = sentTo
+    queued.bytes += contents.bytes
+    queueQuotas.take(this.owner, false, contents)
+    if (contents.nextExpiry !== 0) scheduler.scheduleExpiry(this, contents.nextExpiry)
+  }
+
+  /** Changes no total and calls no listener, so it is safe at any time. */
+  #wake(queue: RecoveredSession['queue']): Outbox {
+    const outbox = this.#createOutbox()
+    outbox.restore(queue, 0, this.#sleepingSentTo)
+    outbox.takeOverCharge(this.context.queueQuotas.sharesOf(this.owner, false))
+    queue.release()
+    this.#sleepingQueue = undefined
+    return outbox
   }
 
   /** The store has copied message `seq` of the queue to another lsn. */
   moved(seq: number, lsn: Lsn): void {
-    this.outbox?.moved(seq, lsn)
+    ;(this.awakeOutbox ?? this.#sleepingQueue)?.moved(seq, lsn)
   }
 
   setExpiry(expirySeconds: number): void {
@@ -290,11 +358,13 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.retainedFeeds?.cancel()
     this.#incomingIds = undefined
     this.outbox?.handOver(from, move)
-    this.outbox = undefined
+    this.awakeOutbox = undefined
   }
 
   get sentTo(): number {
-    return this.outbox?.sentTo ?? 0
+    return (
+      this.awakeOutbox?.sentTo ?? (this.#sleepingQueue ? Math.max(this.#sleepingSentTo, this.#sleepingQueue.head) : 0)
+    )
   }
 
   /** Ends the session; see `Outbox.end`. */
@@ -302,19 +372,25 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     this.retainedFeeds?.cancel()
     this.#incomingIds = undefined
     this.outbox?.end(move)
-    this.outbox = undefined
+    this.awakeOutbox = undefined
   }
 
   openOutbox(): Outbox {
-    if (this.outbox) return this.outbox
+    if (this.awakeOutbox) return this.awakeOutbox
+    if (this.#sleepingQueue) return this.#wake(this.#sleepingQueue)
+    const outbox = this.#createOutbox()
+    this.context.changed(this)
+    return outbox
+  }
+
+  #createOutbox(): Outbox {
     const outbox = new Outbox(this, this.context)
     outbox.setWindow(this.window, this.leastWindow)
     outbox.keepUntilAcked = this.persistent
     // During a network partition, a client may have been connected to two nodes, and hold packet ids from both. Each
     // node began with a random epoch, so the two sessions use different ids. A single node counts its epochs from 1.
     outbox.startAt(Math.floor(this.epoch / 128) % packetIdCount, 0)
-    this.outbox = outbox
-    this.context.changed(this)
+    this.awakeOutbox = outbox
     return outbox
   }
 

@@ -98,9 +98,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.charges = new SessionCharges(this, options.isClustered === true)
     const { memory, size, disk } = this.queueQuotas
     this.#countSessionsIn(this.sessionQuota, ({ keptBytes }) => keptBytes)
-    this.#countSessionsIn(memory, ({ outbox }) => (outbox === undefined ? 0 : memoryOfQueue(outbox)))
-    this.#countSessionsIn(size, ({ outbox }) => outbox?.bytes ?? 0)
-    this.#countSessionsIn(disk, ({ outbox }) => outbox?.storedBytes ?? 0)
+    this.#countSessionsIn(memory, ({ queueContents }) =>
+      queueContents === undefined ? 0 : memoryOfQueue(queueContents),
+    )
+    this.#countSessionsIn(size, ({ queueContents }) => queueContents?.bytes ?? 0)
+    this.#countSessionsIn(disk, ({ queueContents }) => queueContents?.storedBytes ?? 0)
     this.now = () => clock.now()
     this.seconds = Math.floor(clock.now() / 1000)
     this.scheduler = new QueueScheduler(clock, wheel, store)
@@ -198,15 +200,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     session.username = username
     session.authName = recovered.authName
     session.will = will
-    session.endDueMs = endDueMs
-    session.willDueMs = willDueMs
+    // A computed Infinity would take memory in each session.
+    if (endDueMs !== Infinity) session.endDueMs = endDueMs
+    if (willDueMs !== Infinity) session.willDueMs = willDueMs
     session.setSince(Math.min(this.now(), recovered.offlineSinceMs ?? Infinity))
     this.#add(session)
     this.#byNumber.set(number, session)
     session.restore(recovered, this.limits.inflightMessages)
     session.copies = session.pending
     this.ledger.copies += session.copies
-    this.#schedule(session)
+    if (endDueMs !== Infinity || willDueMs !== Infinity) this.#schedule(session)
     return session
   }
 

@@ -254,7 +254,7 @@ export class SegmentCompaction {
       log.hold(to)
       log.free(from)
       source.moved(session, seq, to)
-      const tracked = dirtySessions.byNumber.get(session)
+      const tracked = dirtySessions.track(session)
       if (tracked) dirtySessions.entryChanged(tracked, seq)
     }
   }

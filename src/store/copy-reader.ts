@@ -38,7 +38,7 @@ export class CopyReader {
       this.#lastBytes = bytes
       this.#lastStart = start
     }
-    const tracked = this.#dirtySessions.byNumber.get(session)
+    const tracked = this.#dirtySessions.track(session)
     const { recipients } = reader
     const block = recipients.find(session, seq, tracked?.recipientBlock ?? 0)
     if (block < 0) return undefined

@@ -256,7 +256,7 @@ export class DiskStore implements Store {
   }
 
   ended(session: number): Lsn {
-    const tracked = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.track(session)
     if (tracked === undefined) return 0
     this.dirtySessions.end(tracked)
     this.log.begin(RecordType.ended).varint(session)
@@ -286,7 +286,7 @@ export class DiskStore implements Store {
     shared: string | undefined,
   ): void {
     if (this.#openMessage === 0) this.#beginMessage(message)
-    const tracked = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.track(session)
     // A record contains the low 16 bits of `seq`, which are ambiguous after a larger gap and for a smaller `seq`.
     const wide =
       tracked !== undefined && (seq - tracked.next > 0xffff || seq < tracked.next || seq < tracked.indexedNext)
@@ -352,14 +352,14 @@ export class DiskStore implements Store {
     const writer = this.log.begin(RecordType.pubrec)
     writer.varint(session)
     writer.varint(seq)
-    const tracked = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.track(session)
     if (tracked) this.dirtySessions.entryChanged(tracked, seq)
     return this.#endChange(this.#syncs)
   }
 
   settled(session: number, head: number, seq: number, lsn: Lsn): void {
     if (lsn !== 0) this.log.free(lsn)
-    const tracked = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.track(session)
     if (tracked !== undefined) this.dirtySessions.settled(tracked, head, seq)
   }
 
@@ -441,7 +441,7 @@ export class DiskStore implements Store {
   }
 
   #headChanged(session: number): Lsn {
-    const tracked = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.track(session)
     if (tracked) {
       tracked.headChanged = true
       this.dirtySessions.markDirty(tracked)
@@ -450,7 +450,7 @@ export class DiskStore implements Store {
   }
 
   #queueChanged(session: number): void {
-    const tracked = this.dirtySessions.byNumber.get(session)
+    const tracked = this.dirtySessions.track(session)
     if (tracked) this.dirtySessions.queueChanged(tracked)
   }
 

@@ -47,6 +47,16 @@ export class PagedArray<T extends object> {
     for (const { items } of this.#pages.values()) for (const item of items) if (item !== undefined) yield item
   }
 
+  /** Removes the items page by page, while they are iterated. */
+  *take(): Generator<T, void, void> {
+    for (const [at, { items }] of this.#pages) {
+      this.#pages.delete(at)
+      this.#last = undefined
+      this.#lastAt = -1
+      for (const item of items) if (item !== undefined) yield item
+    }
+  }
+
   #page(number: number): ArrayPage<T> | undefined {
     const at = Math.floor(number / pageItems)
     if (at === this.#lastAt) return this.#last

@@ -108,7 +108,8 @@ export interface SessionHead {
 /** All that is stored of a session. */
 export interface SessionState extends SessionHead {
   /** Packed grants (`packGrant`) by the filter of the SUBSCRIBE packet. */
-  readonly subscriptions: Iterable<readonly [filter: string, grant: number]> & { readonly size: number }
+  readonly subscriptions: Iterable<readonly [filter: string, grant: number]> &
+    Pick<PackedSubscriptions, 'size' | 'forEach'>
   /** Packet ids of QoS 2 messages from the client that wait for PUBREL. */
   incoming(): Iterable<number>
   readonly queue: QueueView | undefined

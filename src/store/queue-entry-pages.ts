@@ -7,14 +7,14 @@ const minBlockSlots = 4
 const maxSharedSlots = pageSlots / 8
 
 /** Slots of the block for a queue of `length` messages: a power of two. */
-export function slotsFor(length: number): number {
-  let slots = minBlockSlots
+export function slotsFor(length: number, minSlots = minBlockSlots): number {
+  let slots = minSlots
   while (slots < length) slots *= 2
   return slots
 }
 
 /**
- * Memory for the entries of all queues. Each queue has a block of 4, 8, 16 … slots in a page, and a page has blocks of
+ * Memory for the entries of all queues. Each queue has a block of 1, 2, 4 … slots in a page, and a page has blocks of
  * one size. Without arrays of their own, 100,000 small queues need no memory besides their slots, and queues that get
  * the same messages are next to each other.
  *
@@ -45,7 +45,7 @@ export class QueueEntryPage {
   /** Created with the first lsn, because queues that are only in memory have none. */
   #lsns: Float64Array | undefined = undefined
   #expiries: Uint32Array | undefined = undefined
-  readonly #blockSlots: number
+  readonly blockSlots: number
   /** All pages of this block size that have a free block. Undefined for a page with a single block. */
   readonly #open: Set<QueueEntryPage> | undefined
   /** First slot of the block that was released last, plus 1; 0: there is none. */
@@ -57,7 +57,7 @@ export class QueueEntryPage {
 
   constructor(slots: number, blockSlots: number, open: Set<QueueEntryPage> | undefined) {
     this.entries = new Uint32Array(slots)
-    this.#blockSlots = blockSlots
+    this.blockSlots = blockSlots
     this.#open = open
   }
 
@@ -91,10 +91,10 @@ export class QueueEntryPage {
     let first = this.#free - 1
     if (first < 0) {
       first = this.#touched
-      this.#touched += this.#blockSlots
+      this.#touched += this.blockSlots
     } else {
       this.#free = this.entries[first]!
-      const end = first + this.#blockSlots
+      const end = first + this.blockSlots
       this.entries.fill(0, first, end)
       this.#lsns?.fill(0, first, end)
       this.#expiries?.fill(0, first, end)

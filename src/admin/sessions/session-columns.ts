@@ -1,10 +1,11 @@
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Outbox } from '../../sessions/outbox.ts'
+import { Session } from '../../sessions/session.ts'
 import type { ListedSession, SessionColumn } from './session-block.ts'
 
-/** Its counts change with each message, so the column has the object. */
-const outbox: SessionColumn<Outbox | undefined> = {
-  of: (session) => session.outbox,
+/** Its counts change with each message, so the column has the object. A session stands for its sleeping queue. */
+const outbox: SessionColumn<Pick<Outbox, 'waiting' | 'unacked'> | undefined> = {
+  of: (session) => (session instanceof Session && session.isQueueAsleep ? session : session.outbox),
   preload(values) {
     let sum = 0
     for (let at = 0; at < values.length; at++) sum += values[at]?.waiting ?? 0

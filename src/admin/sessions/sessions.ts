@@ -260,7 +260,7 @@ export class SessionAdmin {
   }
 
   #summary(session: ListedSession): SessionSummary {
-    const { clientId, online, username, tenant, connection, outbox, sinceSeconds } = session
+    const { clientId, online, username, tenant, connection, waiting, queueContents, sinceSeconds } = session
     return {
       client: clientIdOf(clientId),
       node: this.#node,
@@ -270,9 +270,9 @@ export class SessionAdmin {
       tenant: tenant?.name,
       address: connection?.remote,
       subscriptions: subscriptionCount(session),
-      queued: outbox?.waiting ?? 0,
+      queued: waiting,
       inflight: inflightCount(session),
-      bytes: outbox?.bytes ?? 0,
+      bytes: queueContents?.bytes ?? 0,
       unsentBytes: unsentBytes(session),
       sessionBytes: sessionBytes(session),
       totalBytes: totalBytes(session),
@@ -303,7 +303,7 @@ function subscriptionCount(session: ListedSession): number {
 }
 
 function inflightCount(session: ListedSession): number {
-  return (session instanceof TransientSession ? session.connection?.unsettled : session.outbox?.unacked) ?? 0
+  return (session instanceof TransientSession ? session.connection?.unsettled : session.unacked) ?? 0
 }
 
 function unsentBytes(session: ListedSession): number {
@@ -316,7 +316,7 @@ function sessionBytes(session: ListedSession): number {
 }
 
 function totalBytes(session: ListedSession): number {
-  return (session.outbox?.bytes ?? 0) + unsentBytes(session) + sessionBytes(session)
+  return (session.queueContents?.bytes ?? 0) + unsentBytes(session) + sessionBytes(session)
 }
 
 /** Twice what the controller of a large home has. */

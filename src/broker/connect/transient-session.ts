@@ -23,6 +23,8 @@ export class TransientSession extends SessionRights implements PeerSession {
   readonly online = true
   readonly sharesId = true
   readonly outbox = undefined
+  readonly queueContents = undefined
+  readonly waiting = 0
   connection: Peer | undefined
   username: string | undefined = undefined
   account: string | undefined = undefined

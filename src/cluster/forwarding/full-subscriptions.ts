@@ -169,11 +169,11 @@ export class LocalFullSubscriptions {
     return rejects !== 0 && subscriber.persistent ? rejects | Rejects.whileUnreachable : rejects
   }
 
-  #dropsOf({ online, outbox }: Session): number {
-    if (online || outbox === undefined) return 0
+  #dropsOf(session: Session): number {
+    if (session.online) return 0
     return (
-      (outbox.isFullFor(1, false) ? Rejects.dropsMemory : 0) |
-      (outbox.isFullFor(1, this.#broker.sessions.store.hasDisk) ? Rejects.dropsStored : 0)
+      (session.isFullFor(1, false) ? Rejects.dropsMemory : 0) |
+      (session.isFullFor(1, this.#broker.sessions.store.hasDisk) ? Rejects.dropsStored : 0)
     )
   }
 

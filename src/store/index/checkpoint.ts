@@ -1,7 +1,7 @@
 import type { Clock, DiskError } from '../../base/host.ts'
 import type { Lsn, StateSource } from '../port.ts'
 import type { StoredTable, Tables } from '../tables/tables.ts'
-import { chunkOf, type TrackedSession, type DirtySessions } from './dirty-sessions.ts'
+import { chunkOf, TrackedSession, type DirtySessions } from './dirty-sessions.ts'
 import { FrameWriter, type Meta } from './format.ts'
 import type { IndexWriter } from './writer.ts'
 
@@ -172,7 +172,11 @@ export class Checkpoint {
   /** Encodes the whole state, for new files. */
   *#encodeAll(): Generator<void, void, void> {
     const { dirtySessions, source } = this.#context
-    for (const tracked of dirtySessions.byNumber.values()) {
+    for (const known of dirtySessions.byNumber.values()) {
+      // A session stays in its small form, unless it has got messages that are only in memory: see `indexedNext`.
+      const isUnchanged =
+        !(known instanceof TrackedSession) && (source.session(known.number)?.queue?.next ?? 0) === known.next
+      const tracked = isUnchanged ? TrackedSession.ofIndexed(known) : dirtySessions.track(known.number)!
       tracked.headChanged = tracked.queueChanged = true
       tracked.appendedFrom = 0
       yield* this.#encodeSession(tracked)

@@ -8,8 +8,16 @@ export function chunkOf(seq: number): number {
   return Math.floor(seq / chunkSeqs)
 }
 
+/** All that the store needs of an offline session that has not changed since it was read from the index. */
+export interface KnownSession {
+  readonly number: number
+  readonly clientId: string
+  readonly epoch: number
+  readonly next: number
+}
+
 /** What the store has in memory of a session: mainly which parts of it the index does not contain yet. */
-export class TrackedSession {
+export class TrackedSession implements KnownSession {
   // The first fields are used for each message, and should be in one cache line.
   /** Number after the last message in the log. */
   next = 0
@@ -41,6 +49,13 @@ export class TrackedSession {
     public clientId: string,
     public epoch: number,
   ) {}
+
+  static ofIndexed({ number, clientId, epoch, next }: KnownSession): TrackedSession {
+    const tracked = new TrackedSession(number, clientId, epoch)
+    tracked.next = next
+    tracked.indexed = true
+    return tracked
+  }
 }
 
 /**
@@ -51,7 +66,7 @@ export class TrackedSession {
  *   checkpoint: takes `dirty`, writes the changed parts of "a", and resets them
  */
 export class DirtySessions {
-  readonly byNumber = new PagedArray<TrackedSession>()
+  readonly byNumber = new PagedArray<KnownSession>()
   /** Number of sessions with a connected client. */
   online = 0
   /** Changed since the last checkpoint, or ended but still in the index. */
@@ -62,21 +77,38 @@ export class DirtySessions {
   unloggedChangeAt: Lsn | undefined = undefined
   /** Sessions with messages that were settled since the last commit. */
   unloggedSettled: TrackedSession[] = []
-  readonly #byClient = new Map<string, TrackedSession>()
+  readonly #numbers: Map<string, number>
 
-  owner(clientId: string): TrackedSession | undefined {
-    return this.#byClient.get(clientId)
+  /** @param numbers of the recovered sessions, by client id */
+  constructor(numbers: Map<string, number>) {
+    this.#numbers = numbers
   }
 
-  add(tracked: TrackedSession): void {
-    this.byNumber.set(tracked.number, tracked)
-    this.#byClient.set(tracked.clientId, tracked)
+  owner(clientId: string): TrackedSession | undefined {
+    const number = this.#numbers.get(clientId)
+    return number === undefined ? undefined : this.track(number)
+  }
+
+  /** The session, in the form that can note changes. */
+  track(number: number): TrackedSession | undefined {
+    const known = this.byNumber.get(number)
+    if (known === undefined || known instanceof TrackedSession) return known
+    const tracked = TrackedSession.ofIndexed(known)
+    this.byNumber.set(number, tracked)
+    return tracked
+  }
+
+  #add({ number, clientId, epoch }: SessionHead): TrackedSession {
+    const tracked = new TrackedSession(number, clientId, epoch)
+    this.byNumber.set(number, tracked)
+    this.#numbers.set(clientId, number)
+    return tracked
   }
 
   /** Adds a session, or updates it after a change of its head. */
   update(head: SessionHead): TrackedSession {
-    let tracked = this.byNumber.get(head.number)
-    if (tracked === undefined) this.add((tracked = new TrackedSession(head.number, head.clientId, head.epoch)))
+    let tracked = this.track(head.number)
+    if (tracked === undefined) tracked = this.#add(head)
     if (tracked.clientId !== head.clientId) this.#rename(tracked, head.clientId)
     tracked.epoch = head.epoch
     if (tracked.online !== head.online) this.online += head.online ? 1 : -1
@@ -88,9 +120,9 @@ export class DirtySessions {
 
   /** A session from another node has a temporary client id until its transfer is complete. */
   #rename(tracked: TrackedSession, clientId: string): void {
-    if (this.#byClient.get(tracked.clientId) === tracked) this.#byClient.delete(tracked.clientId)
+    if (this.#numbers.get(tracked.clientId) === tracked.number) this.#numbers.delete(tracked.clientId)
     tracked.clientId = clientId
-    this.#byClient.set(clientId, tracked)
+    this.#numbers.set(clientId, tracked.number)
   }
 
   end(tracked: TrackedSession): void {
@@ -98,7 +130,7 @@ export class DirtySessions {
     if (tracked.online) this.online--
     tracked.online = false
     this.byNumber.delete(tracked.number)
-    if (this.#byClient.get(tracked.clientId) === tracked) this.#byClient.delete(tracked.clientId)
+    if (this.#numbers.get(tracked.clientId) === tracked.number) this.#numbers.delete(tracked.clientId)
     this.markDirty(tracked)
   }
 

@@ -1,7 +1,7 @@
 import type { Message } from '../../base/message/message.ts'
 import { writeBody } from '../records/message.ts'
 import { Entry, isAlive, type Lsn, type QueueView, type SessionState } from '../port.ts'
-import { type HeadRecord, readGrant, readHead, writeHead, writeSubscription } from '../records/records.ts'
+import { type HeadRecord, readHead, writeHead, writeSubscription } from '../records/records.ts'
 import { PackedSubscriptions } from '../records/subscriptions.ts'
 import { chunkSeqs } from './dirty-sessions.ts'
 import { CorruptRecordError, type RecordReader, RecordWriter } from '../records/codec.ts'
@@ -114,7 +114,7 @@ export class FrameWriter {
     writer.varint(lsn)
     writeHead(writer, state, offsetMs)
     writer.varint(state.subscriptions.size)
-    for (const [filter, grant] of state.subscriptions) writeSubscription(writer, filter, grant)
+    state.subscriptions.forEach((grant, filter) => writeSubscription(writer, filter, grant))
     this.#end()
   }
 
@@ -195,8 +195,7 @@ export function readSession(reader: RecordReader): {
 } {
   const lsn = reader.varint()
   const head = readHead(reader)
-  const grants = reader.list(() => [reader.text(), readGrant(reader)] as const)
-  return { lsn, head, subscriptions: PackedSubscriptions.of(grants) }
+  return { lsn, head, subscriptions: PackedSubscriptions.read(reader) }
 }
 
 /** Reads what follows the session's number. @throws CorruptRecordError */

@@ -1,4 +1,6 @@
 import { ownText } from '../../base/message/own-text.ts'
+import type { RecordReader } from './codec.ts'
+import { readGrant } from './records.ts'
 
 /** With more subscriptions, a map is faster than a linear search. */
 export const maxPacked = 32
@@ -26,6 +28,21 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
       subscriptions.#few = grants.map(([filter, grant]) => entryOf(filter, grant)).join('')
       subscriptions.#size = grants.length
     }
+    return subscriptions
+  }
+
+  /** Reads a list of what `writeSubscription` has written. @throws CorruptRecordError */
+  static read(reader: RecordReader): PackedSubscriptions {
+    const start = reader.at
+    const size = reader.varint()
+    const few = size <= maxPacked ? readPlainEntries(reader, size) : undefined
+    if (few === undefined) {
+      reader.at = start
+      return PackedSubscriptions.of(reader.list(() => [reader.text(), readGrant(reader)] as const))
+    }
+    const subscriptions = new PackedSubscriptions()
+    subscriptions.#few = few
+    subscriptions.#size = size
     return subscriptions
   }
 
@@ -81,6 +98,13 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
     return this.#many?.keys() ?? this.#packedKeys()
   }
 
+  /** Faster than the iterator, because it copies no filter. Use `ownText` for one that is kept. */
+  forEach(visit: (grant: number, filter: string) => void): void {
+    if (this.#many !== undefined) return this.#many.forEach(visit)
+    const entry = new SubscriptionCursor(this.#few)
+    while (entry.next()) visit(entry.grant, entry.filter)
+  }
+
   *#packedKeys(): Generator<string, void, void> {
     for (const [filter] of this) yield filter
   }
@@ -88,7 +112,7 @@ export class PackedSubscriptions implements Iterable<readonly [filter: string, g
   *[Symbol.iterator](): Generator<readonly [filter: string, grant: number], void, void> {
     if (this.#many) return yield* this.#many
     const entry = new SubscriptionCursor(this.#few)
-    while (entry.next()) yield [entry.filter, entry.grant]
+    while (entry.next()) yield [ownText(entry.filter), entry.grant]
   }
 }
 
@@ -106,7 +130,7 @@ class SubscriptionCursor {
   }
 
   get filter(): string {
-    return ownText(this.#text.slice(this.#filter, this.#end))
+    return this.#text.slice(this.#filter, this.#end)
   }
 
   /** Moves to the next entry. False: it is at the end of the text. */
@@ -139,6 +163,28 @@ class SubscriptionCursor {
       if (code < 0x80) return value
     }
   }
+}
+
+/** The length of such a filter takes one character, and a grant takes up to five. */
+const maxPlainLength = 0x7f
+const plainEntries = Buffer.alloc(maxPacked * (6 + maxPlainLength))
+
+/** The entries of stored subscriptions, without a string for each. Undefined: a filter is long, or is not ASCII. */
+function readPlainEntries(reader: RecordReader, count: number): string | undefined {
+  const { buffer } = reader
+  let length = 0
+  let bits = 0
+  for (let left = count; left > 0; left--) {
+    const start = reader.skipBlock()
+    const end = reader.at
+    if (end - start > maxPlainLength) return undefined
+    plainEntries[length++] = end - start
+    let grant = reader.u32()
+    for (; grant > 0x7f; grant >>>= 7) plainEntries[length++] = grant | 0x80
+    plainEntries[length++] = grant
+    for (let at = start; at < end; at++) bits |= plainEntries[length++] = buffer[at]!
+  }
+  return bits < 0x80 ? plainEntries.toString('latin1', 0, length) : undefined
 }
 
 function entryOf(filter: string, grant: number): string {

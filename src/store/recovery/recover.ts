@@ -40,10 +40,10 @@ export function* recover(options: DiskStoreOptions): Steps<RecoveredStore> {
   holdQueuedMessages(replay, log)
   const { offsetMs } = time
   const stoppedMs = replay.lastMs - offsetMs
-  const dirtySessions = new DirtySessions()
+  const dirtySessions = new DirtySessions(replay.numbers)
   for (const restored of replay.sessions.values()) {
     // The next checkpoint stores the time that `offlineSinceOf` assumes, or each start would assume a later one.
-    if (replay.indexFormat < offlineTimeFormat) restored.tracked.headChanged = true
+    if (replay.indexFormat < offlineTimeFormat) restored.headChanged = true
     track(restored, dirtySessions)
     if (!restored.head.online) continue
     // Records that the session went offline with the old process, because later records have later times.
@@ -121,15 +121,13 @@ function* retainedOf({ retained }: RecordReplay, offsetMs: number): Generator<Pa
   }
 }
 
-/** Removes each session from memory when it is taken, because there may be 100,000. */
+/** Removes each session from memory when it is taken, because there may be a million. */
 function* takeSessions(
-  sessions: Map<number, SessionBuilder>,
+  sessions: RecordReplay['sessions'],
   stoppedMs: number,
   offsetMs: number,
 ): Generator<RecoveredSession, void, void> {
-  const left = [...sessions.values()].reverse()
-  sessions.clear()
-  for (let restored = left.pop(); restored; restored = left.pop()) yield sessionOf(restored, stoppedMs, offsetMs)
+  for (const restored of sessions.take()) yield sessionOf(restored, stoppedMs, offsetMs)
 }
 
 /** Returns a function that tells whether there is a segment for an lsn. */
@@ -170,7 +168,7 @@ function sessionOf(restored: SessionBuilder, stoppedMs: number, offsetMs: number
     // Any message of a session that was online may have been sent.
     sentTo: online ? queue.next : sentTo,
     subscriptions,
-    incoming: [...incoming],
+    incoming: incoming.size === 0 ? [] : [...incoming],
     queue,
   }
 }
@@ -185,14 +183,19 @@ function offlineSinceOf(head: SessionBuilder['head'], stoppedMs: number, offsetM
   return expirySeconds === Infinity ? stoppedMs : endDueStoreMs - offsetMs - expirySeconds * 1000
 }
 
-function track({ tracked, head, queue }: SessionBuilder, dirtySessions: DirtySessions): void {
-  tracked.online = head.online
-  if (head.online) dirtySessions.online++
-  tracked.next = queue.next
+function track(restored: SessionBuilder, dirtySessions: DirtySessions): void {
+  const { queue, indexed } = restored
+  const { number, clientId, epoch, online } = restored.head
+  dirtySessions.byNumber.set(number, { number, clientId, epoch, next: queue.next })
+  const headChanged = restored.headChanged || !indexed || online
+  const queueChanged = restored.queueChanged || queue.changedChunks !== undefined
+  if (!headChanged && !queueChanged) return
+  const tracked = dirtySessions.track(number)!
+  tracked.indexed = indexed
+  tracked.headChanged = headChanged
+  tracked.queueChanged = queueChanged
   tracked.appendedFrom = queue.appendedFrom
   tracked.changedChunks = queue.changedChunks
-  if (queue.changedChunks) tracked.queueChanged = true
-  if (!tracked.indexed) tracked.headChanged = true
-  if (tracked.headChanged || tracked.queueChanged) dirtySessions.markDirty(tracked)
-  dirtySessions.add(tracked)
+  queue.changedChunks = undefined
+  dirtySessions.markDirty(tracked)
 }

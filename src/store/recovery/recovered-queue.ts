@@ -10,8 +10,6 @@ import { chunkOf } from '../index/dirty-sessions.ts'
  *   append(11)   [ 5 gone · 6 gone · 7 · 8 gone · 9 · 10 gone · 11 · free … ]      10 was lost, or was only in memory
  */
 export class RecoveredQueue implements QueueView {
-  /** The index contains all changes of the queue before this lsn. */
-  lsn: Lsn = 0
   head = 0
   next = 0
   /** Messages from this number on are from the log, and not in the index; undefined: none. */
@@ -22,8 +20,6 @@ export class RecoveredQueue implements QueueView {
   #page: QueueEntryPage = noPage
   /** First slot of its block. */
   #block = 0
-  /** Slots of its block. */
-  #size = 0
   /** Message number of the first slot. Invariant: base <= head <= next <= base + size. */
   #base = 0
 
@@ -43,13 +39,12 @@ export class RecoveredQueue implements QueueView {
     return this.#page.expiry(this.#slotOf(seq))
   }
 
-  /** Sets the range [head, next) from the index, as of `lsn`. New entries are gone until `setEntry` is called. */
-  open(lsn: Lsn, head: number, next: number): void {
-    this.lsn = lsn
+  /** Sets the range [head, next) from the index. New entries are gone until `setEntry` is called. */
+  open(head: number, next: number): void {
     this.trim(head)
     if (next <= this.next) return
     this.#makeSpace(next)
-    this.#page.entries.fill(Entry.gone, this.#slotOf(this.next), this.#slotOf(next))
+    this.#clear(this.next, next)
     this.next = next
   }
 
@@ -68,7 +63,7 @@ export class RecoveredQueue implements QueueView {
     this.appendedFrom ??= seq
     if (this.head === this.next) this.#base = this.head = this.next = seq
     this.#makeSpace(seq + 1)
-    this.#page.entries.fill(Entry.gone, this.#slotOf(this.next), this.#slotOf(seq))
+    this.#clear(this.next, seq)
     this.next = seq + 1
     this.#set(seq, entry, lsn, expirySeconds)
   }
@@ -103,16 +98,19 @@ export class RecoveredQueue implements QueueView {
   }
 
   moved(seq: number, lsn: Lsn): void {
-    if (!this.#has(seq)) return
-    this.#page.setLsn(this.#slotOf(seq), lsn)
-    this.#markChanged(seq)
+    if (this.#has(seq)) this.#page.setLsn(this.#slotOf(seq), lsn)
+  }
+
+  /** `moved` for a record of the log. */
+  markMoved(seq: number, lsn: Lsn): void {
+    this.moved(seq, lsn)
+    if (this.#has(seq)) this.#markChanged(seq)
   }
 
   /** Releases its memory, after the new owner has copied the entries. */
   release(): void {
     if (this.#size > 0) this.#page.release(this.#block)
     this.head = this.next
-    this.#size = 0
     this.#page = noPage
   }
 
@@ -121,6 +119,16 @@ export class RecoveredQueue implements QueueView {
     for (let seq = this.head; seq < this.next; seq++)
       if (isAlive(this.entryOf(seq)) && !keeps(seq, this.lsnOf(seq))) this.markGone(seq)
     while (this.head < this.next && this.entryOf(this.head) === Entry.gone) this.head++
+  }
+
+  /** Slots of its block. */
+  get #size(): number {
+    return this.#page.blockSlots
+  }
+
+  #clear(from: number, to: number): void {
+    // For the few entries of most queues, a loop is faster than `fill`.
+    for (let seq = from; seq < to; seq++) this.#page.entries[this.#slotOf(seq)] = Entry.gone
   }
 
   #has(seq: number): boolean {
@@ -149,7 +157,7 @@ export class RecoveredQueue implements QueueView {
       this.#resize(this.next - seq, this.#base - seq)
       this.#base = seq
     }
-    this.#page.entries.fill(Entry.gone, this.#slotOf(seq), this.#slotOf(this.head))
+    this.#clear(seq, this.head)
     if (this.appendedFrom !== undefined && seq < this.appendedFrom) this.appendedFrom = seq
     this.head = seq
   }
@@ -168,13 +176,12 @@ export class RecoveredQueue implements QueueView {
 
   /** @param before free slots in front of the existing entries */
   #resize(length: number, before = 0): void {
-    const size = slotsFor(length)
+    const size = slotsFor(length, 1)
     const page = this.#pages.page(size)
     const block = page.take()
     this.#page.copy(this.#block, Math.min(this.#size, size - before), page, block + before)
     if (this.#size > 0) this.#page.release(this.#block)
     this.#page = page
     this.#block = block
-    this.#size = size
   }
 }

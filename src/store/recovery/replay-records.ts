@@ -6,6 +6,7 @@ import type { WalVisitor } from '../wal/wal.ts'
 import { LogLosses } from './loss.ts'
 import { MessageReader } from '../records/message.ts'
 import { MessagePacker } from '../records/packed-message.ts'
+import { PagedArray } from '../paged-array.ts'
 import { QueueEntryPages } from '../queue-entry-pages.ts'
 import { Entry, type Lsn } from '../port.ts'
 import { RecoveredQueue } from './recovered-queue.ts'
@@ -24,9 +25,15 @@ export class StoreFormatError extends Error {
 
 /** A session that is rebuilt from the index and the log. */
 export class SessionBuilder {
-  readonly tracked: TrackedSession
   /** `head` and `subscriptions` contain all changes before this lsn. */
   lsn: Lsn = 0
+  /** The index contains all changes of the queue before this lsn. */
+  queueLsn: Lsn = 0
+  /** The index has a record of it. */
+  indexed = false
+  /** The log has changes that the index lacks. */
+  headChanged = false
+  queueChanged = false
   /** Packet ids of QoS 2 messages that wait for PUBREL. Most sessions share the empty set. */
   incoming: ReadonlySet<number> = noPacketIds
   readonly queue: RecoveredQueue
@@ -39,7 +46,6 @@ export class SessionBuilder {
     public subscriptions = new PackedSubscriptions(),
   ) {
     this.queue = new RecoveredQueue(entryPages)
-    this.tracked = new TrackedSession(head.number, head.clientId, head.epoch)
   }
 
   holdPacketId(packetId: number): void {
@@ -65,7 +71,9 @@ const noPacketIds: ReadonlySet<number> = new Set<number>()
  * result.
  */
 export class RecordReplay implements WalVisitor {
-  readonly sessions = new Map<number, SessionBuilder>()
+  readonly sessions = new PagedArray<SessionBuilder>()
+  /** The numbers of the sessions by client id. */
+  readonly numbers = new Map<string, number>()
   /** Expiries are in the store's time. */
   readonly retained = new RecoveredRetained()
   readonly tables = new Tables()
@@ -88,7 +96,6 @@ export class RecordReplay implements WalVisitor {
   records = 0
   /** Time of the last checkpoint. */
   #indexedMs = 0
-  readonly #byClient = new Map<string, SessionBuilder>()
   readonly #log: Log
   readonly #reader = new RecordReader()
   readonly #message = new MessageReader()
@@ -167,7 +174,6 @@ export class RecordReplay implements WalVisitor {
   /** Called after the last record. Removes the messages that were lost by damage from the queues. */
   finish(): void {
     this.#countSegment()
-    this.#byClient.clear()
     if (this.losses.count === 0) return
     for (const { queue, head } of this.sessions.values())
       queue.filter((_, lsn) => !this.losses.addIfLost(lsn, head.clientId))
@@ -192,24 +198,24 @@ export class RecordReplay implements WalVisitor {
   loadSession(reader: RecordReader, isLater: boolean): void {
     const { lsn, head, subscriptions } = readSession(reader)
     let restored = this.sessions.get(head.number)
-    const owner = isLater ? this.#byClient.get(head.clientId) : undefined
-    if (owner && owner !== restored) this.#end(owner)
-    if (restored === undefined) restored = this.#add(head, subscriptions)
-    else {
-      if (restored.head.clientId !== head.clientId) this.#rename(restored, head.clientId)
-      restored.head = head
-      restored.tracked.epoch = head.epoch
+    if (restored === undefined) {
+      const owner = isLater ? this.#ownerOf(head.clientId) : undefined
+      if (owner) this.#end(owner)
+      restored = this.#add(head, subscriptions)
+    } else {
+      this.#replaceHead(restored, head)
       restored.subscriptions = subscriptions
     }
     restored.lsn = lsn
-    restored.tracked.indexed = true
+    restored.indexed = true
     this.floor = Math.max(this.floor, lsn)
   }
 
   loadQueue(number: number, reader: RecordReader): void {
     const restored = this.#indexedSession(number)
     const { lsn, head, next, incoming } = readQueue(reader)
-    restored.queue.open(lsn, head, next)
+    restored.queueLsn = lsn
+    restored.queue.open(head, next)
     restored.incoming = incoming.length > 0 ? new Set(incoming) : noPacketIds
     this.floor = Math.max(this.floor, lsn)
   }
@@ -307,7 +313,8 @@ export class RecordReplay implements WalVisitor {
   #applyMoved(lsn: Lsn, bytes: Uint8Array, start: number, end: number): void {
     const { recipients } = this.#message.over(bytes, start, end)
     let count = 0
-    for (; recipients.next(); count++) this.#sessionForQueue(recipients.session, lsn)?.queue.moved(recipients.seq, lsn)
+    for (; recipients.next(); count++)
+      this.#sessionForQueue(recipients.session, lsn)?.queue.markMoved(recipients.seq, lsn)
     this.#segmentReferences += count
   }
 
@@ -328,7 +335,7 @@ export class RecordReplay implements WalVisitor {
   #applySession(lsn: Lsn, head: HeadRecord): void {
     const restored = this.sessions.get(this.#reserveNumber(head.number))
     if (restored === undefined) {
-      const owner = this.#byClient.get(head.clientId)
+      const owner = this.#ownerOf(head.clientId)
       // The index already has a newer session with this client id.
       if (owner && owner.head.number > head.number) return
       if (owner) this.#end(owner)
@@ -336,40 +343,52 @@ export class RecordReplay implements WalVisitor {
       return
     }
     if (lsn < restored.lsn) return
-    if (restored.head.clientId !== head.clientId) this.#rename(restored, head.clientId)
-    restored.head = head
-    restored.tracked.epoch = head.epoch
-    restored.tracked.headChanged = true
+    this.#replaceHead(restored, head)
+    restored.headChanged = true
+  }
+
+  #replaceHead(restored: SessionBuilder, head: HeadRecord): void {
+    const { clientId } = restored.head
+    // `numbers` has the earlier string, and an equal one would stay in memory too.
+    if (clientId === head.clientId) restored.head = { ...head, clientId }
+    else {
+      this.#rename(restored, head.clientId)
+      restored.head = head
+    }
   }
 
   /** A session from another node got its final client id, so an earlier session with this id has ended. */
   #rename(restored: SessionBuilder, clientId: string): void {
-    const owner = this.#byClient.get(clientId)
+    const owner = this.#ownerOf(clientId)
     if (owner && owner !== restored) this.#end(owner)
-    if (this.#byClient.get(restored.head.clientId) === restored) this.#byClient.delete(restored.head.clientId)
-    restored.tracked.clientId = clientId
-    this.#byClient.set(clientId, restored)
+    if (this.#ownerOf(restored.head.clientId) === restored) this.numbers.delete(restored.head.clientId)
+    this.numbers.set(clientId, restored.head.number)
+  }
+
+  #ownerOf(clientId: string): SessionBuilder | undefined {
+    const number = this.numbers.get(clientId)
+    return number === undefined ? undefined : this.sessions.get(number)
   }
 
   #add(head: HeadRecord, subscriptions?: PackedSubscriptions): SessionBuilder {
     const restored = new SessionBuilder(head, this.#pages, subscriptions)
     this.sessions.set(this.#reserveNumber(head.number), restored)
-    this.#byClient.set(head.clientId, restored)
+    this.numbers.set(head.clientId, head.number)
     restored.damagesBefore = this.losses.count
     return restored
   }
 
   #end(restored: SessionBuilder): void {
-    const { tracked } = restored
     this.#forget(restored)
-    if (!tracked.indexed) return
+    if (!restored.indexed) return
+    const tracked = TrackedSession.ofIndexed({ ...restored.head, next: 0 })
     tracked.ended = true
     this.ended.push(tracked)
   }
 
   #forget({ head, queue }: SessionBuilder): void {
     this.sessions.delete(head.number)
-    if (this.#byClient.get(head.clientId)?.head.number === head.number) this.#byClient.delete(head.clientId)
+    if (this.numbers.get(head.clientId) === head.number) this.numbers.delete(head.clientId)
     queue.release()
   }
 
@@ -377,15 +396,15 @@ export class RecordReplay implements WalVisitor {
   #sessionForHead(number: number, lsn: Lsn): SessionBuilder | undefined {
     const restored = this.sessions.get(this.#reserveNumber(number))
     if (restored === undefined || lsn < restored.lsn) return undefined
-    restored.tracked.headChanged = true
+    restored.headChanged = true
     return restored
   }
 
   /** The session, unless its queue contains the record at `lsn` already. */
   #sessionForQueue(number: number, lsn: Lsn): SessionBuilder | undefined {
     const restored = this.sessions.get(this.#reserveNumber(number))
-    if (restored === undefined || lsn < restored.queue.lsn) return undefined
-    restored.tracked.queueChanged = true
+    if (restored === undefined || lsn < restored.queueLsn) return undefined
+    restored.queueChanged = true
     return restored
   }
 

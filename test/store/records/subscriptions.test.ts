@@ -1,11 +1,30 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { RecordReader, RecordWriter } from '../../../src/store/records/codec.ts'
+import { writeSubscription } from '../../../src/store/records/records.ts'
 import { PackedSubscriptions } from '../../../src/store/records/subscriptions.ts'
 
 const commands = <T>(argument: fc.Arbitrary<T>) =>
   fc.array(fc.record({ do: fc.constantFrom('set', 'set', 'delete', 'clear'), it: argument }), { maxLength: 60 })
 
 describe('PackedSubscriptions', () => {
+  test.each<[string, string[]]>([
+    ['none', []],
+    ['short filters', ['a', 'a/b', 'c/#', '+', 'd']],
+    ['other characters than ASCII', ['a', 'ä/+', '温度/+']],
+    ['a long filter', ['a', 'x'.repeat(128)]],
+    ['the most that are packed', Array.from({ length: 32 }, (_, at) => String(at).padEnd(127, 'x'))],
+    ['more than are packed', Array.from({ length: 33 }, (_, at) => String(at))],
+  ])('are read as they were written: %s', (_, filters) => {
+    const grants = filters.map((filter, at) => [filter, [0, 127, 128, -0x8000_0000][at] ?? -1] as const)
+    const writer = new RecordWriter()
+    writer.varint(grants.length)
+    PackedSubscriptions.of(grants).forEach((grant, filter) => writeSubscription(writer, filter, grant))
+    const reader = new RecordReader().over(writer.view(), 0, writer.at)
+    const read = PackedSubscriptions.read(reader)
+    expect([[...read], read.size, reader.left]).toEqual([grants, grants.length, 0])
+  })
+
   test('behave like a map', () => {
     // Filters with common prefixes, with one-byte and two-byte characters, and more than fit in one string.
     const filter = fc.oneof(

@@ -92,7 +92,8 @@ export class SharedBacklogs {
     const source = this.#sources.get(key)
     if (source !== undefined) this.#forget(source)
     const session = this.#parts.sessions.get(key)
-    if (session === undefined) return
+    // A sleeping queue has no messages of shared subscriptions.
+    if (session === undefined || session.isQueueAsleep) return
     if (session.online ? this.#groups.size === 0 : !session.persistent || session.outbox === undefined) return
     this.#changed.add(session)
     this.#runSoon()
