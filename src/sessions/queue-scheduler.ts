@@ -7,6 +7,10 @@ interface ScheduledQueue {
   dropExpired(nowSeconds: number): void
 }
 
+class ExpiryTimer extends Timer {
+  readonly waitsLong = true
+}
+
 /** Shortest interval between two searches of one queue for expired messages. */
 const minExpiryIntervalMs = 1000
 
@@ -29,7 +33,7 @@ export class QueueScheduler {
   scheduleExpiry(queue: ScheduledQueue, atSeconds: number): void {
     let expiry = this.#expiries.get(queue)
     if (expiry === undefined) {
-      expiry = new Timer((nowMs) => {
+      expiry = new ExpiryTimer((nowMs) => {
         this.#expiries.delete(queue)
         queue.dropExpired(Math.floor((nowMs + this.#store.offsetMs) / 1000))
       })

@@ -237,6 +237,10 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     if (before !== this.persistent) this.context.effects.persistenceChanged(this)
   }
 
+  get waitsLong(): boolean {
+    return true
+  }
+
   due(nowMs: number): void {
     this.context.timerDue(this, nowMs)
   }

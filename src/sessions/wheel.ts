@@ -4,6 +4,8 @@ export interface Timed {
   dueMs: number
   /** The tick whose slot holds the item; -1 when none does. Only the wheel uses it. */
   tick: number
+  /** The wheel need not visit it in each turn. Such an item must be cancelled with `cancel`, or it stays in memory until it is due. */
+  readonly waitsLong?: boolean
   due(nowMs: number): void
 }
 
@@ -28,24 +30,32 @@ export class Timer implements Timed {
   }
 }
 
-const slots = 512
+const turnTicks = 512
+/** About 19 days. It keeps ticks small integers. */
+const maxWaitTicks = 2 ** 24
+
+interface Slot {
+  items: Timed[]
+  /** Entries of items that were cancelled, or moved to an earlier slot. */
+  unused: number
+}
 
 /**
  * A timing wheel: one timer for thousands of deadlines.
  *
- * An item is in slot `tick % 512` of its deadline; a tick is 100 ms. A deadline more than one turn (51 s) away is in
- * the slot that is visited last, and is scheduled again from there. Example, at tick 1000:
+ * An item is in the slot of its deadline's tick, which is 100 ms. A deadline more than one turn (51 s) away is in the last
+ * slot of the turn, and is scheduled again from there. An item that `waitsLong` is in a slot shortly before its deadline
+ * instead. Example, at tick 1000:
  *
- *   [0] [1] [2] … [487] [488] … [511]
- *            A      B     ↑ tick 1000          A: due at tick 1026, B: due at tick 9000
+ *   [1026] … [1511] … [8992]
+ *     A        B        C           A: due at tick 1026, B and C: due at tick 8999, and C waits long
  *
  * Moving a deadline to a later time only changes `dueMs`: the item is found in its old slot and moved on.
  */
 export class TimingWheel {
   readonly resolutionMs = 100
-  readonly #slots: Timed[][] = Array.from({ length: slots }, () => [])
-  /** By slot: entries of items that were cancelled, or moved to an earlier slot. */
-  readonly #unused = new Uint32Array(slots)
+  /** By tick. */
+  readonly #slots = new Map<number, Slot>()
   #tick: number
   /** The next slot has deadlines of earlier ticks, as after a start or a long pause. */
   #hasOverdue = false
@@ -60,11 +70,13 @@ export class TimingWheel {
     if (atMs === Infinity) return
     if (atMs < (this.#tick - 1) * this.resolutionMs) this.#hasOverdue = true
     const wanted = Math.max(Math.ceil(atMs / this.resolutionMs), this.#tick + 1)
-    const tick = Math.min(wanted, this.#tick + slots - 1)
+    const tick = wanted < this.#tick + turnTicks ? wanted : this.#tickBefore(item, wanted)
     if (item.tick > this.#tick && item.tick <= tick) return
     const before = item.tick
     item.tick = tick
-    this.#slots[tick % slots]!.push(item)
+    const slot = this.#slots.get(tick)
+    if (slot === undefined) this.#slots.set(tick, { items: [item], unused: 0 })
+    else slot.items.push(item)
     this.#countUnused(before)
   }
 
@@ -84,15 +96,15 @@ export class TimingWheel {
   advance(nowMs: number): void {
     const until = Math.floor(nowMs / this.resolutionMs)
     // After a long pause of the process, each slot is visited once, not once for each missed turn.
-    if (until - this.#tick > slots) this.#skipTo(until - slots)
+    if (until - this.#tick > turnTicks) this.#skipTo(until - turnTicks)
     while (this.#tick < until) {
       const tick = ++this.#tick
-      const slot = this.#slots[tick % slots]!
-      if (this.#hasOverdue) slot.sort((a, b) => a.dueMs - b.dueMs || 0)
+      const slot = this.#slots.get(tick)
+      if (this.#hasOverdue) slot?.items.sort((a, b) => a.dueMs - b.dueMs || 0)
       this.#hasOverdue = false
-      if (slot.length === 0) continue
-      this.#slots[tick % slots] = []
-      for (const item of slot) {
+      if (slot === undefined) continue
+      this.#slots.delete(tick)
+      for (const item of slot.items) {
         // An item that was scheduled again for an earlier tick is also in its old slot, where it is skipped.
         if (item.tick !== tick) continue
         item.tick = -1
@@ -107,22 +119,33 @@ export class TimingWheel {
     }
   }
 
+  /** The tick at which to visit an item that is due after this turn. */
+  #tickBefore({ waitsLong }: Timed, wanted: number): number {
+    if (waitsLong !== true) return this.#tick + turnTicks - 1
+    const distance = Math.min(wanted - this.#tick, maxWaitTicks)
+    // Distant deadlines share slots, so that there are only some thousands.
+    const step = 2 ** Math.floor(Math.log2(distance / turnTicks))
+    return Math.floor((this.#tick + distance) / step) * step
+  }
+
   /** An unused entry keeps its item in memory, such as an ended session, so they may only be an eighth of a slot. */
   #countUnused(tick: number): void {
-    const at = tick % slots
-    if (tick <= this.#tick || ++this.#unused[at]! * 8 < this.#slots[at]!.length) return
-    this.#unused[at] = 0
-    for (const item of this.#slots[at]!) if (item.tick === tick && item.dueMs === Infinity) item.tick = -1
-    this.#slots[at] = this.#slots[at]!.filter((item) => item.tick === tick)
+    const slot = this.#slots.get(tick)
+    if (slot === undefined || ++slot.unused * 8 < slot.items.length) return
+    slot.unused = 0
+    for (const item of slot.items) if (item.tick === tick && item.dueMs === Infinity) item.tick = -1
+    slot.items = slot.items.filter((item) => item.tick === tick)
+    if (slot.items.length === 0) this.#slots.delete(tick)
   }
 
   #skipTo(tick: number): void {
-    const moved = this.#slots.splice(0).flat()
-    for (let i = 0; i < slots; i++) this.#slots.push([])
+    const skipped = [...this.#slots].filter(([at]) => at <= tick)
+    const moved = skipped.flatMap(([, { items }]) => items)
+    for (const [at] of skipped) this.#slots.delete(at)
     this.#tick = tick
     for (const item of moved) {
       const dueMs = item.dueMs
-      if (item.tick < 0) continue
+      if (item.tick < 0 || item.tick > tick) continue
       item.tick = -1
       this.schedule(item, dueMs)
     }

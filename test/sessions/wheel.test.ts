@@ -11,6 +11,8 @@ class Item implements Timed {
   calls: number[] = []
   then: ((nowMs: number) => void) | undefined = undefined
 
+  constructor(readonly waitsLong = false) {}
+
   due(nowMs: number): void {
     this.calls.push(nowMs)
     this.then?.(nowMs)
@@ -72,6 +74,18 @@ describe('a timing wheel', () => {
     expect(item.calls).toEqual([201_490])
   })
 
+  test('an item that waits long is not visited in each turn', () => {
+    const wheel = new TimingWheel(0)
+    const item = new Item(true)
+    const ticks = new Set<number>()
+    wheel.schedule(item, 7_654_321)
+    for (let nowMs = 0; item.tick >= 0; nowMs += 100) {
+      ticks.add(item.tick)
+      wheel.advance(nowMs)
+    }
+    expect([ticks.size <= 2, item.calls]).toEqual([true, [7_654_400]])
+  })
+
   test('behaves like a list', () => {
     fc.assert(fc.property(fc.nat(300_000), fc.array(step, { maxLength: 80 }), run), { numRuns: 2000, seed: 1 })
   })
@@ -122,7 +136,7 @@ function run(startMs: number, steps: readonly Step[]): void {
     // Deadlines that are set during a tick may be processed in this tick or the next one.
     deadlines.set(item, { dueMs, lastTick: Math.max(Math.ceil(dueMs / 100), tick + 1) })
   }
-  const items = Array.from({ length: 8 }, () => new Item())
+  const items = Array.from({ length: 8 }, (_, at) => new Item(at % 2 === 0))
   for (const it of steps) {
     if (it.do === 'schedule') {
       const item = items[it.item]!
