@@ -124,8 +124,9 @@ export class TimingWheel {
     if (waitsLong !== true) return this.#tick + turnTicks - 1
     const distance = Math.min(wanted - this.#tick, maxWaitTicks)
     // Distant deadlines share slots, so that there are only some thousands.
-    const step = 2 ** Math.floor(Math.log2(distance / turnTicks))
-    return Math.floor((this.#tick + distance) / step) * step
+    const step = 1 << Math.floor(Math.log2(distance / turnTicks))
+    const tick = this.#tick + distance
+    return tick - (tick % step)
   }
 
   /** An unused entry keeps its item in memory, such as an ended session, so they may only be an eighth of a slot. */

@@ -151,7 +151,6 @@ export class SegmentCompaction {
     const { dirtySessions, source } = this.#context
     let examined = 0
     for (const { number } of dirtySessions.byNumber.values()) {
-      examined++
       for (let seq = source.session(number)?.queue?.head ?? 0; ; seq++) {
         // After a pause, the queue may have changed or the session may have ended.
         if (++examined % turnEntries === 0) yield

@@ -161,7 +161,11 @@ export class Checkpoint {
 
   /** Encodes the changes since the last checkpoint. */
   *#encodeChanges(): Generator<void, void, void> {
-    for (let at = this.#sessions.length - 1; at >= 0; at--) yield* this.#encodeSession(this.#sessions[at]!)
+    for (let at = this.#sessions.length - 1; at >= 0; at--) {
+      const rest = this.#encodeSession(this.#sessions[at]!)
+      if (rest) yield* rest
+      yield
+    }
     for (const topic of this.#topics) {
       this.#encodeRetained(topic)
       yield
@@ -179,7 +183,9 @@ export class Checkpoint {
       const tracked = isUnchanged ? TrackedSession.ofIndexed(known) : dirtySessions.track(known.number)!
       tracked.headChanged = tracked.queueChanged = true
       tracked.appendedFrom = 0
-      yield* this.#encodeSession(tracked)
+      const rest = this.#encodeSession(tracked)
+      if (rest) yield* rest
+      yield
     }
     for (const topic of source.retainedTopics()) {
       this.#encodeRetained(topic)
@@ -196,7 +202,8 @@ export class Checkpoint {
     }
   }
 
-  *#encodeSession(tracked: TrackedSession): Generator<void, void, void> {
+  /** @returns the steps that are left for a queue with several chunks to write */
+  #encodeSession(tracked: TrackedSession): Generator<void, void, void> | undefined {
     const { source, log, offsetMs } = this.#context
     const { number, headChanged, queueChanged, appendedFrom, changedChunks } = tracked
     tracked.dirty = tracked.headChanged = tracked.queueChanged = false
@@ -205,31 +212,36 @@ export class Checkpoint {
     const state = tracked.ended ? undefined : source.session(number)
     if (state === undefined) {
       if (tracked.indexed) this.#frame.ended(number)
-      return yield
+      return undefined
     }
     tracked.indexed = true
     if (headChanged) this.#frame.session(state, log.next, offsetMs)
-    if (queueChanged) {
-      const { queue } = state
-      const head = queue?.head ?? 0
-      const end = queue?.next ?? 0
-      tracked.indexedNext = end
-      this.#frame.queue(number, log.next, head, end, state.incoming())
-      // Changes of the queue while its chunks are encoded are in the log behind `next`, and are replayed.
-      const from = chunkOf(head)
-      const appended = appendedFrom === undefined ? Infinity : Math.max(from, chunkOf(appendedFrom))
-      const to = head === end ? from : chunkOf(end - 1) + 1
-      for (const chunk of changedChunks ?? [])
-        if (chunk >= from && chunk < appended) yield* this.#encodeChunk(number, chunk)
-      for (let chunk = appended; chunk < to; chunk++) yield* this.#encodeChunk(number, chunk)
+    if (!queueChanged) return undefined
+    const { queue } = state
+    const head = queue?.head ?? 0
+    const end = queue?.next ?? 0
+    tracked.indexedNext = end
+    this.#frame.queue(number, log.next, head, end, state.incoming())
+    if (queue === undefined || head === end) return undefined
+    const from = chunkOf(head)
+    const last = chunkOf(end - 1)
+    const appended = appendedFrom === undefined ? Infinity : Math.max(from, chunkOf(appendedFrom))
+    if (changedChunks === undefined && appended >= last) {
+      if (appended === last) this.#frame.entries(number, queue, last)
+      return undefined
     }
-    yield
+    const chunks = [...(changedChunks ?? [])].filter((chunk) => chunk >= from && chunk < appended)
+    for (let chunk = appended; chunk <= last; chunk++) chunks.push(chunk)
+    return this.#encodeChunks(number, chunks)
   }
 
-  *#encodeChunk(number: number, chunk: number): Generator<void, void, void> {
-    const queue = this.#context.source.session(number)?.queue
-    if (queue) this.#frame.entries(number, queue, chunk)
-    yield
+  /** Changes of the queue while its chunks are encoded are in the log behind the lsn of its record, and are replayed. */
+  *#encodeChunks(number: number, chunks: readonly number[]): Generator<void, void, void> {
+    for (const chunk of chunks) {
+      const queue = this.#context.source.session(number)?.queue
+      if (queue) this.#frame.entries(number, queue, chunk)
+      yield
+    }
   }
 
   #encodeRetained(topic: string): void {

@@ -37,11 +37,12 @@ export function* recover(options: DiskStoreOptions): Steps<RecoveredStore> {
   replay.finish()
   const restoreMarker = markerOf(options, replay.lastMs)
   time.resume(replay.lastMs, replay.aheadMs, options.replica?.restoredOffsetMs)
-  holdQueuedMessages(replay, log)
+  const holdMessages = messageHolder(replay, log)
   const { offsetMs } = time
   const stoppedMs = replay.lastMs - offsetMs
   const dirtySessions = new DirtySessions(replay.numbers)
   for (const restored of replay.sessions.values()) {
+    holdMessages(restored)
     // The next checkpoint stores the time that `offlineSinceOf` assumes, or each start would assume a later one.
     if (replay.indexFormat < offlineTimeFormat) restored.headChanged = true
     track(restored, dirtySessions)
@@ -101,10 +102,10 @@ function chosenGap(disk: DiskStoreOptions['disk']): number | undefined {
   }
 }
 
-/** Counts the recipients that need each segment, and removes messages whose segment is missing from the queues. */
-function holdQueuedMessages({ sessions, losses }: RecordReplay, log: WriteAheadLog): void {
+/** Returns a function that counts the messages of a queue in their segments, and removes those whose segment is missing. */
+function messageHolder({ losses }: RecordReplay, log: WriteAheadLog): (restored: SessionBuilder) => void {
   const hasSegment = segmentLookup(log)
-  for (const { queue, head } of sessions.values())
+  return ({ queue, head }) =>
     queue.filter((_, lsn) => {
       const exists = hasSegment(lsn)
       if (exists) log.hold(lsn)
