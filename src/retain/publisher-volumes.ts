@@ -1,3 +1,4 @@
+import { itemsPerStep, type Steps } from '../base/util/steps.ts'
 import { LevelTable } from '../routing/level-table.ts'
 import { type HashKey, TopicPath } from '../routing/path.ts'
 
@@ -45,9 +46,11 @@ export class PublisherVolumes {
     this.#keys.release(number)
   }
 
-  visit(unit: keyof RetainedVolume, visit: (key: string, amount: number) => void): void {
-    for (let number = 1; number <= this.#highestNumber; number++)
+  *visit(unit: keyof RetainedVolume, visit: (key: string, amount: number) => void): Steps<void> {
+    for (let number = 1; number <= this.#highestNumber; number++) {
       if (this.#keys.has(number)) visit(this.#keys.text(number), this.#volume(number)[unit])
+      if (number % itemsPerStep === 0) yield
+    }
   }
 
   #volume(number: number): RetainedVolume {

@@ -8,6 +8,7 @@ import { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting, type StateSource, type Store } from '../store/port.ts'
 import { type Quota, Quotas } from '../base/quotas/quotas.ts'
 import { ReservedQuota } from '../base/quotas/reserved-quota.ts'
+import { visitInSteps } from '../base/util/steps.ts'
 import { AbandonedSessions } from './abandoned-sessions.ts'
 import { Backpressure } from './backpressure.ts'
 import type { Ledger } from './ledger.ts'
@@ -119,7 +120,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   }
 
   #countSessionsIn(quota: Quota, useOf: (session: Session) => number): void {
-    quota.visitClients = (visit) => this.#byId.forEach((session, key) => visit(key, useOf(session)))
+    quota.visitClients = (visit) =>
+      visitInSteps(this.values(), this.size, (session) => visit(session.clientId, useOf(session)))
     this.abandoned.giveWayIn(quota, useOf)
   }
 
@@ -195,6 +197,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   restore(recovered: RecoveredSession): Session {
     const { number, clientId, epoch, expirySeconds, username, will, endDueMs, willDueMs, subscriptions } = recovered
     const session = new Session(clientId, expirySeconds, this, subscriptions)
+    // Unlike a number from a record, the result of an integer operation needs no object of its own.
+    if ((expirySeconds | 0) === expirySeconds) session.expirySeconds = expirySeconds | 0
     session.number = number
     session.epoch = epoch
     session.username = username

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { finish } from '../../src/base/util/steps.ts'
 import { Message } from '../../src/base/message/message.ts'
 import { TopicTable } from '../../src/base/message/topic.ts'
 import { PublisherVolumes } from '../../src/retain/publisher-volumes.ts'
@@ -18,7 +19,7 @@ const keys = [
 
 function bytesByKey(volumes: PublisherVolumes): Map<string, number> {
   const found = new Map<string, number>()
-  volumes.visit('bytes', (key, bytes) => found.set(key, bytes))
+  finish(volumes.visit('bytes', (key, bytes) => found.set(key, bytes)))
   return found
 }
 

@@ -1,6 +1,7 @@
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { type HolderKind, nameOfHolder } from '../../base/quotas/holder-uses.ts'
 import type { Quota } from '../../base/quotas/quotas.ts'
+import type { Steps } from '../../base/util/steps.ts'
 import { shortened } from './alarm.ts'
 
 /** With more clients than twice this number, patterns are found in a sample. */
@@ -53,12 +54,12 @@ class Uses {
  * It visits all of them.
  * @returns for example `client "pump-7" accounts for 90% of the use`; undefined: the use is spread evenly
  */
-export function largestClients(quota: Pick<Quota, 'used' | 'visitClients' | 'holders'>): string | undefined {
+export function* largestClients(quota: Pick<Quota, 'used' | 'visitClients' | 'holders'>): Steps<string | undefined> {
   const clients = new Uses('client')
   const byKind = new Map([[clients.kind, clients]])
   let unnamed = { holder: '', amount: 0 }
-  quota.visitClients((key, amount) => clients.add(clientIdOf(key), amount))
-  quota.holders.visit((holder, amount) => {
+  yield* quota.visitClients((key, amount) => clients.add(clientIdOf(key), amount))
+  yield* quota.holders.visit((holder, amount) => {
     const named = nameOfHolder(holder)
     if (named === undefined) {
       if (amount > unnamed.amount) unnamed = { holder, amount }

@@ -1,11 +1,12 @@
 import { remedies } from '../../base/message/remedies.ts'
 import { ownerText, type Quota } from '../../base/quotas/quotas.ts'
+import { inSlices } from '../../base/util/steps.ts'
 import { counted, type AlarmCause, shortened } from './alarm.ts'
 import { largestClients } from './largest-clients.ts'
 import { Increases, RecentEvents } from './recent.ts'
 import type { AdminServices } from '../services.ts'
 
-type LimitServices = Pick<AdminServices, 'sessions' | 'ledger' | 'retained' | 'cluster' | 'destinations'>
+type LimitServices = Pick<AdminServices, 'clock' | 'sessions' | 'ledger' | 'retained' | 'cluster' | 'destinations'>
 
 /** With the default share, one user of a tenant is refused at 81% of a limit. */
 const nearlyFull = 0.75
@@ -14,14 +15,23 @@ const diskKey = 'limits.sourceDiskPercent'
 const diskFilling = 0.5
 /** Finding the largest clients of a quota visits all of them, so the result is used for this time. */
 const clientsMs = 30_000
+/** A search with more steps, of 64 clients each, continues in slices, and its result is used for longer. */
+const stepsAtOnce = 256
+const manyClientsMs = 300_000
 const limitRemedy = 'raise the limit in the configuration and reload, or remove what its users no longer need'
 const separateUserRemedy = `${limitRemedy}; give a program that leaks a separate user, so that it fills only its own share`
+
+interface LargestClients {
+  /** Undefined: there are none, or the search still runs. */
+  text: string | undefined
+  readonly untilMs: number
+}
 
 /** Alarms for the limits that clients share. */
 export class LimitAlarms {
   readonly #services: LimitServices
   readonly #increases = new Increases()
-  readonly #clients = new Map<Quota, { readonly text: string; readonly untilMs: number }>()
+  readonly #clients = new Map<Quota, LargestClients>()
   readonly #refusals = new RecentEvents((count) => ({
     alarm: 'limit',
     text: `other users reached limits ${counted(count, 'time')}, so requests were refused`,
@@ -86,12 +96,20 @@ export class LimitAlarms {
   /** The end of an alarm's text, which names the largest clients if there are any. */
   #clientsText(quota: Quota): string {
     let known = this.#clients.get(quota)
-    if (known === undefined) {
-      const clients = largestClients(quota)
-      known = { text: clients === undefined ? '' : `; ${clients}`, untilMs: this.#services.sessions.now() + clientsMs }
-      this.#clients.set(quota, known)
+    if (known === undefined) this.#clients.set(quota, (known = this.#findClients(quota)))
+    return known.text === undefined ? '' : `; ${known.text}`
+  }
+
+  #findClients(quota: Quota): LargestClients {
+    const { clock } = this.#services
+    const search = largestClients(quota)
+    for (let step = 0; step < stepsAtOnce; step++) {
+      const { done, value } = search.next()
+      if (done) return { text: value, untilMs: clock.now() + clientsMs }
     }
-    return known.text
+    const found: LargestClients = { text: undefined, untilMs: clock.now() + manyClientsMs }
+    void inSlices(search, clock).then((text) => (found.text = text))
+    return found
   }
 
   #diskFilling(percent: number): AlarmCause {

@@ -1,3 +1,5 @@
+import { itemsPerStep, type Steps } from '../util/steps.ts'
+
 import { ownText } from '../message/own-text.ts'
 
 const maxNameChars = 100
@@ -33,8 +35,13 @@ export class HolderUses {
     else this.#byOwner.delete(owner)
   }
 
-  visit(visitor: (holder: string, amount: number) => void): void {
-    for (const uses of this.#byOwner.values()) for (const [holder, amount] of uses) visitor(holder, amount)
+  *visit(visitor: (holder: string, amount: number) => void): Steps<void> {
+    let count = 0
+    for (const uses of this.#byOwner.values())
+      for (const [holder, amount] of uses) {
+        visitor(holder, amount)
+        if (++count % itemsPerStep === 0) yield
+      }
   }
 
   /** Visits all holders of the owner. Empty: it has none. */

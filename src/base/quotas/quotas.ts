@@ -1,3 +1,4 @@
+import type { Steps } from '../util/steps.ts'
 import { HolderUses } from './holder-uses.ts'
 
 /** A tenant and a verified user name, as one text. It is stored with transactions and message ids. */
@@ -132,7 +133,7 @@ export class Quota {
   /** Frees a part of the quota for an owner whose request does not fit. False: nothing can be freed. */
   makeRoom: (owner: string, ofSession: number) => boolean = () => false
   /** Tells how much each client uses, by session key. It tells nothing for a quota that does not know its clients. */
-  visitClients: (visit: (key: string, amount: number) => void) => void = () => {}
+  visitClients: (visit: (key: string, amount: number) => void) => Steps<void> = function* () {}
   /** The users of the quota that `visitClients` does not tell. */
   readonly holders = new HolderUses()
   readonly #limit: () => number

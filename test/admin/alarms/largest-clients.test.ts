@@ -1,8 +1,13 @@
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
+import { finish, visitInSteps } from '../../../src/base/util/steps.ts'
 import { largestClients } from '../../../src/admin/alarms/largest-clients.ts'
+import { LimitAlarms } from '../../../src/admin/alarms/limits.ts'
+import { adminServices } from '../../../src/admin/services.ts'
+import { anonymous } from '../../../src/base/quotas/quotas.ts'
 import { HolderUses } from '../../../src/base/quotas/holder-uses.ts'
 import { sessionKey } from '../../../src/sessions/client-key.ts'
+import { TestCluster } from '../../cluster/support/test-cluster.ts'
 
 type Use = readonly [key: string, amount: number]
 
@@ -27,6 +32,25 @@ test.each<[string, Use[], string | undefined]>([
 ])('%s', (_, uses, text) => {
   const used = uses.reduce((sum, [, amount]) => sum + amount, 0)
   expect(
-    largestClients({ used, holders: new HolderUses(), visitClients: (visit) => uses.forEach((use) => visit(...use)) }),
+    finish(
+      largestClients({
+        used,
+        holders: new HolderUses(),
+        visitClients: (visit) => visitInSteps(uses, uses.length, (use) => visit(...use)),
+      }),
+    ),
   ).toBe(text)
+})
+
+test('an alarm names the largest of very many clients when the search has ended', async () => {
+  const cluster = new TestCluster(['a'])
+  const { broker } = cluster.machine('a')
+  const ids = Array.from({ length: 20_000 }, (_, at) => `meter-${at}`)
+  const quota = broker.sessions.quotas.create('limits.meters', () => ids.length)
+  quota.take(anonymous, ids.length)
+  quota.visitClients = (visit) => visitInSteps(ids, ids.length, (id) => visit(id, 1))
+  const alarms = new LimitAlarms(adminServices(broker))
+  const text = () => [...alarms.problems(cluster.time.now())][0]!.text
+  expect(text()).not.toContain('meter-')
+  await expect.poll(text).toContain('"meter-*"')
 })

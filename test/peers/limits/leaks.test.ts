@@ -1,4 +1,5 @@
 import { expect, test, vi } from 'vitest'
+import { finish } from '../../../src/base/util/steps.ts'
 import { largestClients } from '../../../src/admin/alarms/largest-clients.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import { streamDefaults } from '../../../src/destinations/definition.ts'
@@ -90,7 +91,7 @@ test.for<[string, Step, named: string]>([
   const reply = temporary(other)
   other.queue('orders').bind('orders', 'amq.topic', 'a').bind(reply, 'amq.topic', 'b')
   expect(['orders', reply].map((queue) => other.publish('', queue, 'x'))).toEqual(['ack', 'ack'])
-  expect(setup.server.broker.sessions.quotas.all.map(largestClients).join()).toContain(named)
+  expect(setup.server.broker.sessions.quotas.all.map(largestClients).map(finish).join()).toContain(named)
 })
 
 test('the queues of offline sessions leave a reserve for the messages of a temporary queue', () => {
@@ -173,7 +174,7 @@ test.for([
   const quota = server.broker.sessions.quotas.all.find((one) => one.key === key)!
   for (let at = 0; at < 30; at++) server.client('cron-0').publish(topic.replace('ID', `${at}`))
   expect([quota.used, quota.refused]).toEqual([18, 12])
-  expect(largestClients(quota)).toContain('"cron-0"')
+  expect(finish(largestClients(quota))).toContain('"cron-0"')
   server.client('cron-1').publish(topic)
   expect(quota.used).toBe(19)
 })
@@ -182,7 +183,7 @@ test('idle connections of other protocols than MQTT count as sessions', () => {
   const { server, connect } = startAmqp({ limits: { sessionBytes: 20_000 } })
   const open = (name: string) => connect({ clientProperties: { connection_name: name } })
   expect(() => Array.from({ length: 21 }, () => open('leak'))).toThrow(/limits.sessionBytes is reached/)
-  expect(largestClients(server.broker.sessions.sessionQuota)).toBe('client "leak" accounts for 100% of the use')
+  expect(finish(largestClients(server.broker.sessions.sessionQuota))).toBe('client "leak" accounts for 100% of the use')
 })
 
 test('queues that have moved here raise the limit by up to half, until they are deleted', () => {

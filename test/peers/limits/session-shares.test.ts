@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { finish } from '../../../src/base/util/steps.ts'
 import { defaultMemoryLimit, limitsWithin } from '../../../src/node/config/memory.ts'
 import { defaultLimits, type Limits } from '../../../src/peers/limits/limits.ts'
 import { memoryForClients, memoryForQueues } from '../../../src/sessions/memory-for-clients.ts'
@@ -59,7 +60,7 @@ test('a client gets its share of retained messages back when they are deleted or
   for (let at = 1; at < 9; at++) retain(cluster, second, `t/${at}`)
   const uses = new Map<string, number>()
   const quota = cluster.machine('a').broker.sessions.quotas.all.find(({ key }) => key === 'limits.retainedMessages')!
-  quota.visitClients((key, amount) => uses.set(key, amount))
+  finish(quota.visitClients((key, amount) => uses.set(key, amount)))
   expect(Object.fromEntries(uses)).toEqual({ first: 1, second: 8 })
 })
 
