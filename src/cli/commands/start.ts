@@ -140,7 +140,9 @@ async function openNode(
       if (notes.length > 0) log.warn({ notes }, 'some options of Mosquitto are not applied')
     },
   }
-  const shrinkYoungGeneration = io.sharesProcess ? () => Promise.resolve() : growYoungGeneration()
+  const shrinkYoungGeneration = io.sharesProcess
+    ? () => Promise.resolve()
+    : growYoungGeneration(config.memory?.limitBytes)
   const restored = (): Promise<void> => {
     // The rest of the start runs once, unless other nodes send their state.
     if (!config.cluster) useCompilers(false)

@@ -79,11 +79,14 @@ export function tuneForStandIn(): () => void {
   return () => void standIns--
 }
 
+/** Node.js 24 lets the young generation take 128 MiB. With a lower memory limit, a full node has no room for that. */
+const minMemoryForYoungGrowthBytes = 768 * MiB
+
 /** Lets V8's young generation grow while a start reads its state. @returns a function that shrinks it at once */
-export function growYoungGeneration(): () => Promise<void> {
-  const endGrowth = allowYoungGrowth()
+export function growYoungGeneration(limitBytes = Infinity): () => Promise<void> {
+  const endGrowth = limitBytes >= minMemoryForYoungGrowthBytes ? allowYoungGrowth() : undefined
   return () => {
-    endGrowth()
+    endGrowth?.()
     adjustHeadroom()
     return freeMemory()
   }
