@@ -95,7 +95,9 @@ export class MqttHandler implements ConnectionEvents<Session> {
   }
 
   connect(from: Client, packet: ConnectPacket): void {
-    if (this.parts.memory.refusesNew) return this.parts.memory.refuse(from)
+    const { memory } = this.parts
+    // Whether the client has a session is known only after its log-in.
+    if (packet.clean ? memory.refusesNew : memory.refusesKnown) return memory.refuse(from)
     from.connectNumber = ++this.connects
     if (this.#packetTrace.active) this.#packetTrace.connect(from, packet)
     this.#handshake.connect(from, packet)

@@ -154,19 +154,20 @@ export class SubscribeHandler {
     const { entry, filter, parsed, destination } = request
     const { tree, sessions, observer, store, retained, cluster } = this.#parts
     const grant = grantOf(entry, subscriptionId)
+    const existed = session.subscriptions.has(filter)
     const lacksStore = session.persistent && store.full
     // Devices subscribe again each time they connect, which needs no space on the disk.
     const skipsRecord = lacksStore && skipsWaiting(store) && isRepetition(session, request, grant)
     const denied =
       request.denied ??
       (lacksStore && !skipsRecord ? errorOf(fullStore(store), 'MQTT-3.9.3') : undefined) ??
-      this.#limitRefusal(session, request) ??
+      (existed ? undefined : this.#newFilterRefusal(session, request)) ??
+      this.#sizeRefusal(session, request) ??
       (destination && this.#consuming.port.memoryRefusal(from, filter, request.conditions?.partition))
     if (denied || !parsed) {
       answer.why ??= denied?.message
       return void answer.codes.push(this.#refuse(from, entry.filter, denied))
     }
-    const existed = session.subscriptions.has(filter)
     session.subscribe(filter, packGrant(grant), request.conditions)
     tree.subscribe(session, parsed, grant)
     // Shared subscriptions get no retained messages. With retain handling 1 only new subscriptions do [MQTT-3.3.1-9 to -11].
@@ -241,22 +242,22 @@ export class SubscribeHandler {
     return lsn
   }
 
-  #limitRefusal(session: Session, { filter, parsed, destination, conditions }: RequestedFilter): MqttError | undefined {
-    const noSpace = (): MqttError | undefined => {
-      const why = this.#parts.sessions.charges.refuseSubscription(session, filter, conditions)
-      return why === undefined ? undefined : tooMany(why)
-    }
-    if (session.subscriptions.has(filter)) return noSpace()
+  #sizeRefusal(session: Session, { filter, conditions }: RequestedFilter): MqttError | undefined {
+    const why = this.#parts.sessions.charges.refuseSubscription(session, filter, conditions)
+    return why === undefined ? undefined : tooMany(why)
+  }
+
+  #newFilterRefusal(session: Session, { filter, parsed, destination }: RequestedFilter): MqttError | undefined {
+    const { limits, warnings, memory } = this.#parts
     if (((destination ?? parsed)?.group?.length ?? 0) > maxGroupChars) return groupTooLong
-    if (this.#parts.memory.refusesNew) return tooMany('memory is short', remedies.memory)
-    const { limits, warnings } = this.#parts
+    if (memory.refusesNew) return tooMany('memory is short', memory.remedy)
     const most = limits.subscriptionsPerSession
     if (session.subscriptions.size >= most) {
       warnings.subscriptionLimit(session, filter, 'subscriptionsPerSession')
       return tooMany(`a session may have ${most} subscriptions`, remedies.subscriptions)
     }
     const why = this.#parts.sessions.charges.tenantShares.subscriptionRefusal(session, session.subscriptions.size)
-    if (why === undefined) return noSpace()
+    if (why === undefined) return undefined
     return tooMany(why, raiseLimit(warnings.subscriptionLimit(session, filter, 'subscriptions')))
   }
 }

@@ -41,7 +41,9 @@ export class NodeAlarms {
       yield {
         alarm: 'memory',
         text: stepTexts[memory.step]!,
-        remedy: 'raise memory.limitBytes if the machine has more; godwit metrics bytes shows what needs the memory',
+        remedy: memory.isHeapNearer
+          ? memory.remedy
+          : 'raise memory.limitBytes if the machine has more; godwit metrics bytes shows what needs the memory',
       }
     if (this.#replica) yield* replicaProblems(this.#replica)
     for (const node of this.#standIns.of(this.#replica?.standIns ?? [], nowMs)) yield runningStandIn(node)

@@ -59,6 +59,7 @@ export const remedies = {
   unacknowledged:
     'let the client acknowledge every message, also one that it fails to handle; godwit sessions queue peek shows those that wait',
   memory: raise('memory.limitBytes'),
+  heap: 'the heap of Node.js is fuller than memory.limitBytes: raise --max-old-space-size in NODE_OPTIONS, and restart the broker',
   openFiles: 'raise the limit of open files, which godwit doctor shows, and restart the broker',
   diskFull: 'free space on the volume of the data directory; godwit doctor shows how much is left',
   replicaUnreachable: 'repair the database; godwit replica status shows its state',

@@ -95,9 +95,10 @@ export class ConnectHandshake {
 
   #claimSession(request: ConnectRequest): void {
     const { client, packet } = request
-    const { cluster, peers } = this.#parts
+    const { cluster, peers, memory, sessions } = this.#parts
     const sessionId = peers.sessionIdOf(client)
     if (peers.refuses(client, sessionId)) return
+    if (memory.refusesNew && sessions.get(sessionId)?.persistent !== true) return memory.refuse(client)
     if (this.#lacksReplica(sessionId, packet))
       return client.fail(errorOf({ ...replicaUnreachable, reason: Reason.serverUnavailable }, 'MQTT-3.2.2'))
     if (cluster.alone) this.#openSession(request, sessionId, 0)

@@ -39,6 +39,8 @@ type MemoryUse = ReturnType<MemoryGauge['read']>
 /** Shares of the limit at which each step begins. A step ends `hysteresis` below. */
 export const stepShares = [0, guardedPart, 0.8, 0.85, 0.9] as const
 const hysteresis = 0.05
+/** Up to here, clients can resume their sessions, which empties their queues. Their connections must not cause the third step. */
+const resumingShare = 0.83
 /** Free memory that the allocator keeps counts up to `slackShare` of the limit, and completely from `criticalShare` on. */
 const slackShare = 0.1
 const criticalShare = 0.95
@@ -91,7 +93,10 @@ export class MemoryGuard {
   /** Disconnected and refused clients. */
   disconnected = 0
   refused = 0
+  /** At the last measurement, the heap limit of V8 was nearer than the memory limit. */
+  isHeapNearer = false
   readonly #parts: MemoryParts
+  #lastShare = 0
   #limitBytes: number
   #slowed: Peer[] = []
   #loggedStep = 0
@@ -115,6 +120,16 @@ export class MemoryGuard {
   /** New clients, subscriptions and retained topics are refused. */
   get refusesNew(): boolean {
     return this.step >= 2
+  }
+
+  /** Clients that resume a stored session are refused too. */
+  get refusesKnown(): boolean {
+    return this.#lastShare >= resumingShare
+  }
+
+  /** For a refusal because memory is short. */
+  get remedy(): string {
+    return this.isHeapNearer ? remedies.heap : remedies.memory
   }
 
   /** Publishers are slowed down. */
@@ -161,7 +176,7 @@ export class MemoryGuard {
   refuse(client: Peer): void {
     this.refused++
     this.#parts.ledger.refusal(Reason.serverBusy)
-    client.close(Reason.serverBusy, 'the broker is short of memory')
+    client.close(Reason.serverBusy, 'the broker is short of memory', { remedy: this.remedy })
   }
 
   /** Holds a client that has published for up to `ticksPerPacket` ticks. */
@@ -184,6 +199,7 @@ export class MemoryGuard {
     if (gauge === undefined) return
     const use = gauge.read()
     let share = this.#share(use)
+    this.isHeapNearer = share > 0 && share === use.heapShare
     if (share >= stepShares[1]) {
       const collects = this.#parts.now() >= this.#collectAtMs
       if (collects) {
@@ -201,6 +217,7 @@ export class MemoryGuard {
       this.#collectEarly(gauge, use)
       if (this.step > 0) this.#enter(stepOf(share, this.step))
     }
+    this.#lastShare = share
     const count = this.slowsPublishers ? Math.ceil(this.#slowed.length / ticksPerPacket) : this.#slowed.length
     if (count > 0) for (const client of this.#slowed.splice(0, count)) client.release()
   }
@@ -288,7 +305,7 @@ export class MemoryGuard {
       this.disconnected++
       ledger.refusal(Reason.quotaExceeded)
       client.close(Reason.quotaExceeded, 'the broker is short of memory, and this client holds much of it', {
-        remedy: remedies.memory,
+        remedy: this.remedy,
       })
       // Also frees the unsent bytes, which the client would not read.
       client.destroy()

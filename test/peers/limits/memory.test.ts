@@ -325,6 +325,33 @@ describe('the levels', () => {
     server.client('late')
   })
 
+  test('level 2: a device resumes its session and gets its messages, until level 3 is near', () => {
+    const { server, at } = setup()
+    server.client('known', { clean: false }, 4).subscribe('set', 1).close()
+    server.client('backend').publish('set', 'off', { qos: 1, messageId: 1 })
+    const connect = (clientId: string, clean = false) => server.open(4).send(connectPacket(4, { clientId, clean }))
+    const refusal = [{ cmd: 'connack', returnCode: 3 }]
+    at(0.84)
+    expect(connect('known').takePackets()).toMatchObject(refusal)
+    at(0.81)
+    expect(connect('new').takePackets()).toMatchObject(refusal)
+    expect(connect('known', true).takePackets()).toMatchObject(refusal)
+    const device = connect('known')
+    expect(device.takePackets()).toMatchObject([{ returnCode: 0, sessionPresent: true }, { topic: 'set' }])
+    expect(device.subscribe('set', 1).takePackets()).toMatchObject([{ granted: [1] }])
+  })
+
+  test.each([
+    { share: 0.81, heapShare: 0.5, setting: 'memory.limitBytes' },
+    { share: 0.5, heapShare: 0.81, setting: '--max-old-space-size' },
+  ])('level 2: the remedy names $setting if that is the nearer limit', ({ share, heapShare, setting }) => {
+    const { server, gauge, at } = setup()
+    gauge.heapShare = heapShare
+    at(share)
+    server.open(5).send(connectPacket(5, { clientId: 'late' }))
+    expect(server.log.at(-1)).toMatchObject({ fields: { remedy: expect.stringContaining(setting) as string } })
+  })
+
   test('level 3: reads one packet per second from publishers', () => {
     const { server, at, ledger } = setup()
     const publishers = Array.from({ length: 20 }, (_, at) => server.client(`p${at}`))
