@@ -56,9 +56,11 @@ async function measureWaits(broker, { request, longestWaitMs }, rounds) {
 /** @returns the time from the first device to the end of the next scan */
 function nextScan(broker) {
   let beganMs
+  const begin = () => void (beganMs ??= performance.now())
   return new Promise((resolve) =>
     broker.devices.observe({
-      visited: () => void (beganMs ??= performance.now()),
+      visited: begin,
+      counted: begin,
       scanEnded: () => beganMs && resolve(performance.now() - beganMs),
     }),
   )

@@ -28,8 +28,8 @@ export class BucketMap<V> {
 
   set(key: string, value: V): void {
     const bucket = (this.#buckets[bucketOf(key)] ??= new Map<string, V>())
-    if (!bucket.has(key)) this.#size++
-    bucket.set(key, value)
+    const { size } = bucket
+    this.#size += bucket.set(key, value).size - size
   }
 
   delete(key: string): boolean {
@@ -40,6 +40,11 @@ export class BucketMap<V> {
 
   bucket(number: number): Iterable<[string, V]> {
     return this.#buckets[number] ?? []
+  }
+
+  /** The buckets in [from, to) that have ever had a key. Their iterators are much faster than `entries`. */
+  buckets(from: number, to: number): Iterable<[string, V]>[] {
+    return Object.values(this.#buckets.slice(from, to))
   }
 
   /** Ends even if keys are added all the time. A key may have been deleted when it is yielded. */

@@ -7,8 +7,7 @@ import type { Codec, LargeTable, Table } from '../../store/tables/table.ts'
  * an older version cannot open a store with a table that it does not know.
  */
 type TablePlace =
-  | { readonly isStored: true; readonly name: TableName }
-  | { readonly isStored: false; readonly name: string }
+  { readonly isStored: true; readonly name: TableName } | { readonly isStored: false; readonly name: string }
 
 export type TableDeclaration<T> = TablePlace & {
   /** The form of a row on disk and between nodes. For JSON, use `json(shape)`, which checks the rows of other nodes. */
@@ -76,6 +75,11 @@ export class ReplicatedTable<T> implements Iterable<[key: string, row: T]> {
   /** The rows whose keys have this result of `bucketOf`. Only for `largeTables`. */
   bucket(number: number): Iterable<[key: string, row: T]> {
     return (this.#rows as LargeTable<T>).bucket(number)
+  }
+
+  /** See `LargeTable.buckets`. */
+  buckets(from: number, to: number): Iterable<[key: string, row: T]>[] {
+    return (this.#rows as LargeTable<T>).buckets(from, to)
   }
 
   /** Merges a change of this node into its row. */

@@ -64,7 +64,8 @@ export function userAttributes(context: DeviceContext, user: string, tenant: str
 
 /** The row to build on. A new user inherits nothing from a deleted one with its name. */
 export function currentRow(context: DeviceContext, key: string): DeviceRow {
-  const row = context.table.get(key) ?? emptyRow
+  const row = context.table.get(key)
+  if (row === undefined) return emptyRow
   return hasEnded(context, nameOf(key).user, row.account) ? context.table.tombstoneOf(row) : row
 }
 

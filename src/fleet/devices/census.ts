@@ -1,7 +1,8 @@
 import type { Clock } from '../../base/host.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
-import type { Device, DeviceObserver, DeviceOwner, ListGap } from './device.ts'
+import type { Device, DeviceObserver, DeviceOwner, ListGap, Standing } from './device.ts'
 import { gatewayKey, userDeviceKey } from './keys.ts'
+import { earlierPeriods, isRecentlySilent, periodOf } from './standing.ts'
 import { type DeviceState, deviceStates } from './states.ts'
 
 export type StateCounts = Record<DeviceState, number>
@@ -38,15 +39,8 @@ export const maxCountedGroups = 100
 const maxTallies = 10_000
 const maxOverdue = 100
 
-/** A gateway counts as lost for at least this time after the last of its devices has fallen silent. */
-const lostGatewayMs = 86_400_000
 const minSilent = 3
 const unusualShare = 0.05
-/** A device that reports daily, with a limit of one day, is often a few minutes late. */
-const graceShare = 0.05
-const minPeriodMs = 3_600_000
-const maxPeriodMs = 7 * 86_400_000
-const earlierPeriods = 3
 
 /** The devices of one group of one tenant, in one scan. */
 class Tally {
@@ -63,10 +57,10 @@ class Tally {
     this.tenant = tenant
   }
 
-  add(state: DeviceState, period: Period): void {
-    this.states[state]++
-    if (period === 'reporting') this.reporting++
-    else if (period !== undefined) this.silent[period]!++
+  add({ state, period }: Standing, count: number): void {
+    this.states[state] += count
+    if (period === 'reporting') this.reporting += count
+    else if (period !== undefined) this.silent[period]! += count
   }
 
   /** @param isKnown the last scan has found an outage; it then lasts down to half the threshold, so that it does not flap */
@@ -79,9 +73,6 @@ class Tally {
     return isUnusual ? { group: this.group, tenant: this.tenant, silent, of } : undefined
   }
 }
-
-/** How many periods ago a device fell silent. Undefined: it does not count for outages. */
-type Period = number | 'reporting' | undefined
 
 /**
  * Counts the devices in each scan, and finds groups of which an unusual part has fallen silent.
@@ -115,9 +106,14 @@ export class Census implements DeviceObserver {
     const { state, tenant, groups } = device
     const nowMs = (this.#scanMs ??= this.#clock.wall())
     const period = this.#addToGateway(device, nowMs) ? undefined : periodOf(device, nowMs)
-    this.#all.add(state, period)
-    if (groups.length === 0) this.#tallyOf(undefined, tenant)?.add(state, period)
-    for (const group of groups.length > 1 ? new Set(groups) : groups) this.#tallyOf(group, tenant)?.add(state, period)
+    this.counted({ tenant, groups, state, period }, 1)
+  }
+
+  counted(standing: Standing, count: number): void {
+    const { tenant, groups } = standing
+    this.#all.add(standing, count)
+    if (groups.length === 0) this.#tallyOf(undefined, tenant)?.add(standing, count)
+    for (const group of groups.length > 1 ? new Set(groups) : groups) this.#tallyOf(group, tenant)?.add(standing, count)
   }
 
   /** Clients without a user come and go on any broker. */
@@ -149,8 +145,7 @@ export class Census implements DeviceObserver {
     // A client that reports for a single device is that device, as in a fleet with random ids.
     if (gateway === undefined || gateway.devices < 2) return false
     const { atMs = 0, reason } = device.lastDisconnect ?? {}
-    const isRecent = nowMs - silentSinceMs < lostGatewayMs || periodOf(device, nowMs) === 0
-    if (silentSinceMs < atMs || !isRecent) return false
+    if (silentSinceMs < atMs || !isRecentlySilent(device, nowMs)) return false
     const key = gatewayKey(device, gateway.client)
     const lost = this.#lostGateways.get(key) ?? { client: gateway.client, user, tenant, reason, silent: 0 }
     this.#lostGateways.set(key, lost)
@@ -178,19 +173,6 @@ export class Census implements DeviceObserver {
     const ofAll = this.#all.outage(this.outages[0]?.isOfAll === true)
     return ofAll ? [{ ...ofAll, isOfAll: true }] : []
   }
-}
-
-function periodOf(device: Device, nowMs: number): Period {
-  const { state, silentSinceMs } = device
-  if (!device.isEstablished) return undefined
-  if (state === 'active') return 'reporting'
-  if (silentSinceMs === undefined) return device.lastConnectMs === undefined ? undefined : 'reporting'
-  const lastSignMs = device.lastMessageMs ?? device.lastDisconnect?.atMs ?? device.lastConnectMs ?? silentSinceMs
-  const limitMs = Math.min(maxPeriodMs, Math.max(0, silentSinceMs - lastSignMs))
-  const overdueMs = nowMs - silentSinceMs - graceShare * limitMs
-  if (overdueMs < 0) return 'reporting'
-  const period = Math.floor(overdueMs / Math.max(minPeriodMs, limitMs))
-  return period <= earlierPeriods ? period : undefined
 }
 
 function largestGroups(tallies: readonly Tally[]): Map<string, StateCounts> {

@@ -22,6 +22,9 @@ export class DeviceChange {
   presence: RowPresence | undefined = undefined
 }
 
+/** Names the optional fields too, so that a new one is not forgotten. */
+type Complete<T> = T & Record<keyof T, unknown>
+
 /** A waiting change takes about a quarter of this. */
 const limitBytesPerChange = 2000
 
@@ -118,21 +121,26 @@ export class PendingChanges {
     }
   }
 
-  #applied(row: DeviceRow, change: DeviceChange): DeviceRow {
+  /** It names each field, because a spread takes several times as long. */
+  #applied(row: DeviceRow, change: DeviceChange): Complete<DeviceRow> {
     const lastMessageMs = Math.max(row.lastMessageMs, change.lastMessageMs)
     const { connection, refusal } = change
     const hasReturned = connection && row.connection && !isSame(connection, row.connection)
     return {
-      ...row,
+      removedMs: row.removedMs,
       account: change.account > row.account ? change.account : row.account,
       isEstablished: row.isEstablished || change.isEstablished || hasReturned === true,
       firstConnectMs: earlier(row.firstConnectMs, change.firstConnectMs),
       lastMessageMs,
       firstDeniedMs: lastMessageMs > 0 ? row.firstDeniedMs : earlier(row.firstDeniedMs, change.firstDeniedMs),
+      silentEventMs: row.silentEventMs,
+      activeEventMs: row.activeEventMs,
       connection: connection ? this.#laterConnection(row.connection, connection) : row.connection,
       disconnects: mergeDisconnects(row.disconnects, change.disconnects),
       presence: mergePresence(row.presence, change.presence),
       refusal: refusal ? { ...refusal, atMs: Math.max(refusal.atMs, (row.refusal?.atMs ?? 0) + 1) } : row.refusal,
+      attributes: row.attributes,
+      report: row.report,
     }
   }
 
@@ -140,7 +148,20 @@ export class PendingChanges {
     const { runs, clock } = this.#context
     // The device has moved to another node, which has written its row first.
     if (known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)) return known
-    return { ...own, stampMs: Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1) }
+    const stampMs = Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1)
+    const { atMs, node, run, isOpen, isTool, client, remote, groups, newPasswordOf } = own
+    return {
+      stampMs,
+      atMs,
+      node,
+      run,
+      isOpen,
+      isTool,
+      client,
+      remote,
+      groups,
+      newPasswordOf,
+    } satisfies Complete<RowConnection>
   }
 }
 

@@ -244,7 +244,11 @@ export class DeviceConnections {
     const role = isByUser ? 'user' : isNameless(client) ? 'nameless' : 'own'
     const keyOf = isByUser ? userDeviceKey : role === 'own' ? deviceKey : namelessKey
     const key = isListed && !client.isTool ? keyOf(name) : undefined
-    Object.assign(watched, { key, role, settings, identity, silentAfterMs })
+    watched.key = key
+    watched.role = role
+    watched.settings = settings
+    watched.identity = identity
+    watched.silentAfterMs = silentAfterMs
     // Without a log-in, a user name identifies nobody.
     if (role !== 'nameless' || key === undefined || name.user === undefined || identity === undefined)
       return void (watched.shared = undefined)

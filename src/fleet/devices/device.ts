@@ -104,12 +104,27 @@ export interface Device extends DeviceName {
   attribute(name: string): string | undefined
 }
 
+export interface TimedDevice extends Device {
+  /** Its silence does not reach the limit before this time. */
+  readonly silenceDueMs: number
+}
+
+/** How many periods ago a device fell silent, as `Census` explains. Undefined: it does not count for outages. */
+export type Period = number | 'reporting' | undefined
+
+/** How a device is counted. */
+export interface Standing extends Pick<Device, 'tenant' | 'groups' | 'state'> {
+  readonly period: Period
+}
+
 /** Undefined removes an attribute. */
 export type AttributeChanges = ReadonlyMap<string, string | undefined>
 
 /** Takes part in the scan of all devices, which each node repeats in the background at least once a minute. */
 export interface DeviceObserver {
   visited(device: Device): void
+  /** Stands for the devices that the scan need not visit. */
+  counted(standing: Standing, count: number): void
   foundGap?(gap: ListGap): void
   scanEnded(): void
 }

@@ -23,6 +23,7 @@ import type {
   DeviceObserver,
   ListGap,
 } from './device.ts'
+import type { DeviceEvents } from './events.ts'
 import { Gateways } from './gateways/gateways.ts'
 import type { BridgeSource, ReportSource } from './gateways/reporter.ts'
 import { TopicReports } from './gateways/topic-reports.ts'
@@ -36,7 +37,7 @@ import { Rounds } from './rounds.ts'
 import { RowCalls } from './row-calls.ts'
 import { isTombstone } from './row.ts'
 import { Runs } from './runs.ts'
-import { type DeviceEvents, DeviceScan, scanItemsPerStep } from './scan.ts'
+import { DeviceScan, scanItemsPerStep } from './scan.ts'
 import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
 import { DeviceView } from './view.ts'
@@ -103,7 +104,7 @@ export class Devices implements DeviceList {
   constructor(parts: DeviceParts, publish: DeviceEvents['publish'], settings: DeviceSettings | undefined) {
     const { clock, store, accounts, identities, memory } = (this.#parts = parts)
     const table = new DeviceTable(store, clock, memory)
-    const runs = new Runs(table.rows, clock)
+    const runs = new Runs(table, clock)
     const context = { clock, store, accounts, identities, table, runs, settings: defaultDeviceSettings, users: noUsers }
     this.#context = context
     const changes = (this.#changes = new PendingChanges(context))
@@ -111,7 +112,10 @@ export class Devices implements DeviceList {
     this.#gateways = new Gateways(context, changes, connections, parts)
     const reports = (this.#reports = new TopicReports(context, changes, this.#gateways))
     this.#view = new DeviceView(context)
-    parts.collections.of('stored-users').onChange((user) => this.#view.users.changed(user))
+    parts.collections.of('stored-users').onChange((user) => {
+      this.#view.users.changed(user)
+      this.#scan.settled.reset()
+    })
     const scan = (this.#scan = new DeviceScan(context, this.#view, connections, {
       publish,
       isResponsible: () => this.#leads(),
@@ -149,6 +153,7 @@ export class Devices implements DeviceList {
 
   configure(settings = defaultDeviceSettings): void {
     this.#context.settings = settings
+    this.#scan.settled.reset()
     this.#silenceMs = shortestSilenceMs(settings)
     this.readsMessages = settings.attributes.length + settings.topics.length > 0
   }
@@ -156,6 +161,7 @@ export class Devices implements DeviceList {
   useUsers(users: UserDirectory): void {
     this.#context.users = users
     this.#view.users = this.#view.users.reloaded(users)
+    this.#scan.settled.reset()
   }
 
   /** Empty: neither a file nor the store has the user. */
@@ -362,6 +368,8 @@ export class Devices implements DeviceList {
     const isBusy = this.#wasBusy()
     if (!isBusy) this.#calmMs = nowMs
     this.#updateTimes()
+    // In a cluster, the links that come up would reset the result.
+    this.#scan.prepare(!isBusy && this.#sync === undefined)
     // Most bursts, such as the return of a fleet, are over within seconds.
     if (isBusy && nowMs - this.#calmMs < part(8, burstMs) && this.#changes.fill <= 0.5) return
     const writes =
@@ -405,6 +413,7 @@ export class Devices implements DeviceList {
   disable(): void {
     this.#isStopped = true
     for (const rounds of Object.values(this.#rounds)) rounds.stop()
+    this.#scan.prepare(false)
     this.#sync?.stop()
     this.#calls?.stop()
   }

@@ -17,18 +17,25 @@ const separator = '\u0001'
 export const maxNameChars = 256
 
 export type KeyKind = 'device' | 'gateway' | 'nameless' | 'nameless-user' | 'user' | 'run'
-const kinds = new Map<string, KeyKind>([
-  ['d', 'device'],
-  ['g', 'gateway'],
-  ['n', 'nameless'],
-  ['s', 'nameless-user'],
-  ['u', 'user'],
-  ['r', 'run'],
-])
 
 /** Undefined: the key comes from a later release. */
 export function kindOf(key: string): KeyKind | undefined {
-  return kinds.get(key.charAt(0))
+  switch (key.charAt(0)) {
+    case 'd':
+      return 'device'
+    case 'g':
+      return 'gateway'
+    case 'n':
+      return 'nameless'
+    case 's':
+      return 'nameless-user'
+    case 'u':
+      return 'user'
+    case 'r':
+      return 'run'
+    default:
+      return undefined
+  }
 }
 
 /** A long name ends with its fingerprint, so that it stays different from others. */

@@ -1,3 +1,5 @@
+import type { Steps } from '../../base/util/steps.ts'
+import { nameOf } from './keys.ts'
 import type { DeviceTable } from './table.ts'
 
 interface KeptRow {
@@ -9,17 +11,11 @@ interface KeptRow {
 /** Keeps one expired row of a user that has no other device, because the user would count as never seen without it. */
 export class LastRows {
   readonly #table: DeviceTable
-  /** By user: of this scan, and of the one before. */
-  #found = new Map<string, KeptRow>()
-  #before = new Map<string, KeptRow>()
+  /** By user, in this scan. */
+  readonly #found = new Map<string, KeptRow>()
 
   constructor(table: DeviceTable) {
     this.#table = table
-  }
-
-  beginScan(): void {
-    this.#before = this.#found
-    this.#found = new Map()
   }
 
   /** All nodes keep the latest row. @returns false if this one is forgotten */
@@ -32,9 +28,22 @@ export class LastRows {
     return isLatest
   }
 
-  /** The user has a device that has not expired. */
-  hasDevice(user: string): void {
-    this.#forget(this.#before.get(user))
+  /** Forgets the rows whose users have another device. The scan has left no other one that has expired. */
+  *endScan(itemsPerStep: number): Steps<void> {
+    const table = this.#table
+    let items = 0
+    for (const [user, row] of this.#found) {
+      if (++items % itemsPerStep === 0) yield
+      for (const key of table.index.keysWithId(user)) {
+        const other = key === row.key ? undefined : table.get(key)
+        if (other?.connection?.isTool === false && nameOf(key).user === user) {
+          this.#forget(row)
+          break
+        }
+        if (other && ++items % itemsPerStep === 0) yield
+      }
+    }
+    this.#found.clear()
   }
 
   /** The device may have returned since the scan has passed it. */

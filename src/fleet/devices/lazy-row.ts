@@ -106,12 +106,14 @@ const fieldsBefore = { connection: 8, report: 14 } as const
 
 /** The `RowReport.gateway` of a row. Empty: it has none. */
 export function gatewayIn(text = ''): string {
+  // A report is the last field, and most rows end with an empty one.
+  if (text === '' || text.charCodeAt(text.length - 1) === 1) return ''
   return fieldAt(text, fieldsBefore.report).text()
 }
 
 /** Whether a row has a gateway, and no connection of its own. */
 export function isOnlyReported(text: string): boolean {
-  return fieldAt(text, fieldsBefore.connection).skipEmptyField() && gatewayIn(text) !== ''
+  return gatewayIn(text) !== '' && fieldAt(text, fieldsBefore.connection).skipEmptyField()
 }
 
 function fieldAt(text: string, skipped: number): RowReader {
@@ -122,8 +124,10 @@ function fieldAt(text: string, skipped: number): RowReader {
 
 class LazyConnection implements RowConnection {
   readonly isOpen: boolean
+  readonly isTool: boolean
   readonly #text: string
   readonly #start: number
+  readonly #clientAt: number
 
   /** @param reader is at the start of the field, and moves to its end */
   constructor(text: string, reader: RowReader) {
@@ -131,6 +135,8 @@ class LazyConnection implements RowConnection {
     this.#start = reader.at
     for (let left = 4; left > 0; left--) reader.skipPart()
     this.isOpen = reader.flag()
+    this.isTool = reader.flag()
+    this.#clientAt = reader.at
     reader.skipField()
   }
 
@@ -150,20 +156,16 @@ class LazyConnection implements RowConnection {
     return this.#part(3).text()
   }
 
-  get isTool(): boolean {
-    return this.#part(5).flag()
-  }
-
   get client(): string {
-    return this.#part(6).text()
+    return partAt(this.#text, this.#clientAt).text()
   }
 
   get remote(): string {
-    return this.#part(7).text()
+    return partAt(this.#text, this.#clientAt, 1).text()
   }
 
   get groups(): readonly string[] {
-    return this.#part(8).rest((reader) => reader.text())
+    return partAt(this.#text, this.#clientAt, 2).rest((reader) => reader.text())
   }
 
   get newPasswordOf(): string | undefined {

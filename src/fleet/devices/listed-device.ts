@@ -1,7 +1,7 @@
 import type { Rotation } from '../../peers/access/login/old-password.ts'
 import { valuesOf } from './attributes.ts'
 import type { DirectoryUser } from './context.ts'
-import type { Device, DeviceDisconnect, DeviceName, DeviceNaming, DeviceRefusal } from './device.ts'
+import type { Device, DeviceDisconnect, DeviceName, DeviceNaming, DeviceRefusal, TimedDevice } from './device.ts'
 import type { LazyRow } from './lazy-row.ts'
 import type { NamelessUser } from './nameless-user.ts'
 import { type DeviceRow, lastContactMs } from './row.ts'
@@ -26,7 +26,7 @@ interface Circumstances {
 }
 
 /** Derives the state of a device from its row. The getters compute what a walk needs only for few devices. */
-export class ListedDevice implements Device {
+export class ListedDevice implements TimedDevice {
   readonly id: string
   readonly user: string | undefined
   readonly tenant: string | undefined
@@ -34,6 +34,7 @@ export class ListedDevice implements Device {
   readonly naming: DeviceNaming
   readonly groups: readonly string[]
   readonly isConnected: boolean
+  readonly silenceDueMs: number
   readonly silentSinceMs: number | undefined
   readonly isEstablished: boolean
   readonly #facts: DeviceFacts
@@ -59,7 +60,8 @@ export class ListedDevice implements Device {
     this.#nameless = nameless
     this.isEstablished = naming !== 'connection' && (row.isEstablished || (listed !== undefined && id === user))
     this.isConnected = row.connection !== undefined && facts.runs.isLive(row.connection)
-    this.silentSinceMs = this.#findSilence(silentAfterMs, nowMs)
+    this.silenceDueMs = this.#findSilence(silentAfterMs, nowMs)
+    this.silentSinceMs = this.silenceDueMs > nowMs ? undefined : this.silenceDueMs
     this.state = this.#findState()
   }
 
@@ -128,11 +130,11 @@ export class ListedDevice implements Device {
     return this.#row.attribute(name) ?? this.#facts.inheritedAttributes(this, this.naming)?.get(name)
   }
 
-  #findSilence(silentAfterMs: number, nowMs: number): number | undefined {
+  #findSilence(silentAfterMs: number, nowMs: number): number {
     const row = this.#row
     // A client that only subscribes is silent when it has been away for the time.
     const heardMs = row.lastMessageMs || row.firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
-    return heardMs === undefined ? undefined : silentSince(this.#facts.runs, heardMs, silentAfterMs, nowMs)
+    return heardMs === undefined ? Infinity : silenceDue(this.#facts.runs, heardMs, silentAfterMs, nowMs)
   }
 
   #findState(): DeviceState {
@@ -150,11 +152,9 @@ export class ListedDevice implements Device {
   }
 }
 
-/** See `Device.silentSinceMs`. */
-export function silentSince(runs: Runs, heardMs: number, silentAfterMs: number, nowMs: number): number | undefined {
-  if (heardMs + silentAfterMs > nowMs) return undefined
-  const sinceMs = runs.after(heardMs, silentAfterMs)
-  return sinceMs > nowMs ? undefined : sinceMs
+/** See `TimedDevice.silenceDueMs`. A time that has come is exact. */
+export function silenceDue(runs: Runs, heardMs: number, silentAfterMs: number, nowMs: number): number {
+  return heardMs + silentAfterMs > nowMs ? heardMs + silentAfterMs : runs.after(heardMs, silentAfterMs)
 }
 
 export function lastDisconnectOf(runs: Runs, row: DeviceRow, isConnected: boolean): DeviceDisconnect | undefined {

@@ -73,7 +73,8 @@ function latestFirst(one: DeviceDisconnect, other: DeviceDisconnect): number {
 export function mergeDisconnects(
   some: readonly DeviceDisconnect[],
   others: readonly DeviceDisconnect[],
-): DeviceDisconnect[] {
+): readonly DeviceDisconnect[] {
+  if (some.length + others.length < 2) return some.length === 0 ? others : some
   const all = [...some, ...others].sort(latestFirst)
   return all.filter((one, at) => at === 0 || latestFirst(one, all[at - 1]!) !== 0).slice(0, keptDisconnects)
 }

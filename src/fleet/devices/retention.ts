@@ -30,8 +30,9 @@ export const fills = {
 /** In the order in which rows give way. `last-of-user`: it has expired, but see `LastRows`. */
 export type Worth = 'expired' | 'last-of-user' | 'seen-once' | 'abandoned' | 'kept'
 
-export function worthOf({ runs, settings, table }: DeviceContext, key: string, row: DeviceRow, nowMs: number): Worth {
-  const { connection, refusal, report } = row
+export function worthOf(context: DeviceContext, key: string, row: DeviceRow, nowMs: number): Worth {
+  const { runs, table } = context
+  const { connection, report } = row
   const kind = kindOf(key)
   if (kind === 'gateway' && table.gateways.devicesOf(key) > 0) return 'kept'
   if ((kind === 'nameless' || kind === 'gateway') && !(connection && runs.isLive(connection)))
@@ -39,14 +40,30 @@ export function worthOf({ runs, settings, table }: DeviceContext, key: string, r
   if (isTombstone(row)) return nowMs - row.removedMs > tombstoneMs ? 'expired' : 'seen-once'
   if (connection ? runs.isLive(connection) : row.isEstablished && !report) return 'kept'
   if (row.isEstablished && nowMs - row.lastMessageMs < abandonedMs) return 'kept'
+  const isAbsent = nowMs > absenceEndOf(context, row, nowMs)
+  if (row.isEstablished) return isAbsent ? 'abandoned' : 'kept'
+  if (!isAbsent) return 'seen-once'
+  return connection?.isTool === false && row.account !== '' ? 'last-of-user' : 'expired'
+}
+
+/** The row of a device or a user does not expire before this time. */
+export function expiryOf(context: DeviceContext, row: DeviceRow, nowMs: number): number {
+  if (isTombstone(row)) return row.removedMs + tombstoneMs
+  if (row.isEstablished || (row.connection && context.runs.isLive(row.connection))) return Infinity
+  // This bound needs no more of the row, and holds for most new devices.
+  if (row.lastMessageMs + dayMs > nowMs && row.connection?.isTool !== true) return row.lastMessageMs + dayMs
+  return absenceEndOf(context, row, nowMs)
+}
+
+/** Until when a device may be absent without losing worth. A time in the future may be too early. */
+function absenceEndOf({ runs, settings }: DeviceContext, row: DeviceRow, nowMs: number): number {
+  const { connection, refusal, report } = row
   const contactMs = Math.max(lastContactMs(row), refusal?.atMs ?? 0)
   const entry = report && entryFor(settings.topics, report.topic)
   // A device that sleeps between its reports must still be there at the second one.
   const waitMs = Math.max(dayMs, 2 * silenceOf(settings, connection?.groups ?? entry?.groups ?? [], entry))
-  const isOlder = (ms: number): boolean => nowMs - contactMs > ms && nowMs > runs.after(contactMs, ms)
-  if (row.isEstablished) return isOlder(Math.max(abandonedMs, waitMs)) ? 'abandoned' : 'kept'
-  if (!isOlder(connection?.isTool ? toolMs : waitMs)) return 'seen-once'
-  return connection?.isTool === false && row.account !== '' ? 'last-of-user' : 'expired'
+  const limitMs = row.isEstablished ? Math.max(abandonedMs, waitMs) : connection?.isTool ? toolMs : waitMs
+  return contactMs + limitMs > nowMs ? contactMs + limitMs : runs.after(contactMs, limitMs)
 }
 
 /** Whether a device by topic gives way to the new names of its own user, whose share is nearly used up. */

@@ -1,4 +1,3 @@
-import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
 import type { DeviceOwner } from './device.ts'
 import { boundedName, deviceKey, kindOf, nameOf, namelessUserKey, userDeviceKey } from './keys.ts'
@@ -15,13 +14,11 @@ export class RowIndex {
   /** By user: the devices that have only reported through gateways. They say nothing about the client ids of that user. */
   readonly #reported = new MultiMap<string>()
 
-  constructor(rows: ReplicatedTable<string>) {
-    for (const [key, row] of rows) this.#change(key, 'add', row)
-    rows.onChange(({ key, row, before }) => {
-      if (row !== undefined && before !== undefined && isOnlyReported(row) === isOnlyReported(before)) return
-      if (before !== undefined) this.#change(key, 'delete', before)
-      if (row !== undefined) this.#change(key, 'add', row)
-    })
+  /** A row has changed. */
+  replace(key: string, before: string | undefined, row: string | undefined): void {
+    if (row !== undefined && before !== undefined && isOnlyReported(row) === isOnlyReported(before)) return
+    if (before !== undefined) this.#change(key, 'delete', before)
+    if (row !== undefined) this.#change(key, 'add', row)
   }
 
   get bytes(): number {
@@ -41,7 +38,7 @@ export class RowIndex {
     }
   }
 
-  /** Includes the keys of all devices with this id. Some of them may have no row. */
+  /** Includes the keys of all devices with this id, and of the clients of the user with this name. Some of them may have no row. */
   *keysWithId(id: string): Iterable<string> {
     yield deviceKey({ id, user: undefined, tenant: undefined })
     yield userDeviceKey({ user: id, tenant: undefined })

@@ -32,7 +32,9 @@ export class RowReader {
   }
 
   flag(): boolean {
-    return !this.matches('')
+    const start = this.at
+    this.skipPart()
+    return this.at - 1 > start
   }
 
   skipEmptyField(): boolean {
@@ -56,7 +58,8 @@ export class RowReader {
   }
 
   skipField(): void {
-    this.at = this.#text.indexOf('\u0001', this.at) + 1 || this.#text.length + 1
+    if (this.at < this.#text.length && this.#text.charCodeAt(this.at) === 1) this.at++
+    else this.at = this.#text.indexOf('\u0001', this.at) + 1 || this.#text.length + 1
   }
 
   list<T>(read: (reader: RowReader) => T): T[] {

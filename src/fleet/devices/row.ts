@@ -130,8 +130,9 @@ export function encodeRow(row: DeviceRow): string {
 
 export function connectionText(connection: RowConnection): string {
   const { stampMs, atMs, node, run, isOpen, isTool, client, remote, groups } = connection
-  const times = [timeText(stampMs), timeText(atMs), timeText(run)]
-  return [...times, node, flagText(isOpen), flagText(isTool), client, remote, ...groups].join(betweenParts)
+  const parts = [timeText(stampMs), timeText(atMs), timeText(run), node, flagText(isOpen), flagText(isTool)]
+  parts.push(client, remote, ...groups)
+  return parts.join(betweenParts)
 }
 
 export function reportText({ gateway, atMs, kind, client, topic }: RowReport): string {
@@ -150,12 +151,18 @@ export function attributeText({ name, atMs, value }: RowAttribute): string {
   return timeText(atMs) + betweenParts + name + betweenParts + (value === undefined ? '' : `=${value}`)
 }
 
-const digits = '0123456789abcdefghijklmnopqrstuvwxyz'
+const pairBase = 36 ** 2
+const leadingPairs = Array.from({ length: pairBase }, (_, number) => (number === 0 ? '' : number.toString(36)))
+const pairs = leadingPairs.map((digits) => digits.padStart(2, '0'))
 
-/** `toString(36)` is several times slower for numbers beyond 32 bits. */
+/** Takes two digits at a time. `toString(36)` and `%` are several times slower for numbers beyond 32 bits. */
 function timeText(ms: number): string {
   let text = ''
-  for (let left = Math.floor(ms); left > 0; left = Math.floor(left / 36)) text = digits[left % 36]! + text
+  for (let left = Math.floor(ms); left > 0;) {
+    const higher = Math.floor(left / pairBase)
+    text = (higher > 0 ? pairs : leadingPairs)[left - higher * pairBase]! + text
+    left = higher
+  }
   return text
 }
 

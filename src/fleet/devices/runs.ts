@@ -2,6 +2,7 @@ import type { Clock } from '../../base/host.ts'
 import type { ReplicatedTable } from '../../coordination/tables/table.ts'
 import { kindOf, runKey, type RunName, runNameOf } from './keys.ts'
 import type { RowConnection } from './row.ts'
+import type { DeviceTable } from './table.ts'
 
 interface Run extends RunName {
   /** The node is known to have been running until then. */
@@ -22,6 +23,8 @@ const clockStepMs = 60_000
 export class Runs {
   /** The name of this node; empty without a cluster. */
   node = ''
+  /** Called when `isLive`, `endOf` or `after` may give other results. */
+  onChange: () => void = () => {}
   readonly run: number
   readonly #rows: ReplicatedTable<string>
   readonly #clock: Clock
@@ -37,10 +40,10 @@ export class Runs {
   /** Sorted. Undefined: they must be computed again. */
   #downtimes: (readonly [fromMs: number, untilMs: number])[] | undefined = undefined
 
-  constructor(rows: ReplicatedTable<string>, clock: Clock) {
+  constructor({ rows, loadedRuns }: DeviceTable, clock: Clock) {
     this.#rows = rows
     this.#clock = clock
-    for (const [key, row] of rows) this.#changed(key, row)
+    for (const [key, row] of loadedRuns) this.#changed(key, row)
     rows.onChange(({ key, row }) => this.#changed(key, row))
     this.#fromMs = Math.floor(clock.wall())
     this.#leadMs = clock.wall() - clock.now()
@@ -50,13 +53,13 @@ export class Runs {
   /** @param stoppedMs the monotonic time of the last record in the store */
   restore(stoppedMs: number | undefined): void {
     this.#stoppedMs = stoppedMs === undefined ? undefined : Math.floor(stoppedMs + this.#leadMs)
-    this.#downtimes = undefined
+    this.#outdate()
   }
 
   /** Records what has changed. A broker without devices writes nothing. @param reachable the other nodes that have the list */
   update(reachable: readonly string[], mayWrite: boolean): void {
     const lost = this.#reachable.filter((node) => !reachable.includes(node))
-    if (lost.length > 0 || reachable.length !== this.#reachable.length) this.#downtimes = undefined
+    if (lost.length > 0 || reachable.length !== this.#reachable.length) this.#outdate()
     this.#reachable = reachable
     const nowMs = this.#clock.now()
     const [wallMs, expectedMs] = [Math.floor(this.#clock.wall()), Math.floor(nowMs + this.#leadMs)]
@@ -65,7 +68,7 @@ export class Runs {
     if (wallMs - expectedMs > clockStepMs) {
       if (isRecording) this.#extend(this.#own, expectedMs)
       this.#fromMs = wallMs
-      this.#downtimes = undefined
+      this.#outdate()
     }
     if (!isRecording) return
     for (const node of lost) this.#extend(this.#latest.get(node), wallMs)
@@ -115,13 +118,18 @@ export class Runs {
     return own?.run === this.run ? undefined : own
   }
 
+  #outdate(): void {
+    this.#downtimes = undefined
+    this.onChange()
+  }
+
   #extend(name: RunName | undefined, untilMs: number): void {
     if (name) this.#rows.merge(runKey(name), String(Math.max(untilMs, name.fromMs)))
   }
 
   #changed(key: string, row: string | undefined): void {
     if (kindOf(key) !== 'run') return
-    this.#downtimes = undefined
+    this.#outdate()
     if (row === undefined) return void this.#all.delete(key)
     const run = { ...runNameOf(key), untilMs: Number(row) }
     this.#all.set(key, run)

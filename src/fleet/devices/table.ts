@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/host.ts'
+import { bucketCount } from '../../base/util/bucket-map.ts'
 import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
@@ -19,8 +20,12 @@ const twoByteCharacter = /[\u0100-\uffff]/
 /** The rows of the list, and the memory that they take. */
 export class DeviceTable {
   readonly rows: ReplicatedTable<string>
-  readonly index: RowIndex
+  readonly index = new RowIndex()
   readonly gateways = new GatewayIndex()
+  /** The rows of `Runs` that the store had, so that the start passes over the table only once. */
+  readonly loadedRuns = new Map<string, string>()
+  /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */
+  hasUserRows = false
   #rowBytes = 0
   readonly #clock: Pick<Clock, 'wall'>
   readonly #memory: { readonly limitBytes: number }
@@ -29,9 +34,8 @@ export class DeviceTable {
     this.#clock = clock
     this.#memory = memory
     this.rows = new ReplicatedTable(store, { name: 'devices', isStored: true, codec: textCodec, merge: mergeTexts })
-    for (const [key, row] of this.rows) this.#changed(key, undefined, row)
+    for (const bucket of this.rows.buckets(0, bucketCount)) this.#load(bucket)
     this.rows.onChange(({ key, row, before }) => this.#changed(key, before, row))
-    this.index = new RowIndex(this.rows)
   }
 
   /** An estimate. */
@@ -71,10 +75,20 @@ export class DeviceTable {
     return { ...emptyRow, removedMs: Math.max(Math.floor(this.#clock.wall()), removedMs + 1) }
   }
 
+  #load(bucket: Iterable<[key: string, row: string]>): void {
+    for (const [key, row] of bucket) {
+      this.#changed(key, undefined, row)
+      if (kindOf(key) === 'run') this.loadedRuns.set(key, row)
+    }
+  }
+
   #changed(key: string, before: string | undefined, row: string | undefined): void {
-    const [bytesBefore, bytes] = [bytesOf(key, before), bytesOf(key, row)]
+    const bytesBefore = bytesOf(key, before)
+    const bytes = bytesOf(key, row)
     this.#rowBytes += bytes - bytesBefore
     this.gateways.replace(key, before, row, bytesBefore, bytes)
+    this.index.replace(key, before, row)
+    this.hasUserRows ||= kindOf(key) === 'user'
   }
 }
 

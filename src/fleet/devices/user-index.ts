@@ -2,6 +2,7 @@ import type { Affiliation } from '../../peers/access/identity.ts'
 import { BucketMap } from '../../base/util/bucket-map.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import type { DirectoryUser, UserDirectory } from './context.ts'
+import type { DeviceOwner } from './device.ts'
 
 /** Further combinations of tenant and groups are not shared between their users. */
 const maxShared = 1000
@@ -37,14 +38,22 @@ export class UserIndex {
     return this
   }
 
-  /** The number of the user in the key of a row. -1: there has been no such user. */
-  numberFor(key: string, user: string | undefined): number {
+  /** The number of the user in the key of a row. -1: the tenant has no such user. */
+  numberFor(key: string, { user, tenant }: DeviceOwner): number {
     if (user === undefined) return -1
-    const known = this.#numbersByRow.get(key)
-    if (known !== undefined) return known
-    const number = this.#numbers.get(user)
-    if (number !== undefined) this.#numbersByRow.set(key, number)
-    return number ?? -1
+    let number = this.#numbersByRow.get(key)
+    if (number === undefined) {
+      number = this.#numbers.get(user)
+      if (number === undefined) return -1
+      this.#numbersByRow.set(key, number)
+    }
+    const known = this.affiliations[number]
+    return known !== undefined && known.tenant === tenant ? number : -1
+  }
+
+  /** @param number a result of `numberFor` */
+  affiliationOf(number: number): DirectoryUser | undefined {
+    return number < 0 ? undefined : this.affiliations[number]
   }
 
   numberOf(user: string): number | undefined {

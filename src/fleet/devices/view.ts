@@ -1,12 +1,13 @@
 import type { Rotation } from '../../peers/access/login/old-password.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { valuesOf } from './attributes.ts'
+import type { BucketSummary } from './bucket-summary.ts'
 import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
-import type { Device, DeviceName, DeviceNaming, ListGap } from './device.ts'
+import type { Device, DeviceName, DeviceNaming, ListGap, Standing, TimedDevice } from './device.ts'
 import { entryFor } from './gateways/device-topic.ts'
 import { TopicDevice } from './gateways/topic-device.ts'
 import { settingsFor, silenceOf } from './groups.ts'
-import { boundedName, type KeyKind, kindOf, nameOf, userDeviceKey, userKey } from './keys.ts'
+import { boundedName, kindOf, nameOf, userDeviceKey, userKey } from './keys.ts'
 import { LazyRow } from './lazy-row.ts'
 import { ListedDevice } from './listed-device.ts'
 import { NamelessUser } from './nameless-user.ts'
@@ -24,6 +25,12 @@ export interface ListVisitor {
   nameless?(user: NamelessUser): void
 }
 
+export interface CountingVisitor extends ListVisitor {
+  counted(standing: Standing, count: number): void
+}
+
+/** Counting a user takes far less time than visiting it. */
+const countedUsersPerStep = 256
 const emptyRow = new LazyRow('')
 /** So many other ids of a user are compared with that of a device. */
 const maxComparedIds = 16
@@ -50,15 +57,11 @@ export class DeviceView {
   /** A reload of the configuration can replace the index. */
   users: UserIndex
   readonly #context: DeviceContext
-  /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */
-  #hasUserRows = false
 
   constructor(context: DeviceContext) {
     this.#context = context
     this.users = new UserIndex(context.users)
-    for (const [key] of context.table.rows) this.#hasUserRows ||= kindOf(key) === 'user'
     context.table.rows.onChange(({ key, row }) => {
-      this.#hasUserRows ||= kindOf(key) === 'user'
       if (row === undefined) this.users.forgetRow(key)
     })
   }
@@ -79,21 +82,63 @@ export class DeviceView {
       }
       // The row may have changed during the pause.
       const current = items % itemsPerStep === 0 ? table.rows.get(key) : text
-      const kind = kindOf(key)
-      if (kind === undefined || kind === 'run' || current === undefined || (kind === 'user' && !visitor.row)) continue
-      if (kind === 'nameless-user') rest.nameless.add(userDeviceKey(nameOf(key)))
-      else this.#visitRow(visitor, key, kind, new LazyRow(current), users, rest, nowMs)
+      this.#visitRow(visitor, key, current, users, rest, nowMs)
     }
-    for (const key of rest.nameless) {
-      if (++items % itemsPerStep === 0) yield
-      const user = yield* new NamelessUser(this.#context, nameOf(key)).read(itemsPerStep)
-      yield* this.#visitNameless(visitor, user, users, rest, itemsPerStep)
-    }
+    yield* this.#visitNamelessUsers(visitor, users, rest, itemsPerStep)
     for (const number of names ? new Set(names.flatMap((name) => users.numberOf(name) ?? [])) : users.names.keys()) {
       if (rest.hasDevice[number] === 1 || number >= userCount) continue
       if (++items % itemsPerStep === 0) yield
       this.#visitUnseen(visitor, users.names[number]!, users.affiliations[number], rest, nowMs)
     }
+  }
+
+  /** As `walk`, but it only counts the settled rows and the users that have never connected. @param summaries undefined ends a step */
+  *walkUnsettled(
+    visitor: CountingVisitor,
+    itemsPerStep: number,
+    summaries: Iterable<BucketSummary | undefined>,
+  ): Steps<void> {
+    const { table, clock } = this.#context
+    const { users } = this
+    yield* users.update(itemsPerStep)
+    const userCount = users.names.length
+    const rest = new Remainder(userCount)
+    let items = 0
+    for (const summary of summaries) {
+      if (summary === undefined) {
+        yield
+        continue
+      }
+      for (const { standing, count } of summary.counts) if (count > 0) visitor.counted(standing, count)
+      for (const number of summary.users) rest.hasDevice[number] = 1
+      // A copy, because a row that changes during a pause is in the counts already.
+      for (const key of Array.from(summary.unsettled ?? [])) {
+        if (++items % itemsPerStep === 0) yield
+        this.#visitRow(visitor, key, table.rows.get(key), users, rest, clock.wall())
+      }
+    }
+    yield* this.#visitNamelessUsers(visitor, users, rest, itemsPerStep)
+    for (let from = 0; from < userCount; from += countedUsersPerStep) {
+      if (from > 0) yield
+      this.#countUnseen(visitor, users, rest, from, Math.min(userCount, from + countedUsersPerStep))
+    }
+  }
+
+  /**
+   * What the row with the key of a device shows.
+   * @returns undefined: it is not listed; `refused-user`: it counts only if its user has no device
+   */
+  deviceOfRow(
+    name: DeviceName,
+    row: LazyRow,
+    listed: DirectoryUser | undefined,
+    nowMs: number,
+  ): TimedDevice | 'refused-user' | undefined {
+    const { id, user } = name
+    if (isTombstone(row) || (!listed && hasEnded(this.#context, user, row.account))) return undefined
+    if (isByTopic(row)) return this.#deviceByTopic(name, row, nowMs)
+    if (listed && id === user && !row.connection) return 'refused-user'
+    return this.#deviceOf(name, row, listed, nowMs, id === user && row.connection?.client ? 'assumed' : 'id')
   }
 
   get runs(): Runs {
@@ -108,7 +153,7 @@ export class DeviceView {
   inheritedAttributes(name: DeviceName, naming: DeviceNaming): Map<string, string> | undefined {
     const { table, settings } = this.#context
     const { user, tenant } = name
-    const row = this.#hasUserRows && user !== undefined ? table.get(userKey(user, tenant)) : undefined
+    const row = table.hasUserRows && user !== undefined ? table.get(userKey(user, tenant)) : undefined
     const values = row && valuesOf(row)
     const shared = naming === 'connection' ? new NamelessUser(this.#context, name) : undefined
     if (shared?.userRow === undefined) return values
@@ -141,35 +186,42 @@ export class DeviceView {
   #visitRow(
     visitor: ListVisitor,
     key: string,
-    kind: KeyKind,
-    row: LazyRow,
+    text: string | undefined,
     users: UserIndex,
     rest: Remainder,
     nowMs: number,
   ): void {
+    const kind = kindOf(key)
+    if (kind === undefined || kind === 'run' || text === undefined || (kind === 'user' && !visitor.row)) return
     const name = nameOf(key)
+    if (kind === 'nameless-user') return void rest.nameless.add(userDeviceKey(name))
+    const row = new LazyRow(text)
     if (visitor.row?.(key, row, name) === false || kind === 'user' || kind === 'gateway' || isTombstone(row)) return
     if (kind === 'nameless') return void rest.nameless.add(userDeviceKey(name))
-    const { id, user, tenant } = name
-    const number = users.numberFor(key, user)
-    const known = number < 0 ? undefined : users.affiliations[number]
-    const listed = known?.tenant === tenant ? known : undefined
-    if (!listed && hasEnded(this.#context, user, row.account)) return
-    if (isByTopic(row)) return this.#visitByTopic(visitor, key, name, row, nowMs)
-    if (listed && id === user && !row.connection) return void rest.refused.set(id, row)
-    const device = this.#deviceOf(name, row, listed, nowMs, id === user && row.connection?.client ? 'assumed' : 'id')
+    const number = users.numberFor(key, name)
+    const device = this.deviceOfRow(name, row, users.affiliationOf(number), nowMs)
     if (device === undefined) return
+    if (device === 'refused-user') return void rest.refused.set(name.id, row)
     if (device.naming === 'assumed') return void rest.nameless.add(key)
-    if (listed && !device.hasLeftForGood) rest.hasDevice[number] = 1
-    visitor.device(device, row.connection && key, row)
+    if (number >= 0 && standsForUser(device)) rest.hasDevice[number] = 1
+    visitor.device(device, row.connection || device.naming === 'topic' ? key : undefined, row)
   }
 
   /** A device whose topic matches no entry any more is left out. */
-  #visitByTopic(visitor: ListVisitor, key: string, name: DeviceName, row: LazyRow, nowMs: number): void {
+  #deviceByTopic(name: DeviceName, row: LazyRow, nowMs: number): TimedDevice | undefined {
     const context = this.#context
     const entry = entryFor(context.settings.topics, row.report!.topic)
-    if (entry === undefined || !settingsFor(context.settings, entry.groups).isListed) return
-    visitor.device(new TopicDevice(context, this, name, row, entry, Math.min(nowMs, this.frozenMs)), key, row)
+    if (entry === undefined || !settingsFor(context.settings, entry.groups).isListed) return undefined
+    return new TopicDevice(context, this, name, row, entry, Math.min(nowMs, this.frozenMs))
+  }
+
+  *#visitNamelessUsers(visitor: ListVisitor, users: UserIndex, rest: Remainder, itemsPerStep: number): Steps<void> {
+    let items = 0
+    for (const key of rest.nameless) {
+      if (++items % itemsPerStep === 0) yield
+      const user = yield* new NamelessUser(this.#context, nameOf(key)).read(itemsPerStep)
+      yield* this.#visitNameless(visitor, user, users, rest, itemsPerStep)
+    }
   }
 
   /** Lists the row of the user if its nameless clients are one device, and each further one that is connected. */
@@ -216,6 +268,25 @@ export class DeviceView {
     if (device) visitor.device(device, undefined, row)
   }
 
+  /** As `#visitUnseen`, for the users in a range of numbers. Most of them share their affiliation. */
+  #countUnseen(visitor: CountingVisitor, users: UserIndex, rest: Remainder, from: number, to: number): void {
+    const context = this.#context
+    const counts = new Map<DirectoryUser, number>()
+    for (let number = from; number < to; number++) {
+      const listed = rest.hasDevice[number] === 1 ? undefined : users.affiliations[number]
+      if (listed === undefined) continue
+      const user = users.names[number]!
+      if (rest.refused.size > 0 && rest.refused.has(user))
+        this.#visitUnseen(visitor, user, listed, rest, context.clock.wall())
+      else counts.set(listed, (counts.get(listed) ?? 0) + 1)
+    }
+    for (const [listed, count] of counts) {
+      const { tenant, groups = [] } = listed
+      if (context.users.isPerson?.(listed) || !settingsFor(context.settings, groups).isListed) continue
+      visitor.counted({ tenant, groups, state: 'never-seen', period: undefined }, count)
+    }
+  }
+
   /** Undefined: the settings leave the device out of the list. @param naming unless the settings decide it */
   #deviceOf(
     name: DeviceName,
@@ -224,7 +295,7 @@ export class DeviceView {
     nowMs: number,
     naming: DeviceNaming,
     nameless?: NamelessUser,
-  ): Device | undefined {
+  ): TimedDevice | undefined {
     const { settings } = this.#context
     const ofUser = (listed ?? row.connection ?? nameless)?.groups ?? []
     const { isListed, identifyBy, silentAfterMs: ofUserMs } = settingsFor(settings, ofUser)
@@ -237,6 +308,11 @@ export class DeviceView {
     const facts = { groups, listed, naming: isByUser ? 'user' : naming, nameless, silentAfterMs } as const
     return new ListedDevice(this, name, row, facts, Math.min(nowMs, this.frozenMs))
   }
+}
+
+/** Whether the user of a device no longer counts as never seen. */
+export function standsForUser(device: Device): boolean {
+  return device.naming !== 'topic' && !device.hasLeftForGood
 }
 
 /** A disconnect does not count, because the connection may have been half-open. */

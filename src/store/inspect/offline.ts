@@ -56,7 +56,7 @@ export interface OfflineStore {
   /** By number. */
   readonly sessions: ReadonlyMap<number, OfflineSession>
   readonly retained: ReadonlyMap<string, Message>
-  /** The rows of each table by their keys. The values are encoded. */
+  /** The rows of each table by their keys. The values are encoded, except the texts of `largeTables`. */
   readonly tables: ReadonlyMap<TableName, Pick<StoredTable, 'size' | 'keys' | 'get'>>
   /** Number of records in the index, or of LMDB entries. */
   readonly indexEntries: number

@@ -136,7 +136,7 @@ export const collectionTables = [
   'used-passwords',
 ] as const
 
-/** Each is a `LargeTable`. */
+/** Each is a `LargeTable`, and has `textCodec`. */
 export const largeTables = [...collectionTables, 'devices', 'commands'] as const
 
 export type TableName = keyof typeof tableNumbers

@@ -26,4 +26,6 @@ export interface Table<T> extends Iterable<[key: string, value: T]> {
 export interface LargeTable<T> extends Table<T> {
   /** The rows whose keys have this result of `bucketOf`. */
   bucket(number: number): Iterable<[key: string, value: T]>
+  /** The buckets in [from, to). Empty ones may be left out. */
+  buckets(from: number, to: number): Iterable<[key: string, value: T]>[]
 }

@@ -1,6 +1,7 @@
 import type { Lsn } from '../port.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../records/codec.ts'
 import { BucketMap } from '../../base/util/bucket-map.ts'
+import { textCodec } from './codecs.ts'
 import { largeTables, type TableName, tableNames, tableNumbers } from './names.ts'
 import type { Codec, Table } from './table.ts'
 
@@ -20,7 +21,8 @@ export class StoredTable implements Table<unknown> {
   readonly rows: RowMap<unknown>
   /** Keys that have changed since the last checkpoint began. */
   dirty: RowMap<true>
-  #codec: Codec<unknown> = encoded
+  #codec: Codec<unknown>
+  readonly #isLarge: boolean
   readonly #tables: Tables
 
   constructor(
@@ -28,6 +30,9 @@ export class StoredTable implements Table<unknown> {
     tables: Tables,
   ) {
     this.#tables = tables
+    this.#isLarge = largeTables.some((large) => large === name)
+    // The rows of a large table are texts, so the start need not pass over them again.
+    this.#codec = this.#isLarge ? textCodec : encoded
     this.rows = this.#newMap()
     this.dirty = this.#newMap()
   }
@@ -66,6 +71,11 @@ export class StoredTable implements Table<unknown> {
     return (this.rows as BucketMap<unknown>).bucket(number)
   }
 
+  /** Only for `largeTables`. */
+  buckets(from: number, to: number): Iterable<[string, unknown]>[] {
+    return (this.rows as BucketMap<unknown>).buckets(from, to)
+  }
+
   /** Returns `dirty`, and begins a new one. */
   takeDirty(): RowMap<true> {
     const { dirty } = this
@@ -93,17 +103,26 @@ export class StoredTable implements Table<unknown> {
     }
   }
 
+  /** Applies a row from its key on. See `Tables.load`. */
+  load(reader: RecordReader, isIndexed: boolean): void {
+    const key = reader.text()
+    if (reader.u8() === 0) this.rows.delete(key)
+    else this.rows.set(key, this.#codec.read(reader))
+    if (!isIndexed) this.dirty.set(key, true)
+  }
+
   /** Writes the current state of a row. */
   writeRow(writer: RecordWriter, key: string): void {
-    const exists = this.rows.has(key)
+    const value = this.rows.get(key)
+    const exists = value !== undefined || this.rows.has(key)
     writer.varint(tableNumbers[this.name])
     writer.text(key)
     writer.u8(exists ? 1 : 0)
-    if (exists) this.#codec.write(writer, this.rows.get(key))
+    if (exists) this.#codec.write(writer, value)
   }
 
   #newMap<V>(): RowMap<V> {
-    return largeTables.some((name) => name === this.name) ? new BucketMap() : new Map()
+    return this.#isLarge ? new BucketMap() : new Map()
   }
 }
 
@@ -127,12 +146,10 @@ export class Tables {
    * @throws CorruptRecordError
    */
   load(reader: RecordReader, isIndexed: boolean): void {
-    const { number, key, value } = readRow(reader)
+    const number = reader.varint()
     const table = this.byNumber.get(number)
     if (table === undefined) throw new CorruptRecordError(`table ${number} is not known`)
-    if (value === undefined) table.rows.delete(key)
-    else table.rows.set(key, value)
-    if (!isIndexed) table.dirty.set(key, true)
+    table.load(reader, isIndexed)
   }
 }
 

@@ -15,9 +15,9 @@ function setUp(initial: Record<string, object>) {
     else users.delete(user)
     index.changed(user)
   }
-  const of = (user: string) => {
+  const of = (user: string, tenant?: string) => {
     finish(index.update(1))
-    return index.affiliations[index.numberFor(`row of ${user}`, user)]
+    return index.affiliationOf(index.numberFor(`row of ${user}`, { user, tenant }))
   }
   return { index, change, of }
 }
@@ -27,7 +27,8 @@ test('the index follows users that are added, changed, deleted and added again',
   expect([of('ann'), of('bob')]).toEqual([{ groups: ['a'] }, undefined])
   change('ann', { groups: ['b'], tenant: 'north' })
   change('bob', {})
-  expect([of('ann'), of('bob')]).toEqual([{ groups: ['b'], tenant: 'north' }, { groups: [] }])
+  expect(of('ann')).toBeUndefined()
+  expect([of('ann', 'north'), of('bob')]).toEqual([{ groups: ['b'], tenant: 'north' }, { groups: [] }])
   change('ann')
   expect(of('ann')).toBeUndefined()
   change('ann', { groups: ['c'] })
@@ -53,7 +54,7 @@ test('a reload reads the users of the old and the new files again, and no stored
   read.length = 0
   const index = first.reloaded(directoryOf({ added: { groups: ['a'] } }))
   finish(index.update(1))
-  const groupsOf = (user: string) => index.affiliations[index.numberFor(user, user)]?.groups
+  const groupsOf = (user: string) => index.affiliations[index.numberOf(user)!]?.groups
   expect(['stored', 'hidden', 'gone', 'added'].map(groupsOf)).toEqual([['s'], ['h'], undefined, ['a']])
   expect(read).not.toContain('stored')
 })

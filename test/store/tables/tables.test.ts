@@ -6,7 +6,7 @@ import { type DiskStore, openDiskStore } from '../../../src/store/disk-store.ts'
 import { readStore } from '../../../src/store/inspect/offline.ts'
 import { verifyStore } from '../../../src/store/inspect/verify.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
-import { jsonCodec, numberCodec } from '../../../src/store/tables/codecs.ts'
+import { jsonCodec, numberCodec, textCodec } from '../../../src/store/tables/codecs.ts'
 import { tableNumbers } from '../../../src/store/tables/names.ts'
 import { SimulatedClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
@@ -157,7 +157,7 @@ describe('tables', () => {
     const node = new TableStore(0, { checkpointBytes: 1 << 30, segmentBytes: 1 << 24 })
     let rows = 0
     const grow = (count: number) => {
-      for (let left = count; left > 0; left--) node.store.table('stored-users', numberCodec).set(`${rows++}`, 0)
+      for (let left = count; left > 0; left--) node.store.table('stored-users', textCodec).set(`${rows++}`, '')
     }
     grow(3000)
     node.store.maintenance.startCheckpoint()
@@ -168,7 +168,7 @@ describe('tables', () => {
     expect(node.store.stats.checkpoints).toBe(1)
     node.run(500)
     node.crash()
-    expect(node.store.table('stored-users', numberCodec).size).toBe(rows)
+    expect(node.store.table('stored-users', textCodec).size).toBe(rows)
   })
 
   test('a store without a disk has them in memory', () => {

@@ -2,7 +2,6 @@ import { join } from 'node:path'
 import { isEnding, outcomeAt, outcomeChars } from '../../../fleet/commands/outcomes.ts'
 import { decodeHeader, partsOfKey, rowKey, rowKinds } from '../../../fleet/commands/rows.ts'
 import type { OfflineStore } from '../../../store/inspect/offline.ts'
-import { RecordReader } from '../../../store/records/codec.ts'
 import { verifyStore } from '../../../store/inspect/verify.ts'
 import { withFileFaults } from '../../support/errors.ts'
 import type { CommonFlags } from '../../support/flags.ts'
@@ -55,10 +54,7 @@ export function inspectStore(backup: string): Promise<StoreContent> {
 /** The number of commands that have a recipient without a stored ending. */
 function openCommands({ tables }: OfflineStore): number {
   const rows = tables.get('commands')
-  const textOf = (key: string): string => {
-    const bytes = Buffer.from((rows!.get(key) as string | undefined) ?? '\0', 'latin1')
-    return new RecordReader().over(bytes, 0, bytes.length).text()
-  }
+  const textOf = (key: string): string => (rows!.get(key) as string | undefined) ?? ''
   const open = new Set<string>()
   for (const key of rows?.keys() ?? []) {
     const { id, kind } = partsOfKey(key)

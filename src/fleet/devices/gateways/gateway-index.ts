@@ -31,6 +31,11 @@ export class GatewayIndex {
     return [...new Set([key, ...this.#byClient.get(key)])].filter((one) => this.#rows.has(one))
   }
 
+  /** The users that have gateways or devices by topic. */
+  *owners(): Iterable<DeviceOwner> {
+    for (const key of this.#userBytes.keys()) yield nameOf(key)
+  }
+
   /** The part of its share that a user has taken. A tenant has one share, which its users divide. */
   fillOf(owner: DeviceOwner, freeBytes: number): number {
     let free = freeBytes - this.#reservedBytes
@@ -53,7 +58,8 @@ export class GatewayIndex {
     const kind = kindOf(key)
     if (kind === 'gateway') return this.#replaceGateway(key, row, bytes - bytesBefore)
     if (kind !== 'device') return
-    const [from, to] = [gatewayIn(before), gatewayIn(row)]
+    const from = gatewayIn(before)
+    const to = gatewayIn(row)
     if (from === to && (to === '' || bytes === bytesBefore)) return
     const owner = nameOf(key)
     if (from !== '') add(this.#deviceCounts, gatewayKey(owner, from), -1)

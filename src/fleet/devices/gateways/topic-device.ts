@@ -1,16 +1,16 @@
-import type { Device, DeviceDisconnect, DeviceGateway, DeviceName, DeviceRefusal } from '../device.ts'
+import type { DeviceDisconnect, DeviceGateway, DeviceName, DeviceRefusal, TimedDevice } from '../device.ts'
 import { valuesOf } from '../attributes.ts'
 import type { DeviceContext } from '../context.ts'
 import { silenceOf } from '../groups.ts'
 import { gatewayKey } from '../keys.ts'
 import type { LazyRow } from '../lazy-row.ts'
-import { type DeviceFacts, lastDisconnectOf, lastRefusalOf, silentSince } from '../listed-device.ts'
+import { type DeviceFacts, lastDisconnectOf, lastRefusalOf, silenceDue } from '../listed-device.ts'
 import { type DeviceRow, emptyRow, type RowReport } from '../row.ts'
 import type { DeviceState } from '../states.ts'
 import { type DeviceTopic, entryFor } from './device-topic.ts'
 
 /** A device that is known by its topic. It has the connection of its gateway, but not the groups of that user. */
-export class TopicDevice implements Device {
+export class TopicDevice implements TimedDevice {
   readonly id: string
   readonly user: string | undefined
   readonly tenant: string | undefined
@@ -19,6 +19,7 @@ export class TopicDevice implements Device {
   readonly groups: readonly string[]
   readonly client: string
   readonly lastMessageMs: number
+  readonly silenceDueMs: number
   readonly silentSinceMs: number | undefined
   /** The configuration says that it is a device, so one report is enough. */
   readonly isEstablished = true
@@ -50,7 +51,8 @@ export class TopicDevice implements Device {
     this.groups = entry.groups
     this.client = this.#report.client
     this.lastMessageMs = row.lastMessageMs
-    this.silentSinceMs = silentSince(runs, row.lastMessageMs, silenceOf(settings, entry.groups, entry), nowMs)
+    this.silenceDueMs = silenceDue(runs, row.lastMessageMs, silenceOf(settings, entry.groups, entry), nowMs)
+    this.silentSinceMs = this.silenceDueMs > nowMs ? undefined : this.silenceDueMs
     this.state = this.silentSinceMs === undefined ? 'active' : 'silent'
   }
 
