@@ -37,12 +37,18 @@ export class PublisherVolumes {
     const number = this.#keys.intern(this.#path.readLevel(key), 0)
     this.#highestNumber = Math.max(this.#highestNumber, number)
     this.#keys.hold(number)
-    this.#addBytes(number, bytes)
+    this.addBytes(number, bytes)
     return number
   }
 
+  addBytes(number: number, more: number): void {
+    const bytes = this.#bytes(number) + more
+    this.#keys.set(number, gibibytesField, Math.floor(bytes / gibibyte))
+    this.#keys.set(number, restField, bytes % gibibyte)
+  }
+
   remove(number: number, bytes: number): void {
-    this.#addBytes(number, -bytes)
+    this.addBytes(number, -bytes)
     this.#keys.release(number)
   }
 
@@ -59,11 +65,5 @@ export class PublisherVolumes {
 
   #bytes(number: number): number {
     return this.#keys.get(number, gibibytesField) * gibibyte + this.#keys.get(number, restField)
-  }
-
-  #addBytes(number: number, more: number): void {
-    const bytes = this.#bytes(number) + more
-    this.#keys.set(number, gibibytesField, Math.floor(bytes / gibibyte))
-    this.#keys.set(number, restField, bytes % gibibyte)
   }
 }

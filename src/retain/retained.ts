@@ -150,11 +150,9 @@ export class RetainedStore {
   stampMissing(stamp: Stamp, isShared: (name: string) => boolean): void {
     for (const kept of this.#messages.all()) {
       if (kept.stamp !== undefined || !isShared(kept.name)) continue
-      const { bytes } = kept
-      this.#shares?.release(kept, bytes)
       kept.stamp = stamp
-      this.#shares?.charge(kept)
-      this.#count(kept.name, 0, kept.bytes - bytes)
+      this.#shares?.resize(kept, stampBytes)
+      this.#count(kept.name, 0, stampBytes)
     }
   }
 
@@ -282,12 +280,9 @@ export class RetainedStore {
 
   /** @param kept the topic's current message */
   #store(message: PackedRetained, kept: PackedRetained | undefined, publisher: string | undefined): void {
-    const { name, stamp, expiresAtMs, bytes } = message
-    const keptBytes = kept === undefined ? 0 : bytes - message.contentBytes + kept.contentBytes
+    const { name, stamp, expiresAtMs } = message
     message.owner = this.#shares === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
-    this.#shares?.charge(message, publisher, bytes)
-    if (kept !== undefined) this.#shares?.release(kept, keptBytes)
-    this.#count(name, kept === undefined ? 1 : 0, bytes - keptBytes)
+    this.#charge(message, kept, publisher)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (kept === undefined) this.#messages.insert(message)
     else {
@@ -296,13 +291,25 @@ export class RetainedStore {
       kept.packed = message.packed
       kept.expiresAtMs = expiresAtMs
       kept.stamp = stamp
-      kept.owner = message.owner
-      kept.publisherNumber = message.publisherNumber
     }
     const current = kept ?? message
     current.serial = ++this.#lastSerial
     if (expiresAtMs !== undefined) this.#expiry.add(current, expiresAtMs)
     this.#notifyAdded(name, stamp)
+  }
+
+  /** Counts `message` instead of `kept`, which gets its owner and publisher. */
+  #charge(message: PackedRetained, kept: PackedRetained | undefined, publisher: string | undefined): void {
+    const more = kept === undefined ? message.bytes : message.contentBytes - kept.contentBytes
+    this.#count(message.name, kept === undefined ? 1 : 0, more)
+    if (kept === undefined) this.#shares?.charge(message, publisher, more)
+    else if (kept.owner === message.owner && kept.hasPublisherOf(message)) this.#shares?.resize(kept, more)
+    else {
+      this.#shares?.charge(message, publisher, message.bytes)
+      this.#shares?.release(kept)
+      kept.owner = message.owner
+      kept.publisherNumber = message.publisherNumber
+    }
   }
 
   /**
@@ -505,7 +512,7 @@ export class RetainedStore {
     this.#notifyRemoved(kept.name, kept.stamp)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)
-    this.#shares?.release(kept, kept.bytes)
+    this.#shares?.release(kept)
     this.#count(kept.name, -1, -kept.bytes)
   }
 

@@ -82,7 +82,7 @@ export class RetainedShares {
   }
 
   /** Counts a message that has an owner. All messages of an owner then refer to one text. */
-  charge(message: PackedRetained, publisher = message.publisher, bytes = message.bytes): void {
+  charge(message: PackedRetained, publisher: string | undefined, bytes: number): void {
     const { owner } = message
     if (owner === undefined) return
     this.retainedMessages.take(owner, 1)
@@ -90,7 +90,15 @@ export class RetainedShares {
     if (publisher !== undefined) message.publisherNumber = this.#publishers.add(publisher, bytes)
   }
 
-  release({ owner, publisherNumber }: PackedRetained, bytes: number): void {
+  /** Changes the size of a message that is counted. */
+  resize({ owner, publisherNumber }: PackedRetained, moreBytes: number): void {
+    if (owner === undefined || moreBytes === 0) return
+    this.retainedBytes.take(owner, moreBytes)
+    this.retainedBytes.release(owner, 0)
+    if (publisherNumber !== 0) this.#publishers.addBytes(publisherNumber, moreBytes)
+  }
+
+  release({ owner, publisherNumber, bytes }: PackedRetained): void {
     if (owner === undefined) return
     this.retainedMessages.release(owner, 1)
     this.retainedBytes.release(owner, bytes)

@@ -1,8 +1,11 @@
+import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { finish } from '../../src/base/util/steps.ts'
 import { Message } from '../../src/base/message/message.ts'
-import { TopicTable } from '../../src/base/message/topic.ts'
+import { parseFilter, TopicTable } from '../../src/base/message/topic.ts'
+import { anonymous, ownerOf, Quotas } from '../../src/base/quotas/quotas.ts'
 import { PublisherVolumes } from '../../src/retain/publisher-volumes.ts'
+import { RetainedStore } from '../../src/retain/retained.ts'
 import { MessagePacker } from '../../src/store/records/packed-message.ts'
 
 const keys = [
@@ -50,4 +53,38 @@ test.each([undefined, 3, 200, 20_000])('a packed message with %s bytes of proper
     const message = new Message(topic, 1, true, Buffer.from('on'), 0, 2, properties, Infinity, publisher)
     expect(new MessagePacker().pack(message).publisher).toBe(clientId)
   }
+})
+
+test('after any changes, the quota tells the bytes of the messages that each owner and publisher has', () => {
+  const change = fc.record({
+    name: fc.constantFrom('a', 'b', 'ж'),
+    clientId: fc.constantFrom(undefined, 'one', 'onf', 'one2'),
+    user: fc.constantFrom('ann', 'bob'),
+    length: fc.constantFrom(0, 5, 6, 600),
+    properties: fc.constantFrom(undefined, Buffer.of(1, 1)),
+  })
+  fc.assert(
+    fc.property(fc.array(change, { minLength: 10 }), (changes) => {
+      const store = new RetainedStore({ messages: Infinity, bytes: Infinity })
+      const quotas = new Quotas({ sharePercent: 90 })
+      store.share(quotas, { retainedMessages: Infinity, retainedBytes: Infinity }, [1, 2])
+      const topics = new TopicTable()
+      const users = new Map<string, string[]>()
+      for (const { name, clientId, user, length, properties } of changes) {
+        const publisher = clientId === undefined ? undefined : { clientId, owner: ownerOf(undefined, user) }
+        store.set(
+          new Message(topics.named(name), 1, true, Buffer.alloc(length), 0, length, properties, Infinity, publisher),
+        )
+        users.set(name, publisher ? [publisher.clientId, publisher.owner] : [anonymous])
+      }
+      store.stampMissing({ ms: 1, count: 0, node: 'a' }, (name) => name === 'a')
+      const expected = new Map<string, number>()
+      for (const kept of store.entries(parseFilter('#').filter, '', 0, Infinity))
+        for (const key of users.get(kept!.name)!) expected.set(key, (expected.get(key) ?? 0) + kept!.bytes)
+      const quota = quotas.all.find(({ key }) => key === 'limits.retainedBytes')!
+      const told = new Map(Array.from(quota.shares, ({ owner, used }) => [owner, used]))
+      finish(quota.visitClients((key, bytes) => told.set(key, bytes)))
+      expect([told, quota.used]).toEqual([expected, store.bytes])
+    }),
+  )
 })

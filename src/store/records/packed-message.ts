@@ -84,15 +84,24 @@ export class PackedRetained {
   /** The session key of its publisher. The text may keep the whole message in memory. */
   get publisher(): string | undefined {
     const { packed } = this
-    const flags = byteAt(packed, 0)
-    if ((flags & Flags.publisher) === 0) return undefined
-    const at = flags & Flags.properties ? blockEnd(packed, 1) : 1
+    const at = publisherAt(packed)
+    if (at === 0) return undefined
     const end = blockEnd(packed, at)
     let start = at + 1
     while (byteAt(packed, start - 1) > 0x7f) start++
     if (typeof packed !== 'string') return asBuffer(packed).toString('utf8', start, end)
     const bytes = packed.slice(start, end)
     return hasCodesUpTo(bytes, 0x7f) ? bytes : Buffer.from(bytes, 'latin1').toString()
+  }
+
+  /** Compares `publisher` without decoding it. */
+  hasPublisherOf(other: PackedRetained): boolean {
+    let at = publisherAt(this.packed)
+    let otherAt = publisherAt(other.packed)
+    if (at === 0 || otherAt === 0) return at === otherAt
+    for (const end = blockEnd(this.packed, at); at < end; at++, otherAt++)
+      if (byteAt(this.packed, at) !== byteAt(other.packed, otherAt)) return false
+    return true
   }
 }
 
@@ -195,6 +204,13 @@ function hasCodesUpTo(text: string, maxCode: number): boolean {
 
 function byteAt(packed: PackedMessage, at: number): number {
   return typeof packed === 'string' ? packed.charCodeAt(at) : packed[at]!
+}
+
+/** Where the block with the publisher begins; 0: there is none. */
+function publisherAt(packed: PackedMessage): number {
+  const flags = byteAt(packed, 0)
+  if ((flags & Flags.publisher) === 0) return 0
+  return flags & Flags.properties ? blockEnd(packed, 1) : 1
 }
 
 /** The end of the block whose length begins at `at`. */
