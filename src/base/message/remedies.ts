@@ -82,9 +82,11 @@ export const remedies = {
   kafkaSizes: raise('limits.packetBytes or limits.payloadBytes'),
   kafkaTopic: `create the topic with godwit streams add or with an admin client of Kafka, or set listeners.autoCreateTopics, ${reload}`,
   kafkaTopicRefused: 'remove the cause, or create the topic with godwit streams add',
-  kafkaDeviceStream: 'write to a topic without a filter, or use a producer without transactional.id',
-  kafkaTransactions: 'complete the upgrade of the cluster, or turn transactions off in the client',
-  kafkaProducer: 'change this setting of the producer',
+  kafkaDeviceStream:
+    'write without a transaction, or to a topic without a filter; godwit streams show gives the filter',
+  kafkaTransactions:
+    'upgrade all nodes that godwit cluster status lists, or turn transactions off in the client until then',
+  kafkaProducer: 'change this setting of the producer; godwit events --type refused names the producers',
   kafkaRecords:
     'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',
   // Before CONNECT.
