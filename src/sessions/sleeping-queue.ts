@@ -6,7 +6,7 @@ import type { QueueContents } from './queue-limits.ts'
 /** The totals of a sleeping queue are counted at each use, so it must be short. */
 const maxEntries = 32
 
-export interface SleepingContents extends QueueContents {
+interface SleepingContents extends QueueContents {
   /** See `DeliveryQueue.nextExpiry`. */
   readonly nextExpiry: number
 }

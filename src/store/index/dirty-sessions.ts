@@ -9,7 +9,7 @@ export function chunkOf(seq: number): number {
 }
 
 /** All that the store needs of an offline session that has not changed since it was read from the index. */
-export interface KnownSession {
+interface KnownSession {
   readonly number: number
   readonly clientId: string
   readonly epoch: number
