@@ -395,7 +395,8 @@ export class Broker implements BrokerSide {
 
   /** Throws unless all queues and the ledger are consistent. It visits every queued message, so it is for tests and simulations. */
   checkInvariants(): void {
-    for (const session of this.sessions.values()) session.outbox?.checkInvariants()
+    // Reading `outbox` would wake the queue, and the simulations would then not test sleeping ones.
+    for (const session of this.sessions.values()) if (!session.isQueueAsleep) session.outbox?.checkInvariants()
     this.ledger.checkInvariants(this.pending)
   }
 
