@@ -20,6 +20,8 @@ export class ClientAlarms {
   readonly #parts: BrokerParts
   readonly #stalled = new Set<Session>()
   #search: Iterator<Peer, undefined> | undefined = undefined
+  /** No client that the last search has passed can be stalled before this second. */
+  #dueSeconds = 0
 
   constructor(parts: BrokerParts) {
     this.#parts = parts
@@ -54,11 +56,19 @@ export class ClientAlarms {
   }
 
   #continueSearch(): void {
-    const search = (this.#search ??= this.#parts.watchdogs.keys())
+    const { seconds } = this.#parts.sessions
+    if (this.#search === undefined) {
+      if (seconds < this.#dueSeconds) return
+      this.#search = this.#parts.watchdogs.keys()
+      this.#dueSeconds = seconds + stalledSeconds
+    }
     for (let step = 0; step < searchStep && this.#stalled.size <= maxPerKind + 1; step++) {
-      const client = search.next().value
+      const client = this.#search.next().value
       if (client === undefined) return (this.#search = undefined)
-      if (isMqttClient(client) && client.session && this.#isStalled(client.session)) this.#stalled.add(client.session)
+      if (!isMqttClient(client) || client.session === undefined) continue
+      const sinceSeconds = seconds - unacknowledgedSeconds(client.session, seconds)
+      this.#dueSeconds = Math.min(this.#dueSeconds, sinceSeconds + stalledSeconds)
+      if (this.#isStalled(client.session)) this.#stalled.add(client.session)
     }
   }
 

@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { ClientAlarms } from '../../../src/admin/alarms/clients.ts'
 import { maxPerKind } from '../../../src/admin/alarms/alarm.ts'
 import { sessionKey } from '../../../src/sessions/client-key.ts'
 import { losses } from '../../../src/sessions/losses.ts'
@@ -117,6 +118,28 @@ describe('stalled consumers', () => {
     for (const client of clients.slice(0, -1))
       client.send({ cmd: 'puback', messageId: (await client.expect('publish')).messageId! })
     await expect.poll(() => alarmsAt(broker), patient).toMatchObject([{ alarm: 'stalled', names: { client: 'c29' } }])
+  })
+
+  test('connections are searched only when one of them can be stalled', async () => {
+    const pass = useClock()
+    const broker = await startBroker()
+    const { sessions, watchdogs } = broker.node.broker.parts
+    const alarms = new ClientAlarms(broker.node.broker.parts)
+    const searches = vi.spyOn(watchdogs, 'keys')
+    const after = (seconds: number): number[] => {
+      pass(seconds)
+      sessions.seconds += seconds
+      return [[...alarms.problems()].length, searches.mock.calls.length]
+    }
+    await subscribed(broker, 'c', 'a')
+    await publish(broker, 'a', '1')
+    sessions.seconds = sessions.get('c')!.lastAckSeconds
+    searches.mockClear()
+    expect([20, 9, 1].map(after)).toEqual([
+      [0, 1],
+      [0, 1],
+      [1, 2],
+    ])
   })
 })
 
