@@ -10,6 +10,7 @@ import type { Tasks } from '../../base/util/tasks.ts'
 import { dropSeconds, earlierExpiry } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables, type OffsetRange } from '../tables.ts'
 import { CommittedView } from './committed-view.ts'
+import { LogFetches } from './log-fetches.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, searchSegments, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
@@ -43,7 +44,6 @@ export interface LogOwner {
   damaged(messages: number): void
 }
 
-const maxFetches = 32
 const segmentsAhead = 8
 
 /** The size of a message for `maxBytes`. */
@@ -78,8 +78,7 @@ export class MessageLog {
   readonly #packed = { messages: 0, bytes: 0 }
   /** Segments with removals that are not recorded yet. */
   readonly #changed = new Set<LogSegment>()
-  /** Records that were requested from the disk; true: the read has ended. */
-  readonly #fetches = new Map<Lsn, boolean>()
+  readonly #fetches: LogFetches
   /** The lsn of the newest message. */
   #lastLsn: Lsn = 0
   /** The sync of the messages before this offset is awaited. */
@@ -97,6 +96,7 @@ export class MessageLog {
     this.#store = context.queues.store
     this.#owner = owner
     this.#wake = context.tasks.create(() => this.#run())
+    this.#fetches = new LogFetches(this.#store, context.fetches, context.clock, () => this.#fetched())
     this.tail = new Tail(`${destinationPrefix}${name}/tail`, context)
     this.committed = new CommittedView(this, name, context.tables.offsetPages)
     for (const session of sessions) this.#restore(session)
@@ -536,7 +536,9 @@ export class MessageLog {
   #readTail(offset: number, blocks: boolean): LogEntry | undefined {
     const { tail } = this
     let entry = tail.at(offset, false)
-    if (entry === undefined && (blocks || this.#isFetched(tail.lsnOf(offset)))) {
+    if (entry !== undefined) return entry
+    const lsn = tail.lsnOf(offset)
+    if (blocks || this.#fetches.mayBlockFor(lsn, tail.sizeAt(offset)) || this.#fetches.isFetched(lsn)) {
       entry = tail.at(offset, true)
       if (entry === undefined && tail.remove(offset)) this.#damaged(1)
     }
@@ -545,7 +547,7 @@ export class MessageLog {
 
   #load(segment: LogSegment, blocks: boolean): SegmentContent | undefined {
     let content = segment.load(false)
-    if (content === undefined && !blocks && !this.#isFetched(segment.lsnOf(segment.head))) return undefined
+    if (content === undefined && !blocks && !this.#fetches.isFetched(segment.lsnOf(segment.head))) return undefined
     content ??= segment.load(true)
     if (content !== undefined) this.#context.cache.add(segment, content)
     else {
@@ -561,24 +563,7 @@ export class MessageLog {
     this.#wake()
   }
 
-  /** Starts to read a record. True: it was read, but is damaged or has left the store's cache again. */
-  #isFetched(lsn: Lsn): boolean {
-    const hasEnded = this.#fetches.get(lsn)
-    if (hasEnded !== undefined) return hasEnded && this.#fetches.delete(lsn)
-    if (this.#fetches.size >= maxFetches) {
-      const [oldest, isOver] = this.#fetches.entries().next().value!
-      if (!isOver) return false
-      // Otherwise a much later read of the same record would block instead of fetching it.
-      this.#fetches.delete(oldest)
-    }
-    this.#fetches.set(lsn, false)
-    this.#context.fetches.acquire(() => this.#store.fetch(lsn, () => this.#fetched(lsn)))
-    return false
-  }
-
-  #fetched(lsn: Lsn): void {
-    this.#context.fetches.release()
-    this.#fetches.set(lsn, true)
+  #fetched(): void {
     this.#wake()
     this.#owner.readable()
   }
