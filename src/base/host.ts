@@ -67,6 +67,8 @@ export interface ByteStream {
    * @returns false when there is nothing to wait for; `then` is not called
    */
   catchUp?(then: () => void): boolean
+  /** Messages wait for the peer's acknowledgements, so a busy node should read these before the input of other clients. */
+  readSoon?(): void
   /** Whether its peer has closed it, and `other` was accepted after it. */
   wasReplacedBy?(other: object): boolean
   /** Stops (`true`) or resumes (`false`) reading. */

@@ -333,10 +333,14 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     this.awakeOutbox?.lent?.wake()
   }
 
-  /** A message waits. If the window or a packet id is the reason, the acknowledgements are watched from now on. */
+  /** A message waits. If the window or a packet id is the reason, the acknowledgements are read early, and watched from now on. */
   adaptWindow(outbox: Outbox): void {
-    if (this.#adaptiveWindow !== undefined || this.#connected() === undefined) return
-    if ((outbox.unacked >= outbox.window && outbox.window < this.windowLimit) || outbox.isOutOfPacketIds)
+    const connection = this.#connected()
+    if (connection === undefined) return
+    const isFull = outbox.unacked >= outbox.window
+    if (isFull) connection.transport.readSoon?.()
+    if (this.#adaptiveWindow !== undefined) return
+    if ((isFull && outbox.window < this.windowLimit) || outbox.isOutOfPacketIds)
       this.#adaptiveWindow = new AdaptiveWindow(this, outbox, this.context)
   }
 

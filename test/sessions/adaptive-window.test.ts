@@ -1,6 +1,6 @@
 // @run slow
 import type { IConnectPacket } from 'mqtt-packet'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { type Definitions, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import type { Limits } from '../../src/peers/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
@@ -48,6 +48,17 @@ function consumer({ qos = 1, limits = {}, properties = {}, destinations }: Setup
   const session = server.broker.parts.sessions.get('consumer')!
   return { server, client, session, read, answer, publish, rounds }
 }
+
+test('the acknowledgements of a client are read early only while messages wait for them', () => {
+  const { session, answer, publish } = consumer()
+  const readSoon = (session.connection!.transport.readSoon = vi.fn())
+  publish(20)
+  expect(readSoon).not.toHaveBeenCalled()
+  publish(1)
+  answer()
+  publish(1)
+  expect(readSoon).toHaveBeenCalledOnce()
+})
 
 test('the window of a slow client does not grow over time', () => {
   const { server, read, answer, publish } = consumer()

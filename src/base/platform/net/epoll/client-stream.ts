@@ -94,6 +94,10 @@ export class ClientStream implements ByteStream, LayerEvents {
     return this.wire.catchUp?.(then) ?? false
   }
 
+  readSoon(): void {
+    this.#socket.readSoon?.()
+  }
+
   wasReplacedBy(other: object): boolean {
     return this.#hasEnded && #number in other && other.#number > this.#number
   }

@@ -8,6 +8,8 @@ const Operation = { add: 1, remove: 2, change: 3 } as const
 
 /** Sockets that are served before the output is sent. With more, the first of them wait longer. */
 const eventsPerTurn = 256
+/** Sockets that a turn reads out of order. Such a read may find nothing, so they are few. */
+const earlyReadsPerTurn = 32
 /** 64 KiB of payloads and their headers. With exactly 64 KiB, a few bytes would cost another read and the copy of a packet. */
 export const readBytes = 68 * 1024
 /** A larger chunk is not worth a copy, and keeps the buffer that it was read into. */
@@ -17,6 +19,10 @@ const maxCopiedBytes = 32 * 1024
 export interface Watched {
   /** @param events bits of `Ready` */
   ready(events: number): void
+}
+
+interface EarlyReader {
+  readEarly(): void
 }
 
 /**
@@ -39,6 +45,9 @@ export class EpollEngine {
   #written: (() => void)[] = []
   readonly #endings: TurnQueue
   #isServing = false
+  /** More sockets may be ready than the last turn has served. */
+  #isBehind = false
+  readonly #earlyReaders: EarlyReader[] = []
   /** Closed after the reported events are served, so that none of them reaches a new socket with the same number. */
   readonly #toClose: number[] = []
 
@@ -109,6 +118,12 @@ export class EpollEngine {
     this.#endings.add(run)
   }
 
+  /** A socket waits behind all others that are ready, which can be thousands. In that case, this one is read after the next events. */
+  readSoon(socket: EarlyReader): void {
+    const readers = this.#earlyReaders
+    if (this.#isBehind && readers.length < earlyReadsPerTurn && !readers.includes(socket)) readers.push(socket)
+  }
+
   readonly #confirmAll = (): void => {
     const all = this.#written
     this.#written = []
@@ -121,9 +136,11 @@ export class EpollEngine {
     const { words, dataWord } = this.calls.eventLayout
     // After EINTR the count is -1, and the descriptor is still readable.
     const count = this.calls.epollWait(this.#fd, events, eventsPerTurn, waitMs)
+    this.#isBehind = count === eventsPerTurn
     this.#isServing = true
     try {
       for (let at = 0; at < count * words; at += words) this.#watched[events[at + dataWord]!]?.ready(events[at]!)
+      if (this.#earlyReaders.length > 0) for (const socket of this.#earlyReaders.splice(0)) socket.readEarly()
     } finally {
       this.#isServing = false
       if (this.#toClose.length > 0) this.#closeAll()

@@ -8,6 +8,8 @@ import { noEvents, type SocketWire, type WireEvents } from './wire.ts'
 
 /** Full reads of one socket before the next socket is served. */
 const readsPerTurn = 4
+/** Enough for a window of acknowledgements. With more, a client that also publishes would take the time of others. */
+const earlyReadBytes = 4096
 const shutDownWriting = 1
 
 /** Writes that the kernel has not taken completely, and a callback for each. */
@@ -108,13 +110,22 @@ export class EpollSocket implements SocketWire, Watched {
     for (let count = 0; count < 2 && !this.#isPaused && !this.#hasPeerEnded; count++) this.#read()
   }
 
-  #read(): void {
+  readSoon(): void {
+    this.#engine.readSoon(this)
+  }
+
+  readEarly(): void {
+    if (!this.#isPaused && !this.#hasPeerEnded) this.#read(earlyReadBytes)
+  }
+
+  /** @param mostBytes limits each read; one that does not fill its buffer is the last */
+  #read(mostBytes?: number): void {
     const engine = this.#engine
     const { calls } = engine
     for (let reads = 0; reads < readsPerTurn && this.#fd >= 0; reads++) {
       const freeSpace = this.events.freeSpace?.()
       const into = freeSpace ?? engine.input
-      const length = calls.recv(this.#fd, into, into.length, 0)
+      const length = calls.recv(this.#fd, into, Math.min(into.length, mostBytes ?? into.length), 0)
       if (length === 0) return this.#peerEnded(reads > 0)
       if (length < 0) return this.#failed('read')
       this.events.data(freeSpace === undefined ? engine.take(length) : viewOf(freeSpace, 0, length))

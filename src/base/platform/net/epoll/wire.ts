@@ -14,7 +14,7 @@ export type Wire = Pick<
 >
 
 /** The lowest layer that the core's thread has. */
-export interface SocketWire extends Wire {
+export interface SocketWire extends Wire, Pick<ByteStream, 'readSoon'> {
   /** -1: closed. */
   readonly fd: number
 }
