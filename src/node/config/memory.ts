@@ -56,6 +56,8 @@ export function limitsWithin(
   const forRetained = Math.floor(Math.min(Math.max(forClients / 4, minRetainedBytes), forClients / 2))
   const rest = forClients - forRetained - memoryForQueues(limitBytes)
   const forSessions = Math.max(rest - clientTablesBytes, Math.min(rest, minSessionBytes))
+  // A small heap also needs room for the program, and for the retained state and the list entry of each device.
+  const sessionsInHeap = Math.min(heapBytes / 2, 0.8 * memoryForClients(heapBytes))
   return {
     // The program itself takes about 64 MiB.
     bytesBeforeConnectTotal: Math.floor(Math.min(Math.max(limitBytes - 2 ** 26, 2 ** 24) / 6, 2 ** 28)),
@@ -67,6 +69,6 @@ export function limitsWithin(
     clientQueues: Math.min(clientQueues, Math.floor(inHeap / destinationBytes)),
     delayedMessages: Math.min(delayedMessages, Math.floor(Math.min(forClients, heapBytes) / delayedMessageBytes)),
     deadLetterBytes: quarter,
-    sessionBytes: Math.floor(Math.min(forSessions, heapBytes / 2)),
+    sessionBytes: Math.floor(Math.min(forSessions, sessionsInHeap)),
   }
 }

@@ -66,7 +66,7 @@ test('defaults', () => {
     neighbours: 65_536,
   })
   expect(limitsWithin(256 * mebibyte, defaultLimits, 96 * mebibyte)).toMatchObject({
-    sessionBytes: 48 * mebibyte,
+    sessionBytes: Math.floor(19.2 * mebibyte),
     retainedBytes: 32 * mebibyte,
     deduplicationIds: 186_413,
     clientQueues: 512,
@@ -83,3 +83,14 @@ test('defaults', () => {
     sessionBytes: 164 * mebibyte,
   })
 })
+
+test.each([128, 256, 512, 4096])(
+  'a fleet that fills its total stays below the memory guard in a heap of %i MiB',
+  (size) => {
+    // Measured on Node.js 24, for devices with three subscriptions, a retained state and a waiting message.
+    const [programBytes, countedBytes, deviceBytes] = [34 * 2 ** 20, 1527, 1960]
+    const heapBytes = size * 2 ** 20
+    const devices = limitsWithin(2 ** 34, defaultLimits, heapBytes).sessionBytes! / countedBytes
+    expect(programBytes + devices * deviceBytes).toBeLessThan(0.75 * heapBytes)
+  },
+)
