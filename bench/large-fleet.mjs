@@ -52,9 +52,11 @@ try {
     await resume(devices - 1)
   })
   await sleep(sized(10_000, 0))
-  await measureIdle()
+  await measureIdle('CPU while no device is connected')
   printSize('memory after the start', memoryOf(broker.pid).residentBytes)
   printSize('peak memory since the start', memoryOf(broker.pid).peakBytes)
+  // After a start, V8 collects the whole heap twice by itself.
+  await measureIdle('CPU in a second idle time')
 } catch (error) {
   console.error(broker.log())
   throw error
@@ -107,7 +109,7 @@ async function resume(device) {
   client.end()
 }
 
-async function measureIdle() {
+async function measureIdle(title) {
   const client = await Client.connect(port, 'probe')
   const beganNs = processorNs(broker.pid)
   const beganMs = performance.now()
@@ -119,7 +121,7 @@ async function measureIdle() {
     await sleep(50)
   }
   const share = (processorNs(broker.pid) - beganNs) / 1e6 / (performance.now() - beganMs)
-  console.log(`CPU while no device is connected: ${(100 * share).toFixed(1)}%`)
+  console.log(`${title}: ${(100 * share).toFixed(1)}%`)
   console.log(`longest wait for PINGRESP in that time: ${longestMs.toFixed(1)} ms`)
   client.end()
 }
