@@ -38,6 +38,7 @@ test.each([
   restart()
   const asleep = counts()
   expect([session().isQueueAsleep, totals()]).toEqual([true, before])
+  expect(session().outbox).toBeDefined()
   broker().checkInvariants()
   expect([session().isQueueAsleep, totals(), counts()]).toEqual([false, before, asleep])
   restart()
