@@ -126,7 +126,9 @@ describe('a restart', () => {
       await linked()
       const [restarted, other] = name.startsWith('godwit') ? [godwit, mosquitto] : [mosquitto, godwit]
       await Promise.all([keep(restarted), keep(other)])
-      await publish(restarted, 'a/2', numbered('back', 200), '-q', '2')
+      // After its restart, Mosquitto 2.0 publishes released messages again if more than 20 were in flight, against [MQTT-4.3.3-6].
+      const back = numbered('back', restarted === mosquitto ? 20 : 200)
+      await publish(restarted, 'a/2', back, '-q', '2')
       // Some messages are in flight when the broker stops; the others are queued on the other side.
       const flow = publish(other, 'a/2', numbered('QoS 2', 500), '-q', '2')
       await publish(other, 'a/1', ['first'], '-q', '2')
@@ -144,14 +146,7 @@ describe('a restart', () => {
       await publish(other, 'a/2', ['end'], '-q', '2')
       await publish(restarted, 'a/2', ['end'], '-q', '2')
       // In any order: when more messages are queued than may be in flight, Mosquitto sends new ones before the queued ones.
-      const sent = [
-        ...numbered('back', 200),
-        ...numbered('QoS 2', 500),
-        ...numbered('QoS 1', 200),
-        'first',
-        'end',
-        'end',
-      ]
+      const sent = [...back, ...numbered('QoS 2', 500), ...numbered('QoS 1', 200), 'first', 'end', 'end']
       for (const end of [restarted, other]) expect((await kept(end, sent.length)).toSorted()).toEqual(sent.toSorted())
       expect(await retained(godwit, state, 1)).toEqual([`${state} 1 1`])
     })
