@@ -3,7 +3,7 @@
 //                                                  [--memory-limit 256MiB] [--kill]
 // Each device connects once, and leaves a persistent session, three subscriptions and a retained state. Then it gets one message, and
 // the broker restarts, after a crash with `--kill`. The idle time begins 10 seconds after the start. If the broker refuses a device, the
-// run prints why, and goes on with the devices that it has. A million devices take about five minutes.
+// run prints why, and goes on with the devices that it has. A million devices take about ten minutes.
 import { readdirSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
