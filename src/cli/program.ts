@@ -72,6 +72,13 @@ const groups: Readonly<Record<string, Readonly<Record<string, CommandMaker>>>> =
   },
 }
 
+/** Without quotes and comments, which shells treat differently. */
+const firstSteps = `To try godwit, start a broker, subscribe and publish, each in its own terminal:
+  godwit start
+  godwit sub -t demo/hello
+  godwit pub -t demo/hello -m hi
+`
+
 const exitHelp = `
 Exit codes:
 ${Object.entries(exitMeanings)
@@ -110,6 +117,7 @@ export async function program(args: readonly string[], io: Io): Promise<Command>
     .version(version, '-v, --version', 'show the version')
     .enablePositionalOptions()
     .hook('preAction', (_root, command) => convertValues(command))
+    .addHelpText('before', firstSteps)
     .addHelpText('after', exitHelp)
   if (/^(-v|--version)$/.test(first)) return styled(root, args, io)
   for (const [group, makers] of Object.entries(groups))

@@ -32,14 +32,14 @@ describe('help', () => {
     test(args.join(' '), async () => {
       const { code, out, err } = await godwit(args)
       expect([code, err]).toEqual([0, ''])
-      expect(out).toMatch(/^Usage: godwit /)
+      expect(out).toMatch(/^Usage: godwit /m)
       for (const line of out.split('\n')) expect(line.length).toBeLessThanOrEqual(120)
     })
 })
 
 describe('short options', () => {
   for (const [args, wanted] of [
-    [['-h'], /^Usage: godwit \[/],
+    [['-h'], /^Usage: godwit \[/m],
     [['start', '-h'], /^Usage: godwit start /],
     [['cluster', '-h'], /^Usage: godwit cluster /],
     [['users', 'add', '-h'], /^Usage: godwit users add /],
@@ -91,7 +91,7 @@ describe('exits with 2 for misspelled commands and options', () => {
   test('without arguments prints the help', async () => {
     const { code, out, err } = await godwit([])
     expect([code, out]).toEqual([2, ''])
-    expect(err).toMatch(/^Usage: godwit /)
+    expect(err).toMatch(/^Usage: godwit /m)
   })
 })
 

@@ -3,12 +3,20 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { commandsOf, runCommands } from '../support/examples.ts'
 import { pages } from '../support/markdown.ts'
-import { root, run, temporary } from '../support/program.ts'
+import { godwit, root, run, temporary } from '../support/program.ts'
 
 // docs.test.ts has the checks that need no running broker.
 const all = pages()
 
 test('the commands of the README run', () => runCommands(commandsOf(all.find(({ name }) => name === 'README.md')!)))
+
+test('the help begins with three commands that deliver a message, starting in an empty folder', async () => {
+  const { out } = await godwit(['--help']).ended()
+  const [text = ''] = out.split('\n\n')
+  const commands = commandsOf({ examples: [{ language: 'sh', text }] } as never)
+  expect(commands.map(([name]) => name)).toEqual(['start', 'sub', 'pub'])
+  await runCommands(commands)
+})
 
 test('the programs compile, and those of the README run', async () => {
   const folder = temporary()
