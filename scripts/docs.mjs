@@ -37,9 +37,20 @@ const optionSets = {
   'TLS and log-in options': ['pub', 'simulate', 'conformance'],
   'Client options': ['pub', 'sub', 'rr'],
   'Benchmark options': ['bench pub', 'bench conn'],
-  'Users file options': ['users add', 'users ls'],
+  'Options for stored entries': ['users add', 'acl ls', 'defs export'],
   'Broker options': ['config show', 'config check', 'doctor'],
 }
+
+/** These are described once, unless a command gives them another description. */
+const commonOptions = [
+  ['`--json`', 'print JSON'],
+  ['`--csv`', 'print CSV, for spreadsheets'],
+  ['`--no-headers`', 'print no column names'],
+  ['`--yes`', 'do not ask for confirmation'],
+]
+
+/** The sections of the configuration that repeat keys of other sections. */
+const keyOrigins = { streams: ['queues'], connectors: ['outputs', 'bridges'] }
 
 const keys = [...keysOf()]
 const defaults = defaultsWithoutFile()
@@ -72,8 +83,26 @@ function configurationPage() {
       /^(string|boolean)$/.test(one.schema.type) && !one.key.includes('.') ? 'General' : /^\w+/.exec(one.key)[0]
     sections.set(section, [...(sections.get(section) ?? []), one])
   }
-  const tables = [...sections].map(([name, rows]) => `## ${name}\n\n${keysTable(rows)}`)
-  return tables.join('\n\n')
+  return [...sections].map(([name, rows]) => sectionText(name, rows)).join('\n\n')
+}
+
+function sectionText(name, rows) {
+  const origins = keyOrigins[name] ?? []
+  const rowsFrom = (origin) => rows.filter((row) => origins.find((one) => repeatsKey(row, one)) === origin)
+  const repeated = origins.map((origin) => {
+    const names = rowsFrom(origin).map(({ key }) => code(key))
+    return `These keys have the same meanings, values and defaults as in [${origin}](#${origin}): ${names.join(', ')}.`
+  })
+  return [`## ${name}`, keysTable(rowsFrom(undefined)), ...repeated].join('\n\n')
+}
+
+function repeatsKey(row, section) {
+  const original = keys.find(({ key }) => key === row.key.replace(/^\w+/, section))
+  if (!original) return false
+  const factsOf = ({ key, schema, required }) => [valueText(schema, key), defaultText(schema, key), required].join()
+  const { description } = row.schema
+  const hasSameMeaning = description === original.schema.description || /^As for an? \w+\.$/.test(description)
+  return hasSameMeaning && factsOf(row) === factsOf(original)
 }
 
 function mosquittoPage() {
@@ -150,6 +179,7 @@ function valueText({ type, const: only, enum: names, minimum, exclusiveMinimum, 
   if ((type === 'integer' || type === 'number') && minimum === undefined) return 'number'
   if (type === 'integer') return `${sizeText(minimum, key)} to ${sizeText(maximum, key)}`
   if (type === 'array' && items === undefined) return 'list'
+  if (type === 'array' && items.type === 'integer') return `list of numbers from ${valueText(items, key)}`
   if (type === 'array') return `list of ${items.enum ? valueText(items, key) : `${valueText(items, key)}s`}`
   if (type === 'number') return `${minimum} to ${maximum}`
   return { boolean: '`true`, `false`', object: 'map', string: 'text' }[type]
@@ -163,13 +193,15 @@ function sizeText(value, key) {
 
 function commandsPage() {
   const exits = Object.entries(exitMeanings).map(([exit, meaning]) => [code(exit), meaning])
-  const commands = commandsWithin(root)
-  const sets = sharedOptions(commands)
-  return `${commands.map((command) => commandText(command, sets)).join('\n\n')}
+  const sets = sharedOptions(commandsWithin(root))
+  const firstUses = new Map()
+  return `${root.commands.map((command) => groupText(command, sets, firstUses)).join('\n\n')}
 
 ## Shared options
 
-A command that accepts one of these sets links to it.
+A command names those of the following options that it accepts, and links to each set that it accepts as a whole.
+
+${optionsTable(commonOptions)}
 
 ${sets.map(({ title, rows }) => `### ${title}\n\n${optionsTable(rows)}`).join('\n\n')}
 
@@ -221,23 +253,60 @@ function nameOf(command) {
   return command.parent ? `${nameOf(command.parent)} ${command.name()}` : command.name()
 }
 
-function commandText(command, sets) {
+/** A command with its subcommands. `firstUses` has the command that first printed each paragraph. */
+function groupText(group, sets, firstUses) {
+  const inner = commandsWithin(group)
+  const repeated = repeatedRows(inner.flatMap((command) => [...argumentsOf(command), ...optionsOf(command, sets).own]))
+  const textOf = (command) => commandText(command, sets, [...commonOptions, ...repeated], firstUses)
+  const shared = repeated.length > 0 ? table(['In several subcommands', 'Description'], repeated) : ''
+  return [textOf(group), shared, ...inner.map(textOf)].join('\n\n')
+}
+
+/** The rows that occur more than once. Subcommands refer to them by name, so each name has one row at most. */
+function repeatedRows(rows) {
+  const countOf = (row) => rows.filter((other) => hasRow([other], row)).length
+  const byName = new Map()
+  for (const row of rows) {
+    const name = rowName(row)
+    if (commonOptions.some((common) => rowName(common) === name)) continue
+    if (countOf(row) > (byName.has(name) ? countOf(byName.get(name)) : 1)) byName.set(name, row)
+  }
+  return [...byName.values()]
+}
+
+/** The long flag of an option, or the name of an argument. */
+function rowName([flags]) {
+  return /--[\w-]+/.exec(flags)?.[0] ?? flags.replaceAll('`', '')
+}
+
+function argumentsOf(command) {
   const help = command.createHelp()
-  const usage = help.commandUsage(command)
-  const [name] = usage.split(/ (?=[-[<])/)
+  return help.visibleArguments(command).map((one) => [code(`<${one.name()}>`), plain(help.argumentDescription(one))])
+}
+
+function commandText(command, sets, described, firstUses) {
+  const name = nameOf(command)
   const head = `${command.parent === root ? '##' : '###'} ${name}\n\n${sentence(command.description())}`
-  if (command.commands.length > 0) return head
-  const args = help.visibleArguments(command).map((one) => [code(one.name()), plain(help.argumentDescription(one))])
+  const aliases = command.aliases().filter((alias) => alias !== 'list')
+  const otherNames = aliases.length > 0 ? ` Its other name is ${aliases.map(code).join(' or ')}.` : ''
+  if (command.commands.length > 0) return head + otherNames
+  const args = command.usage().replace('[options]', '').trim()
   const { used, own } = optionsOf(command, sets)
-  const links = used.map(({ title }) => `[${title}](#${title.toLowerCase().replaceAll(' ', '-')})`)
+  const rows = [...argumentsOf(command), ...own].filter((row) => !hasRow(described, row))
+  const shared = [
+    ...own.filter((row) => hasRow(described, row)).map((row) => code(rowName(row))),
+    ...used.map(({ title }) => link(title)),
+  ]
   return [
-    head,
-    block(usage),
-    args.length > 0 ? table(['Argument', 'Description'], args) : '',
-    own.length > 0 ? optionsTable(own) : '',
-    links.length > 0 ? `Shared: ${links.join(', ')}.` : '',
-    ...textAfter(command),
+    head + otherNames + (args && ` Arguments: ${code(args)}.`),
+    rows.map(([flags, text]) => `- ${flags}: ${text}`).join('\n'),
+    shared.length > 0 ? `Shared: ${shared.join(', ')}.` : '',
+    ...notesOf(command, firstUses),
   ].join('\n\n')
+}
+
+function link(heading) {
+  return `[${heading}](#${heading.toLowerCase().replaceAll(' ', '-')})`
 }
 
 /** Options of `start` set configuration keys, so their defaults come from there. */
@@ -318,15 +387,36 @@ function metricsTable(metrics) {
   )
 }
 
-/** Text that a command adds after its help. Paragraphs with indented lines are examples or tables, so their line breaks are kept. */
+/** The paragraphs that a command adds after its help. */
 function textAfter(command) {
   let text = ''
   command.configureOutput({ writeOut: (part) => (text += part) }).outputHelp()
-  const parts = text
+  return text
     .slice(command.helpInformation().length)
     .replace(/^\n+|\n+$/g, '')
     .split(/\n{2,}/)
-  return parts.map((part) => (/^ /m.test(part) ? block(part) : plain(part)))
+}
+
+function notesOf(command, firstUses) {
+  return textAfter(command).map((part) => {
+    if (/^Examples?:\n/.test(part)) return examplesText(part)
+    if (firstUses.has(part)) {
+      const start = plain(part.split(/\s+/, 4).join(' '))
+      return `The paragraph "${start} …" of ${link(firstUses.get(part))} also applies.`
+    }
+    // A short paragraph is quicker to read than a link to it.
+    if (part.length > 200) firstUses.set(part, nameOf(command))
+    // Indented lines are tables, so their line breaks are kept.
+    return /^ /m.test(part) ? block(part) : plain(part)
+  })
+}
+
+/** Leaves out the examples that only repeat the command with plain arguments and common options. */
+function examplesText(part) {
+  const isPlain = (word) => /^\w[\w./-]*$/.test(word) || commonOptions.some((row) => rowName(row) === word)
+  const [, ...lines] = part.split('\n').map((line) => line.replace(/^ {2}/, ''))
+  const telling = lines.filter((line) => !line.split(' ').every(isPlain))
+  return telling.length > 0 ? block(telling.join('\n')) : ''
 }
 
 function sentence(text) {
