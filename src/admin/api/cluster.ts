@@ -137,7 +137,7 @@ export const clusterContract = contractOf(paths.cluster, () => ({
   },
   evict: {
     summary:
-      'Removes a lost node from the cluster, and drops the messages queued for it, except those for configured queues and streams, and for shared subscriptions with another member',
+      'Removes a lost node from the cluster, and drops the messages queued for it, except those for queues and streams, and for shared subscriptions with another member',
     scope: 'admin',
     body: z.strictObject({ node: z.string().min(1).max(255) }),
     answer: z.object({ node: z.string(), lost: evicted, givenUp: allGivenUp }),

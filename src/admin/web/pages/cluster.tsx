@@ -108,7 +108,7 @@ function Evict({ node }: { node: string }): VNode {
     const { lost } = await call(api.cluster.evict, { node })
     return `Node ${node} was evicted, and what it stored is given up. This node has dropped ${many(lost.messages, 'message')} for it; the alarm "dropped" also counts those of the other nodes.`
   }
-  const question = `Remove node ${node} from the cluster for good? Messages that wait for configured queues and streams, or for a shared subscription with another member, are kept.`
+  const question = `Remove node ${node} from the cluster for good? Messages that wait for queues and streams, or for a shared subscription with another member, are kept.`
   const preview = async (): Promise<VNode> => {
     const { items } = await call(api.cluster.inventory, { of: node })
     const copy = (await call(api.cluster.status, {})).copies?.find((one) => one.node === node)

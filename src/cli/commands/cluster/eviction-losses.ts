@@ -65,8 +65,6 @@ export function evictionLines(
   const stored = givenUp.filter((item) => item.node === node)
   if (stored.length > 0) lines.push(`given up with its data directory: ${stored.map(({ text }) => text).join(', ')}`)
   if (givenUp.some((item) => item.node !== node))
-    lines.push(
-      'configured queues and streams, and other members of shared subscriptions, still get their waiting messages',
-    )
+    lines.push('queues and streams, and other members of shared subscriptions, still get their waiting messages')
   return lines
 }

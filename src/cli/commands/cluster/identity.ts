@@ -35,8 +35,8 @@ const nodeName = flagParser((text: string): string => {
 
 const initHelp = `
 Keep the directory secret: anyone who can read it can pose as any node of the cluster. Start nodes on this machine
-with --cluster DIRECTORY. For a node on another machine, create a token with godwit cluster token; do not copy the
-directory.`
+with --cluster DIRECTORY. For a node on another machine, create a token with godwit cluster token, which needs no
+copy of the directory.`
 
 /** `godwit cluster init`: creates the directory of a new cluster. */
 export function initCommand(io: Io): Command {

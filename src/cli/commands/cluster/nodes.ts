@@ -204,7 +204,7 @@ export function leaveCommand(io: Io): Command {
 
 const evictHelp = `
 It first lists what is given up: what the node has last reported to store, and the messages that wait for it on all nodes.
-Of these, messages for configured queues and streams are kept until a node has the queue or stream again, and those for
+Of these, messages for queues and streams are kept until a node has the queue or stream again, and those for
 a shared subscription go to another member if there is one.`
 
 function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
@@ -227,7 +227,7 @@ export function evictCommand(io: Io): Command {
       if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
       const { queueMessages, queueBytes } = found
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
-      const question = `${name} is ${shownState(found)}. Evict it, and drop the ${queue} that wait for it here, except those for configured queues and streams?`
+      const question = `${name} is ${shownState(found)}. Evict it, and drop the ${queue} that wait for it here, except those for queues and streams?`
       const { items } = await client.call(api.cluster.inventory, { of: node })
       if (!(flags.json && flags.yes)) recordGivenUp(io, `an eviction of ${name} gives up:`, items)
       const copy = copies?.find((one) => one.node === node)
