@@ -52,6 +52,27 @@ test('commands and the broker name a user whose tenant is not configured', async
 })
 
 test.each([
+  ['amqp', '', false],
+  ['amqp', 'auth: { stored: true }', true],
+  ['tcp', '', true],
+  ['tcp', 'tenants: { north: {} }', false],
+])(
+  'with a listener for %s and "%s", config check warns of a queue and an output of north: %s',
+  async (scheme, more, warns) => {
+    const files = new AuthFiles()
+    const lines = [
+      `listeners: [{ url: '${scheme}://127.0.0.1:0' }]`,
+      'queues: { jobs@north: {} }',
+      `outputs: { copy: { tenant: north, filter: a, to: topic, topic: "'b'" } }`,
+      more,
+    ]
+    const env = { GODWIT_CONFIG: files.write('godwit.yaml', lines.join('\n')), GODWIT_DATA: join(files.folder, 'data') }
+    const { code, err } = await godwit(['config', 'check'], { env })
+    expect([code, err.includes(fault), err.includes('not in the section tenants')], err).toEqual([0, warns, warns])
+  },
+)
+
+test.each([
   ['{ south: {} }', true],
   ['{ north: {} }', false],
   ["{ '*': {} }", false],

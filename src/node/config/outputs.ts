@@ -12,6 +12,7 @@ import { bufferShape, Entry, type EntrySources, outputFilter, sectionSchema } fr
 import type { OutputKind } from './outputs/kind.ts'
 import type { Problem } from './problem.ts'
 import { object } from './schema-parts.ts'
+import { whyTenantIsClosed } from './user-tenants.ts'
 import { influxdbKind } from './outputs/influxdb.ts'
 import { kafkaKind } from './outputs/kafka.ts'
 import { postgresKind } from './outputs/postgres.ts'
@@ -119,20 +120,15 @@ export function outputsOf(
 }
 
 /** What is valid, and probably not meant. */
-export function outputWarnings({
-  outputs = [],
-  destinations,
-  tenants,
-  store,
-  listeners,
-}: Config): [string[], string][] {
+export function outputWarnings(config: Config): [string[], string][] {
+  const { outputs = [], destinations, store, listeners } = config
   return outputs.flatMap(({ name, kind, stream, tenant, to, filters, warning }) => {
     const path = [kind === 'bridge' ? 'bridges' : 'outputs', name]
     const warnings: [string[], string][] = []
     if (store === undefined) warnings.push([path, 'nothing is stored on disk, so a restart loses its waiting messages'])
     if (stream !== undefined && !destinations?.has(`$stream/${stream}`))
       warnings.push([[...path, 'stream'], 'it is not in the section streams; the output waits until it exists'])
-    if (tenant !== undefined && !tenants.named.has(tenant) && tenants.others === undefined)
+    if (whyTenantIsClosed(config, tenant) !== undefined)
       warnings.push([[...path, 'tenant'], 'it is not in the section tenants'])
     if (kind === 'bridge' && leadsToListener(to, listeners))
       warnings.push([[...path, 'url'], 'it is a listener of this broker; check the host and port'])

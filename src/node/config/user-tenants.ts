@@ -29,11 +29,21 @@ export function tenantWarnings({ auth, listenerAuth, tenants }: Config): Problem
   )
 }
 
-/** Queues and streams whose tenant is not configured, with their keys. */
-export function destinationWarnings({ destinations, tenants }: Config): [string[], string][] {
-  return [...(destinations?.keys() ?? [])].flatMap((address): [string[], string][] => {
+/** Why no client can use a tenant. Without log-ins, an AMQP client can name any tenant as its virtual host. */
+export function whyTenantIsClosed(
+  { auth, listenerAuth, listeners, tenants }: Config,
+  tenant: string | undefined,
+): string | undefined {
+  const acceptsAll =
+    auth === undefined && listenerAuth === undefined && listeners.some(({ protocol }) => protocol === 'amqp')
+  return acceptsAll ? undefined : tenantFault(tenants, tenant)
+}
+
+/** Queues and streams whose tenant no client can use, with their keys. */
+export function destinationWarnings(config: Config): [string[], string][] {
+  return [...(config.destinations?.keys() ?? [])].flatMap((address): [string[], string][] => {
     const [kind, name = ''] = address.slice(1).split('/')
-    const fault = tenantFault(tenants, name.split('@')[1])
+    const fault = whyTenantIsClosed(config, name.split('@')[1])
     return fault === undefined ? [] : [[[`${kind}s`, name], fault]]
   })
 }
