@@ -14,6 +14,7 @@
  *   10  the origin of a message has tagged fields, also in the segments of streams and in dead letters; the tables from 160 on
  *   11  sessions record since when they are offline; the tables of devices, commands and used passwords
  *   12  rows of nameless clients; further reasons of commands; the messages for sessions that a node has lost;
- *       devices behind gateways; conditions on answers; the publishers of stored messages; Kafka transactions
+ *       devices behind gateways; conditions on answers; the publishers of stored messages; Kafka transactions;
+ *       policies, CC, and delayed and hash exchanges of AMQP
  */
 export const format = 12
