@@ -1,5 +1,4 @@
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
+import { Session } from 'node:inspector/promises'
 import { SeededRandom } from '../../support/random.ts'
 import { ScriptRunner } from './script-runner.ts'
 import { Finding } from './finding.ts'
@@ -49,9 +48,6 @@ const mostFresh = 2000
 /** Maximum size of such a script. Mutation creates larger ones again. */
 const mostFreshBytes = 8192
 
-setFlagsFromString('--expose_gc')
-const collect = runInNewContext('gc') as () => void
-
 /** Runs mutated scripts with all broker setups in turn, until `frames` packets were read or an error was found. */
 export async function campaign({
   frames: wanted,
@@ -98,7 +94,7 @@ export async function campaign({
         found = minimises ? await least(script, kind, fault) : { finding: findingOf(fault), setup: kind, script }
       }
     }
-    memory.add(frames / wanted)
+    await memory.add(frames / wanted)
     progress?.(frames)
   }
   Error.stackTraceLimit = stackTraceLimit
@@ -155,8 +151,8 @@ class MemoryTrend {
   readonly #tenths: { heapBytes: number[]; rssBytes: number[] }[] = []
 
   /** @param way progress from 0 to 1 */
-  add(way: number): void {
-    collect()
+  async add(way: number): Promise<void> {
+    await releaseGarbage()
     const tenth = (this.#tenths[Math.min(9, Math.floor(way * 10))] ??= { heapBytes: [], rssBytes: [] })
     tenth.heapBytes.push(process.memoryUsage().heapUsed)
     tenth.rssBytes.push(process.memoryUsage.rss())
@@ -170,6 +166,14 @@ class MemoryTrend {
       rssGrowthBytes: median(to.rssBytes) - median(from.rssBytes),
     }
   }
+}
+
+/** After `gc()`, V8 keeps dozens of megabytes of empty pages and dead buffers. This collection returns them to the system. */
+async function releaseGarbage(): Promise<void> {
+  const session = new Session()
+  session.connect()
+  await session.post('HeapProfiler.collectGarbage')
+  session.disconnect()
 }
 
 function median(numbers: readonly number[]): number {
