@@ -12,7 +12,7 @@ const worker = 'a/worker'
 const failingJob = 'm3'
 
 export class JobOperations {
-  readonly queues: readonly [jobs: string, short: string, failed: string, refused: string]
+  readonly queues: readonly [jobs: string, short: string, failed: string, refused: string, synced: string]
   readonly exchanges: readonly [string]
   readonly #random: SeededRandom
   readonly #planned: Operation[]
@@ -23,9 +23,9 @@ export class JobOperations {
   /** @param prefix begins the name of each queue and exchange */
   constructor(seed: number, prefix: string) {
     this.#random = new SeededRandom(seed)
-    this.queues = [`${prefix}jobs`, `${prefix}short`, `${prefix}failed`, `${prefix}refused`]
+    this.queues = [`${prefix}jobs`, `${prefix}short`, `${prefix}failed`, `${prefix}refused`, `${prefix}synced`]
     this.exchanges = [`${prefix}all`]
-    const [jobs, short, failed, refused] = this.queues
+    const [jobs, short, failed, refused, synced] = this.queues
     const [exchange] = this.exchanges
     const declare = (queue: string, given: Record<string, FieldValue> = {}): Operation =>
       operation(publisher, methods.queueDeclare, { queue, durable: true, arguments: tableOf(given) })
@@ -34,12 +34,13 @@ export class JobOperations {
     this.#planned = [
       declare(failed),
       declare(refused),
+      declare(synced),
       declare(jobs, { 'x-queue-type': 'quorum', ...to(failed) }),
       declare(short, { 'x-max-length': 1 + this.#random.below(3), 'x-overflow': overflow, ...to(refused) }),
       operation(publisher, methods.exchangeDeclare, { exchange, type: 'fanout' }),
       ...[jobs, short].map((queue) => operation(publisher, methods.queueBind, { queue, exchange })),
       operation(publisher, methods.confirmSelect, {}),
-      ...Array.from({ length: 12 }, () => this.#publish()),
+      ...Array.from({ length: 12 }, () => this.#publish()).flat(),
       operation(worker, methods.basicQos, { prefetchCount: 1 }),
       operation(worker, methods.basicConsume, { queue: jobs, consumerTag: 'worker' }),
     ]
@@ -54,8 +55,11 @@ export class JobOperations {
       if (fails || random.once(8)) return operation(worker, methods.basicReject, { deliveryTag, requeue: true })
       return operation(worker, methods.basicAck, { deliveryTag })
     }
-    if (random.once(2)) return this.#publish()
-    return operation('a/reader', methods.basicGet, { queue: random.pick(this.queues.slice(1)), noAck: true })
+    if (random.once(2)) {
+      this.#planned.push(...this.#publish())
+      return this.next()
+    }
+    return operation('a/reader', methods.basicGet, { queue: random.pick(this.queues.slice(1, -1)), noAck: true })
   }
 
   /** Takes what both brokers have answered to an operation. */
@@ -68,16 +72,19 @@ export class JobOperations {
     throw new Error(`both brokers lack the queue ${queue}`)
   }
 
-  #publish(): Operation {
+  #publish(): Operation[] {
     const random = this.#random
     const [jobs, short] = this.queues
     const body = `m${++this.#count}`
     const isForAll = body === failingJob || !random.once(3)
     const route = isForAll ? { exchange: this.exchanges[0] } : { routingKey: random.pick([jobs, short]) }
     const properties = encodeContentProperties({ deliveryMode: 2, priority: random.pick([undefined, 0, 4, 5, 9, 200]) })
-    return {
-      ...operation(random.once(4) ? 'a/plain' : publisher, methods.basicPublish, route),
-      content: { properties, body },
-    }
+    const content = { properties, body }
+    if (!random.once(4)) return [{ ...operation(publisher, methods.basicPublish, route), content }]
+    // godwit counts a job at once, but other jobs pass it until it is synced. The confirm of a later message shows that it is.
+    return [
+      { ...operation('a/plain', methods.basicPublish, route), content },
+      { ...operation(publisher, methods.basicPublish, { routingKey: this.queues.at(-1)! }), content },
+    ]
   }
 }
