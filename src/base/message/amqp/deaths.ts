@@ -5,7 +5,7 @@ import { decodeContentProperties, encodeContentProperties } from './content-prop
 import { encodeTable, type FieldTable, type FieldValue, splitTable, timestampField } from './field-table.ts'
 import { amqpPropertiesOf } from './mqtt-properties.ts'
 import { routeOf } from './names.ts'
-import { copyHeader, keysIn } from './routing-keys.ts'
+import { copyHeader, withoutBlindKeys } from './routing-keys.ts'
 
 export interface Death {
   /** As AMQP clients write it. */
@@ -31,12 +31,13 @@ export function recordDeath(message: Message, death: Death, nowMs: number): Reco
   // A client that publishes a message again with these headers begins a new history.
   const history = message.origin.hasDeaths ? (fields!.get(historyHeader)!.decode() as readonly FieldTable[]) : []
   const { exchange, routingKey } = routeOf(message)
-  // The keys of BCC stay hidden, and those of CC no longer apply after a queue has replaced the routing key.
-  const copyKeys = message.origin.routingKeys.length > 1 ? keysIn(fields?.get(copyHeader)?.decode()) : []
+  const { routingKeys } = message.origin
+  // The keys of CC no longer apply after a queue has replaced the routing key.
+  const keys = routingKeys.length > 1 ? withoutBlindKeys(routingKeys, fields?.get(copyHeader)?.decode()) : [routingKey]
   const same = history.find((entry) => entry.get('queue') === queue && entry.get('reason') === reason)
   const latest = same
     ? new Map(same).set('count', Number(same.get('count')) + 1)
-    : firstEntry(death, exchange, [routingKey, ...copyKeys], expiration)
+    : firstEntry(death, exchange, keys, expiration)
   const entries = [latest, ...history.filter((entry) => entry !== same)]
 
   const headers = new Map<string, FieldValue>(fields).set(historyHeader, entries)

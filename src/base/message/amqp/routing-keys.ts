@@ -8,3 +8,13 @@ export const blindCopyHeader = 'BCC'
 export function keysIn(header: FieldValue | undefined): string[] {
   return isFieldArray(header) ? header.filter((key) => typeof key === 'string') : []
 }
+
+/**
+ * Like RabbitMQ, it removes the first occurrence of each key of BCC, which decides the order if a key is repeated.
+ * @param keys the routing key, the keys of the header `copies`, and those of BCC
+ */
+export function withoutBlindKeys(keys: readonly string[], copies: FieldValue | undefined): string[] {
+  const shown = [...keys]
+  for (const blind of keys.slice(1 + keysIn(copies).length)) shown.splice(shown.indexOf(blind), 1)
+  return shown
+}

@@ -191,3 +191,23 @@ test('a delayed message keeps its further keys, which need the permission when i
   denyPublishing(cluster.machine('a').broker, '$amqp/later/b')
   expect(publish).toThrow(/^403 .*later\/b/)
 })
+
+test.each([
+  [['z'], ['k', 'c']],
+  [['k'], ['c', 'k']],
+  [
+    ['c', 'z', 'c'],
+    ['k', 'c'],
+  ],
+])('with the keys %j in BCC, x-death lists %j, as in RabbitMQ', (blindKeys, listed) => {
+  const { cluster, on } = startCluster()
+  const amqp = on('a').queue('k', {
+    'x-message-ttl': 1,
+    'x-dead-letter-exchange': '',
+    'x-dead-letter-routing-key': 'a',
+  })
+  amqp.publish('', 'k', 'm', { CC: ['c'], BCC: blindKeys })
+  cluster.run(2000)
+  const [death] = amqp.channel.get('a')!.headers.get('x-death') as FieldTable[]
+  expect(death!.get('routing-keys')).toEqual(listed)
+})
