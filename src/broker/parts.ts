@@ -187,7 +187,7 @@ export function createParts(
       return later.publishing.submit('dead-letter-exchange', letter)
     },
   }
-  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, publish, exchanges })
+  const deadLetters = new DeadLetters({ queues: sessions, stored, topics, clock, log, publish, exchanges })
   const gate = new AckGate(store, durabilityPolicy.durability)
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   const permissions = new SessionPermissions(options.policySet ?? openToAll, identities)

@@ -1,4 +1,5 @@
-import type { Clock } from '../base/host.ts'
+import type { Clock, Log } from '../base/host.ts'
+import { LogThrottle } from '../base/util/log-throttle.ts'
 import { Message } from '../base/message/message.ts'
 import {
   decodeMessageProperties,
@@ -107,6 +108,7 @@ export interface DeadLetterContext extends StoredContext {
   readonly queues: Sessions
   readonly topics: TopicTable
   readonly clock: Clock
+  readonly log: Log
 }
 
 /** Also applies to the dead letters of queues when no policy is configured. */
@@ -162,11 +164,15 @@ export class DeadLetters extends StoredMessages {
   readonly #unpublished: Message[] = []
   #unpublishedBytes = 0
   #lastLsn: Lsn = 0
+  readonly #throttle: LogThrottle
+  /** Expired letters that the log has not reported yet. */
+  #unreported = 0
 
   constructor(context: DeadLetterContext) {
     super(internalQueues.deadLetters.prefix, context)
     context.stored.onRestore(internalQueues.deadLetters.prefix, ([session]) => session && this.restore(session))
     this.#context = context
+    this.#throttle = new LogThrottle(context.clock)
     this.exchanges = context.exchanges
     const { quotas, limits } = context.queues
     this.countQuota = quotas.unlisted('deadLetters.messages', () => (this.#policy ?? defaultDeadLetterPolicy).messages)
@@ -317,6 +323,7 @@ export class DeadLetters extends StoredMessages {
 
   /** All dead letters that have not expired, the oldest first. */
   override *numbers(): Iterable<number> {
+    this.#removeExpired()
     // Letters that a drain has moved here may expire before earlier ones.
     for (const seq of super.numbers())
       if (this.#isExpired(seq)) this.#drop(seq, 'expired')
@@ -445,7 +452,9 @@ export class DeadLetters extends StoredMessages {
 
   /** Only now is the message lost. */
   #drop(seq: number, loss: MessageLoss = 'dead-letters-full'): void {
-    if (this.remove(seq)) this.context.ledger.loseUncounted(loss, this)
+    if (!this.remove(seq)) return
+    this.context.ledger.loseUncounted(loss, this)
+    if (loss === 'expired') this.#unreported++
   }
 
   /** The search visits all owners, so its result is used for as many calls as there are owners. */
@@ -470,6 +479,12 @@ export class DeadLetters extends StoredMessages {
 
   #removeExpired(): void {
     while (this.size > 0 && this.#isExpired(this.head)) this.#drop(this.head, 'expired')
+    if (this.#unreported === 0) return
+    this.#throttle.log('expired', () => {
+      const why = 'dead letters were deleted because of their age; to keep new ones longer, raise deadLetters.days'
+      this.#context.log.warn({ count: this.#unreported }, why)
+      this.#unreported = 0
+    })
   }
 
   #isExpired(seq: number): boolean {

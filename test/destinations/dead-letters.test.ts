@@ -82,3 +82,18 @@ test('the oldest dead letters are removed when there are too many, and all when 
   hand.advance(3_601_000)
   expect(letters()).toEqual([])
 })
+
+test('the log counts the letters that are deleted because of their age, in one line a minute', () => {
+  const { hand, lamp, publisher, letters } = brokerWith({ ...policy, seconds: 5 }, { queueMessages: 1 })
+  const counts = () =>
+    hand.log.filter(({ message }) => message.includes('their age')).map(({ fields }) => fields['count'])
+  lamp.close()
+  for (const payloads of ['abc', 'd']) {
+    for (const payload of payloads) publisher.publish('a', payload, { qos: 1, messageId: 1 })
+    hand.advance(10_000)
+    expect([letters(), counts()]).toEqual([[], [2]])
+  }
+  hand.broker.parts.deadLetters.policy = undefined
+  hand.advance(60_000)
+  expect([letters(), counts()]).toEqual([[], [2, 1]])
+})
