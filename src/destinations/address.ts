@@ -182,6 +182,11 @@ export function filtersOf(address: string, definition: Definition): readonly str
   return [partitionTopic(address)]
 }
 
+/** For a queue or stream that the file does not have. It has no name, because the remedies of alarms have none. */
+export function keptUntilDeleted(kind: Definition['kind']): string {
+  return `the ${kind} is not in the configuration, but stays and still collects messages until you delete it (godwit ${kind}s rm NAME)`
+}
+
 export function noSuchDestination(address: string): MqttError {
   return new MqttError(
     Reason.topicFilterInvalid,

@@ -1,7 +1,7 @@
 import type { Clock } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
-import { noSuchDestination, outputOfAddress } from './address.ts'
+import { noSuchDestination, keptUntilDeleted, outputOfAddress, partitionIndex } from './address.ts'
 import { Bindings } from './bindings/bindings.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
@@ -225,12 +225,13 @@ export class Destinations {
     const definition = this.configured.get(address)
     // The configured queue must be stored, so it is created anew.
     if (definition !== undefined && hosted?.isTemporary) return void this.delete(address)
-    if (definition !== undefined) return hosted?.update({ definition, ...this.partitions.originOf(address) })
-    if (hosted?.state.origin === 'configuration' && outputOfAddress(address) === undefined) {
-      hosted.update({ origin: 'api' })
-      const why = 'a queue or stream is no longer in the configuration, and stays until it is deleted'
-      this.#parts.host.log.warn({ address }, why)
-    }
+    if (hosted === undefined) return
+    const { origin } = hosted.state
+    const wasInFile = origin === 'configuration' && outputOfAddress(address) === undefined
+    if (definition !== undefined) hosted.update({ definition, ...this.partitions.originOf(address) })
+    else if (wasInFile) hosted.update({ origin: 'api' })
+    if (wasInFile && hosted.state.origin !== origin && partitionIndex(address) === 0)
+      this.#parts.host.log.warn({ address }, keptUntilDeleted(hosted.state.definition.kind))
   }
 
   /** Creates a destination on this node, or changes it. In a cluster, a new one must have been granted by `StreamVotes`. */

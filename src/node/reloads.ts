@@ -11,6 +11,7 @@ import type {
 } from '../admin/api/configuration.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
+import { keptUntilDeleted } from '../destinations/address.ts'
 import type { Config } from './config/config.ts'
 import { filterWarnings } from './config/filter-warnings.ts'
 import { descriptionOf } from './config/keys.ts'
@@ -214,11 +215,19 @@ export class Reloads implements ConfigurationControl {
     const problems = filterWarnings(next.file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
     for (const [address, { partitions = 1 }] of next.destinations ?? []) {
       const count = this.#node.broker.destinations.partitions.countOf(address)
-      const source = `${address.slice(1).replace('/', 's.')}.partitions`
+      const source = `${keyOf(address)}.partitions`
       if (partitions < count) problems.unshift({ source, message: `the number cannot shrink, and stays ${count}` })
     }
+    for (const [address, { kind }] of this.#current.destinations ?? [])
+      if (!next.destinations?.has(address))
+        problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind) })
     return [...this.#outputs.problemsWith(next), ...firstProblems(problems)]
   }
+}
+
+/** `queues.jobs` for `$queue/jobs`. */
+function keyOf(address: string): string {
+  return address.slice(1).replace('/', 's.')
 }
 
 /** A comparison of all settings would be slow for long files. */

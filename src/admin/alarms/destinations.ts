@@ -1,4 +1,5 @@
 import type { AlarmNames } from '../api/status.ts'
+import { keptUntilDeleted } from '../../destinations/address.ts'
 import { unlimited } from '../../destinations/definition.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
@@ -122,15 +123,17 @@ export class DestinationAlarms {
   }
 }
 
-function full({ destination, usedUpShare }: HostedDestination): AlarmCause {
+function full({ destination, usedUpShare, state }: HostedDestination): AlarmCause {
   const { address: source, rejects } = destination
   const remedies = destination instanceof MessageStream ? fullStreamRemedies : fullQueueRemedies
+  const remedy = rejects || usedUpShare === undefined ? remedies.ownLimit : `${usedUpShare}: ${remedies.share}`
   return {
     alarm: 'limit',
     reason: 'queue-full',
     names: { source },
     text: `${source} is full, and refuses messages`,
-    remedy: rejects || usedUpShare === undefined ? remedies.ownLimit : `${usedUpShare}: ${remedies.share}`,
+    // One that was removed from the file has this origin too.
+    remedy: state.origin === 'api' ? `${remedy}; ${keptUntilDeleted(state.definition.kind)}` : remedy,
   }
 }
 

@@ -177,6 +177,9 @@ describe('limits', () => {
     const broker = await startBroker({ config: destinations({ '$queue/q': { maxMessages: 1 } }) })
     await publish(broker, '$queue/q', '1')
     expect(await textsAt(broker)).toEqual(['$queue/q is full, and refuses messages'])
+    expect((await alarmsAt(broker))[0]!.remedy).not.toContain('queues rm')
+    broker.node.broker.destinations.configure()
+    expect((await alarmsAt(broker))[0]!.remedy).toMatch(/still collects.*godwit queues rm/)
   })
 
   test('a refusal is an alarm with the key of the limit', async () => {

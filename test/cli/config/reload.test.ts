@@ -145,3 +145,13 @@ test('config reload names the stored outputs that it stops, and partitions that 
     expect.soft((await run('config', 'reload', '--dry-run')).err).toMatch(warning)
   }
 })
+
+test('config reload and the log say that a removed queue or stream still collects', async () => {
+  const { run, write, command } = await started('queues: { q: {}, kept: {} }\nstreams: { s: { partitions: 2 } }')
+  write('queues: { kept: {} }')
+  expect((await run('config', 'reload')).err.match(/^warning.*/gm)).toEqual([
+    expect.stringMatching(/streams.s: .*still collects.*godwit streams rm/),
+    expect.stringMatching(/queues.q: .*still collects.*godwit queues rm/),
+  ])
+  expect(command.err.text.match(/still collects/g)).toHaveLength(2)
+})
