@@ -226,3 +226,13 @@ describe('refuses invalid requests', () => {
       expect(err.replaceAll(file, 'F')).toContain(wanted)
     })
 })
+
+test.each([
+  ['bob', '$queue/jobs', /receive: none .* also needs receive .*\(plant\/1\)$/],
+  ['ann', '$queue/jobs', /receive: all of the messages/],
+  ['bob', '$stream/other', /also needs receive .* not tested$/],
+])('says what %s needs to get the messages of %s', async (user, topic, last) => {
+  const rule = "  - { effect: allow, who: everybody, actions: [subscribe], topics: ['$queue/#', '$stream/#'] }"
+  writeFileSync(file, `${rules}${rule}\nqueues: { jobs: { filter: plant/1 } }`)
+  expect((await ask([user, 'sub', topic])).lines.at(-1)).toMatch(last)
+})

@@ -8,6 +8,7 @@ import { accessContract, type ruleQuestion, type ruleVerdict, type userSources }
 import type { Random } from '../../base/host.ts'
 import type { Reservations } from '../../broker/publish/admission/permission-checks.ts'
 import { answerOf, answerRecord } from '../../broker/publish/admission/rule-test.ts'
+import type { Definitions } from '../../destinations/definition.ts'
 import { type ConfiguredTenants, tenantFault } from '../../peers/limits/tenants.ts'
 import { AccessAdmin } from '../access/changes.ts'
 import { AccessLists } from '../access/lists.ts'
@@ -17,6 +18,7 @@ import type { DeviceScans } from '../devices/scans.ts'
 import { importAttributes } from '../devices/user-attributes.ts'
 import { malformed, parseField } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
+import type { AdminServices } from '../services.ts'
 
 /** The users and rules that a node has loaded. */
 export interface AccessInUse extends Record<(typeof userSources)[number], ReadonlyMap<string, ListedUser> | undefined> {
@@ -33,7 +35,7 @@ export interface AccessInUse extends Record<(typeof userSources)[number], Readon
 /** Users, groups and permission rules. */
 export function accessRoutes(
   access: () => AccessInUse,
-  services: DeviceServices,
+  services: DeviceServices & Pick<AdminServices, 'destinations'>,
   scans: DeviceScans,
   random: Random,
 ): readonly Route[] {
@@ -58,7 +60,7 @@ export function accessRoutes(
     rules: ({ query }) => lists.rules(query),
     addRule: (request) => admin.addRule(request),
     deleteRule: (request) => admin.deleteRule(request),
-    test: ({ query }) => testRules(access(), query),
+    test: ({ query }) => testRules(access(), services.destinations.configured, query),
     apply: (request) => admin.apply(request),
     preview: { handle: (request) => admin.preview(request), combine: sumOfPreviews },
   })
@@ -68,14 +70,20 @@ function userIn({ users, mosquitto, stored }: AccessInUse, name: string): Listed
   return users?.get(name) ?? mosquitto?.get(name) ?? stored.users.get(name)
 }
 
-function testRules(access: AccessInUse, query: z.output<typeof ruleQuestion>): z.input<typeof ruleVerdict> {
+function testRules(
+  access: AccessInUse,
+  destinations: Definitions,
+  query: z.output<typeof ruleQuestion>,
+): z.input<typeof ruleVerdict> {
   const { policies, users, tenants, reservations } = access
   const { user, action, client, retain, will } = query
   if (action === 'sub' && (retain || will)) throw malformed('action: retain and will need pub')
   const known = userIn(access, user)
   const subject = { user, groups: known?.groups ?? [], clientId: client }
   const hasTenant = known?.tenant !== undefined
-  const answer = parseField('topic', () => answerOf(policies, subject, { ...query, hasTenant, reservations }))
+  const answer = parseField('topic', () =>
+    answerOf(policies, subject, { ...query, hasTenant, reservations, destinations }),
+  )
   const fault = logInRefusal(users?.get(user) ?? {}, client || undefined) ?? tenantFault(tenants, known?.tenant)
   return answerRecord(query, subject, unlessRefused(answer, fault))
 }

@@ -29,6 +29,7 @@ interface Setting {
 function warnings(lines: readonly string[], { auth, acl, stored }: Setting = {}): string[] {
   const file = JSON.stringify({
     auth: { users: 'users.yaml', ...(acl && { mosquitto: { acl_file: 'acl' } }), ...auth },
+    queues: { jobs: { filter: 'job/#' }, direct: {} },
     ...(lines.length > 0 && { permissions: lines.map(ruleOf) }),
   })
   const config = load({ file, files: { 'etc/users.yaml': users, 'etc/acl': acl ?? '' } })
@@ -47,6 +48,8 @@ test.each<[string[], RegExp, Setting?]>([
   [[devices, 'allow subscribe devices/bob/# users:panel'], /also allow receive/],
   [['allow subscribe a/# users:panel,bob', 'allow receive a/# groups:lamps'], /user bob/],
   [['allow subscribe $queue/jobs users:bob'], /receive for the topics of its messages/],
+  [[admins, 'allow subscribe,receive $queue/jobs users:bob'], /user bob; also allow receive on job\/#/],
+  [[devices, 'allow subscribe $queue/jobs groups:lamps'], /also allow receive on job\/#/],
   [['allow retain,will a/# users:bob'], /also allow publish/],
   [['allow will a/#', 'allow publish b/#'], /also allow publish/],
   [['allow shared a/#'], /also allow subscribe/],
@@ -88,6 +91,8 @@ test.each<[string[], Setting?]>([
   [['allow subscribe a/# groups:lamps', 'allow receive a/# users:panel']],
   [['allow subscribe a/# clientIds:x', 'allow receive a/# users:bob']],
   [['allow subscribe,shared $queue/jobs users:bob', 'allow receive job/# users:bob']],
+  [['allow subscribe,receive $queue/direct users:bob']],
+  [['allow subscribe $queue/jobs', 'allow subscribe,receive job/%u groups:lamps']],
   [['allow publish,subscribe $stream/log users:bob']],
   [['allow retain a/state', 'allow publish a/#']],
   [['allow publish a/%C3%A4/{1f3e-77}/$state/a*b/50%']],

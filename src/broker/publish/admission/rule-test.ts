@@ -20,6 +20,7 @@ import { MqttError } from '../../../base/message/reason.ts'
 import { tenantLevel } from '../../../base/message/tenant-name.ts'
 import { parseFilter, parseTopicName, Topic } from '../../../base/message/topic.ts'
 import { parseDestinationFilter } from '../../../destinations/address.ts'
+import type { Definitions } from '../../../destinations/definition.ts'
 import { type Address, reservedTopic } from './address.ts'
 import { addressFor } from './ingresses.ts'
 import {
@@ -39,6 +40,8 @@ export interface Question {
   /** The client belongs to a tenant. */
   readonly hasTenant?: boolean | undefined
   readonly reservations?: Reservations | undefined
+  /** The queues and streams of the configuration. */
+  readonly destinations?: Definitions | undefined
   readonly user: string
   readonly action: 'pub' | 'sub'
   readonly topic: string
@@ -100,7 +103,7 @@ export function explainPublishing(basis: Basis, address: Address, actions: numbe
   return { allowed: denial === undefined, decisions: explainAll(address.topic.shown) }
 }
 
-function maySubscribe(basis: Basis, { topic }: Question): RuleResult {
+function maySubscribe(basis: Basis, { topic, destinations }: Question): RuleResult {
   const { policies, subject } = basis
   const parsed = parseFilter(topic)
   const denial = subscribeDenial(basis, parsed)
@@ -110,10 +113,20 @@ function maySubscribe(basis: Basis, { topic }: Question): RuleResult {
   const decisions = destination
     ? neededFilters(parsed).flatMap(({ filter, group }) => explainConsuming(policies, subject, filter, group))
     : asked.map((action) => explain(policies, subject, action, parsed.filter))
-  // The messages of a queue or stream have the topics that its filter matches.
-  const received = destination ? destination.filter : parsed.filter
-  if (denial !== undefined || received === undefined) return { allowed: denial === undefined, decisions }
-  return { allowed: true, decisions, receiving: receivingOf(basis, received) }
+  if (denial !== undefined) return { allowed: false, decisions }
+  if (destination === undefined) return { allowed: true, decisions, receiving: receivingOf(basis, parsed.filter) }
+  // The client of a tenant reads another queue or stream under this address.
+  const configured = basis.hasTenant ? undefined : destinations?.get(destination.address)
+  const filter = configured?.filter ?? destination.filter
+  const need = `a consumer also needs receive on the topics of the ${destination.kind}'s messages`
+  if (filter === undefined) {
+    const withNeed = (one: RuleExplanation): RuleExplanation =>
+      one.rule && one.action === 'subscribe' ? { ...one, why: `${one.why}; ${need}, which was not tested` } : one
+    return { allowed: true, decisions: decisions.map(withNeed) }
+  }
+  const receiving = receivingOf(basis, filter)
+  const why = receiving.delivered === 'all' ? receiving.why : `${receiving.why}; ${need} (${filter})`
+  return { allowed: true, decisions, receiving: { ...receiving, why } }
 }
 
 /** A dead letter also needs the permission for the lost message. */

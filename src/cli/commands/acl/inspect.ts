@@ -95,6 +95,7 @@ export function testAccess(question: Question, flags: AclTestFlags, io: Io): boo
       will,
       hasTenant: tenant !== undefined,
       reservations: config && reservationsOf(config),
+      destinations: config?.destinations,
     }),
   )
   const answer = unlessRefused(

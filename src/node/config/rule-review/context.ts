@@ -13,7 +13,7 @@ export interface StoredEntries {
   readonly isComplete: boolean
 }
 
-type AccessConfig = Pick<Config, 'auth' | 'listenerAuth' | 'listeners' | 'permissions'>
+type AccessConfig = Pick<Config, 'auth' | 'listenerAuth' | 'listeners' | 'permissions' | 'destinations'>
 
 /** The first policy is that of `permissions`. */
 export function reviewContextOf(config: AccessConfig, stored: StoredEntries): ReviewContext {
@@ -27,6 +27,7 @@ export function reviewContextOf(config: AccessConfig, stored: StoredEntries): Re
   return {
     policies: [ofFile, compileRules(stored.rules), ...acls],
     ofFile,
+    destinations: config.destinations,
     ofListeners: listenerAuth ? acls : [],
     hasOtherRules:
       auths.some(({ http, sql }) => http ?? sql?.rulesQuery ?? sql?.goAuth) ||

@@ -8,6 +8,7 @@ import {
   type Statement,
   type Who,
 } from '../../../peers/access/rules/rules.ts'
+import type { Definitions } from '../../../destinations/definition.ts'
 import { KnownNames, type NameSources } from './names.ts'
 import { covers, overlaps, PatternIndex } from './pattern-index.ts'
 import { type Mistake, spellingMistakes } from './spelling.ts'
@@ -20,6 +21,8 @@ export interface ReviewContext extends NameSources {
   readonly ofFile?: Policy
   /** The members of `policies` that apply to some listeners only. */
   readonly ofListeners?: readonly Policy[]
+  /** The queues and streams of the configuration. */
+  readonly destinations?: Definitions | undefined
   /** Further rules, such as those in tokens, may allow an action that these rules lack. */
   readonly hasOtherRules: boolean
 }
@@ -120,11 +123,23 @@ export class RuleReview {
         break
       }
     }
-    return [...found.values()]
+    if ((actions & Act.subscribe) === 0 || found.has('receive')) return [...found.values()]
+    return [...found.values(), ...entries.flatMap((entry) => this.#unreceived(entry, clients))]
   }
 
-  /** Whether another rule may give one of these clients the action that `action` needs. */
-  #mayHave(client: Client, { statement, pattern }: Entry, action: Action, needed: Action): boolean {
+  /** For a rule that lets clients read a configured queue or stream, whose filter they may not receive. */
+  #unreceived(entry: Entry, clients: readonly Client[]): Mistake[] {
+    const address = entry.pattern.text
+    const filter = this.#context.destinations?.get(address)?.filter
+    if (filter === undefined) return []
+    const client = clients.find((one) => !this.#mayHave(one, entry, 'subscribe', 'receive', filter))
+    if (client === undefined) return []
+    const fault = `${address} delivers no message of its filter to ${clientText(client)}`
+    return [['actions', `${fault}; also allow receive on ${filter}`]]
+  }
+
+  /** Whether another rule may give one of these clients the action that `action` needs. @param on the only filter that counts */
+  #mayHave(client: Client, { statement, pattern }: Entry, action: Action, needed: Action, on?: string): boolean {
     // Kafka clients need only publish and subscribe to manage a topic.
     if (needed === 'receive' && pattern.levels[0] === '$stream' && (statement.actions & Act.publish) !== 0) return true
     const own = levelsFor(pattern, client)
@@ -132,7 +147,7 @@ export class RuleReview {
     if (action === 'receive') filters.push(...destinations)
     if (needed === 'receive' && isDestination(pattern)) filters.push(['#'], ...destinations)
     const index = this.#index(true)
-    return filters.some((filter) => {
+    return (on === undefined ? filters : [on.split('/')]).some((filter) => {
       const gives = (other: Entry): boolean =>
         (other.statement.actions & Act[needed]) !== 0 && overlaps(levelsFor(other.pattern, client), filter)
       // The clients of a rule that allows both actions, as that for administrators does, gain nothing by this rule.
