@@ -30,4 +30,11 @@ export async function subscriber(broker: TestBroker, clientId: string, filter: s
 }
 
 export const lastColumn = (text: string): string => text.match(/[^\t\n]+$/gm)?.join() ?? ''
+/** The column ID of `dlq ls`. */
+export const letterIds = (text: string): string =>
+  text
+    .trimEnd()
+    .split('\n')
+    .map((line) => line.split('\t')[8])
+    .join()
 export const received = async (client: RawClient): Promise<string> => String((await client.expect('publish')).payload)

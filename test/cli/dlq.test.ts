@@ -17,7 +17,7 @@ test('dlq shows, replays and removes messages that did not reach a client, also 
   }
   const listed = await run(['dlq', 'ls'])
   expect(listed.out).toMatch(
-    /^TIME\tREASON\tCLIENT\tTOPIC\tQOS\tBYTES\tCOUNT\tNODE\tID\n\S+Z\tqueue-full\tlamp\tlamp\/1\/set\t1\t5\t1\talone\t0\n$/,
+    /^TIME\tREASON\tCLIENT\tTOPIC\tQOS\tBYTES\tCOUNT\tNODE\tID\tWORKER\tDETAIL\n\S+Z\tqueue-full\tlamp\tlamp\/1\/set\t1\t5\t1\talone\t0\t-\t-\n$/,
   )
   expect((await run(['dlq', 'show', '0'])).out).toContain('payload (utf8)\nthree\n')
   const full = await run(['dlq', 'replay', '0'])

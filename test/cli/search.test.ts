@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { api } from '../../src/admin/api/index.ts'
 import { localCalls } from '../../src/admin/http/requests.ts'
 import { startAdministered } from './administered.ts'
-import { lastColumn, publish, shell } from './destinations.ts'
+import { lastColumn, letterIds, publish, shell } from './destinations.ts'
 
 test('peek and dlq ls search, and say what they could not test', async () => {
   const broker = await startAdministered()
@@ -23,7 +23,7 @@ test('peek and dlq ls search, and say what they could not test', async () => {
   ])
     expect(lastColumn(await run(`streams peek log --payload --no-headers ${flags}`)), flags).toBe(found)
   expect(lastColumn(await run('queues peek jobs --payload -t m/2'))).toBe('PAYLOAD,14')
-  expect(lastColumn(await run('dlq ls --where payload==12 --publisher publisher'))).toBe('ID,1')
+  expect(letterIds(await run('dlq ls --where payload==12 --publisher publisher'))).toBe('ID,1')
 
   await localCalls(() => broker.node.api)(api.streams.add, { name: 'log', topic: 'm/3', payload: 'text' })
   expect(await run('streams peek log --publisher other')).toContain('the publisher of at least 1 message is not known')

@@ -2,7 +2,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { createBroker } from '../../src/index.ts'
 import { RawClient } from '../support/raw.ts'
 import { startAdministered } from './administered.ts'
-import { lastColumn, patient, publish, received, shell, subscriber } from './destinations.ts'
+import { lastColumn, letterIds, patient, publish, received, shell, subscriber } from './destinations.ts'
 import { godwit } from './godwit.ts'
 
 const persistent = { clean: false, properties: { sessionExpiryInterval: 3600 } }
@@ -18,7 +18,7 @@ async function brokerWithLetters() {
     for (const level of 'ab') await publish(broker, `${clientId}/${level}`, `${clientId} ${level}`)
     await run(`sessions rm ${clientId} --yes`)
   }
-  await expect.poll(async () => lastColumn(await run('dlq ls')), patient).toBe('ID,3,2,1,0')
+  await expect.poll(async () => letterIds(await run('dlq ls')), patient).toBe('ID,3,2,1,0')
   return { broker, run }
 }
 
@@ -39,7 +39,7 @@ test('dlq rm removes the letters that match all filters, after a confirmation', 
   expect(await run('dlq rm --all', 2)).toContain('Remove 4 messages?')
   expect((await broker.run(['dlq', 'rm', '--all'], { terminal: true, input: 'n\n' })).code).toBe(5)
   await broker.run(['dlq', 'rm', '-t', '+/a', '--client', 'fan'], { terminal: true, input: 'y\n' })
-  expect(lastColumn(await run('dlq ls'))).toBe('ID,3,1,0')
+  expect(letterIds(await run('dlq ls'))).toBe('ID,3,1,0')
   expect(await run('dlq rm --all --yes')).toBe('3 messages were removed\n')
   expect(await run('dlq ls --no-headers')).toBe('')
 })
@@ -51,10 +51,10 @@ test('dlq replay sends letters in their order, and keeps those that it cannot se
   expect(await run('dlq replay --all --yes', 5)).toMatch(
     /^2 messages were replayed\nerror: 2 messages stay, the first because message 0 was not sent to lamp: .*no session/,
   )
-  expect(lastColumn(await run('dlq ls'))).toBe('ID,1,0')
+  expect(letterIds(await run('dlq ls'))).toBe('ID,1,0')
   await run('dlq replay -t lamp/b --to-client fan --yes')
   for (const payload of ['fan a', 'fan b', 'lamp b']) expect(await received(fan)).toBe(payload)
-  expect(lastColumn(await run('dlq ls'))).toBe('ID,0')
+  expect(letterIds(await run('dlq ls'))).toBe('ID,0')
 })
 
 test('the library replays each letter of a queue once, also with two requests and while new ones arise', async () => {

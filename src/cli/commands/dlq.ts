@@ -54,7 +54,7 @@ const worker = shortened<DeadLetterItem>('WORKER', (letter) => letter.worker)
 
 const listHelp = `
 Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.
-With --queue or --stream, the list also shows the worker and the error of the last attempt.`
+WORKER and DETAIL are the worker and the error of the last attempt.`
 
 const replayHelp = `
 A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
@@ -107,10 +107,9 @@ export function dlqCommand(io: Io): Command {
     )
 }
 
-/** Only the letters of destinations have a cause. */
-function listColumns({ queue, stream, output }: LetterFilterFlags): readonly Column<DeadLetterItem>[] {
-  if (queue !== undefined || stream !== undefined) return [...columns, worker, detail]
-  return output === undefined ? columns : [...columns, detail]
+/** An output has no worker. */
+function listColumns({ output }: LetterFilterFlags): readonly Column<DeadLetterItem>[] {
+  return output === undefined ? [...columns, worker, detail] : [...columns, detail]
 }
 
 function letterCommand(name: string, description: string): Command {
