@@ -148,7 +148,8 @@ test('one policy and one operator policy apply to a queue, and the lowest limit 
       queue('c', { type: 'stream' }),
     ],
     policies: [
-      policy('', { expires: 99_000, 'max-age': '1D' }),
+      policy('', { expires: 99_000 }),
+      policy('', { 'max-age': '1D' }),
       policy('a', { 'max-length': 7, 'message-ttl': 8000, 'dead-letter-exchange': 'x' }, { priority: 1 }),
       policy('.*', { 'delivery-limit': 3 }, { priority: 2, 'apply-to': 'quorum_queues' }),
       policy('.*', { 'max-length': 1 }, { priority: 3, vhost: '/' }),

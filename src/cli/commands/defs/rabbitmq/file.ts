@@ -73,6 +73,7 @@ function schemaFor(only: string | undefined) {
   const permission = { vhost, user: text, write: text, read: text }
   const parameter = z.object({ vhost, name: text, component: text, value: z.unknown().optional() })
   return z.object({
+    rabbit_version: text.catch(''),
     vhosts: listOf(z.object({ name: hostName, metadata: table, default_queue_type: text.optional() })),
     metadata: table,
     users: listOf(user),

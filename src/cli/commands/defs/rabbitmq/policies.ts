@@ -20,13 +20,55 @@ const common = [
   'dead-letter-routing-key',
 ]
 
-/** The keys that become the argument with `x-` before their name, and the `apply-to` that selects only this type. */
-const queueTypes = {
-  classic: { keys: common, target: 'classic_queues' },
-  quorum: { keys: [...common, 'delivery-limit'], target: 'quorum_queues' },
-  stream: { keys: ['max-age', 'max-length-bytes'], target: 'streams' },
+const onlyClassic = [
+  'ha-mode',
+  'ha-params',
+  'ha-promote-on-failure',
+  'ha-promote-on-shutdown',
+  'ha-sync-mode',
+  'max-priority',
+  'queue-master-locator',
+  'queue-mode',
+]
+const onlyQuorum = [
+  'dead-letter-strategy',
+  'delivery-limit',
+  'max-in-memory-bytes',
+  'max-in-memory-length',
+  'target-group-size',
+]
+const onlyStream = ['initial-cluster-size', 'max-age', 'stream-max-segment-size-bytes']
+const retention = ['max-age', 'max-length-bytes']
+
+export type QueueType = 'classic' | 'quorum' | 'stream'
+
+interface TypeRules {
+  /** The `apply-to` that selects only this type. */
+  readonly target: string
+  /** The keys that become the argument with `x-` before their name. */
+  readonly keys: readonly string[]
+  /** The keys that replace the queue's own argument, even a lower limit. */
+  readonly overriding: readonly string[]
+  /** A policy with one of these keys is skipped as a whole. */
+  readonly unsupported: readonly string[]
 }
-export type QueueType = keyof typeof queueTypes
+
+/** As in RabbitMQ 4.2. */
+const queueTypes: Record<QueueType, TypeRules> = {
+  classic: { target: 'classic_queues', keys: common, overriding: [], unsupported: [...onlyQuorum, ...onlyStream] },
+  quorum: {
+    target: 'quorum_queues',
+    keys: [...common, 'delivery-limit'],
+    overriding: ['overflow'],
+    unsupported: [...onlyClassic, ...onlyStream],
+  },
+  stream: {
+    target: 'streams',
+    keys: retention,
+    overriding: retention,
+    unsupported: [...onlyClassic, ...onlyQuorum, ...common.filter((key) => !retention.includes(key))],
+  },
+}
 
 const alternateKey = 'alternate-exchange'
 const appliedKeys = new Set([alternateKey, ...Object.values(queueTypes).flatMap(({ keys }) => keys)])
@@ -42,8 +84,12 @@ export class Policies {
   /** The highest priority first. */
   readonly #ofUsers: readonly MatchedPolicy[]
   readonly #ofOperator: readonly MatchedPolicy[]
+  readonly #isVersion3: boolean
+  readonly #warn: Warn
 
   constructor(file: RabbitmqFile, warn: Warn) {
+    this.#isVersion3 = file.rabbit_version.startsWith('3.')
+    this.#warn = warn
     const entries = groupBy([...file.queues, ...file.exchanges], ({ vhost }) => vhost)
     const prepare = (policies: readonly Policy[]): MatchedPolicy[] =>
       policies
@@ -55,14 +101,13 @@ export class Policies {
 
   /** The arguments that apply in addition to those of the queue, or in their place. */
   ofQueue(queue: Named, type: QueueType): Table {
-    const { keys, target } = queueTypes[type]
-    const [ofOperator, ofUser] = [this.#ofOperator, this.#ofUsers].map((all) =>
-      definitionFor(queue, all, ['queues', target]),
-    )
+    const { keys, overriding } = queueTypes[type]
+    const [ofOperator, ofUser] = [this.#ofOperator, this.#ofUsers].map((all) => this.#definitionFor(queue, type, all))
     const added: Table = {}
     for (const key of keys) {
       const own = queue.arguments[`x-${key}`]
-      const value = effectiveValue(own, effectiveValue(ofOperator![key], ofUser![key]))
+      const ofPolicies = effectiveValue(ofOperator![key], ofUser![key])
+      const value = overriding.includes(key) ? (ofPolicies ?? own) : effectiveValue(own, ofPolicies)
       if (value !== own) added[`x-${key}`] = value
     }
     if (!('x-dead-letter-exchange' in { ...queue.arguments, ...added })) delete added['x-dead-letter-routing-key']
@@ -70,16 +115,35 @@ export class Policies {
   }
 
   ofExchange(exchange: Named): Table {
-    const alternate = definitionFor(exchange, this.#ofUsers, ['exchanges'])[alternateKey]
+    const alternate = candidatesFor(exchange, this.#ofUsers, ['exchanges'])[0]?.definition[alternateKey]
     return alternate === undefined || alternateKey in exchange.arguments ? {} : { [alternateKey]: alternate }
+  }
+
+  /** That of the first policy whose keys the type supports. */
+  #definitionFor(queue: Named, type: QueueType, policies: readonly MatchedPolicy[]): Table {
+    const { target, unsupported } = queueTypes[type]
+    const lacking = this.#isVersion3 && type === 'classic' ? [...unsupported, 'queue-leader-locator'] : unsupported
+    for (const policy of candidatesFor(queue, policies, ['queues', target])) {
+      const keys = lacking.filter((key) => key in policy.definition)
+      if (keys.length === 0) return policy.definition
+      this.#warn(
+        subjectOf('policy', policy),
+        `is left out for ${type} queues, for which RabbitMQ skips a policy with ${keys.join(', ')}; if they need its other keys, add a policy with apply-to ${target} to the file`,
+      )
+    }
+    return {}
   }
 }
 
-/** Only one policy applies to a queue or an exchange. */
-function definitionFor({ vhost, name }: Named, policies: readonly MatchedPolicy[], targets: readonly string[]): Table {
-  const applies = (policy: MatchedPolicy): boolean =>
-    policy.vhost === vhost && policy.names.has(name) && ['all', ...targets].includes(policy['apply-to'])
-  return policies.find(applies)?.definition ?? {}
+/** Only one of them applies to the queue or exchange. */
+function candidatesFor(
+  { vhost, name }: Named,
+  policies: readonly MatchedPolicy[],
+  targets: readonly string[],
+): MatchedPolicy[] {
+  return policies.filter(
+    (policy) => policy.vhost === vhost && policy.names.has(name) && ['all', ...targets].includes(policy['apply-to']),
+  )
 }
 
 /** Of two limits the lower one applies, where a negative one means none. */
