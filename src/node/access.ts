@@ -74,6 +74,7 @@ export class NodeAccess {
       hasher,
       storedUsers,
       oldPasswords,
+      keepsWeakHashes: config.cluster !== undefined,
       rehashed: new Map(),
       onRehash: (user, hash) => this.onRehash(user, hash),
       hashWrites: this.#hashWrites,

@@ -28,6 +28,8 @@ export interface LogInHost extends Host {
   readonly check: PasswordCheck
   /** Secret from which SCRAM derives salts for unknown users. It stays the same after a restart and on every node. */
   readonly decoyKey: Bytes
+  /** In a cluster, weak hashes stay: only the node of a log-in could replace one, and its file would then differ from the others. */
+  readonly keepsWeakHashes?: boolean
   /** Hashes that have replaced weak ones: new → old. */
   readonly rehashed: Map<string, string>
   onRehash?(user: string, hash: string): void
@@ -105,7 +107,7 @@ function usersOf({ file, users }: NonNullable<AuthConfig['users']>, host: LogInH
     'users',
     table,
     host.check,
-    (...logIn) => void rehashing.verified(...logIn),
+    host.keepsWeakHashes ? undefined : (...logIn) => void rehashing.verified(...logIn),
     host.oldPasswords,
   )
 }

@@ -170,16 +170,32 @@ test('replaces a weak hash in the file', async () => {
   expect(await enter(credentialsOf('old', 'secret'))).toBe('old of users')
 })
 
-test('a stop waits until a new hash is in the file, and its lock is removed', async () => {
-  const file = join(folder, 'users.yaml')
-  const config = loadConfig({ flags: { config: join(folder, 'godwit.yaml') }, env: {}, readFile: readTextFile })
+/** Makes `enter` use the log-ins of a node. */
+function openNode(env: Record<string, string> = {}): NodeAccess {
+  const config = loadConfig({ flags: { config: join(folder, 'godwit.yaml') }, env, readFile: readTextFile })
   const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
   const storedUsers = new Collections(new MemoryStore(), host.clock).of('stored-users')
   const open = { hash: hasher.hash.bind(hasher), close: () => Promise.resolve() }
   const node = new NodeAccess({ ...config, audit: undefined }, host, open, undefined, storedUsers)
-  const isWriting = new Promise((resolve) => (node.onRehash = resolve))
   logIns.close()
   logIns = node.access.logIns as LogIns
+  return node
+}
+
+test('a node of a cluster keeps a weak hash, so that its file stays equal to those of the others', async () => {
+  const file = join(folder, 'users.yaml')
+  const before = readFileSync(file, 'utf8')
+  const node = openNode({ GODWIT_CLUSTER_NODE: 'a', GODWIT_CLUSTER_LISTEN: '127.0.0.1:7883' })
+  expect(await enter(credentialsOf('old', 'secret'))).toBe('old of users')
+  await node.close()
+  expect(hasher.take()).toHaveLength(1)
+  expect(readFileSync(file, 'utf8')).toBe(before)
+})
+
+test('a stop waits until a new hash is in the file, and its lock is removed', async () => {
+  const file = join(folder, 'users.yaml')
+  const node = openNode()
+  const isWriting = new Promise((resolve) => (node.onRehash = resolve))
   await enter(credentialsOf('old', 'secret'))
   await isWriting
   await node.close()

@@ -259,8 +259,8 @@ async function changeUser(
 
 const importHelp = `
 A CSV file has a header with the columns name, and optionally password, tenant and groups. The hashes of a password_file
-are copied; each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line cannot be read,
-or when it would change an existing user and --replace is not given. Unchanged users are skipped.
+are copied; outside a cluster, each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line
+cannot be read, or when it would change an existing user and --replace is not given. Unchanged users are skipped.
 
 Further columns, such as site or imei, become attributes of the user's devices; those that may hold secrets are left out.
 Attributes need a running broker, also with a users file. Changing them needs no --replace, and disconnects nobody.
