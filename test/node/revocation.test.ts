@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { IConnectPacket } from 'mqtt-packet'
-import { beforeEach, expect, test } from 'vitest'
+import { beforeEach, expect, test, vi } from 'vitest'
 import { banKey } from '../../src/peers/access/bans/bans.ts'
 import { adminMethods } from '../../src/admin/methods.ts'
 import type { RunningNode } from '../../src/node/node.ts'
@@ -168,6 +168,24 @@ test.each(['store', 'file'] as const)(
     await watcher.expectQuiet()
   },
 )
+
+test('a delayed message waits while its user is missing in the files', async () => {
+  const site = await startWith('file')
+  const watcher = await watch(site)
+  const { delayed } = site.node.broker.publishing
+  const isReady = vi.spyOn(delayed, 'isReady').mockReturnValue(false)
+  const authorize = vi.spyOn(delayed, 'authorize')
+  expect(await mayPublish(await site.connect(0, lamp), '$delayed/1/door/job')).toBe(true)
+  writeUsers()
+  await site.reload()
+  isReady.mockRestore()
+  await expect.poll(() => authorize).toHaveBeenCalled()
+  await watcher.expectQuiet()
+  expect(leftOn(site.node).delayed).toBe(1)
+  writeUsers('lamp')
+  await site.reload()
+  expect(await watcher.expect('publish')).toMatchObject({ topic: 'door/job' })
+})
 
 test('each use is checked, also before a sweep has reached it', async () => {
   const site = await startWith('store')

@@ -18,7 +18,7 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { remedies } from '../../../base/message/remedies.ts'
 
 type AdmissionParts = PublisherParts &
-  Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections'> & {
+  Pick<BrokerServices, 'cluster' | 'hooks' | 'hookRunner' | 'tree' | 'topics' | 'collections' | 'accounts'> & {
     readonly furtherCopies: FurtherCopies
   }
 
@@ -138,9 +138,16 @@ export class Admission {
     this.authorize(ingress, this.publishers.stored(stored), address, message, (answer) => {
       const denied = this.rules.withdrawal(stored) ?? answer
       if (denied instanceof HookTimeoutError) return then('unknown')
+      if (denied && ingress === 'delayed' && this.#lacksUser(stored)) return then('unknown')
       if (denied) this.#receipts.refuseLater(ingress, stored, message, denied)
       then(denied ? 'refused' : 'allowed')
     })
+  }
+
+  /** The files of this node may be outdated, so it does not know what the user may do. */
+  #lacksUser({ username, account }: StoredPublisher): boolean {
+    const { accounts } = this.#parts
+    return accounts.isAbsent(username, account) && !accounts.hasEnded(username, account)
   }
 }
 

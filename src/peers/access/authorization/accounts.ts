@@ -117,8 +117,13 @@ export class Accounts {
 
   /** The user has logged in by a file, and the files of this node no longer have it. */
   isMissing(user: string | undefined, account: string | undefined): user is string {
+    return this.isAbsent(user, account) && this.wasInFiles(user)
+  }
+
+  /** Like `isMissing`, but also for a user whom only the files of other nodes have had. */
+  isAbsent(user: string | undefined, account: string | undefined): user is string {
     if (user === undefined || account === undefined || this.isInFiles(user) !== false) return false
-    return this.wasInFiles(user) && this.isOfFile(user, account)
+    return this.isOfFile(user, account)
   }
 
   /** Whether the account ends when the user is removed from the files. */

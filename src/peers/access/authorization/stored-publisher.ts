@@ -67,7 +67,7 @@ export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its us
   remedy: remedies.userSettings,
 })
 
-/** Whether a stored message may be published. `unknown`: a hook did not answer, so it is asked again later. */
+/** Whether a stored message may be published. `unknown`: the node cannot decide yet, so it is asked again later. */
 export type PublishVerdict = 'allowed' | 'refused' | 'unknown'
 
 /** For a text in the store. Undefined: an operator has stored the message, or its format had no publishers. */
