@@ -26,14 +26,17 @@ export interface BindingChange {
   readonly isRemoval: boolean
   /** The client may not receive all that the binding brings. */
   readonly hasHiddenTopics: boolean
+  /** The client is not known to have the permission to publish to the destination. Nodes of 0.6.0 neither send nor read it. */
+  readonly isOfReader?: boolean | undefined
 }
 
-const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'outage', 'refused'] as const
+const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'foreign', 'outage', 'refused'] as const
 
 export interface BindingResult {
   /**
    * `elsewhere`: this node does not have the queue, is moving it, or has not reached the other nodes yet.
    * `revealing`: the dead-letter exchange of the queue would pass on hidden topics.
+   * `foreign`: the stream belongs to somebody else, so the client needs the permission to publish to it.
    */
   readonly outcome: (typeof outcomes)[number]
   readonly why?: string | undefined
@@ -43,7 +46,13 @@ export interface BindingResult {
 export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined }, BindingResult> = {
   request: object({
     change: optional(
-      object<BindingChange>({ address: string, binding: bindingShape, isRemoval: boolean, hasHiddenTopics: boolean }),
+      object<BindingChange>({
+        address: string,
+        binding: bindingShape,
+        isRemoval: boolean,
+        hasHiddenTopics: boolean,
+        isOfReader: optional(boolean),
+      }),
     ),
   }),
   response: object<BindingResult>({ outcome: oneOf(...outcomes), why: optional(string) }),
@@ -190,6 +199,7 @@ export class Bindings {
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
     if (change.hasHiddenTopics && state.definition.kind === 'queue' && state.definition.deadLetterExchange)
       return answer({ outcome: 'revealing' })
+    if (change.isOfReader && !isRemoval && isForeignStream(hosted, binding.owner)) return answer({ outcome: 'foreign' })
     // Messages that other nodes have accepted for the binding must arrive before it ends.
     if (isRemoval && !isFlushed) return channel.whenForwarded(() => this.#change(change, from, answer, true))
     if (!isRemoval && !hosted.isTemporary && store.replica?.refuses) return answer(outage)
@@ -274,6 +284,12 @@ export class Bindings {
     }
     return undefined
   }
+}
+
+/** An imported stream is its own owner. It counts as that of its consumers, because the import lets them bind without `publish`. */
+function isForeignStream({ state, destination }: HostedDestination, owner: string): boolean {
+  const isImported = state.owner === destination.address
+  return state.definition.kind === 'stream' && state.owner !== owner && !isImported
 }
 
 function prefixOf(address: string): string {

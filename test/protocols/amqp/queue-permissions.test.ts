@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { streamDefaults } from '../../../src/destinations/definition.ts'
 import { compileRules } from '../../../src/peers/access/rules/rules.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
@@ -138,6 +139,35 @@ describe.each([[['a']], [['a', 'b']]])('a producer that may only publish, with t
     expect(ages).toEqual([undefined, 1])
   })
 })
+
+test.each(['a', 'b'])(
+  'on node %s, a new binding of a stream needs its creator or the permission to publish',
+  (node) => {
+    const cluster = new TestCluster(['a', 'b'], { withBroker: amqpOf, logIns: true })
+    const policies = [
+      compileRules([
+        rule('allow', ['subscribe', 'receive'], '$queue/+', '$stream/+', 'key'),
+        { ...rule('allow', ['publish'], '$stream/+'), who: { users: ['writer'] } },
+      ]),
+    ]
+    for (const { broker } of cluster.machines.values())
+      broker.replacePermissions({ policies, named: (user) => ({ user }) })
+    const channelOf = (username: string) => connectTo(cluster, 'a', { username }).channel()
+    const { destinations } = cluster.machine('a').broker
+    destinations.declare('$stream/operator', streamDefaults, 'api')
+    destinations.declare('$stream/imported', streamDefaults, 'client', '$stream/imported')
+    for (const user of ['reader', 'writer']) declare(channelOf(user), user, { 'x-queue-type': 'stream' })
+    declare(channelOf('writer'), 'queue')
+    const bind = (username: string): string[] =>
+      ['operator', 'writer', 'reader', 'imported', 'queue'].map((queue) => {
+        const binding = { queue, exchange: 'amq.topic', routingKey: 'key' }
+        return refusalOf(connectTo(cluster, node, { username }), methods.queueBind, binding).split(' ')[0]!
+      })
+    expect(bind('reader')).toEqual(['403', '403', 'none', 'none', 'none'])
+    // The reader can repeat the bindings of the writer.
+    expect(new Set([...bind('writer'), ...bind('reader')])).toEqual(new Set(['none']))
+  },
+)
 
 test('the hooks are asked, and can allow publishing alone', () => {
   const hooks = {

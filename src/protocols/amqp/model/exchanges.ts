@@ -2,7 +2,12 @@ import type { Broker } from '../../../broker/broker.ts'
 import { json, writing } from '../../../coordination/port/wire/fields.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
 import { encodeArguments, type ExchangeBinding, filterOf, hashType } from '../../../destinations/bindings/binding.ts'
-import { bindingCall, type BindingResult, type Bindings } from '../../../destinations/bindings/bindings.ts'
+import {
+  bindingCall,
+  type BindingChange,
+  type BindingResult,
+  type Bindings,
+} from '../../../destinations/bindings/bindings.ts'
 import {
   bindingFault,
   difference,
@@ -17,7 +22,7 @@ import { whyFull } from '../../../store/port.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
 import { authorizeBinding, authorizeExchange, partlyHiddenFilter, refuseHiddenTopics } from './exchange-access.ts'
 import { type Namespace, Operator } from '../../../destinations/bindings/operator.ts'
-import { authorizeWriting } from './queue-access.ts'
+import { authorizePublishing, authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
 import type { FoundQueue, Queues } from './queues.ts'
 import { cannotNow } from './unavailable.ts'
@@ -171,18 +176,14 @@ export class Exchanges {
   }
 
   #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
-    const { calls, exchanges } = this.#bindings
+    const { exchanges } = this.#bindings
     const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
     this.#permittedBinding(peer, request, isRemoval, answer, (binding, hidden) =>
       this.#findQueue(peer, request.destination, isRemoval, (found) => {
         if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
         if (hidden !== undefined && binding.type === hashType) return answer(hidden(hashType))
         const change = { address: found.address, binding, isRemoval, hasHiddenTopics: hidden !== undefined }
-        const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
-          calls.callJson(node, callMs, bindingCall, { change }, (result) =>
-            done(result?.outcome === 'elsewhere' ? undefined : result),
-          )
-        this.#queues.onNodeOf(found.address, calls.channel, attempt, (result) => {
+        this.#askPermitted(peer, found, change, subject, (result) => {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
           if (result.outcome === 'revealing') return answer(hidden!())
@@ -194,6 +195,33 @@ export class Exchanges {
         })
       }),
     )
+  }
+
+  /** A binding writes into a stream. Only the node of the stream knows its creator, who needs no permission for that. */
+  #askPermitted(
+    peer: ExchangePeer,
+    { name }: FoundQueue,
+    change: BindingChange,
+    subject: string,
+    answer: Answer<BindingResult>,
+  ): void {
+    if (peer instanceof Operator) return this.#ask(change, answer)
+    this.#ask({ ...change, isOfReader: true }, (result) => {
+      if (result instanceof AmqpError || result.outcome !== 'foreign') return answer(result)
+      if (peer.state === 'closed') return answer(new AmqpError('connectionForced', 'the connection has closed'))
+      authorizePublishing(this.#broker.parts, peer, `$stream/${name}`, subject, (denied) =>
+        denied ? answer(denied) : this.#ask(change, answer),
+      )
+    })
+  }
+
+  #ask(change: BindingChange, answer: Answer<BindingResult>): void {
+    const { calls } = this.#bindings
+    const attempt = (node: string, done: (result: BindingResult | undefined) => void): void =>
+      calls.callJson(node, callMs, bindingCall, { change }, (result) =>
+        done(result?.outcome === 'elsewhere' ? undefined : result),
+      )
+    this.#queues.onNodeOf(change.address, calls.channel, attempt, answer)
   }
 
   #findQueue(peer: ExchangePeer, name: string, isRemoval: boolean, answer: Answer<FoundQueue>): void {

@@ -82,6 +82,17 @@ export function authorizeWriting(
   then: Decided,
 ): void {
   const topic = routingKey === undefined ? filterOfExchange(exchange) : topicOfRoute(exchange, routingKey)
+  authorizePublishing(parts, peer, topic, subject, then)
+}
+
+/** As `publishDenial`, and reports a denial. */
+export function authorizePublishing(
+  parts: BrokerParts,
+  peer: Peer,
+  topic: string,
+  subject: string,
+  then: Decided,
+): void {
   publishDenial(parts, peer, topic, (denied) => {
     if (denied === undefined) return then(undefined)
     parts.audit.refused(peer, 'publish', topic, denied.message)
