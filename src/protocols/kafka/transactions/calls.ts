@@ -40,7 +40,10 @@ export interface Places {
 export type CoordinatorCall =
   /** The producer id is -1, unless a running producer asks for its next epoch. */
   | (OwnedId & Producer & { readonly type: 'init'; readonly timeoutMs: number })
-  | (OwnedId & Producer & Places & { readonly type: 'add'; readonly mayBegin: boolean })
+  /** A call that may begin a transaction has the account of its log-in. */
+  | (OwnedId &
+      Producer &
+      Places & { readonly type: 'add'; readonly mayBegin: boolean; readonly account?: string | undefined })
   | (OwnedId & Producer & { readonly type: 'end'; readonly commits: boolean })
   /** A participant asks whether the coordinator will end the transaction. If not, the error is `invalidTxnState`. */
   | (TransactionName & { readonly type: 'check'; readonly holdsBackDevices: boolean })
@@ -81,7 +84,13 @@ const toParticipant = object<ParticipantCall>({
 export const transactionCall: JsonCall<TransactionCall, CallResult> = {
   request: byTag<TransactionCall, 'type'>('type', 'refused', {
     init: object<CallTo<'init'>>({ ...caller, type: oneOf('init'), timeoutMs: number }),
-    add: object<CallTo<'add'>>({ ...caller, ...places, type: oneOf('add'), mayBegin: boolean }),
+    add: object<CallTo<'add'>>({
+      ...caller,
+      ...places,
+      type: oneOf('add'),
+      mayBegin: boolean,
+      account: optional(string),
+    }),
     end: object<CallTo<'end'>>({ ...caller, type: oneOf('end'), commits: boolean }),
     check: object<CallTo<'check'>>({ ...caller, type: oneOf('check'), number, holdsBackDevices: boolean }),
     join: toParticipant,

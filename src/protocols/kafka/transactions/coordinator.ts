@@ -1,7 +1,9 @@
 import type { Random } from '../../../base/host.ts'
+import { userOfOwner } from '../../../base/quotas/quotas.ts'
 import { LogThrottle } from '../../../base/util/log-throttle.ts'
 import type { Broker } from '../../../broker/broker.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
+import { canEnd } from '../../../peers/access/authorization/accounts.ts'
 import { whyFull } from '../../../store/port.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import type { Answer, CallResult, CallTo, CoordinatorCall, OwnedId, ParticipantCall, Producer } from './calls.ts'
@@ -104,6 +106,7 @@ export class TransactionCoordinator {
     for (const active of this.#active.values()) {
       const { held, dueMs } = active
       while (held.length > 0 && nowMs >= held[0]!.untilMs) held.shift()!.answer(busy)
+      this.#abortIfUserDeleted(active)
       const state = nowMs >= dueMs ? this.#ids.get(active) : undefined
       if (isOpen(state)) this.abort(state!, 'it has taken longer than its transaction.timeout.ms')
     }
@@ -119,6 +122,7 @@ export class TransactionCoordinator {
 
   /** Undefined: `answer` is called later. */
   #handle(call: CoordinatorCall, answer: Answer): CallResult | undefined {
+    this.#abortIfUserDeleted(call)
     const state = this.#ids.get(call)
     if (call.type === 'init') return this.#init(call, state, answer)
     if (call.type === 'check') return this.#check(call, state)
@@ -175,7 +179,14 @@ export class TransactionCoordinator {
     ]
     const why = added.length > 0 ? this.#ids.refusal(before, added) : undefined
     if (why !== undefined) return { ...busy, why }
-    const state: IdState = { ...before, number: before.number + Number(begins), outcome: undefined, transaction }
+    const { account } = begins ? call : before
+    const state: IdState = {
+      ...before,
+      account,
+      number: before.number + Number(begins),
+      outcome: undefined,
+      transaction,
+    }
     if (begins || added.length > 0) this.#ids.set(state)
     if (begins) this.#activate(state)
     if (call.partitions.length === 0) return { ...done, number: state.number }
@@ -212,6 +223,12 @@ export class TransactionCoordinator {
     if (!state?.transaction || state.producerId !== call.producerId || state.number !== call.number) return notOpen
     if (call.holdsBackDevices && isOpen(state)) this.abort(state, 'one of its streams now takes MQTT topics')
     return done
+  }
+
+  #abortIfUserDeleted(id: OwnedId): void {
+    const state = this.#ids.get(id)
+    if (!isOpen(state) || !canEnd(state?.account)) return
+    if (this.#parts.accounts.hasEnded(userOfOwner(id.owner), state.account)) this.abort(state, 'its user was deleted')
   }
 
   #fence(state: IdState, former: Producer | undefined): void {

@@ -20,6 +20,8 @@ export interface IdState extends OwnedId, Producer {
   readonly former?: Producer | undefined
   /** That of the latest transaction. */
   readonly number: number
+  /** That of the user who has begun the latest transaction. See `Accounts`. */
+  readonly account?: string | undefined
   /** The decision about the latest transaction. Undefined: it is open, or this epoch has had none. */
   readonly outcome?: Outcome | undefined
   /** The latest transaction, until all its participants have stored the outcome. */

@@ -6,9 +6,9 @@ import type { KafkaConnection } from '../connection.ts'
 import { initProducerId } from '../tables/init-producer-id.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import { addOffsetsToTxn, addPartitionsToTxn, endTxn } from './apis.ts'
-import type { Answer, CoordinatorCall } from './calls.ts'
+import type { Answer, CallTo, CoordinatorCall } from './calls.ts'
 import { newProducerId } from './coordinator.ts'
-import { callerOf } from './transactions.ts'
+import { callerOf, type ProducerFields } from './transactions.ts'
 
 /** Kafka's `transaction.max.timeout.ms`. */
 const maxTimeoutMs = 15 * 60_000
@@ -16,7 +16,6 @@ const maxTimeoutMs = 15 * 60_000
 const maxIdChars = 1000
 /** The first versions that have the error PRODUCER_FENCED. */
 const fencedFrom = { init: 4, add: 2, end: 2 } as const
-const beginning = { type: 'add', mayBegin: true, partitions: [], offsetPartitions: [] } as const
 
 /** InitProducerId, and the other requests to the coordinator of transactions. */
 export function transactionService(context: KafkaContext): KafkaService {
@@ -26,9 +25,7 @@ export function transactionService(context: KafkaContext): KafkaService {
       handler(addPartitionsToTxn, (request, call) => addPartitions(context, request, call)),
       // The rules for a group depend on its topics, so TxnOffsetCommit checks them.
       handler(addOffsetsToTxn, (request, call) =>
-        ask(context, call, { ...callerOf(call.peer, request), ...beginning }, ({ error }) =>
-          call.respond({ errorCode: error }),
-        ),
+        ask(context, call, beginning(call.peer, request, []), ({ error }) => call.respond({ errorCode: error })),
       ),
       handler(endTxn, (request, call) =>
         ask(context, call, { ...callerOf(call.peer, request), type: 'end', commits: request.commits }, ({ error }) =>
@@ -97,7 +94,12 @@ function addPartitions(
   const partitions = [...new Set(found.flat())]
   if (!partitions.every((result) => typeof result === 'string'))
     return answer({ error: ErrorCode.operationNotAttempted })
-  ask(context, call, { ...callerOf(peer, request), ...beginning, partitions }, answer)
+  ask(context, call, beginning(peer, request, partitions), answer)
+}
+
+function beginning(peer: KafkaConnection, producer: ProducerFields, partitions: readonly string[]): CallTo<'add'> {
+  const { account } = peer.session!
+  return { ...callerOf(peer, producer), type: 'add', mayBegin: true, account, partitions, offsetPartitions: [] }
 }
 
 /** The address or the error of each partition. A client learns nothing about a stream to which it may not write. */

@@ -26,7 +26,7 @@ import { answerWhenDurable, unavailable } from './durable.ts'
 import { Participants } from './participants.ts'
 
 /** The fields with which a request names its producer. */
-interface ProducerFields {
+export interface ProducerFields {
   readonly transactionalId: string
   readonly producerId: number
   readonly producerEpoch: number

@@ -126,6 +126,32 @@ test.for(['bob', 'ann@north'])('%s can neither end nor fence the transaction of 
   expect([producer.end(true), cluster.committed()]).toEqual([none, ['x', 'x']])
 })
 
+test.for(['at once', 'later', 'after a restart'])(
+  'the transaction of a deleted user cannot be committed %s',
+  (when) => {
+    const { cluster, producer } = start({ logIns: true }, 'ann')
+    const accountsOfFile = () => {
+      const { accounts } = cluster.machine('a').broker.parts
+      vi.spyOn(accounts, 'of').mockImplementation((identity) => accounts.ofFile(identity!.user))
+      return accounts
+    }
+    accountsOfFile()
+    producer.write('deleted')
+    const other = new Producer(cluster, 'bob').write('other', ['t'])
+    if (when === 'after a restart') cluster.powerCycle('a')
+    accountsOfFile().remove('ann')
+    if (when !== 'at once') {
+      cluster.run(1000)
+      expect(cluster.committed(['s'])).toEqual([])
+    }
+    expect([producer.end(true), other.end(true)]).toEqual([producerFenced, none])
+    expect([new Producer(cluster, 'ann').write('new', ['s']).end(true), cluster.committed()]).toEqual([
+      none,
+      ['new', 'other'],
+    ])
+  },
+)
+
 test('leaked ids fill only the share of their user, stop no running producer, and expire early', () => {
   const { cluster, producer, broker } = start({ logIns: true, limits: { sessionBytes: 100_000 } }, 'ann')
   producer.write('x')
