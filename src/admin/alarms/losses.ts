@@ -38,7 +38,8 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
   'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',
 }
 const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
-const abandonedRemedy = 'nobody had read the queue: define it in the configuration, or raise limits.unusedSeconds'
+const abandonedRemedy =
+  'nobody had read the queue: raise its x-expires; if it has none, define it in the configuration, or raise limits.unusedSeconds'
 const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
 /** An output that reads a stream has no buffer to which a dead letter could return. */
 const rewindRemedy =
