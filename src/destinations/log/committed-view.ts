@@ -27,7 +27,7 @@ export class CommittedView {
     this.hidden = new OffsetSet(pages, `${name}/hidden`)
   }
 
-  /** `MessageLog.end`, unless a transaction holds readers back. A trim may have removed the first records of that. */
+  /** `MessageLog.end`, unless a transaction holds readers back. Retention may have removed the first records of that. */
   get end(): number {
     return this.heldFrom === Infinity ? this.#log.end : this.#log.seek(this.heldFrom)
   }

@@ -440,18 +440,11 @@ export class MessageStream extends Destination<StreamDefinition> {
     const isTooLarge = (): boolean =>
       log.messages > maxMessages || (log.bytes > maxBytes && log.bytes > maxBytesBefore(log.seek(offset) + 1))
     const isDue = (): boolean => log.messages > 0 && (isTooLarge() || nowMs >= this.#trimDueMs)
-    const { keptFrom } = this.transactions
     let removedTo = 0
     let steps = 0
     for (; steps < stepsPerRun && isDue(); steps++) {
-      offset = log.seek(offset)
-      if (offset >= keptFrom) {
-        // The next tick tries again.
-        this.#trimDueMs = 0
-        break
-      }
-      const segment = log.segmentAt(offset)
-      if (segment !== undefined && segment.summary.end <= keptFrom) {
+      const segment = log.segmentAt((offset = log.seek(offset)))
+      if (segment !== undefined) {
         const { messages, bytes, end } = segment.summary
         const isOld = arrivals.lastStoreMs(segment.summary) <= oldMs
         if (isOld || log.messages - messages >= maxMessages || log.bytes - bytes >= maxBytesBefore(end)) {

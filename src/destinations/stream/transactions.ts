@@ -41,8 +41,6 @@ const holder = 'Kafka transactions in partitions'
 const entryBytes = 1024
 /** An ended transaction refuses a late join for this time. The coordinator aborts one that is even later. */
 const keepEndedMs = 600_000
-/** Readers have at least this time for the messages that a transaction has held back, and at most twice as much. */
-const readMs = 15_000
 
 /**
  * The Kafka transactions that write to one stream. Only their coordinator decides them. Its calls may be repeated or late, and it
@@ -58,8 +56,6 @@ export class StreamTransactions {
   readonly #firsts = new Map<Entry, number>()
   /** Transactions whose marker is not durable yet, in the order of the markers. */
   #unsynced: { readonly first: number; readonly marker: number }[] = []
-  /** The lowest offsets from which readers were released in the present period of `readMs`, and in the previous one. */
-  #released = { present: Infinity, previous: Infinity, untilMs: 0 }
 
   constructor(stream: TransactionalStream, context: TransactionContext) {
     this.#stream = stream
@@ -81,11 +77,6 @@ export class StreamTransactions {
     return [...this.#entries.values()].flatMap((entry) =>
       entry.row.open ? { ...refOf(entry.row), ...entry.row.open, first: this.#firsts.get(entry) } : [],
     )
-  }
-
-  /** Retention keeps the messages from this offset on, because readers could not get them yet. */
-  get keptFrom(): number {
-    return Math.min(this.#stream.log.committed.heldFrom, this.#released.present, this.#released.previous)
   }
 
   /** What a move gives to `setRow` and `addPage` on the other node. */
@@ -150,14 +141,11 @@ export class StreamTransactions {
     if (this.#unsynced.length === 0 || this.#unsynced[0]!.marker >= durable) return
     this.#unsynced = this.#unsynced.filter(({ marker }) => marker >= durable)
     const firsts = [...this.#firsts.values(), ...this.#unsynced.map(({ first }) => first)]
-    this.#released.present = Math.min(this.#released.present, committed.heldFrom)
     committed.heldFrom = firsts.reduce((a, b) => Math.min(a, b), Infinity)
   }
 
   /** @param compactedTo compaction has removed the hidden messages before this offset */
   tick(nowMs: number, compactedTo: number): void {
-    if (nowMs >= this.#released.untilMs)
-      this.#released = { present: Infinity, previous: this.#released.present, untilMs: nowMs + readMs }
     for (const [entry, endedMs] of this.#ended) {
       if (nowMs - endedMs < keepEndedMs) break
       this.#forget(entry)

@@ -269,29 +269,9 @@ test('an open or aborted record replaces no value of a compacted stream, which k
   expect(partition.stream.context.tables.offsetPages.size).toBe(1)
 })
 
-test.for([{ maxMessages: 2 }, { maxBytes: 100 }, { maxAgeSeconds: 1 }])(
-  'the retention %o waits until readers could get a transaction',
-  (limit) => {
-    const partition = new Partition(limit)
-    const { cluster } = partition
-    const values = numbers(0, 40)
-    cluster.withSmallTail(stream)
-    partition.write(-1, ['earlier'])
-    partition.transact(1, values)
-    cluster.powerCycle('a')
-    cluster.run(40_000)
-    partition.end(1, 'commit', 0, 14_000)
-    expect(partition.stream.log.seek(0)).toBe(1)
-    expect(partition.read(committed, 1)).toEqual([...values, '(commit 1)'])
-    cluster.run(18_000)
-    expect(partition.stream.log.messages).toBeLessThan(5)
-  },
-)
-
-test('a trim removes open records, and the stable end stays within the partition', () => {
-  const partition = new Partition()
+test('retention removes open records, and the stable end stays within the partition', () => {
+  const partition = new Partition({ maxMessages: 2 })
   partition.transact(1, ['a', 'b', 'c', 'd'])
-  partition.stream.trim(2)
   partition.cluster.run(500)
   expect([partition.offsets(), partition.read(committed, 2)]).toEqual([[2, 4], []])
   partition.end(1, 'abort')
