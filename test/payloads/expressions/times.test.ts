@@ -125,3 +125,11 @@ test('a number of eight digits is a date if it can be one', () => {
     expect(parseTime(given, findTimeZone('Europe/Berlin'))?.ms).toBe(Date.UTC(2026, 0, 14, 23))
   expect(parseTime(20261315)?.ms).toBe(20261315000)
 })
+
+test.each([
+  ['20300131120005.000', '2030-01-31T12:00:05.000Z'],
+  ['20300131120005.25', '2030-01-31T12:00:05.250Z'],
+  [20300131120005.5, '2030-01-31T12:00:05.500Z'],
+])('%j, as GNSS modems send it, is no Unix time', (value, time) => {
+  expect(new Date(parseTime(value)!.ms).toISOString()).toBe(time)
+})

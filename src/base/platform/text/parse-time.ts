@@ -22,8 +22,8 @@ const extended = new RegExp(
 )
 /** As Unix times, these digits would be in 1970 or after 2500. */
 const basic = new RegExp(String.raw`^(19\d\d|20\d\d)(\d\d)(\d\d)(?:T(\d\d)(\d\d)(?:(\d\d)${zonePart}`, 'i')
-/** The same without the `T`, up to minutes, seconds or milliseconds. It may be a number. */
-const compact = /^(19\d\d|20\d\d)(\d\d)(\d\d)(\d\d)(\d\d)(?:(\d\d)(\d{3})?)?$/
+/** The same without the `T`, up to minutes, seconds, milliseconds or a fraction after a point. It may be a number. */
+const compact = /^(19\d\d|20\d\d)(\d\d)(\d\d)(\d\d)(\d\d)(?:(\d\d)(?:(?:\.|(?=\d{3}$))(\d+))?)?$/
 
 /** Whether a time is in the years 1 to 9999. */
 export function isInYearRange(ms: number): boolean {
