@@ -50,7 +50,7 @@ export function* restoreState(parts: BrokerParts, recovered: Recovered): Steps<v
     if (++items % itemsPerStep === 0) yield
   }
   parts.sessions.completeRestore(parts.retained)
-  const ofCluster = parts.stored.restore(internal)
+  const ofCluster = yield* parts.stored.restore(internal)
   if (cluster.alone) keepForCluster(parts, ofCluster)
 }
 

@@ -51,6 +51,7 @@ import { RemoteDestinations } from './remote/remote-destinations.ts'
 import { RestoredDestinations } from './restored-destinations.ts'
 import { recoverSessions } from './recovered-sessions.ts'
 import { unlessOutage } from '../store/replica-outage.ts'
+import type { Steps } from '../base/util/steps.ts'
 
 /** More destinations take turns, so that the cost of a tick does not grow with their number. */
 const destinationsPerTick = 1000
@@ -182,7 +183,7 @@ export class Destinations {
     this.moves = new Moves(moveContext, (address) => this.configured.get(address))
     // Before the first client connects.
     if (!parts.cluster.ready) parts.cluster.whenReady(() => this.#createConfigured())
-    parts.stored.onRestore(destinationPrefix, (sessions) => this.#restore(sessions))
+    parts.stored.onRestoreInSteps(destinationPrefix, (sessions) => this.#restore(sessions))
   }
 
   /** Creates and changes the destinations of a configuration. One that is no longer in it stays, with its messages. */
@@ -557,7 +558,7 @@ export class Destinations {
     return [this.self, Math.floor(this.clock.wall()), this.#parts.store.next, ++this.#ids].join('/')
   }
 
-  #restore(recovered: readonly RecoveredSession[]): void {
+  *#restore(recovered: readonly RecoveredSession[]): Steps<void> {
     const { tables } = this.#context.destinations
     const byAddress = recoverSessions(recovered, this.#context.destinations, this.#parts.store)
     const restored = new Map<string, HostedDestination | undefined>()
@@ -578,7 +579,7 @@ export class Destinations {
     StreamTransactions.restore(tables, (at) => restored.get(at)?.destination.transactions)
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
     for (const hosted of restored.values()) hosted?.beginRun(this.#newId())
-    this.restored.begin(restored.values())
+    yield* this.restored.begin(restored.values())
     this.#votes.restore()
     this.pending.restore()
     this.declared.deleteTransient()

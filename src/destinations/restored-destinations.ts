@@ -6,6 +6,7 @@ import type { StreamRanges } from './creation/stream-ranges.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 import { offsetAfterRestore, smallGapFor } from './log/gaps.ts'
 import type { Directory } from './remote/directory.ts'
+import type { Steps } from '../base/util/steps.ts'
 
 type RestoreParts = Pick<BrokerServices, 'clock' | 'cluster' | 'store' | 'host'>
 
@@ -36,7 +37,7 @@ export class RestoredDestinations {
   }
 
   /** Call it at each start, before a message is added. May wait for the disk. */
-  begin(all: Iterable<HostedDestination | undefined>): void {
+  *begin(all: Iterable<HostedDestination | undefined>): Steps<void> {
     const { marker } = this
     if (marker === undefined) return
     const { clock, cluster, store, host } = this.#parts
@@ -52,7 +53,7 @@ export class RestoredDestinations {
       if (hosted === undefined) continue
       const { kind } = hosted.state.definition
       if (mayHaveMoved && kind !== 'buffer') hosted.advance('restore')
-      if (kind === 'stream' || (kind === 'buffer' && replica)) skipOffsets(hosted, offsetAfter)
+      if (kind === 'stream' || (kind === 'buffer' && replica)) yield* skipOffsets(hosted, offsetAfter)
       const { address, logs } = hosted.destination
       if (address === transactionsAddress && !replica?.isFailover) hosted.update({ staleBefore: logs[0]!.end })
     }
@@ -76,10 +77,10 @@ export class RestoredDestinations {
 }
 
 /** May wait for the disk. */
-function skipOffsets(hosted: HostedDestination, offsetAfter: (end: number) => number): void {
+function* skipOffsets(hosted: HostedDestination, offsetAfter: (end: number) => number): Steps<void> {
   const log = hosted.destination.logs[0]!
   const gap = [log.end, offsetAfter(log.end)] as const
-  log.closeTail()
+  yield* log.closeTail()
   log.skipTo(gap[1])
   hosted.update({ gaps: [...log.gaps, gap] })
 }

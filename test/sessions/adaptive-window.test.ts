@@ -4,6 +4,7 @@ import { expect, test, vi } from 'vitest'
 import { type Definitions, queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import type { Limits } from '../../src/peers/limits/limits.ts'
 import { InProcessBroker } from '../support/in-process-broker.ts'
+import { finish } from '../../src/base/util/steps.ts'
 
 const answers = { puback: 0x40, pubrec: 0x50, pubcomp: 0x70 }
 
@@ -17,7 +18,7 @@ interface Setup {
 /** A subscriber that handles its packets in order, and only when it is told to. */
 function consumer({ qos = 1, limits = {}, properties = {}, destinations }: Setup = {}) {
   const server = new InProcessBroker({ limits, destinations })
-  server.broker.parts.stored.restore([])
+  finish(server.broker.parts.stored.restore([]))
   const client = server.client('consumer', { properties, keepalive: 0 }).subscribe('a', qos)
   const unread: [answer: number, packetId: number][] = []
   function read(): typeof unread {

@@ -13,6 +13,7 @@ import { saveFolder } from './golden/folders.ts'
 import { sizes } from './golden/make-state.ts'
 import { goldenPart } from './golden/parts.ts'
 import { machinesOf } from './golden/whole-state.ts'
+import { finish } from '../../src/base/util/steps.ts'
 
 // A store with a gateway, its devices, commands for them, and messages with their publisher. Format 12 has added these.
 
@@ -94,7 +95,7 @@ function makeGateways(to: string): void {
   const hub = cluster.client('a', 'hub', { username: 'home' })
   cluster.subscribe(hub, 'z/fan/set')
   cluster.publish(hub, 'z/fan', ['on'])
-  process.enter(() => logOf(broker).closeTail())
+  process.enter(() => finish(logOf(broker).closeTail()))
   cluster.publish(hub, 'z/lamp', ['on'])
   cluster.run(6000)
   send(broker, sensorsOf(broker), draft)

@@ -15,6 +15,7 @@ import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } fro
 import { LogSegment, searchSegments, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
 import { Tail, type LogEntry } from './tail.ts'
+import type { Steps } from '../../base/util/steps.ts'
 
 export interface LogContext extends StoredContext {
   readonly tables: DestinationTables
@@ -202,10 +203,13 @@ export class MessageLog {
     this.#wake()
   }
 
-  /** Empties the tail for `skipTo`. It gets a new session, because a replay allocates an entry for each offset in one. May wait for the disk. */
-  closeTail(): void {
+  /** Empties the tail for `skipTo`. It gets a new session, because a replay allocates an entry for each offset in one. */
+  *closeTail(): Steps<void> {
     const { tail } = this
-    while (tail.size > 0) this.#pack(true).next()
+    while (tail.size > 0) {
+      yield* this.#pack(true)
+      yield
+    }
     tail.delete()
     tail.number = 0
     tail.save()
@@ -271,6 +275,14 @@ export class MessageLog {
     const segment = this.#segmentOf(offset)!
     const content = segment.content ?? this.#load(segment, blocks)
     return content && this.#entryOf(segment, content, offset, needsOrigin)
+  }
+
+  /** Whether `read` must use the disk. Each message of a quiet tail may need that, because other records lie between them. */
+  needsDisk(offset: number): boolean {
+    const segment = this.segmentAt(offset)
+    if (segment?.content !== undefined) return false
+    const lsn = segment ? segment.lsnOf(segment.head) : this.tail.lsnOf(offset)
+    return lsn !== 0 && this.#store.peek(lsn) === undefined
   }
 
   /** As `read`, for many messages without another use of the store between them. It copies no segment that the store has in memory. */
@@ -481,7 +493,7 @@ export class MessageLog {
     store.whenDurable(store.behind ? store.sync() : 0, () => packings.release())
   }
 
-  /** Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk. */
+  /** Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk, or with `blocks` before each such wait. */
   *#pack(blocks = false): Generator<void, void> {
     const { tail } = this
     const first = tail.head
@@ -490,6 +502,7 @@ export class MessageLog {
     let offset = first
     let lastMs = 0
     for (; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
+      if (blocks && this.needsDisk(offset)) yield
       const entry = this.read(offset, blocks)
       if (entry === undefined) yield
       else {

@@ -42,7 +42,11 @@ export class DestinationDeparture {
   ) {
     this.#context = context
     this.#ended = ended
-    this.#copy = new LogCopy(hosted.destination, (step, rest) => this.#send(step, rest))
+    this.#copy = new LogCopy(
+      hosted.destination,
+      (step, rest) => this.#send(step, rest),
+      () => this.#sendMore(),
+    )
     this.#definition = JSON.stringify(hosted.state.definition)
     this.#changedMs = context.parts.now()
     if (hosted.life.is('departed') && this.#tryAdvance('restored')) this.#decide()
@@ -84,8 +88,10 @@ export class DestinationDeparture {
     if (!this.#tryAdvance(step.type)) return
     if (step.type === 'holding') this.#settle()
     else if (step.type === 'complete') this.#decide()
-    else if (this.isPreparing) this.#prepare()
-    else if (this.#state.is('copying')) this.#sendRest()
+    else {
+      this.#copy.confirm()
+      this.#sendMore()
+    }
   }
 
   /** A node that starts again before the cut may not know the subscription of the new node. */
@@ -117,6 +123,13 @@ export class DestinationDeparture {
 
   get #isSending(): boolean {
     return this.isPreparing || this.#state.is('copying') || this.#state.is('sent')
+  }
+
+  #sendMore(): void {
+    // The other node cannot answer while a batch is being read.
+    this.#changedMs = this.#context.parts.now()
+    if (this.isPreparing) this.#prepare()
+    else if (this.#state.is('copying')) this.#sendRest()
   }
 
   /** Each round sends what was appended during the one before it. */

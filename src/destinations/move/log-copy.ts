@@ -5,6 +5,7 @@ import { offsetPageCodec } from '../log/offset-set.ts'
 import { segmentOffsets } from '../log/segment-content.ts'
 import type { MoveStep, Removal } from './frames.ts'
 import { batchBytes, windowBatches } from './protocol.ts'
+import type { Steps } from '../../base/util/steps.ts'
 
 const removalsPerFrame = 4096
 const rowsPerFrame = 256
@@ -21,13 +22,18 @@ export class LogCopy {
   readonly #destination: Destination
   readonly #send: (step: MoveStep, rest?: RecordWriter) => void
   readonly #sendRemovalsSoon: () => void
-  /** Where the next batch begins, by log. */
+  readonly #resumeSoon: () => void
+  /** The first offset that is not in a batch, by log. */
   readonly #offsets: number[] = []
   readonly #removals: Removal[] = []
   /** Batches that are not durable on the other node. */
   #unconfirmed = 0
+  /** The batch that is partly read. */
+  #batch: Steps<void> | undefined = undefined
 
-  constructor(destination: Destination, send: (step: MoveStep, rest?: RecordWriter) => void) {
+  /** @param resume must call `sendMore`, unless the move has ended */
+  constructor(destination: Destination, send: (step: MoveStep, rest?: RecordWriter) => void, resume: () => void) {
+    this.#resumeSoon = destination.context.tasks.create(resume)
     this.#destination = destination
     this.#send = send
     this.#sendRemovalsSoon = destination.context.tasks.create(() => this.#sendRemovals())
@@ -59,10 +65,19 @@ export class LogCopy {
   }
 
   /** The other node has stored a batch, or is ready for the first one. */
-  sendMore(): void {
+  confirm(): void {
     this.#unconfirmed = Math.max(0, this.#unconfirmed - 1)
+  }
+
+  /** Each call waits for the disk once at most, so that clients are served in between. */
+  sendMore(): void {
     for (const [log, end] of this.ends.entries())
-      while (this.#offsets[log]! < end && this.#unconfirmed < windowBatches) this.#sendBatch(log, end)
+      while (this.#offsets[log]! < end && this.#unconfirmed < windowBatches) {
+        this.#batch ??= this.#sendBatch(log, end)
+        if (this.#batch.next().done !== true) return this.#resumeSoon()
+        this.#batch = undefined
+        this.#sendRemovals()
+      }
   }
 
   /** Sends the last removals. */
@@ -85,12 +100,17 @@ export class LogCopy {
   }
 
   /** Sends the next messages of a log that fit into one segment. */
-  #sendBatch(at: number, end: number): void {
+  *#sendBatch(at: number, end: number): Steps<void> {
     const log = this.#destination.logs[at]!
     const nowMs = this.#destination.context.clock.now()
     const batch = new RecordWriter(4096)
     let offset = log.seek(this.#offsets[at]!)
     for (; offset < end && batch.at < batchBytes; offset = log.seek(offset + 1)) {
+      if (log.needsDisk(offset)) {
+        this.#offsets[at] = offset
+        yield
+        if (!log.has(offset)) continue
+      }
       const entry = log.read(offset, true)
       if (entry === undefined) continue
       end = Math.min(end, offset + segmentOffsets)
@@ -115,6 +135,8 @@ export class LogCopy {
   }
 
   #sendRemovals(): void {
+    // A removal must not arrive before its message.
+    if (this.#batch !== undefined) return
     while (this.#removals.length > 0)
       this.#send({ type: 'removed', removals: this.#removals.splice(0, removalsPerFrame) })
   }

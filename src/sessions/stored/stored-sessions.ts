@@ -1,5 +1,6 @@
 import type { WillPacket } from '../../mqtt/packets.ts'
 import type { Lsn, QueueView, RecoveredSession, SessionState } from '../../store/port.ts'
+import type { Steps } from '../../base/util/steps.ts'
 
 /**
  * The queues of the broker itself, which the store keeps as sessions: how their client ids begin, and a description for users. No
@@ -71,7 +72,7 @@ export abstract class InternalSession implements StoredSession {
 export class StoredSessions {
   /** For checkpoints of the store. */
   readonly byNumber = new Map<number, StoredSession>()
-  readonly #restorers = new Map<string, (sessions: readonly RecoveredSession[]) => void>()
+  readonly #restorers = new Map<string, (sessions: readonly RecoveredSession[]) => Iterable<void>>()
 
   add(session: StoredSession): void {
     if (session.number !== 0) this.byNumber.set(session.number, session)
@@ -88,13 +89,21 @@ export class StoredSessions {
 
   /** `restore` is called at the start with the stored sessions of a feature, after those of the clients are restored. */
   onRestore(prefix: `\0${string}`, restore: (sessions: readonly RecoveredSession[]) => void): void {
+    this.onRestoreInSteps(prefix, (sessions) => {
+      restore(sessions)
+      return []
+    })
+  }
+
+  /** As `onRestore`, for long work. */
+  onRestoreInSteps(prefix: `\0${string}`, restore: (sessions: readonly RecoveredSession[]) => Iterable<void>): void {
     this.#restorers.set(prefix, restore)
   }
 
   /** @returns the sessions that no feature has asked for */
-  restore(sessions: readonly RecoveredSession[]): RecoveredSession[] {
+  *restore(sessions: readonly RecoveredSession[]): Steps<RecoveredSession[]> {
     for (const [prefix, restore] of this.#restorers)
-      restore(sessions.filter(({ clientId }) => clientId.startsWith(prefix)))
+      yield* restore(sessions.filter(({ clientId }) => clientId.startsWith(prefix)))
     const prefixes = [...this.#restorers.keys()]
     return sessions.filter(({ clientId }) => !prefixes.some((prefix) => clientId.startsWith(prefix)))
   }

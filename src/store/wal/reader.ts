@@ -11,6 +11,8 @@ import { finish } from '../../base/util/steps.ts'
 
 /** Bytes that a read takes from the start of a frame. */
 const aheadBytes = 256 * 1024
+/** Replaces `aheadBytes` for a blocking read that begins more than this far behind what the cache has. */
+const isolatedBytes = 16 * 1024
 /** Each read has a buffer outside of the cache. */
 const maxReads = 16
 const retryMs = 100
@@ -128,7 +130,8 @@ export class WalReader {
   readNow(lsn: Lsn): boolean {
     const segment = this.#segmentOf(lsn)
     if (!segment || this.#cache.has(lsn)) return this.#cache.find(lsn)
-    const error = this.#readBlocking(new RecordRead(segment, lsn, this.#cache, this.#options.key))
+    const bytes = lsn - this.#cache.gapAt(lsn).first > isolatedBytes ? isolatedBytes : aheadBytes
+    const error = this.#readBlocking(new RecordRead(segment, lsn, this.#cache, this.#options.key, bytes))
     if (error) this.#options.log.error({ fault: error, file: segment.name }, 'the log could not be read')
     // The caller cannot wait, and would record the loss of a message that is intact.
     if (error && lacksDescriptors(error)) this.#options.fail(error)
@@ -211,13 +214,15 @@ class RecordRead {
   readonly #cache: WalReadCache
   readonly #key: FrameKey
   readonly #end: Lsn
+  readonly #aheadBytes: number
   /** Start of the frame; 0: not known yet. */
   #frameStart = 0
   /** In the file. */
   position: number
   length: number
 
-  constructor(segment: Segment, lsn: Lsn, cache: WalReadCache, key: FrameKey) {
+  constructor(segment: Segment, lsn: Lsn, cache: WalReadCache, key: FrameKey, bytes = aheadBytes) {
+    this.#aheadBytes = bytes
     this.segment = segment
     this.lsn = lsn
     this.#cache = cache
@@ -228,11 +233,11 @@ class RecordRead {
     this.length = recordHead
     // A sequential reader continues with the first record of a frame.
     const first = Math.max(gap.first, segment.first + segmentHead)
-    if (first + frameHead === lsn) this.#readFrame(first, aheadBytes)
+    if (first + frameHead === lsn) this.#readFrame(first, bytes)
   }
 
   covers(lsn: Lsn): boolean {
-    return lsn >= (this.#frameStart || this.lsn) && lsn < this.lsn + aheadBytes
+    return lsn >= (this.#frameStart || this.lsn) && lsn < this.lsn + this.#aheadBytes
   }
 
   /**
@@ -247,7 +252,7 @@ class RecordRead {
       const recordBytes = Math.min(Math.max(recordHead, bytes.readUInt32LE(0)), 2 * aheadBytes)
       this.#cache.buffers.give(bytes)
       if (frame < segment.first + segmentHead || frame + frameHead > lsn) return false
-      this.#readFrame(frame, Math.max(aheadBytes, lsn - frame + recordBytes))
+      this.#readFrame(frame, Math.max(this.#aheadBytes, lsn - frame + recordBytes))
       return true
     }
     const frame = this.#frameStart

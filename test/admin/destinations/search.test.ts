@@ -4,6 +4,7 @@ import { searchedMessages, searchMs } from '../../../src/admin/destinations/sear
 import { Message } from '../../../src/base/message/message.ts'
 import { DestinationCluster, queue, stream } from '../../destinations/destination-cluster.ts'
 import { SimOperator } from '../sim-operator.ts'
+import { finish } from '../../../src/base/util/steps.ts'
 
 type Query = Omit<InputOf<typeof api.streams.peek>, 'name'>
 
@@ -69,7 +70,7 @@ test.each([
       const { broker, process } = cluster.machine(node)
       for (const { destination } of broker.destinations.hosted.values())
         process.enter(() => {
-          destination.logs[0]!.closeTail()
+          finish(destination.logs[0]!.closeTail())
           broker.parts.store.sync()
         })
       cluster.powerCycle(node)

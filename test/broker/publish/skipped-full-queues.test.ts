@@ -4,6 +4,7 @@ import { Message } from '../../../src/base/message/message.ts'
 import { DestinationCluster, queue } from '../../destinations/destination-cluster.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 import type { Broker } from '../../../src/broker/broker.ts'
+import { finish } from '../../../src/base/util/steps.ts'
 
 function submitWills(broker: Broker, count: number): Message[] {
   const topic = broker.parts.topics.named('t/a')
@@ -21,7 +22,7 @@ test.each([
 ])('a full queue drops a will that is routed %s', (_, hasBridge) => {
   const definition = { ...queueDefaults, filter: 't/#', maxMessages: 2 }
   const server = new InProcessBroker({ destinations: new Map([[queue, definition]]) })
-  server.broker.parts.stored.restore([])
+  finish(server.broker.parts.stored.restore([]))
   if (hasBridge) server.client('bridge', { properties: { userProperties: { 'producer-offset': '1' } } }).subscribe('#')
   const wills = submitWills(server.broker, 5)
   expect(stored(server.broker)).toBe(2)

@@ -8,6 +8,7 @@ import { noOrigin } from '../../../src/base/message/origin.ts'
 import { InProcessBroker } from '../../support/in-process-broker.ts'
 import { DestinationCluster, queue, stream } from '../destination-cluster.ts'
 import { numbers } from '../kit.ts'
+import { finish } from '../../../src/base/util/steps.ts'
 
 const key = 'level:2'
 const indexOf = (text: string, count: number) => partitionOfKey(Buffer.from(text), count)
@@ -44,7 +45,7 @@ const sizes = ({ machines }: DestinationCluster) =>
 test('a single broker has all partitions at its start', () => {
   const definition = { ...streamDefaults, filter: 't/#', partitions: 3, key }
   const server = new InProcessBroker({ destinations: new Map([[stream, definition]]) })
-  server.broker.parts.stored.restore([])
+  finish(server.broker.parts.stored.restore([]))
   const client = server.client('p')
   for (const text of numbers(0, 30)) client.publish(`t/${text}`, text)
   const counts = [...server.broker.destinations.hosted.values()].map(({ destination }) => destination.messages)

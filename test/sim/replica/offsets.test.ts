@@ -17,8 +17,8 @@ test('finds an inserted bug: a failover leaves no gap', { tags: ['full'] }, () =
     RestoredDestinations.prototype,
     'begin',
     (begin) =>
-      function (this: RestoredDestinations, all) {
-        if (!this.marker?.replica?.isFailover) begin.call(this, all)
+      function* (this: RestoredDestinations, all) {
+        if (!this.marker?.replica?.isFailover) yield* begin.call(this, all)
       },
   )
   onTestFinished(remove)
