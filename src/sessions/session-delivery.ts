@@ -174,6 +174,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
     const waits = seq === PushResult.waits
     if (waits) seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited)
+    // The entry has the lsn of the next record, so that record must be open before a listener can change a table.
+    if (seq > PushResult.kept) {
+      const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
+      this.context.store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
+    }
     if (
       (connection === undefined || outbox.lent !== undefined) &&
       isNew &&
@@ -181,12 +186,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       seq !== PushResult.refused
     )
       this.context.listeners.messageQueued(this, message, waits)
-    if (seq === PushResult.kept) this.retainedFeeds?.queued(message, qos)
+    if (seq >= PushResult.kept) this.retainedFeeds?.queued(message, qos)
     if (seq <= PushResult.kept) return false
-    const { store } = this.context
-    const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
-    store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
-    this.retainedFeeds?.queued(message, qos)
     if (qos === 2 && connection !== undefined) this.context.scheduler.pumpWhenDurable(this)
     return true
   }

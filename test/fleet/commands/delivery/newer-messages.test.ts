@@ -1,5 +1,8 @@
 import { expect, test, vi } from 'vitest'
 import { finish } from '../../../../src/base/util/steps.ts'
+import { TestCluster } from '../../../cluster/support/test-cluster.ts'
+import { accept, shareTables } from '../../../sim/commands/kit.ts'
+import { listOf } from '../../devices/kit.ts'
 import { InProcessBroker } from '../../../support/in-process-broker.ts'
 import { acknowledge, kept, payloadsOf, Plant } from './kit.ts'
 
@@ -109,4 +112,23 @@ test.each([
   const command = plant.command('open')
   plant.logIn('app').publish('set/pump', 'close', { qos: 1, messageId: 1 })
   expect(plant.outcomes(command)).toEqual([outcome])
+})
+
+test('a message that stops a roll-out by superseding its command is still delivered', () => {
+  const cluster = new TestCluster(['a'], { logIns: true, joinsAll: true, withBroker: shareTables })
+  cluster.run(3000)
+  const { broker } = cluster.machine('a')
+  const connect = (id: string) => cluster.client('a', id, { username: id, clean: false, version: 4 })
+  for (const id of ['pump', 'valve']) {
+    const device = connect(id)
+    cluster.subscribe(device, `set/${id}`)
+    device.disconnect()
+  }
+  cluster.run(3000)
+  accept(broker, listOf(broker), 'open', { topic: 'set/%u', stopAfter: { amount: 1, isPercent: false } })
+  connect('app').publish('set/valve', 'close', 1)
+  cluster.run(3000)
+  const valve = connect('valve')
+  cluster.run(1000)
+  expect([broker.commands.stopped.length, valve.received.length]).toEqual([1, 1])
 })
