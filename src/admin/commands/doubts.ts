@@ -62,7 +62,7 @@ export class Doubts {
   }
 }
 
-const identifyByRemedy = 'If a user has one device, set devices.identifyBy: user.'
+const identifyByRemedy = 'If a user has one device, set devices.identifyBy: user, and send the command again.'
 
 const otherIds = 'its user connects with other ids'
 

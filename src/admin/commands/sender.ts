@@ -63,12 +63,16 @@ export class CommandSender {
 
   /** @throws AdminProblem as `send` does, but not for an empty selection */
   async preview({ to, topic }: Pick<CommandRequest, 'to' | 'topic'>): Promise<CommandPreview> {
-    const trial = { to, topic, payload: '', encoding: 'utf8', expires: 1, answer: false } as const
-    const refusal = this.#parts.commands.check(draftOf(trial))
+    const { commands, clock } = this.#parts
+    const draft = draftOf({ to, topic, payload: '', encoding: 'utf8', expires: 1, answer: false })
+    const refusal = commands.check(draft)
     if (refusal !== undefined && 'kind' in refusal && refusal.kind === 'invalid') throw problemOf(refusal)
     let [total, connected] = [0, 0]
     let example: CommandPreview['example'] = null
-    const doubts = await selectDevices(this.#parts, to, ({ id, user, client, isConnected }) => {
+    const recipients = commands.newRecipients()
+    const doubts = await selectDevices(this.#parts, to, (device) => {
+      const { id, user, client, isConnected } = device
+      recipients.add(device)
       total++
       if (isConnected) connected++
       if (example !== null && example.id <= id) return
@@ -76,6 +80,8 @@ export class CommandSender {
       const resulting = topicFor(topic, user, client ?? '%c', id)
       if (resulting !== undefined) example = { id, topic: resulting }
     })
+    const obstacle = total > 0 ? await inSlices(commands.checkRecipients(draft, recipients), clock) : undefined
+    if (obstacle) throw problemOf(obstacle)
     return { total, connected, example, ...doubts, incomplete: [...doubts.incomplete] }
   }
 

@@ -115,6 +115,8 @@ export interface CommandList {
   /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
   check(draft: CommandDraft): Command | CommandRefusal | undefined
   newRecipients(): RecipientSet
+  /** Checks that a recipient can get the command, and stores nothing. */
+  checkRecipients(draft: CommandDraft, recipients: RecipientSet): Steps<CommandRefusal | undefined>
   /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
   accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal>
   /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */

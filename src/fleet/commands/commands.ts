@@ -175,6 +175,11 @@ export class Commands implements CommandList, OpenRecipients {
     return new NewRecipients(this.#parts.accountOf)
   }
 
+  *checkRecipients(draft: CommandDraft, recipients: RecipientSet): Steps<CommandRefusal | undefined> {
+    const chunks = yield* chunkRowsOf(draft, recipients as NewRecipients, 0)
+    return Array.isArray(chunks) ? undefined : chunks
+  }
+
   *accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal> {
     const { clock, host } = this.#parts
     const catalog = this.#catalog

@@ -78,6 +78,7 @@ test('a preview counts the recipients, and sends nothing', async () => {
   const example = { id: 'a', topic: 'd/a/100%' }
   expect(await preview(off.to, 'd/%c/100%%')).toMatchObject({ total: 3, connected: 3, example })
   expect(await preview({ group: 'none' }, 'd')).toMatchObject({ total: 0, example: null })
+  expect(await preview(off.to, 'd/%u')).toMatchObject({ status: 400, detail: containing('no device can get') })
   expect(await preview(off.to, 'd/#')).toMatchObject({ status: 400, detail: containing('topic: ') })
   expect((await commands.list()).total).toBe(0)
 })
