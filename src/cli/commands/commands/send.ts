@@ -251,7 +251,8 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   if (results.failed === 0 && ambiguous)
     throw new CliError(
       Exit.failure,
-      `the answer of ${plural(ambiguous, 'device')} may belong to another command: an earlier one on this answer topic is unanswered`,
+      `the answer of ${plural(ambiguous, 'device')} may belong to another command: an earlier one on this answer topic is unanswered, ` +
+        'or a bridge has repeated a retained answer',
     )
   const behindGateways = command.reasons['gateway-acknowledged']
   if (results.failed === 0 && behindGateways)

@@ -102,16 +102,12 @@ export class ClientSenders implements SenderConnection, Borrower {
     claims.sort((one, other) => (one.taker.command.id < other.taker.command.id ? 1 : -1))
     const selective = claims.filter(({ taker }) => taker.command.answerIf !== undefined)
     const [latest, ...rivals] = selective.length > 0 ? selective : claims
-    latest?.sender.answer(
-      latest.taker,
-      this.#answerTo(latest.taker.command, record, rivals.length > 0),
-      record.message.retain,
-    )
+    latest?.sender.answer(latest.taker, this.#answerTo(latest.taker.command, record, rivals.length > 0), record.message)
     for (const { taker } of rivals) this.#parts.commands.mark(taker, 'isContested')
   }
 
-  #answerTo(command: Command, record: OutputRecord, hasRivals: boolean): Answer {
+  #answerTo(command: Command, record: OutputRecord, isDoubtful: boolean): Answer {
     const isError = !this.#owner.conditionsOf(command).holds('succeedsIf', record)
-    return { payload: Uint8Array.from(record.message.payload()), isError, hasRivals }
+    return { payload: Uint8Array.from(record.message.payload()), isError, isDoubtful }
   }
 }

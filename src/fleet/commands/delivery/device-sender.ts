@@ -2,6 +2,7 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
+import { isCopyOf } from '../../../routing/bridge-id.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Session } from '../../../sessions/session.ts'
@@ -80,8 +81,8 @@ interface InFlight {
   readonly recipient: Recipient
   readonly history: CommandHistory
   readonly sentMs: number
-  /** The last retained message on the answer topic, which the device may have published before it got the command. */
-  state?: { readonly answer: Answer; readonly atMs: number }
+  /** The last message on the answer topic, which the device may have published before it got the command. */
+  early?: { readonly answer: Answer; readonly retainedMs?: number }
 }
 
 /** Sends the open commands of a device over one of its connections or that of its gateway, and takes its acknowledgements and answers. */
@@ -181,7 +182,7 @@ export class DeviceSender implements Timed {
     const copy = this.#inFlight.get(packetId)
     if (copy === undefined) return
     const { commands, clock } = this.#parts
-    const { recipient, history, sentMs, state } = copy
+    const { recipient, history, sentMs, early } = copy
     this.#inFlight.delete(packetId)
     this.#connection.byPacketId.delete(packetId)
     history.acknowledged(recipient.index)
@@ -191,9 +192,11 @@ export class DeviceSender implements Timed {
       return this.#resumeAfter(recipient)
     }
     commands.advance(recipient, 'acknowledged', this.deviceId === undefined ? undefined : 'gateway-acknowledged')
-    // An answer comes just before PUBACK, whereas a message that has crossed the command comes just after that was sent.
-    if (state === undefined || state.atMs - sentMs < clock.now() - state.atMs) return
-    this.#questionsOf(recipient)!.answer(recipient, state.answer)
+    if (early === undefined) return
+    const { answer, retainedMs } = early
+    // An answer comes just before PUBACK, whereas a state that has crossed the command comes just after that was sent.
+    if (retainedMs !== undefined && retainedMs - sentMs < clock.now() - retainedMs) return
+    this.#questionsOf(recipient)!.answer(recipient, answer)
     this.#resumeAfter(recipient)
   }
 
@@ -205,10 +208,14 @@ export class DeviceSender implements Timed {
     return [...this.#awaited.values()].filter((awaited) => awaited.filter === filter)
   }
 
-  /** Takes an answer without correlation data. */
-  answer(taker: Recipient, answer: Answer, isRetained: boolean): void {
-    const copy = isRetained && taker.command.answerIf === undefined ? this.#copyOf(taker) : undefined
-    if (copy && copy.sentMs < this.#startEndMs) copy.state = { answer, atMs: this.#parts.clock.now() }
+  /** Takes an answer without correlation data. A client that connects may first send messages from before the command. */
+  answer(taker: Recipient, answer: Answer, message: Message): void {
+    const { commands, clock } = this.#parts
+    const predatesConnection = Math.max(taker.command.createdMs, commands.dueMs(taker)) < this.#connection.connectedMs
+    if (predatesConnection && this.#client.bridge) return this.#answerAfterOutage(taker, answer, message)
+    const copy = taker.command.answerIf === undefined ? this.#copyOf(taker) : undefined
+    if (copy && message.retain && copy.sentMs < this.#startEndMs) copy.early = { answer, retainedMs: clock.now() }
+    else if (copy && predatesConnection) copy.early = { answer }
     else this.#questionsOf(taker)!.answer(taker, answer)
   }
 
@@ -224,6 +231,19 @@ export class DeviceSender implements Timed {
     this.#parts.wheel.cancel(this)
     this.#rateOf?.waiters.delete(this)
     for (const packetId of this.#inFlight.keys()) this.#connection.outbox.puback(packetId, 0)
+  }
+
+  /** A Mosquitto bridge that returns sends its backlog, and several copies of each retained message. */
+  #answerAfterOutage(taker: Recipient, answer: Answer, message: Message): void {
+    // It acknowledges a command before the device can answer.
+    if (this.isInFlight(taker)) return
+    const { commands, retained } = this.#parts
+    const questions = this.#questionsOf(taker)!
+    const known = message.retain ? retained.peek(message.topic.name) : undefined
+    if (known === undefined || !isCopyOf(known, message)) return questions.answer(taker, answer)
+    // All copies follow a command of an earlier connection, and must not take the place of its answer.
+    if (commands.progressOf(taker).atMs < this.#connection.connectedMs) return
+    questions.answer(taker, { ...answer, isError: false, isDoubtful: true })
   }
 
   #take(recipient: Recipient): void {

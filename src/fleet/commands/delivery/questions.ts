@@ -7,8 +7,8 @@ export interface Answer {
   readonly payload: Uint8Array
   /** It does not meet `succeedsIf`. */
   readonly isError: boolean
-  /** A command with another answer topic or another `answerIf` would have taken it too. */
-  readonly hasRivals: boolean
+  /** A command with another answer topic or another `answerIf` would have taken it too, or it may be an old copy. */
+  readonly isDoubtful: boolean
 }
 
 interface Outstanding {
@@ -110,12 +110,12 @@ export class Questions {
   }
 
   /** Takes an answer without correlation data. */
-  answer(taker: Recipient, { payload, isError, hasRivals }: Answer): void {
+  answer(taker: Recipient, { payload, isError, isDoubtful }: Answer): void {
     const commands = this.#commands
     const { id } = taker.command
     const others = this.#outstanding().filter(({ recipient }) => recipient.command.id !== id)
     const isAmbiguous =
-      hasRivals ||
+      isDoubtful ||
       commands.progressOf(taker).isContested ||
       this.#expectsSecondAnswer ||
       others.some((one) => this.#competes(one))
