@@ -253,10 +253,11 @@ export class CommandDelivery implements SenderOwner {
       this.#offerToGateway(name, recipient)
   }
 
-  /** A device that sleeps is nearly always offline, which would hide a wrong topic or a missing permission. */
+  /** A device that sleeps is nearly always offline, which would hide a wrong topic, a missing permission or the rate. */
   #noteOffline(recipient: Recipient): void {
     const { commands } = this.#parts
-    if (!isUnreachable(commands.progressOf(recipient).reason)) commands.advance(recipient, 'waiting')
+    const { reason } = commands.progressOf(recipient)
+    if (!isUnreachable(reason) && reason !== 'rate') commands.advance(recipient, 'waiting')
   }
 
   #queued(session: LocalSubscriber, message: Message, waits: boolean): void {

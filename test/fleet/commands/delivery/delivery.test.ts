@@ -383,6 +383,21 @@ describe('the rate', () => {
     expect(clients.flatMap(acknowledge)).toEqual(['fast'])
   })
 
+  test('stays the reason of a device that leaves before its turn, until it returns', () => {
+    const plant = new Plant(usersUpTo(2))
+    const command = plant.command('update', { devicesPerMinute: 6 }, all)
+    const wake = (user: string): string[] => {
+      const client = plant.logIn(user).subscribe('set/+', 1)
+      const got = acknowledge(client)
+      client.close()
+      return got
+    }
+    expect(['u0', 'u1'].flatMap(wake)).toEqual(['update'])
+    plant.advance(10_200)
+    expect(plant.outcomes(command)).toEqual(['acknowledged', 'waiting rate'])
+    expect(['u0', 'u1'].flatMap(wake)).toEqual(['update'])
+  })
+
   test('lets a command on another topic pass', () => {
     const plant = new Plant(usersUpTo(2))
     const clients = ['u0', 'u1'].map((user) => plant.logIn(user).subscribe('+/+', 1))
