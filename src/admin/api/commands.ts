@@ -34,7 +34,7 @@ const recipients = z
       .string()
       .optional()
       .describe(
-        'The id of a command: the recipients to which it was not sent before it stopped, expired or was cancelled.',
+        'The id of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded.',
       ),
     all: z.literal(true).optional().describe('Needed to select all devices without a condition.'),
     ...deviceSearch,

@@ -212,7 +212,7 @@ export class CommandCatalog {
   /** Each node decides this for itself, so a command also stops in a part of the cluster that has no leader. */
   #hasTooManyFailures(stored: StoredCommand): boolean {
     const limit = stored.header!.cancelledMs === undefined ? failureLimitOf(stored.header!) : undefined
-    return limit !== undefined && stored.counts(this.#context).results.failed >= limit
+    return limit !== undefined && stored.failures(this.#context) >= limit
   }
 
   #setPhase(stored: StoredCommand, phase: StoredCommand['phase']): void {

@@ -179,8 +179,9 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
   }
 }
 
-/** Whether the command has ended before it was sent to the recipient. */
-export function isRemaining({ state, reason }: Progress): boolean {
+/** Whether the command has ended or was superseded before it was sent to the recipient. */
+export function isRemaining({ state, reason, isOvertaken }: Progress): boolean {
+  if (reason === 'superseded') return !isOvertaken
   return (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement'
 }
 

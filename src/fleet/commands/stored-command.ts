@@ -5,6 +5,7 @@ import {
   type Circumstances,
   deriveProgress,
   isEnding,
+  isRemaining,
   isUnanswered,
   outcomeAt,
   outcomeChars,
@@ -78,6 +79,16 @@ export class StoredCommand {
       )
         return true
     return false
+  }
+
+  /** The failed recipients that count for `stopAfter`. The remaining ones say nothing about the command. */
+  failures(circumstances: Circumstances): number {
+    let failures = 0
+    for (const [kind, count] of this.tally) {
+      const progress = deriveProgress(kind, this.header!, circumstances)
+      if (progress.result === 'failed' && !isRemaining(progress)) failures += count
+    }
+    return failures
   }
 
   counts(circumstances: Circumstances): CommandCounts {

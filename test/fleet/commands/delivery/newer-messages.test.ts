@@ -1,4 +1,5 @@
 import { expect, test, vi } from 'vitest'
+import { isRemaining } from '../../../../src/fleet/commands/outcomes.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
 import { accept, shareTables } from '../../../sim/commands/kit.ts'
@@ -89,6 +90,23 @@ test.each([true, false])('a command that a message has followed is not repeated;
   )
 })
 
+test.each([false, true])('a superseded device stops a roll-out only if it got a copy: %s', (gotCopy) => {
+  const { plant, publish } = start()
+  const { commands } = plant.broker
+  plant.connect({ clientId: 'spare' }).close()
+  const pump = plant.connect(kept).subscribe('set/+', 1)
+  if (!gotCopy) pump.close()
+  const command = plant.command('update', { stopAfter: { amount: 1, isPercent: false } })
+  publish('status')
+  acknowledge(plant.connect(kept))
+  const progress = commands.progressOf({ command, index: plant.outcomes(command).indexOf('refused superseded') })
+  expect([progress.reason, commands.stopped.length > 0, isRemaining(progress)]).toEqual([
+    'superseded',
+    gotCopy,
+    !gotCopy,
+  ])
+})
+
 test('a queued message causes no search while no command is open', () => {
   const { plant, publish } = start()
   plant.connect(kept).subscribe('set/+', 1).close()
@@ -114,7 +132,7 @@ test.each([
   expect(plant.outcomes(command)).toEqual([outcome])
 })
 
-test('a message that stops a roll-out by superseding its command is still delivered', () => {
+test('a message is delivered although a table changes while it supersedes a command', () => {
   const cluster = new TestCluster(['a'], { logIns: true, joinsAll: true, withBroker: shareTables })
   cluster.run(3000)
   const { broker } = cluster.machine('a')
@@ -125,10 +143,12 @@ test('a message that stops a roll-out by superseding its command is still delive
     device.disconnect()
   }
   cluster.run(3000)
-  accept(broker, listOf(broker), 'open', { topic: 'set/%u', stopAfter: { amount: 1, isPercent: false } })
+  accept(broker, listOf(broker), 'open', { topic: 'set/%u' })
+  const { commands } = broker
+  vi.spyOn(commands, 'advance').mockImplementationOnce(({ command }) => commands.cancel(command.id))
   connect('app').publish('set/valve', 'close', 1)
   cluster.run(3000)
   const valve = connect('valve')
   cluster.run(1000)
-  expect([broker.commands.stopped.length, valve.received.length]).toEqual([1, 1])
+  expect([commands.latest(1)[0]!.cancelledMs, valve.received.length]).toEqual([expect.any(Number), 1])
 })
