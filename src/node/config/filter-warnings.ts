@@ -1,4 +1,6 @@
 import { plainKey } from '../../admin/api/destination-settings.ts'
+import { nameLevel } from '../../fleet/devices/gateways/device-topic.ts'
+import { filtersOverlap } from '../../outputs/bridges/settings.ts'
 import type { KeyPath } from './readings.ts'
 
 // Filters that are valid, but probably match nothing. In YAML, `a, b` is one filter.
@@ -39,7 +41,30 @@ export function filterWarnings(written: unknown, remedy?: string): [KeyPath, str
       return warning === undefined ? [] : [[path, warning]]
     }),
   )
-  return [...ofFilters, ...prefixWarnings(written), ...keyWarnings(written)]
+  return [...ofFilters, ...prefixWarnings(written), ...keyWarnings(written), ...attributeWarnings(written)]
+}
+
+/** Finds attributes from a topic like `site/+/info`, if only `site/%d/data` names devices. */
+function attributeWarnings(written: unknown): [KeyPath, string][] {
+  const entries = [[], ['topic']].flatMap((keys) => textsAt(written, ['devices', 'topics', ...keys], []))
+  const patterns = entries.map(([, pattern]) => pattern)
+  return textsAt(written, ['devices', 'attributes', '*', 'filter'], []).flatMap(
+    ([path, filter]): [KeyPath, string][] => {
+      if (patterns.some((pattern) => filtersOverlap(pattern.replace(nameLevel, '+'), filter))) return []
+      const [missing] = patterns.flatMap((pattern) => siblingPattern(pattern, filter) ?? [])
+      if (missing === undefined) return []
+      const effect = 'no entry of devices.topics matches it, so the client that publishes gets the attribute'
+      return [[path, `${effect}; if that is a gateway, add ${JSON.stringify(missing)} to devices.topics`]]
+    },
+  )
+}
+
+/** The filter with `%d` where the pattern has it. Undefined: it has no `+` there, or they differ before that level. */
+function siblingPattern(pattern: string, filter: string): string | undefined {
+  const [named, levels] = [pattern.split('/'), filter.split('/')]
+  const nameAt = named.indexOf(nameLevel)
+  const beginsAlike = filtersOverlap(named.slice(0, nameAt).join('/'), levels.slice(0, nameAt).join('/'))
+  return beginsAlike && levels[nameAt] === '+' ? levels.with(nameAt, nameLevel).join('/') : undefined
 }
 
 /** `level:N` counts from 1, and `levels[N]` of an expression from 0. */

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { loadConfig } from '../../../src/node/config/config.ts'
+import { filterWarnings } from '../../../src/node/config/filter-warnings.ts'
 import { maxAttributePayloadBytes } from '../../../src/fleet/devices/payload-attributes.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { recordOf } from '../../outputs/payload-record.ts'
@@ -95,4 +96,20 @@ test('an attribute reads the binary format of its topic', () => {
   const [attribute] = load({ file }).devices!.attributes
   const values = ['a162667707', 'a1626677'].map((hex) => attribute!.valueOf(recordOf(Buffer.from(hex, 'hex')).message))
   expect(values).toEqual(['7', undefined])
+})
+
+test.for<[string, unknown[], string | undefined]>([
+  ['site/+/info', ['site/%d/data'], 'site/%d/info'],
+  ['site/+/info', ['other/%d', { topic: 'site/%d' }], 'site/%d/info'],
+  ['north/+/info', ['+/%d/data'], 'north/%d/info'],
+  ['+/+/info', ['north/%d/data'], '+/%d/info'],
+  ['site/+/info', ['site/%d/data', 'site/%d/info'], undefined],
+  ['site/+/info', ['site/%d/#'], undefined],
+  ['site/+/#', ['site/%d/data'], undefined],
+  ['site/bridge/info', ['site/%d'], undefined],
+  ['gateways/+/info', ['site/%d/data'], undefined],
+  ['site/+/info', [], undefined],
+])('an attribute from %s beside the topics %j lacks the entry %s', ([filter, topics, entry]) => {
+  const warning = [['devices', 'attributes', 'fw', 'filter'], expect.stringContaining(`add "${entry}"`)]
+  expect(filterWarnings({ devices: { topics, attributes: { fw: { filter } } } })).toEqual(entry ? [warning] : [])
 })
