@@ -210,8 +210,8 @@ export class DeviceSender implements Timed {
 
   /** Takes an answer without correlation data. A client that connects may first send messages from before the command. */
   answer(taker: Recipient, answer: Answer, message: Message): void {
-    const { commands, clock } = this.#parts
-    const predatesConnection = Math.max(taker.command.createdMs, commands.dueMs(taker)) < this.#connection.connectedMs
+    const { clock } = this.#parts
+    const predatesConnection = this.#firstDueMs(taker) < this.#connection.connectedMs
     if (predatesConnection && this.#client.bridge) return this.#answerAfterOutage(taker, answer, message)
     const copy = taker.command.answerIf === undefined ? this.#copyOf(taker) : undefined
     if (copy && message.retain && copy.sentMs < this.#startEndMs) copy.early = { answer, retainedMs: clock.now() }
@@ -244,6 +244,11 @@ export class DeviceSender implements Timed {
     // All copies follow a command of an earlier connection, and must not take the place of its answer.
     if (commands.progressOf(taker).atMs < this.#connection.connectedMs) return
     questions.answer(taker, { ...answer, isError: false, isDoubtful: true })
+  }
+
+  /** The Unix time from which the device can get the command. */
+  #firstDueMs(recipient: Recipient): number {
+    return Math.max(recipient.command.createdMs, this.#parts.commands.dueMs(recipient))
   }
 
   #take(recipient: Recipient): void {
@@ -412,7 +417,9 @@ export class DeviceSender implements Timed {
       this.#rateOf = history
       return 'rate'
     }
-    if (delivery.qos > 0) history.sent(recipient.index, isRepeat)
+    // The pauses are for a device that reconnects. Copies for its half-open connections must not delay the one that reaches it.
+    const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < this.#firstDueMs(recipient)
+    if (delivery.qos > 0 && !isParallel) history.sent(recipient.index, isRepeat)
     this.#questionsOf(recipient)?.asked(recipient, isRepeat)
     return void this.#send(recipient, history, message, delivery)
   }
