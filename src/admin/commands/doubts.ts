@@ -53,11 +53,12 @@ export class Doubts {
     if (this.#ofList.length > 0) incomplete.push(`The selection may be incomplete: ${this.#ofList.join(', and ')}.`)
     const ids = [
       this.#assumed.count > 0 &&
-        `No client id is known for ${this.#assumed.text}, so the first client of the user gets the command, and godwit ` +
+        `No client id is known for ${this.#assumed.text}, so only the first client of the user gets the command, and godwit ` +
           'cannot tell whether the selection is incomplete.',
       this.#replaced.count > 0 && otherIdsText(this.#replaced.first!),
     ].filter(Boolean)
-    if (ids.length > 0) incomplete.push(`${ids.join(' ')} ${identifyByRemedy}`)
+    if (ids.length > 0)
+      incomplete.push(`${ids.join(' ')} ${identifyByRemedy} If it has several, give each a fixed client id.`)
     return { incomplete, isMissingDevices: this.#isMissingDevices }
   }
 }

@@ -17,9 +17,13 @@ export function quotedName(name: string): string {
   return JSON.stringify(name.length > maxNameChars ? `${cutText(name, maxNameChars)}…` : name)
 }
 
+function tenantText(tenant: string | undefined): string {
+  return tenant === undefined ? '' : ` of the tenant ${quotedName(tenant)}`
+}
+
 /** For example `nameless clients share the user "pumps"`. */
 export function gapSubject({ user, tenant, namedDevice }: ListGap): string {
-  const ofTenant = tenant === undefined ? '' : ` of the tenant ${quotedName(tenant)}`
+  const ofTenant = tenantText(tenant)
   if (user === undefined) return `nameless clients${ofTenant} have no user`
   const beside = namedDevice === undefined ? '' : ` with the device ${quotedName(namedDevice)}`
   return `nameless clients share the user ${quotedName(user)}${ofTenant}${beside}`
@@ -37,6 +41,21 @@ export function gapTest(filter: DeviceFilter): (gap: ListGap) => boolean {
   return ({ device }) => connected !== true && isSelected(device)
 }
 
+function gapText(gap: ListGap, subject: string): string {
+  const { user, tenant, namedDevice, connected, most } = gap
+  // Idle devices and the half-open connections of one device look the same until an older connection sends a packet.
+  if (user !== undefined && namedDevice === undefined && connected > 1 && most < 2)
+    return (
+      `The ${subject} may be incomplete or have duplicates: the user ${quotedName(user)}${tenantText(tenant)} has ${connected} ` +
+      'nameless connections, and godwit cannot tell several devices from one with half-open connections. ' +
+      'For one device, set devices.identifyBy: user. For several, give each a fixed client id.'
+    )
+  return (
+    `The ${subject} is incomplete, because ${gapSubject(gap)}: ${connectedText(gap)}, and godwit cannot tell who is ` +
+    'missing. Give each a fixed client id, or a user of its own with devices.identifyBy: user.'
+  )
+}
+
 /** Collects a few sentences for any number of gaps. */
 export class GapTexts {
   readonly #first: ListGap[] = []
@@ -49,11 +68,7 @@ export class GapTexts {
   /** @param subject what is incomplete, such as `list` */
   sentences(subject: string): string[] {
     const shown = this.#first.slice(0, this.#count > maxListed ? maxListed - 1 : maxListed)
-    const texts = shown.map(
-      (gap) =>
-        `The ${subject} is incomplete, because ${gapSubject(gap)}: ${connectedText(gap)}, and godwit cannot tell who is ` +
-        'missing. Give each a fixed client id, or a user of its own with devices.identifyBy: user.',
-    )
+    const texts = shown.map((gap) => gapText(gap, subject))
     const others = this.#count - shown.length
     return others === 0 ? texts : [...texts, `The same applies to ${counted(others, 'further user')}.`]
   }
