@@ -57,13 +57,16 @@ export class Doubts {
           'cannot tell whether the selection is incomplete.',
       this.#replaced.count > 0 && otherIdsText(this.#replaced.first!),
     ].filter(Boolean)
-    if (ids.length > 0)
-      incomplete.push(`${ids.join(' ')} ${identifyByRemedy} If it has several, give each a fixed client id.`)
+    const remedies = [identifyByRemedy, 'If it has several, give each a fixed client id.']
+    if (this.#replaced.count > 0) remedies.push(resendRemedy)
+    if (ids.length > 0) incomplete.push([...ids, ...remedies].join(' '))
     return { incomplete, isMissingDevices: this.#isMissingDevices }
   }
 }
 
-const identifyByRemedy = 'If a user has one device, set devices.identifyBy: user, and send the command again.'
+const identifyByRemedy = 'If a user has one device, set devices.identifyBy: user.'
+/** Only for a replaced id. Other recipients get the first command, and would run it twice. */
+const resendRemedy = 'Then send the command again to the devices with other ids.'
 
 const otherIds = 'its user connects with other ids'
 
@@ -74,5 +77,5 @@ function otherIdsText({ id }: Device): string {
 /** Adds to the sentences of a command that this recipient `hasOtherIds`, unless they say that of one already. */
 export function withOtherIds(incomplete: readonly string[], device: Device): string[] {
   const isSaid = incomplete.some((sentence) => sentence.includes(otherIds))
-  return isSaid ? [...incomplete] : [...incomplete, `${otherIdsText(device)} ${identifyByRemedy}`]
+  return isSaid ? [...incomplete] : [...incomplete, `${otherIdsText(device)} ${identifyByRemedy} ${resendRemedy}`]
 }
