@@ -130,7 +130,10 @@ export class Gateways {
   /** A client that has run beside a gateway, or is known as another one, gets only the devices that it reports for. */
   #succeeds(key: string, reporter: Reporter, reportedMs: number): boolean {
     const last = this.#changes.lastConnection(key)
-    if (last === undefined || this.#context.runs.isLive(last) || reporter.hasFixedId) return false
+    const { runs } = this.#context
+    if (last === undefined || runs.isLive(last) || reporter.hasFixedId) return false
+    // A connection of an earlier run precedes the reporter, even if the machine has started with a late clock.
+    if (last.node === runs.node && last.run !== runs.run) return true
     const written = this.#context.table.gateways.rowOf(key)?.lastMessageMs ?? 0
     return reporter.atMs >= Math.max(last.atMs, reportedMs, written, this.#changes.get(key)?.lastMessageMs ?? 0)
   }
