@@ -78,6 +78,27 @@ test('with the topics of the guide, shows the gateway of a device, and says when
   await expect.poll(() => out('ls')).toMatch(/^front door\tactive\tno\t.*its gateway hub is not connected/m)
 })
 
+test('names the other user with which a gateway has returned', async () => {
+  const files = new AuthFiles()
+  await files.users({ ann: { password: 'secret' }, bob: { password: 'secret' } })
+  const { auth, devices } = files.config('auth: { users: users.yaml }\ndevices: { topics: [z/%d] }')
+  const broker = await startAdministered({ hasher: blockingHasher, config: { auth, devices } })
+  for (const [username, why] of [
+    ['ann', /its gateway hub-ann is not connected/],
+    ['bob', /the user bob has published under its name.*godwit devices rm/],
+    ['ann', /its gateway hub-ann is not connected/],
+  ] as const) {
+    const gateway = await RawClient.connect(broker, 5, {
+      clientId: `hub-${username}`,
+      username,
+      password: Buffer.from('secret'),
+    })
+    gateway.send({ cmd: 'publish', topic: 'z/lamp', payload: 'x', qos: 0, dup: false, retain: false })
+    gateway.send({ cmd: 'disconnect' })
+    await expect.poll(async () => (await broker.run(['devices', 'ls'])).out).toMatch(why)
+  }
+})
+
 test('--where says how it reads a bound that is both a version and a decimal number', async () => {
   const { run } = await fleet()
   for (const command of ['ls', 'summary'])

@@ -2,6 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { boundWarnings } from '../../api/attribute-conditions.ts'
 import type { DeviceItem } from '../../api/devices.ts'
+import { refusalAfterGateway } from '../../api/gateway-refusal.ts'
 import { api } from '../../api/index.ts'
 import { DeviceCounts, deviceStates } from '../components/device-counts.tsx'
 import { Badge, Card } from '../components/display.tsx'
@@ -122,6 +123,8 @@ export function untilText(until: string): string {
 /** Why a device does not report. Undefined: it does. */
 export function whyOf(device: DeviceItem): string | undefined {
   const { state, connected, gateway, lastMessage, lastDisconnect, lastRefusal } = device
+  const refusal = refusalAfterGateway(device)
+  if (refusal !== undefined) return `Since its gateway has left, ${refusal}`
   if (gateway?.connected === false) return `Its gateway ${gateway.client} is offline`
   if (state === 'active') return undefined
   if (gateway) return 'Its gateway is connected, but does not report it'

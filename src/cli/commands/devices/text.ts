@@ -1,5 +1,6 @@
 import { untilText } from '../../../peers/access/login/old-password.ts'
 import type { DeviceItem, DeviceSummary } from '../../../admin/api/devices.ts'
+import { refusalAfterGateway } from '../../../admin/api/gateway-refusal.ts'
 import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
 import { type Column, numbers, shortened } from '../../support/output.ts'
 import { ageText, plural } from '../../support/text.ts'
@@ -11,8 +12,10 @@ function agoText(time: string): string {
 }
 
 /** Why a device does not report. */
-function whyOf({ state, connected, gateway, lastDisconnect, lastRefusal }: DeviceItem): string | undefined {
-  if (gateway?.connected === false) return `its gateway ${gateway.client} is not connected`
+function whyOf(device: DeviceItem): string | undefined {
+  const { state, connected, gateway, lastDisconnect, lastRefusal } = device
+  if (gateway?.connected === false)
+    return refusalAfterGateway(device) ?? `its gateway ${gateway.client} is not connected`
   if (state === 'refused') return lastRefusal?.reason
   if (state !== 'silent') return undefined
   if (gateway) return `its gateway ${gateway.client} is connected, but reports nothing for it`
