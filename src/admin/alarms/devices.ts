@@ -38,7 +38,9 @@ export function gatewayAlarms(gateways: readonly LostGateway[]): AlarmCause[] {
       reason: 'gateway',
       names,
       text: `${namesText(names)} is the gateway of ${counted(silent, 'silent device')}, and is not connected${why}`,
-      remedy: 'check the gateway and its network; godwit events --type refused shows whether it is locked out',
+      remedy:
+        'check the gateway and its network; godwit events --type refused shows whether it is locked out; ' +
+        'if it now has another user, remove its devices with godwit devices rm',
     }
   })
 }
@@ -50,7 +52,7 @@ export function namelessAlarms(overdue: readonly ListGap[]): AlarmCause[] {
     reason: 'nameless',
     names: definedOnly({ user: shortened(gap.user!), tenant: gap.tenant }),
     text: `${gapSubject(gap)}, and only ${connectedText(gap)}: godwit cannot tell who is missing`,
-    remedy: gapRemedy,
+    remedy: `${gapRemedy}; a closed tool with this user, such as MQTT Explorer, also counts as missing`,
   }))
 }
 
