@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that test/system/interop, test/system/faults, test/system/net and the benchmarks use, and stops their services.
-# Installs Node-RED into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
+# Installs Node-RED and @platformatic/kafka into .peers, and with micromamba also Helm, Docker Compose, oauth2-proxy, librdkafka and RabbitMQ.
 # Does nothing when all of them are installed.
 # With the argument `replica`: those of test/system/postgres; with `ui`: those of test/system/ui; with `platforms`: those of test/system/platforms.
 # With `replica` and micromamba, it also installs MySQL, unless TEST_SIZE is smaller than `full`.
@@ -38,6 +38,15 @@ if [ "${1:-peers}" = peers ] && [ ! -e "$peers/node-red-$node_red" ]; then
   mkdir "$peers"
   npm install --prefix "$peers" --ignore-scripts --omit=optional --no-audit --no-fund --loglevel=error "node-red@$node_red"
   touch "$peers/node-red-$node_red"
+fi
+
+# This client runs on Node.js 20, but two of its packages ask for 22, so `npm ci` would warn.
+platformatic=1.35.0
+if [ "${1:-peers}" = peers ] && [ ! -e "$peers/platformatic/$platformatic" ]; then
+  echo "peers: installing @platformatic/kafka $platformatic"
+  mkdir -p "$peers/platformatic"
+  npm install --prefix "$peers/platformatic" --ignore-scripts --no-audit --no-fund --loglevel=error "@platformatic/kafka@$platformatic"
+  touch "$peers/platformatic/$platformatic"
 fi
 
 # Debian 12 has neither Helm nor oauth2-proxy, and only an old Docker Compose.

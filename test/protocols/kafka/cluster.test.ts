@@ -1,4 +1,3 @@
-import * as library from '@platformatic/kafka'
 import { expect, test } from 'vitest'
 import { kafkaAddressAlarms } from '../../../src/admin/alarms/settings.ts'
 import { describeCluster } from '../../../src/protocols/kafka/describe-cluster.ts'
@@ -28,19 +27,6 @@ test.each([0, 1, 2])('DescribeCluster %i agrees with Metadata', (version) => {
     clusterId,
     controllerId,
     authorizedOperations,
-  })
-})
-
-test('another client library reads the answer to DescribeCluster', () => {
-  const { client } = start()
-  const { clusterId } = client.call(describeCluster, {}, 1)
-  const reader = library.Reader.from(client.received.at(-1)!).skip(5)
-  expect(library.describeClusterV1.parseResponse(0, describeCluster.key, 1, reader)).toMatchObject({
-    clusterId,
-    brokers: [
-      { host: 'a', port: 9092 },
-      { host: 'b', port: 9092 },
-    ],
   })
 })
 

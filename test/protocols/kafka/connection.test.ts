@@ -1,4 +1,3 @@
-import * as library from '@platformatic/kafka'
 import { expect, test, vi } from 'vitest'
 import { apiVersions } from '../../../src/protocols/kafka/tables/api-versions.ts'
 import { KafkaConnection, type OpenRequest } from '../../../src/protocols/kafka/connection.ts'
@@ -24,22 +23,12 @@ test.each([0, 1, 2, 3])('ApiVersions %i lists the APIs', (version) => {
   expect(start().client.call(apiVersions, {}, version).apis).toContainEqual({ key: 18, minVersion: 0, maxVersion: 3 })
 })
 
-/** An independent reader of the responses. */
-const libraryApis = Object.values(library) as unknown as {
-  readonly api?: { readonly key: number; readonly version: number }
-  parseResponse(id: number, key: number, version: number, reader: library.Reader): unknown
-}[]
-
 test.each(Object.entries(missingApis))('%s is not advertised, and gets an error in each version', (_, { api }) => {
   const { client } = start()
   const topics = [{ name: 't', partitions: [{ index: 1 }] }]
   const request = { topics, items: [{ name: 't', configs: [{}], topics }] }
   for (let version = 0; version <= api.maxVersion; version++) {
     expect(JSON.stringify(client.call(api, request, version))).toContain('"errorCode":35')
-    const other = libraryApis.find((each) => each.api?.key === api.key && each.api.version === version)
-    if (other === undefined) continue
-    const reader = library.Reader.from(client.received.at(-1)!).skip(version < api.flexibleFrom ? 4 : 5)
-    expect(() => other.parseResponse(0, api.key, version, reader)).toThrow(library.ResponseError)
   }
   expect(client.call(apiVersions, {}).apis.map(({ key }) => key)).not.toContain(api.key)
 })

@@ -34,7 +34,8 @@ async function kafkajs() {
 }
 
 async function platformatic() {
-  const { Consumer, Producer } = await import('@platformatic/kafka')
+  const main = '../../../../.peers/platformatic/node_modules/@platformatic/kafka/dist/index.js'
+  const { Consumer, Producer } = await import(main)
   const options = { clientId: 'test', bootstrapBrokers: [broker] }
   if (role === 'produce') {
     const producer = new Producer(options)

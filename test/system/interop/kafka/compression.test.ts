@@ -1,14 +1,16 @@
-import { compressionsAlgorithms } from '@platformatic/kafka'
 import { expect, test } from 'vitest'
-import { compressors } from '../../src/outputs/kafka/compression.ts'
-import { SimulationRandom } from '../sim/random.ts'
-import { searchSeeds } from '../support/search.ts'
+import { compressors } from '../../../../src/outputs/kafka/compression.ts'
+import { SimulationRandom } from '../../../sim/random.ts'
+import { caseCount } from '../../../support/size.ts'
+import { library } from './platformatic.ts'
 
+const { compressionsAlgorithms } = library
+const seeds = Array.from({ length: caseCount(3, 200) }, (_, seed) => seed)
 const names = ['gzip', 'snappy', 'lz4'] as const
 /** The lengths at which an encoding changes. */
 const lengths = [1, 4, 12, 13, 14, 15, 18, 19, 60, 61, 64, 65, 269, 270, 274, 65_535, 65_536, 65_537]
 
-searchSeeds('another library reads what is compressed', [3, 200], (seed) => {
+test.each(seeds)('another library reads what is compressed, with the seed %i', (seed) => {
   const random = new SimulationRandom(seed)
   for (let round = 0; round < 20; round++) {
     const parts = Array.from({ length: 1 + random.below(5) }, () => {
