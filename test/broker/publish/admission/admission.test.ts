@@ -107,6 +107,8 @@ describe('$delayed', () => {
     if (change === 'the user is deleted') await site.writeUsers(['door']).then(() => site.reload())
     const door = await subscriber(site)
     await site.clock.advance('62s')
+    // Until this call, the user is only missing, and its message waits.
+    if (change === 'the user is deleted') await site.broker.node.deleteMissingUsers('eve', false)
     await expect.poll(() => site.broker.node.broker.parts.delayed.size).toBe(0)
     expect(await topicsOf(door)).toEqual(expected)
   })
