@@ -10,8 +10,11 @@ import { connectPacket } from '../../support/raw.ts'
 
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
-/** The tables of the broker double their size, so twice this number fills them to the same degree. */
-const clients = 5000
+/**
+ * The tables of the broker double their size, so twice this number fills them to the same degree. Readings of the same heap differ
+ * by up to a page of 256 KiB, which is 13 bytes for each of these clients.
+ */
+const clients = 20_000
 
 function heldBytes(): number {
   // Buffers are freed in the background, and the second collection waits for that.
