@@ -96,6 +96,16 @@ test('a silent sensor leads to its last message, which the offered stream has ke
   await shows(rows(messages).first(), /cellar 28 B hub device-messages$/)
 })
 
+test('the offered stream gets a name that no other stream has', async () => {
+  const { ui } = await start()
+  const messages = ui.card('Last messages')
+  ui.expectedErrors = /status of 404/
+  await ui.follow('door')
+  await ui.act(messages, 'Create stream', 'The stream device-messages was created.', { 'Topic filter': 'tele/#' })
+  await ui.page.reload()
+  await ui.act(messages, 'Create stream', 'The stream device-messages-2 was created.')
+})
+
 test('a roll-out stops at an error in an answer, and is sent to the remaining sensor', async () => {
   const { ui, hub, report } = await start()
   const { page, main } = ui

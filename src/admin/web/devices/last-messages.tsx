@@ -19,6 +19,8 @@ import { continueSearch, type FoundMessage, type MessageSearch, newSearch } from
 interface Result extends MessageSearch {
   /** A stream can have messages of the device. */
   readonly hasStreams: boolean
+  /** For a new stream. No known stream has this name. */
+  readonly freeName: string
   /** Nodes whose streams are not known. */
   readonly unreachable: readonly string[]
 }
@@ -47,7 +49,9 @@ export function LastMessages({ device }: { device: DeviceItem }): VNode {
   ]
   const actions = (
     <>
-      {data && mayLackStream(device, data) && <OfferStream device={device} onCreated={() => search()} />}
+      {data && mayLackStream(device, data) && (
+        <OfferStream device={device} freeName={data.freeName} onCreated={() => search()} />
+      )}
       {data && data.pending.length > 0 && (
         <button aria-busy={isBusy} onClick={() => isBusy || search(data)}>
           Search further
@@ -89,7 +93,23 @@ async function findStreams(device: DeviceItem): Promise<Result> {
     unreachable = page.unreachable ?? unreachable
   }
   const search = newSearch(device, streams)
-  return { ...search, hasStreams: search.pending.length > 0, unreachable }
+  return {
+    ...search,
+    hasStreams: search.pending.length > 0,
+    freeName: freeNameAmong(streams, device.tenant),
+    unreachable,
+  }
+}
+
+function freeNameAmong(streams: readonly SourceSummary[], tenant: string | undefined): string {
+  const taken = new Set(streams.map(({ name }) => name))
+  let name = 'device-messages'
+  for (let number = 2; taken.has(fullNameOf(name, tenant)); number++) name = `device-messages-${number}`
+  return name
+}
+
+function fullNameOf(name: string, tenant: string | undefined): string {
+  return tenant === undefined ? name : `${name}@${tenant}`
 }
 
 /** The topics of a client are not known, so only a message of it shows that a stream takes them. */
@@ -106,13 +126,15 @@ function gapsOf({ pending, lacksPublishers, problems }: MessageSearch): string[]
 
 function OfferStream({
   device: { id, tenant, topics = [] },
+  freeName,
   onCreated,
 }: {
   device: DeviceItem
+  freeName: string
   onCreated: () => void
 }): VNode {
   const run = async ({ name = '', ...settings }: Values): Promise<string> => {
-    const fullName = tenant === undefined ? name : `${name}@${tenant}`
+    const fullName = fullNameOf(name, tenant)
     await createDestination('stream', fullName, settings)
     onCreated()
     return `The stream ${fullName} was created.`
@@ -128,7 +150,7 @@ function OfferStream({
     'The stream keeps the messages that match its filter from now on. At either limit, it deletes the oldest ones.'
   return (
     <Action label="Create stream" question={question} run={run}>
-      <Field label="Name" name="name" defaultValue="device-messages" required />
+      <Field label="Name" name="name" defaultValue={freeName} required />
       <Field
         label="Topic filter"
         name="filter"
