@@ -179,6 +179,7 @@ describe('the files', () => {
   for (const [name, text, mode, why] of [
     ['open to others', 'x'.repeat(43), 0o644, 'other users of this machine can read'],
     ['empty', '', 0o600, 'contains no admin token'],
+    ['filled with zeros', '\0'.repeat(44), 0o600, 'contains no admin token: delete it'],
     ['short', 'secret', 0o600, 'contains no admin token'],
     ['two lines', `${'x'.repeat(43)}\n${'y'.repeat(43)}`, 0o600, 'contains no admin token'],
   ] as const)

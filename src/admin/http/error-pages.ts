@@ -22,7 +22,7 @@ export function foreignHostPage(host = ''): HttpAnswer {
   return page(403, 'This name is not allowed', [
     `The dashboard of godwit does not answer to the name <code>${escaped(host.slice(0, 300))}</code>, so that other web pages cannot reach it.`,
     'Use the IP address of the broker, or the link that <code>godwit dashboard</code> prints on its machine. With <code>admin.listen: lan</code>, the name of that machine works too, as in <code>raspberrypi.local</code>.',
-    'Behind a reverse proxy, set <code>admin.publicUrl</code> to the address of this page, and restart the broker.',
+    'For any other name, and behind a reverse proxy, set <code>admin.publicUrl</code> to the address of this page, and restart the broker.',
   ])
 }
 

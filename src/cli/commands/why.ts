@@ -84,7 +84,7 @@ async function explanationOf(
   } catch (error) {
     if (!(error instanceof AdminRefusal) || error.error !== 'no-such-session') throw error
     const missing = `no node has a session of ${client}`
-    const change = `connect it; "godwit events --client ${client}" shows refused attempts`
+    const change = `connect it, or name its gateway if it has one; "godwit events --client ${client}" shows refused attempts`
     return { checks: [{ check: 'session', result: 'no', found: missing, change }], recent: [] }
   }
 }

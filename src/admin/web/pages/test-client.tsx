@@ -34,6 +34,7 @@ export function TestClient(): VNode {
       <Card title="Connection">
         <Empty>
           This node has no WebSocket listener. Add one, for example with <code>--listen ws://127.0.0.1:8083/mqtt</code>.
+          For a browser on another machine, use an address that it can reach.
         </Empty>
       </Card>
     )

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync, rmSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { ifPresent, isMissing, writeAtomically } from './file-system.ts'
-import { readText } from './read-file.ts'
+import { EncodingError, readText } from './read-file.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
 import { isReadableByOthers } from './file-access.ts'
 import { mountPrivately } from './remedy.ts'
@@ -54,6 +54,8 @@ export function readToken(file: string): string {
     text = readText(file)
     isExposed = isReadableByOthers(statSync(file))
   } catch (error) {
+    // A power cut can leave a file of zeros on an SD card.
+    if (error instanceof EncodingError) throw noTokenIn(file)
     throw new AdminTokenError(`cannot read the admin token ${file}: ${(error as Error).message}`, { cause: error })
   }
   if (isExposed)
@@ -62,9 +64,12 @@ export function readToken(file: string): string {
     )
   const token = text.trim()
   // Only characters that a header can contain without quotes.
-  if (!/^[\w.~+/=-]{32,1024}$/.test(token))
-    throw new AdminTokenError(`${file} contains no admin token: delete it, and the next start creates one`)
+  if (!/^[\w.~+/=-]{32,1024}$/.test(token)) throw noTokenIn(file)
   return token
+}
+
+function noTokenIn(file: string): AdminTokenError {
+  return new AdminTokenError(`${file} contains no admin token: delete it, and the next start creates one`)
 }
 
 /**
