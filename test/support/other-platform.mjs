@@ -35,6 +35,7 @@ function imitateWindows() {
     process.nextTick(rest.at(-1), null, fs.openSync(path, flags))
   }
   fs.openSync = (path, flags) => {
+    if (path === String.raw`\\.\nul`) return real.openSync('/dev/null', flags)
     if (opensFolder(path, flags)) {
       const descriptor = real.openSync(path, 'r')
       writableFolders.set(descriptor, path)
