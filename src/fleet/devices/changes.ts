@@ -2,6 +2,7 @@ import type { Steps } from '../../base/util/steps.ts'
 import { currentRow, withAttributes } from './attributes.ts'
 import type { DeviceContext } from './context.ts'
 import type { DeviceDisconnect } from './device.ts'
+import { settingsFor } from './groups.ts'
 import { LazyRow } from './lazy-row.ts'
 import { earlier, mergeDisconnects, mergePresence } from './merge.ts'
 import { hasRoomFor } from './retention.ts'
@@ -147,7 +148,8 @@ export class PendingChanges {
   #laterConnection(known: RowConnection | undefined, own: RowConnection): RowConnection {
     const { runs, clock } = this.#context
     // The device has moved to another node, which has written its row first.
-    if (known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)) return known
+    const hasMoved = known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)
+    if (hasMoved && !displaces(this.#context, own, known)) return known
     const stampMs = Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1)
     const { atMs, node, run, isOpen, isTool, client, remote, groups, newPasswordOf } = own
     return {
@@ -163,6 +165,11 @@ export class PendingChanges {
       newPasswordOf,
     } satisfies Complete<RowConnection>
   }
+}
+
+/** A client whose id is the name of its user takes that row from nameless clients, even if it has left and they have not. */
+export function displaces({ settings }: DeviceContext, own: RowConnection, other: RowConnection): boolean {
+  return own.client === '' && other.client !== '' && settingsFor(settings, own.groups).identifyBy !== 'user'
 }
 
 export function isSame(one: RowConnection, other: RowConnection): boolean {

@@ -7,7 +7,7 @@ import type { RefusalReport } from '../../peers/monitoring/events.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { withAttributes } from './attributes.ts'
-import { type DeviceChange, isSame, type PendingChanges } from './changes.ts'
+import { type DeviceChange, displaces, isSame, type PendingChanges } from './changes.ts'
 import type { DeviceContext } from './context.ts'
 import type { DeviceName } from './device.ts'
 import { settingsFor } from './groups.ts'
@@ -297,7 +297,7 @@ export class DeviceConnections {
     if (change === undefined) return undefined
     const connection = this.#connectionOf(client, watched, isOpen)
     const other = change.connection && !isSame(change.connection, connection) ? change.connection : undefined
-    if (isOpen || !other?.isOpen) change.connection = connection
+    if (isOpen || !other?.isOpen || displaces(this.#context, connection, other)) change.connection = connection
     change.firstConnectMs = earlier(change.firstConnectMs, watched.atMs)
     change.isEstablished ||= this.#establishes(watched) || other !== undefined
     const { account } = client.session!

@@ -93,6 +93,8 @@ export class RealClient {
   readonly fixedId: string | undefined
   /** The payloads of its commands. */
   readonly received = new Set<string>()
+  /** For the payload of each command that means it: the connections that it has left without acknowledging a copy. */
+  readonly missed = new Map<string, number>()
   hasSubscribed = false
   readonly #cluster: TestCluster
   readonly #ids: ClientIds
@@ -119,6 +121,11 @@ export class RealClient {
     return this.#client !== undefined
   }
 
+  /** The third copy of a command comes after a pause, and later commands on its topic wait for it. */
+  get awaitsRepeat(): boolean {
+    return [...this.missed].some(([text, copies]) => copies >= 2 && !this.received.has(text))
+  }
+
   /** Returns at SUBACK. An earlier connection becomes half-open. */
   connect(node: string): void {
     this.losePower()
@@ -140,8 +147,10 @@ export class RealClient {
     )
     this.#client = client
     client.onPacket = (packet) => {
-      if (client === this.#client && packet.cmd === 'publish' && packet.topic === commandTopic)
-        this.received.add(String(packet.payload))
+      if (packet.cmd !== 'publish' || packet.topic !== commandTopic) return
+      const text = String(packet.payload)
+      if (client === this.#client) this.received.add(text)
+      else this.#miss(text)
     }
     cluster.until(() => client.state === 'connected')
     cluster.subscribe(client, isWatcher ? '#' : commandTopic, 1)
@@ -153,6 +162,7 @@ export class RealClient {
   }
 
   sleep(): void {
+    if (this.isAwake) for (const text of this.missed.keys()) this.#miss(text)
     this.#client?.disconnect()
     this.#client = undefined
   }
@@ -168,5 +178,11 @@ export class RealClient {
   /** Ends the half-open connections, as the keep-alive does. */
   timeOut(): void {
     for (const client of this.#halfOpen.splice(0)) client.drop()
+  }
+
+  /** A device with changing ids may never get an earlier command, so that must not excuse the delay of a later one. */
+  #miss(text: string): void {
+    const copies = this.missed.get(text)
+    if (copies !== undefined && this.fixedId !== undefined) this.missed.set(text, copies + 1)
   }
 }

@@ -1,4 +1,4 @@
-import { expect } from 'vitest'
+import { expect, test } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { misleadingSpelling, usualSpelling } from './fleet.ts'
 import { IdentitySimulation } from './simulation.ts'
@@ -23,4 +23,12 @@ searchSeeds('other client ids change no outcome and no state', [2, 50], async (s
   // The simulated times of the two runs differ by milliseconds.
   const usual = await run(seed, undefined, { awaitsCommands: true })
   expect(await run(seed, print, { spelling: misleadingSpelling, awaitsCommands: true })).toEqual(usual)
+})
+
+test.each([
+  { seed: 24, isPlain: true, what: 'a device that has missed two copies gets its commands after the pause' },
+  { seed: 72, isPlain: false, what: 'the copies that other clients of its user have missed do not delay a device' },
+  { seed: 167, isPlain: false, what: 'a watcher on another node does not take the command of a device that has left' },
+])('$what', async ({ seed, isPlain }) => {
+  await expect(run(seed, undefined, { isPlain })).resolves.not.toHaveLength(0)
 })

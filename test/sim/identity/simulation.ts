@@ -151,12 +151,14 @@ export class IdentitySimulation {
     const parts = { clock, commands: broker.commands, scans: new DeviceScans(broker.devices, clock) }
     const doubts = await this.#until(selectDevices(parts, to, (device) => selected.push(device)))
     this.#log(`${node} sends ${text}: ${selected.map(({ id }) => id).join(', ')} ${JSON.stringify(doubts)}`)
+    for (const device of meant) device.missed.set(text, 0)
     // The admin API refuses a command without recipients.
     if (selected.length > 0)
       this.#sent.push({ text, meant, command: accept(broker, selected, text, { topic: commandTopic, ...doubts }) })
     this.#cluster.run(deliveryMs)
     for (const device of meant) {
-      assert(!device.isAwake || device.received.has(text), `${device.name} is connected, but lacks ${text}`)
+      const isDue = device.isAwake && !device.awaitsRepeat
+      assert(!isDue || device.received.has(text), `${device.name} is connected, but lacks ${text}`)
       assert(selected.length > 0 || device.fixedId === undefined, `${text} is refused, but means ${device.name}`)
     }
   }

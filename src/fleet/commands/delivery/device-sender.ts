@@ -401,8 +401,10 @@ export class DeviceSender implements Timed {
     if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, delivery.qos, delivery.subscriptionIds))
       return void commands.advance(recipient, 'refused', 'too-large')
     const isRepeat = progress.state === 'sent'
+    // The pauses are for a device that reconnects. A connection from before the command neither causes one nor waits for one.
+    const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < this.#firstDueMs(recipient)
     const waitMs = isRepeat ? history.pauseMs(recipient.index) : commands.dueMs(recipient) - clock.wall()
-    if (waitMs > 0) {
+    if (waitMs > 0 && !isParallel) {
       this.#runAt(clock.now() + waitMs)
       return isRepeat ? 'no-acknowledgement' : 'rate'
     }
@@ -417,8 +419,6 @@ export class DeviceSender implements Timed {
       this.#rateOf = history
       return 'rate'
     }
-    // The pauses are for a device that reconnects. Copies for its half-open connections must not delay the one that reaches it.
-    const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < this.#firstDueMs(recipient)
     if (delivery.qos > 0 && !isParallel) history.sent(recipient.index, isRepeat)
     this.#questionsOf(recipient)?.asked(recipient, isRepeat)
     return void this.#send(recipient, history, message, delivery)
