@@ -122,7 +122,8 @@ export class ClusterNode implements Cluster {
     this.isIsolated = options.isIsolated ?? false
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
-    const { value: incarnation, previous, whenStored, superseded } = new OwnIncarnation(tables.node, store, host)
+    const own = new OwnIncarnation(tables.node, store, host, recovered.restoreMarker !== undefined)
+    const { value: incarnation, whenStored, superseded } = own
     this.incarnation = incarnation
     this.links = new Links({
       ...options,
@@ -156,7 +157,7 @@ export class ClusterNode implements Cluster {
     this.channel = (kind, listener) => channels.open(kind, listener)
     const claims = new SessionClaims(this.gossip.own, this.id)
     this.lostSubscribers = new LostSubscribers(this, claims, tables.node, log)
-    if (previous !== undefined && recovered.restoreMarker === undefined) this.lostSubscribers.continues(previous)
+    for (const start of own.earlier) this.lostSubscribers.continues(start)
     this.#tableChanges = new TableChanges(this, channels, tables.addresses, log)
     const evictedSenders = new EvictedSenders(tables.node, () => clock.now() + store.offsetMs)
     this.#removals = new NodeRemovals({

@@ -1,6 +1,7 @@
 import type { Host, Log } from '../base/host.ts'
 import type { Lsn, Store } from '../store/port.ts'
 import type { Table } from '../store/tables/table.ts'
+import { rowKey } from './tables.ts'
 
 /** A later time is a wrong clock. As an incarnation, it would give serials of more than 53 bits, which the store cannot read. */
 const latestStartMs = Date.UTC(2200, 0)
@@ -9,22 +10,31 @@ const highestIncarnation = Date.UTC(2240, 0)
 /** Serials begin at 1,024 times the incarnation, so this distance leaves 61 million of them to a start that the store has lost. */
 const lostStartMs = 60_000
 const row = 'incarnation'
+/** The other nodes do not notice a start that fails early, so the last one that they know may be several starts ago. */
+const earlierRows = Array.from({ length: 16 }, (_, age) => rowKey('earlier-start', age))
 
 /** The number of this start: its time, but above that of each start that the store knows. */
 export class OwnIncarnation {
   readonly value: number
-  /** That of the last start that the store knows. */
-  readonly previous: number | undefined
+  /** Those of the last starts whose data the store has completely, the latest first. */
+  readonly earlier: readonly number[]
   readonly #rows: Table<number>
   readonly #store: Store
   readonly #log: Log
   readonly #lsn: Lsn
 
-  constructor(rows: Table<number>, store: Store, { clock, log }: Host) {
+  /** @param isRestored the store may lack the end of what earlier starts have written */
+  constructor(rows: Table<number>, store: Store, { clock, log }: Host, isRestored: boolean) {
     this.#rows = rows
     this.#store = store
     this.#log = log
-    const last = (this.previous = rows.get(row))
+    const last = rows.get(row)
+    this.earlier = isRestored ? [] : [row, ...earlierRows].flatMap((key) => rows.get(key) ?? [])
+    for (const [age, key] of earlierRows.entries()) {
+      const start = this.earlier[age]
+      if (start !== undefined) rows.set(key, start)
+      else if (rows.get(key) !== undefined) rows.delete(key)
+    }
     this.value = Math.max(Math.min(Math.floor(clock.wall()), latestStartMs), (last ?? 0) + 1)
     rows.set(row, this.value)
     this.#lsn = last === undefined ? 0 : store.sync()

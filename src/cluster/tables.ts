@@ -27,7 +27,7 @@ export interface ExportRow {
 
 /** The state of the cluster in the store, apart from its queues. */
 export interface ClusterTables {
-  /** The incarnation and the name of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures`, `LostRelays` and `LostNodes`. */
+  /** The incarnations and the name of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures`, `LostRelays` and `LostNodes`. */
   readonly node: Table<number>
   /** By node: all its messages for this node, up to this serial, were received. */
   readonly serials: Table<number>

@@ -111,12 +111,12 @@ export class RestartedNodes {
     const { forwarding, lostSubscribers } = this.#parts
     const { backlog } = forwarding.broker
     const streams = forwarding.findQueue(node)?.streams ?? []
-    for (const stream of streams) stream.restartedAt = stream.outbox.next
     const isAnnounced = (kind: ChannelKind, key: string): boolean => table.get(channelKey(kind, clientIdOf(key))) !== 0
     const gone = before.destinations.all.filter(({ key }) => !isAnnounced(ChannelKind.queues, key))
     const lost = new Set(gone.filter(({ key, isRetired }) => !isRetired && !isAnnounced(ChannelKind.deletions, key)))
     // The sessions of a node that still has its data have ended in the ordinary way.
     const hasData = table.get(channelKey(ChannelKind.lostSubscribers, String(before.incarnation))) !== 0
+    if (!hasData) for (const stream of streams) stream.restartedAt = stream.outbox.next
     // A session that has begun anew has another value.
     const claims = (hasData ? [] : [...before.claims])
       .filter(([key, value]) => table.get(key) !== value && table.get(relayKeyOf(key)) === 0)

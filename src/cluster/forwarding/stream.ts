@@ -118,7 +118,7 @@ export class OutgoingStream extends InternalSession implements OutboxSender {
   resendFrom = 0
   /** Messages before this one are older than the link or than a member of a group, so an answer `unserved` may be outdated. */
   outdatedTo = 0
-  /** Messages before this one have waited for an earlier start of the other node. */
+  /** Messages before this one have waited for an earlier start of the other node, whose data it may have lost. */
   restartedAt = 0
   /** Sent on this link and not acknowledged. */
   readonly #inFlight = new InFlightBytes()

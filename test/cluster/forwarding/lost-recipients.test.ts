@@ -190,3 +190,24 @@ test('a session that expires while its node is down is not lost', () => {
   recipients['a session']!.create(cluster, 'a')
   expect([visit(cluster, 'a', 'device'), giveUp(cluster)]).toEqual([[], []])
 })
+
+test.each([1, 5])('an expired session is not lost after %i starts that no other node has seen', (starts) => {
+  const cluster = new DestinationCluster('abc')
+  const client = cluster.client('b', 'device', { clean: false, expirySeconds: 1 })
+  cluster.subscribe(client, 't/#')
+  client.disconnect()
+  cluster.run(300)
+  cluster.crash('b')
+  expect(cluster.send('c', texts, undefined, 't/a')).toEqual([0, 0, 0])
+  cluster.partition(['b'], ['a', 'c'])
+  cluster.run(1000)
+  for (let start = 0; start < starts; start++) {
+    cluster.restart('b')
+    cluster.run(200)
+    cluster.crash('b')
+  }
+  cluster.heal()
+  cluster.restart('b')
+  cluster.run(10_000)
+  expect(giveUp(cluster)).toEqual([])
+})

@@ -1,5 +1,5 @@
 // @run first
-import { expect } from 'vitest'
+import { expect, test } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { bySize } from '../../support/size.ts'
 import { runSeed } from './seeds.ts'
@@ -15,3 +15,7 @@ searchSeeds('a cluster loses no acknowledged message', [2, 2000], (seed, print) 
 searchSeeds('subscribers end with the retained messages', [1, 1000], (seed, print) =>
   runSeed(seed, print, undefined, { retains: 60, subscribe: 25 }),
 )
+
+test('nothing is kept for a shared subscription that has ended on a node which restarts with its data', () => {
+  expect(() => runSeed(1354)).not.toThrow()
+})
