@@ -1,4 +1,5 @@
 import { vi } from 'vitest'
+import { MessageRouter } from '../../../src/broker/publish/message-router.ts'
 import { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import { OutgoingStream } from '../../../src/cluster/forwarding/stream.ts'
 import type { Message } from '../../../src/base/message/message.ts'
@@ -146,7 +147,8 @@ export class Operator {
         for (const client of clients) client.forgets(node, other)
       }
       // A message for a shared subscription goes to another member, here or on a third node, and must not count as discarded.
-      const local = vi.spyOn(broker.publishing.router, 'deliverToGroup')
+      // Vitest keeps the object of each spy, so an instance would keep its whole simulation in memory.
+      const local = vi.spyOn(MessageRouter.prototype, 'deliverToGroup')
       const remote = vi.spyOn(NodeQueue.prototype, 'push')
       const read = vi.spyOn(OutgoingStream.prototype, 'find')
       const queue = forwarding.findQueue(other)
