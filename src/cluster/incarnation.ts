@@ -16,7 +16,7 @@ const earlierRows = Array.from({ length: 16 }, (_, age) => rowKey('earlier-start
 /** The number of this start: its time, but above that of each start that the store knows. */
 export class OwnIncarnation {
   readonly value: number
-  /** Those of the last starts whose data the store has completely, the latest first. */
+  /** The incarnations of the last starts whose data the store has completely, the latest first. */
   readonly earlier: readonly number[]
   readonly #rows: Table<number>
   readonly #store: Store
