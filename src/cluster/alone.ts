@@ -39,6 +39,7 @@ export const alone: Cluster = {
   retained: {
     retains: () => true,
     forwarded() {},
+    forwardedUnretained() {},
     subscribed() {},
     unsubscribed() {},
     isCopying: () => false,

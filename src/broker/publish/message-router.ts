@@ -314,6 +314,7 @@ export class MessageRouter {
 
     // Retain.
     const retains = message.retain && this.#retainForwarded(forwarded)
+    if (!message.retain && plain) this.#parts.cluster.retained.forwardedUnretained(message)
 
     // Deliver.
     const isFurther = message.origin.earlierTopics.length > 0

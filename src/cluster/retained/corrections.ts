@@ -41,6 +41,8 @@ interface Correction {
   readonly sessions: Map<Session, OwedCopy>
   /** `pastBarrier`: the node of the change has sent all that it had queued for this one. */
   state: 'beforeBarrier' | 'atBarrier' | 'pastBarrier'
+  /** The sessions have been sent a message that is not retained, and that may have been published after the change. */
+  mayBeOvertaken: boolean
 }
 
 interface WaitingMove {
@@ -133,6 +135,13 @@ export class RetainedCorrections {
       if (this.#isClient(subscriber)) this.#owe(subscriber, topic, current, repeat)
   }
 
+  /** All subscribers get a message of another node without the retain flag. It has no stamp, so its order is not known. */
+  forwardedUnretained({ topic, firstNode }: Message): void {
+    if (this.#corrections.size === 0) return
+    const correction = this.#corrections.get(topic.name)
+    if (correction !== undefined && correction.stamp.node === firstNode) correction.mayBeOvertaken = true
+  }
+
   /** The retained message itself is forwarded. The filter of a session drops it if the session has had it before. */
   #caughtUp(name: string): void {
     const sessions = this.#corrections.get(name)?.sessions
@@ -202,7 +211,14 @@ export class RetainedCorrections {
     const { clock } = this.#parts
     let correction = this.#corrections.get(topic.name)
     if (correction === undefined) {
-      correction = { topic, stamp, sinceMs: clock.now(), sessions: new Map(), state: 'beforeBarrier' }
+      correction = {
+        topic,
+        stamp,
+        sinceMs: clock.now(),
+        sessions: new Map(),
+        state: 'beforeBarrier',
+        mayBeOvertaken: false,
+      }
       this.#corrections.set(topic.name, correction)
     }
     if (!correction.sessions.has(session)) correction.sessions.set(session, owed)
@@ -268,9 +284,9 @@ export class RetainedCorrections {
     if (!isQueued && session.online && (session.outbox?.waiting ?? 0) > 0) return false
     const mayBeSecond = isRepeat || !isSettled(correction, session)
     if (mayBeSecond && !allowsSecondCopy(session, message, delivery)) return isRepeat
-    // The flag tells a second copy with QoS 1 from a new message. Otherwise it is set as for a forwarded message [MQTT-3.3.1-12],
-    // because Home Assistant ignores all but the first message of a topic that has it.
-    const isMarked = mayBeSecond && isQueued
+    // The flag tells a second copy with QoS 1, or one that is out of order, from a new message. Otherwise it is set as for a forwarded
+    // message [MQTT-3.3.1-12], because Home Assistant ignores all but the first message of a topic that has it.
+    const isMarked = (mayBeSecond && isQueued) || correction.mayBeOvertaken
     const retain = delivery.retainAsPublished || isMarked || (isInitial && message.payloadLength > 0)
     message.persistent = store.hasDisk && !store.full
     this.#parts.broker().sessions.ledger.topics.of(correction.topic).copies++

@@ -124,6 +124,11 @@ export class RetainedReplication implements ClusterModule {
     else if (stamp !== undefined) corrections?.missed(topic, stamp, true)
   }
 
+  /** See `Cluster.retained.forwardedUnretained`. */
+  forwardedUnretained(message: Message): void {
+    this.#options.corrections?.forwardedUnretained(message)
+  }
+
   /** See `Cluster.retained.subscribed`. */
   subscribed(session: Session, filter: string, asksRetained: boolean): void {
     const interests = this.#options.corrections?.interests

@@ -281,6 +281,8 @@ export interface Cluster {
      * @param isDelivered it goes to the subscriptions that are not shared
      */
     forwarded(message: Message, isRetained: boolean, isDelivered: boolean): void
+    /** Called for each message of another node without the retain flag that goes to the subscriptions that are not shared. */
+    forwardedUnretained(message: Message): void
     /** A subscription that is not shared gets the retained messages, or has declined them with retain handling 2. */
     subscribed(session: Session, filter: string, asksRetained: boolean): void
     unsubscribed(session: Session, filter: string): void

@@ -341,3 +341,14 @@ test('a merged session ends with a change that its subscription with retain hand
   cluster.run(outageMs)
   expect([...second.texts, ...home.texts].at(-1)).toBe('online')
 })
+
+test.each(levels)('a change with QoS %i has the retain flag if a later message has overtaken it', (qos) => {
+  const cluster = new TestCluster(['a', 'b'], { networkConditions: slowLinks })
+  const plug = cluster.client('a', 'plug')
+  const home = cluster.client('b', 'home')
+  cluster.time.after(8, () => sendSubscribe(cluster, 'b', 'home', { topic: 'plug/+', qos, rh: 2 }))
+  cluster.time.after(10, () => plug.publish('plug/state', 'online', qos, { retain: true }))
+  cluster.time.after(17, () => plug.publish('plug/state', 'busy', qos))
+  cluster.run(300)
+  expect(shown(home)).toEqual(['busy', 'R:online'])
+})
