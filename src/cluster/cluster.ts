@@ -172,6 +172,7 @@ export class ClusterNode implements Cluster {
     this.corrections = new RetainedCorrections({
       ...this.#shared,
       forwarding: this.forwarding,
+      links: this.links,
       broker: () => this.broker,
       isMember: (other) => this.isMember(other),
       isCopying: () => this.retained.isCopying(),

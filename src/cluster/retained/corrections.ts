@@ -10,6 +10,7 @@ import { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
 import { publisherOf } from '../../store/records/records.ts'
 import type { Forwarding } from '../forwarding/forwarding.ts'
+import type { Links } from '../transport/links.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { RetainedInterests } from './interests.ts'
 
@@ -18,6 +19,7 @@ export interface CorrectionParts {
   readonly store: Store
   readonly broker: () => BrokerSide
   readonly forwarding: Pick<Forwarding, 'barrier'>
+  readonly links: Pick<Links, 'hasFailedSince'>
   /** False for this node. */
   readonly isMember: (node: NodeId) => boolean
   /** See `Cluster.retained.isCopying`. */
@@ -51,7 +53,10 @@ interface WaitingMove {
   readonly deadlineMs: number
 }
 
-/** How long a correction waits for a forwarded copy that may wait on an unreachable node. A node that has just started needs its links. */
+/**
+ * The longest wait for a forwarded copy from a node without a link. A node that has just started needs its links. A failed attempt to
+ * dial the node ends the wait earlier, because corrections are only in memory.
+ */
 const patienceMs = 5000
 /** The longest delay of a move, during which the client waits for CONNACK. */
 const moveWaitMs = 1000
@@ -259,8 +264,9 @@ export class RetainedCorrections {
 
   /** Serves the sessions that need not wait. @param leaving only this session, which cannot wait */
   #send(correction: Correction, leaving?: Session): void {
-    const { topic, sessions, sinceMs } = correction
-    const isOverdue = this.#parts.clock.now() - sinceMs >= patienceMs
+    const { clock, links } = this.#parts
+    const { topic, stamp, sessions, sinceMs } = correction
+    const isOverdue = clock.now() - sinceMs >= patienceMs || links.hasFailedSince(stamp.node, sinceMs)
     const isDue = (session: Session): boolean => !isBusy(session) && (isOverdue || isSettled(correction, session))
     const due = new Set<LocalSubscriber>(leaving ? [leaving] : [...sessions.keys()].filter(isDue))
     const message = due.size > 0 ? this.#current(topic) : undefined

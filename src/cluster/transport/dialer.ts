@@ -10,6 +10,8 @@ export interface DialTarget {
   state: 'waiting' | 'dialling' | 'connected'
   dueMs: number
   delayMs: number
+  /** The start of the last attempt that got no connection. */
+  failedMs: number
   /** Its failure was logged as a warning. Further ones are logged for debugging only. */
   isReported: boolean
 }
@@ -137,7 +139,8 @@ export class Dialer {
   }
 
   #createTarget(node: NodeId | undefined, address: string, delayMs: number): DialTarget {
-    return { node, address, state: 'waiting', dueMs: this.#host.clock.now() + delayMs, delayMs: 0, isReported: false }
+    const dueMs = this.#host.clock.now() + delayMs
+    return { node, address, state: 'waiting', dueMs, delayMs: 0, failedMs: -Infinity, isReported: false }
   }
 
   #dial(target: DialTarget): void {
@@ -161,6 +164,7 @@ export class Dialer {
     )
     target.isReported = true
     target.state = 'waiting'
+    target.failedMs = dialledMs
     this.#backOff(target)
     if (node === undefined) return
     if (error.code === 'ECONNREFUSED') this.#owner.refused(node)

@@ -179,6 +179,12 @@ export class Links implements Peers, LinkOwner {
     this.#refusedListeners.push(listener)
   }
 
+  /** Whether the node has no link, although it was dialled at this time or later. */
+  hasFailedSince(node: NodeId, sinceMs: number): boolean {
+    const target = this.#dialer.target(node)
+    return target !== undefined && target.state !== 'connected' && target.failedMs >= sinceMs
+  }
+
   /** See `DialerOwner.turnedAway`. */
   onTurnedAway(listener: (node: NodeId, dialledMs: number) => void): void {
     this.#turnedAwayListeners.push(listener)
