@@ -3,6 +3,7 @@ import { namelessAlarms } from '../../../src/admin/alarms/devices.ts'
 import { Census } from '../../../src/fleet/devices/census.ts'
 import { toolClientId, toolProperty } from '../../../src/mqtt/tool-declaration.ts'
 import { finish } from '../../../src/base/util/steps.ts'
+import { connectPacket } from '../../support/raw.ts'
 import { dayMs, gapsOf, listOf, Site } from './kit.ts'
 
 const idOf = (number: number): string => `mqttjs_${String(number).padStart(8, '0')}`
@@ -233,4 +234,15 @@ test('a lookup by name takes the same steps in any fleet, and sees the latest me
     return steps
   }
   expect(stepsIn(1000)).toBe(stepsIn(10))
+})
+
+test('a watcher does not take the row of a device that has the name of its user and has left at once', () => {
+  const site = home()
+  site.logIn(idOf(1), 'home', alive)
+  // Any lookup notes the watcher's connection. That change is still unwritten when the device leaves.
+  site.broker.devices.clientsOf('')
+  const connect = connectPacket(5, { clientId: 'home', username: 'home', password: Buffer.from('right') })
+  site.open(5, '192.0.2.7:1').send(connect).close()
+  site.advance(20_000)
+  expect(site.device('home')).toMatchObject({ naming: 'id', isConnected: false })
 })
