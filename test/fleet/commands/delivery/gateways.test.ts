@@ -140,29 +140,25 @@ test('the rate counts devices, not gateways', () => {
   }
 })
 
-test(
-  'one gateway with a small window serves 10,000 devices, of which the first is dead',
-  { tags: ['slow'], timeout: 60_000 },
-  () => {
-    const { plant, hub, send } = start(
-      Array.from({ length: 10_000 }, (_, at) => `s${at}`),
-      { properties: { receiveMaximum: 20 } },
-    )
-    const command = send({ answerTopic: 'z/%d/+' })
-    let copies = 0
-    for (let window = messagesOf(hub); window.length > 0; window = messagesOf(hub)) {
-      expect(window.length).toBeLessThanOrEqual(20)
-      for (const message of window) {
-        puback(hub, message)
-        if (copies++ > 0) hub.publish(message.topic.replace('set', 'done'), 'ok')
-      }
+test('one gateway with a small window serves 10,000 devices, of which the first is dead', { tags: ['slow'] }, () => {
+  const { plant, hub, send } = start(
+    Array.from({ length: 10_000 }, (_, at) => `s${at}`),
+    { properties: { receiveMaximum: 20 } },
+  )
+  const command = send({ answerTopic: 'z/%d/+' })
+  let copies = 0
+  for (let window = messagesOf(hub); window.length > 0; window = messagesOf(hub)) {
+    expect(window.length).toBeLessThanOrEqual(20)
+    for (const message of window) {
+      puback(hub, message)
+      if (copies++ > 0) hub.publish(message.topic.replace('set', 'done'), 'ok')
     }
-    expect([copies, plant.broker.commands.countsOf(command).results]).toMatchObject([
-      10_000,
-      { succeeded: 9999, open: 1 },
-    ])
-  },
-)
+  }
+  expect([copies, plant.broker.commands.countsOf(command).results]).toMatchObject([
+    10_000,
+    { succeeded: 9999, open: 1 },
+  ])
+})
 
 test('the copy of an old retained message that a bridge sends after it has connected is no answer', () => {
   const plant = new Plant(undefined, { topics: [new DeviceTopic('z/%d')] })
