@@ -58,7 +58,7 @@ class Scenario {
     writeFileSync(join(folder, 'cert.pem'), cert)
     writeFileSync(join(folder, 'key.pem'), key)
     const scenario = await Scenario.#start(folder, { SHIFTS: shifts.join() }, isFrozen)
-    await scenario.#fill()
+    await scenario.#fill(isFrozen)
     return scenario
   }
 
@@ -89,11 +89,12 @@ limits: { connectSeconds: ${isFrozen ? 1 : longSeconds}, sysSeconds: 0 }
     return new Scenario({ port, tls: tlsUrl, ws, wss } as TestBroker, program, folder)
   }
 
-  async #fill(): Promise<void> {
+  async #fill(isFrozen: boolean): Promise<void> {
     this.#wills = await this.#client('wills')
     await this.#wills.subscribe('wills/#', 1)
     this.#publisher = await this.#client('publisher')
-    for (const keepAlive of [1, 2, 10]) {
+    // The fault must outlast a keep-alive. Only SIGSTOP needs one so short that a busy test process can miss it.
+    for (const keepAlive of isFrozen ? [1, 2, 10] : [10, 60]) {
       const client = await this.#client(`steady ${keepAlive}`, { keepalive: keepAlive })
       this.#steady.push(client)
       // The clients keep sending PINGREQ while the broker is stopped.
