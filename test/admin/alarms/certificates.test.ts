@@ -1,12 +1,15 @@
 // @run alone
+import { pbkdf2 } from 'node:crypto'
 import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { certificateAlarms } from '../../../src/admin/alarms/certificates.ts'
 import type { BrokerStatus } from '../../../src/admin/api/status.ts'
 import { clock } from '../../../src/base/platform/host.ts'
 import type { TlsSettings } from '../../../src/base/platform/tls/contexts.ts'
 import { expiriesOf } from '../../../src/base/platform/tls/expiry.ts'
+import { watchRenewal } from '../../../src/base/platform/tls/renewal.ts'
 import { Godwit, godwit } from '../../cli/godwit.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 import { datedCertificate, listenerTls } from '../../support/certificates.ts'
@@ -150,6 +153,20 @@ test.for(Object.entries(faults))(
     }
   },
 )
+
+test('a file that is removed right after the start is reported', async () => {
+  const file = join(temporaryFolder(), 'cert')
+  writeFileSync(file, current.cert)
+  const every = vi.fn<typeof clock.every>(() => () => {})
+  const events = { renewed: vi.fn(), failed: vi.fn(), stuck: vi.fn(), restored: vi.fn() }
+  // Asynchronous file operations wait while the thread pool is busy.
+  const work = Array.from({ length: 16 }, () => promisify(pbkdf2)('a', 'b', 20_000, 32, 'sha256'))
+  watchRenewal({ ...listenerTls(current), cert: { file, pem: current.cert } }, { ...clock, every }, events)
+  rmSync(file)
+  await Promise.all(work)
+  const [, check] = every.mock.calls[0]!
+  await expect.poll(() => (check(), events.failed.mock.calls)).toEqual([[expect.stringContaining('no longer a file')]])
+})
 
 test.for(['wss', 'kafkas'])('a renewal of %s in two steps raises no alarm', { tags: ['full'] }, async (scheme) => {
   const { write, check, alarms, command } = await startTls(scheme)

@@ -1,3 +1,4 @@
+import { type BigIntStats, statSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import type { Clock } from '../../host.ts'
 import { decodeText } from '../files/read-file.ts'
@@ -25,7 +26,7 @@ interface RenewalEvents {
  */
 export function watchRenewal(settings: TlsSettings, clock: Clock, events: RenewalEvents): () => void {
   const files = filesOf(settings)
-  const atStart = Promise.all(files.map(versionOf))
+  const first = files.map(versionAtStart)
   let failures = 0
   let previous: string | undefined
   let checked: string | undefined
@@ -34,7 +35,6 @@ export function watchRenewal(settings: TlsSettings, clock: Clock, events: Renewa
   let isStopped = false
 
   const check = async (): Promise<void> => {
-    const first = await atStart
     const versions = await Promise.all(files.map(versionOf))
     const version = versions.join()
     const hasChanged = version !== first.join()
@@ -86,15 +86,27 @@ export function watchRenewal(settings: TlsSettings, clock: Clock, events: Renewa
 }
 
 /** Changes with each write, and with the target of a link. Undefined for a missing file, and for a pipe, which can be read only once. */
-async function versionOf({ file }: PemFile): Promise<string | undefined> {
+function versionOf({ file }: PemFile): Promise<string | undefined> {
+  return stat(file, { bigint: true }).then(versionFromStats, versionFromError)
+}
+
+/** Synchronous, because a file that is removed in the meantime would count as one that has never existed. */
+function versionAtStart({ file }: PemFile): string | undefined {
   try {
-    const stats = await stat(file, { bigint: true })
-    return stats.isFile() ? [stats.dev, stats.ino, stats.size, stats.mtimeNs, stats.ctimeNs].join(' ') : undefined
+    return versionFromStats(statSync(file, { bigint: true }))
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException
-    // Reading the file then fails too, and reports the cause.
-    return code === 'ENOENT' ? undefined : code
+    return versionFromError(error)
   }
+}
+
+function versionFromStats(stats: BigIntStats): string | undefined {
+  return stats.isFile() ? [stats.dev, stats.ino, stats.size, stats.mtimeNs, stats.ctimeNs].join(' ') : undefined
+}
+
+function versionFromError(error: unknown): string | undefined {
+  const { code } = error as NodeJS.ErrnoException
+  // Reading the file then fails too, and reports the cause.
+  return code === 'ENOENT' ? undefined : code
 }
 
 async function textOf({ file }: PemFile): Promise<string> {
