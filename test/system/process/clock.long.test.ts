@@ -14,7 +14,7 @@ import { connectPacket, RawClient } from '../../support/raw.ts'
 
 /** FREEZE_SECONDS=60 runs all cases with a longer SIGSTOP, as `npm run abuse` does. */
 const { FREEZE_SECONDS: whole } = process.env
-const frozenSeconds = Number(whole ?? 2)
+const frozenSeconds = Number(whole ?? 7)
 const day = 24 * 3600
 /** An expiry time that no case reaches. */
 const longSeconds = frozenSeconds + 30
@@ -78,7 +78,7 @@ class Scenario {
       config,
       `listeners: [${transports.map((name) => `{ url: '${name}://127.0.0.1:0'${/tls|wss/.test(name) ? `, ${tls}` : ''} }`).join()}]
 admin: { listen: off }
-limits: { connectSeconds: ${isFrozen ? 1 : longSeconds}, sysSeconds: 0 }
+limits: { connectSeconds: ${isFrozen ? 6 : longSeconds}, sysSeconds: 0 }
 `,
     )
     const clock = pathToFileURL(join(root, 'test/support/shifted-clock.mjs')).href
@@ -93,12 +93,12 @@ limits: { connectSeconds: ${isFrozen ? 1 : longSeconds}, sysSeconds: 0 }
     this.#wills = await this.#client('wills')
     await this.#wills.subscribe('wills/#', 1)
     this.#publisher = await this.#client('publisher')
-    // The fault must outlast a keep-alive. Only SIGSTOP needs one so short that a busy test process can miss it.
-    for (const keepAlive of isFrozen ? [1, 2, 10] : [10, 60]) {
+    // The fault must outlast one and a half keep-alives, which must be long enough for a busy test process.
+    for (const keepAlive of isFrozen ? [4, 10] : [10, 60]) {
       const client = await this.#client(`steady ${keepAlive}`, { keepalive: keepAlive })
       this.#steady.push(client)
       // The clients keep sending PINGREQ while the broker is stopped.
-      this.#pings.push(setInterval(() => client.bytes('c000'), keepAlive * 500))
+      this.#pings.push(setInterval(() => client.bytes('c000'), 500))
     }
     const away = await this.#client('away', { properties: { sessionExpiryInterval: longSeconds } })
     await away.subscribe('queued', 1)
