@@ -1,5 +1,7 @@
 export type RunEnd = 'done' | 'stalled' | 'timeout'
 
+const pollMs = 50
+
 /** Waits for the end of a run, with a time limit. */
 export class RunMonitor {
   readonly #deadlineUs: number
@@ -21,21 +23,21 @@ export class RunMonitor {
   until(isDone: () => boolean, progress: () => number, settleSeconds: number): Promise<RunEnd> {
     return new Promise((resolve) => {
       let latest = progress()
-      let latestUs = this.nowUs()
+      // Counts polls instead of time: after a pause of this process, the timer runs before the answers in the sockets are read.
+      let idlePolls = 0
       const end = (ending: RunEnd): void => {
         clearInterval(timer)
         this.#check = () => {}
         resolve(ending)
       }
       const poll = (): void => {
-        const nowUs = this.nowUs()
         if (isDone()) return end('done')
-        if (nowUs > this.#deadlineUs) return end('timeout')
+        if (this.nowUs() > this.#deadlineUs) return end('timeout')
         const now = progress()
-        if (now !== latest) [latest, latestUs] = [now, nowUs]
-        else if (nowUs - latestUs > settleSeconds * 1e6) end('stalled')
+        if (now !== latest) [latest, idlePolls] = [now, 0]
+        else if (idlePolls++ * pollMs >= settleSeconds * 1000) end('stalled')
       }
-      const timer = setInterval(poll, 50)
+      const timer = setInterval(poll, pollMs)
       this.#check = () => {
         if (isDone()) end('done')
       }
