@@ -31,7 +31,11 @@ async function simulateAndCheckConformance({ run, a, b, c }: Nodes): Promise<voi
   const reader = await subscriber(c.broker, 'reader', 'simulate/+/telemetry')
   const simulated = await run(`simulate ${a.url} -n 3 --interval 0.01 --seconds 0.1 --drop 30 --seed 7 --json`)
   expect(simulated).toMatch(/"readings":30.*"failures":0/)
-  for (let count = 0; count < 30; count++) expect(await received(reader)).toContain('"sequence"')
+  for (let count = 0; count < 30; count++) {
+    const { payload, messageId } = await reader.expect('publish')
+    expect(String(payload)).toContain('"sequence"')
+    reader.send({ cmd: 'puback', messageId: messageId as number })
+  }
   await reader.disconnect()
   const results = await Promise.all(
     [`${b.url} -V 311`, `${c.url} -V 5`].map((to) => run(`conformance ${to} --timeout 60`)),
