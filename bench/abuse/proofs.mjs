@@ -84,7 +84,7 @@ export default [
     's',
     {
       variable: 'FREEZE_SECONDS',
-      short: 3,
+      short: 7,
       full: 60,
     },
   ),
