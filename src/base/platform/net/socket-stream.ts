@@ -2,6 +2,7 @@ import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
+import { tlsFailureOf } from '../tls/guard.ts'
 import { BaseStream } from './base-stream.ts'
 import type { PendingConnection } from './pending-connections.ts'
 import { descriptorOf } from './sockets.ts'
@@ -23,7 +24,9 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
     const socket = this.socket
     let fault: Error | undefined
     socket.on('data', (chunk: Buffer) => events.data(chunk))
-    socket.on('error', (error) => (fault = error))
+    // Whoever has dialed needs the codes of Node.js.
+    const isAccepted = this.openedMs !== undefined
+    socket.on('error', (error) => (fault = isAccepted ? (tlsFailureOf(error) ?? error) : error))
     socket.on('close', () => events.closed(fault))
   }
 

@@ -4,6 +4,7 @@ import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
+import { tlsFailureOf } from '../tls/guard.ts'
 import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
 import { isStomp } from './subprotocols.ts'
 import { WebSocketFrames } from './websocket-frames.ts'
@@ -56,6 +57,8 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
       if (transport.readableLength > 0) read(transport.read(transport.readableLength) as Bytes)
       frames.stop()
     })
+    // `ws` does not pass on the errors of its transport.
+    transport.on('error', (error) => (fault ??= tlsFailureOf(error)))
     socket.on('error', (error) => {
       fault = error
       frames.stop()

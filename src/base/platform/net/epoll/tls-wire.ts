@@ -4,6 +4,7 @@ import { forHost } from '../../tls/contexts.ts'
 import type { NativeContexts } from '../../tls/native-contexts.ts'
 import { certificateOf, type OpenSsl, type Pointer, takeError, verifyError } from '../../tls/openssl.ts'
 import { TurnQueue } from '../turn-queue.ts'
+import { TlsFailure } from '../../../message/tls-failure.ts'
 import { type EpollEngine, readBytes } from './engine.ts'
 import type { EpollSocket } from './epoll-socket.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
@@ -133,7 +134,7 @@ export class TlsWire implements Wire, WireEvents {
     this.#free()
     // A peer whose handshake has failed should get the alert, which a reset could drop.
     if (this.#handshake) this.#socket.end()
-    else this.#socket.destroy(new Error(`TLS: ${reason}`))
+    else this.#socket.destroy(new TlsFailure(reason))
   }
 
   // ── To the socket ──

@@ -7,6 +7,7 @@ import { chunkOf } from '../chunks.ts'
 import type { WebSocketFrames } from '../websocket-frames.ts'
 import { WebSocketStream } from '../websocket-stream.ts'
 import { upgradeServer } from '../websocket-upgrade.ts'
+import { TlsFailure } from '../../../message/tls-failure.ts'
 import type { LayerEvents, Wire, WireEvents } from './wire.ts'
 
 /** Runs the HTTP server of Node.js and the package `ws` on wires. */
@@ -99,10 +100,10 @@ class WireSocket extends Duplex {
       if (this.#frames && !this.#isIdentified) this.events.received(chunk.length)
     },
     ended: () => void this.push(null),
-    closed: () => {
+    closed: (error) => {
       this.#isWireClosed = true
       if (this.#destroyed) this.#destroyed()
-      else this.destroy()
+      else this.destroy(this.#frames && error instanceof TlsFailure ? error : undefined)
     },
   }
 

@@ -9,6 +9,7 @@ import type { Layers, LayerSettings } from '../epoll/layers.ts'
 import { systemError } from '../epoll/system-calls.ts'
 import { type LayerEvents, nothing, type Wire } from '../epoll/wire.ts'
 import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
+import { TlsFailure } from '../../../message/tls-failure.ts'
 import { RingChannel, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
 import type { ThreadData, ThreadError } from './io-thread.ts'
 
@@ -158,6 +159,7 @@ class ThreadConnection implements LayerEvents {
 
 function faultOf(error: Error): ThreadError {
   const { message, code, syscall, errno } = error as NodeJS.ErrnoException
+  if (error instanceof TlsFailure) return { message, tlsFailure: error.why }
   if (error instanceof MqttError) return { message, reason: error.reason, clause: error.clause }
   if (syscall !== undefined && errno !== undefined) return { message, syscall, errno }
   return code === undefined ? { message } : { message, code }

@@ -9,6 +9,7 @@ import type { LayerSettings } from '../epoll/layers.ts'
 import { socketError } from '../epoll/system-calls.ts'
 import type { LayerEvents, SocketWire } from '../epoll/wire.ts'
 import type { UpgradeRequest } from '../upgrade-check.ts'
+import { TlsFailure } from '../../../message/tls-failure.ts'
 import { RingChannel, type Direction, frameBytes, fromJson, ToCore, toJson, ToThread } from './channel.ts'
 import { ThreadWire } from './thread-wire.ts'
 
@@ -29,6 +30,7 @@ export interface ThreadError {
   /** Negative, as in Node.js. */
   readonly errno?: number
   readonly reason?: Reason
+  readonly tlsFailure?: string
   readonly clause?: string
 }
 
@@ -193,7 +195,8 @@ export class IoThread extends RingChannel {
 }
 
 function errorOf(json: Bytes): Error {
-  const { message, code, syscall, errno, reason, clause } = fromJson(json) as ThreadError
+  const { message, code, syscall, errno, reason, clause, tlsFailure } = fromJson(json) as ThreadError
+  if (tlsFailure !== undefined) return new TlsFailure(tlsFailure)
   if (syscall !== undefined && errno !== undefined) return socketError(syscall, -errno)
   if (reason !== undefined && clause !== undefined) return new MqttError(reason, clause, message)
   return Object.assign(new Error(message), code !== undefined && { code })
