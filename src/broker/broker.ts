@@ -127,6 +127,7 @@ export class Broker implements BrokerSide {
     const peers = (this.peers = new ConnectedPeers(parts, bans, revocation, consuming.port))
     const mqttParts = { ...parts, peers, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
+    this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? 'auto'
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // $SYS messages are not stored: after a restart the figures begin again.
@@ -325,6 +326,7 @@ export class Broker implements BrokerSide {
       growsWindow: settings.growsWindow === true,
     })
     this.mqtt.context.limits = limits
+    this.mqtt.context.temporaryRefusals = settings.temporaryRefusals ?? 'auto'
     parts.deadLetters.policy = settings.deadLetters
     this.#presence.configure(settings.presence)
     this.devices.configure(settings.devices)
@@ -360,7 +362,7 @@ export class Broker implements BrokerSide {
     const toDisconnect = this.peers.authentication.review(judge, this.parts.watchdogs.keys())
     return () => {
       for (const client of toDisconnect)
-        client.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain })
+        client.close(Reason.notAuthorized, 'log in again', { remedy: remedies.logInAgain, isTemporary: true })
       this.parts.turn.flush()
     }
   }

@@ -72,6 +72,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
       createSender,
       decoder: new PacketDecoder(limits),
       limits: { ...limits },
+      temporaryRefusals: 'auto',
       topics,
       turn,
       pace,

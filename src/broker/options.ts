@@ -2,6 +2,7 @@ import type { Hooks } from '../peers/connections/hooks.ts'
 import type { ReconnectLoopSettings } from '../peers/access/bans/reconnect-loops.ts'
 import type { Host, MemoryGauge } from '../base/host.ts'
 import type { TopicTable } from '../base/message/topic.ts'
+import type { TemporaryRefusals } from '../mqtt/refused-connect.ts'
 import type { DurabilityPolicy } from '../sessions/durability.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { DeadLetterPolicy } from '../destinations/dead-letters.ts'
@@ -50,6 +51,8 @@ export interface BrokerCoreOptions {
   readonly presence?: boolean | undefined
   /** Default: `defaultDeviceSettings`. */
   readonly devices?: DeviceSettings | undefined
+  /** Default: `auto`. */
+  readonly temporaryRefusals?: TemporaryRefusals | undefined
   /** Default: loops are only listed. */
   readonly reconnectLoops?: ReconnectLoopSettings | undefined
   /** The queues and streams of the configuration. */
@@ -77,6 +80,7 @@ export interface BrokerSettings extends Pick<
   | 'deadLetters'
   | 'presence'
   | 'devices'
+  | 'temporaryRefusals'
   | 'reconnectLoops'
   | 'destinations'
   | 'formats'

@@ -12,15 +12,23 @@ import type { Pace } from '../base/util/pace.ts'
 import { checkPayloadFormat, type PacketDecoder, type ProtocolVersion } from './packets.ts'
 import { forwardedProperties } from '../base/message/properties.ts'
 import { malformed, protocolError } from '../base/message/reader.ts'
-import type { ProducerState } from '../base/message/producer-offset.ts'
-import { asError, connackCodes, connackReasons, connectReasons, disconnectReasons } from '../base/message/reason.ts'
-import { MqttError, Reason, reasonName, allowedReason } from '../base/message/reason.ts'
+import { ProducerState } from '../base/message/producer-offset.ts'
+import {
+  asError,
+  disconnectReasons,
+  MqttError,
+  Reason,
+  reasonName,
+  allowedReason,
+  type Refusal,
+} from '../base/message/reason.ts'
 import { maxUncountedTopicBytes, TopicAliases } from './topic-aliases.ts'
 import { PacketSender } from './sender.ts'
 import { unsupportedBy } from './listener-rules.ts'
 import { isTls, wrongProtocol } from './wrong-protocol.ts'
 import type { QoS, Topic, TopicTable } from '../base/message/topic.ts'
 import { ClosedByBroker, type CloseOptions } from './closed-by-broker.ts'
+import { omitsConnack, refusingConnack, type TemporaryRefusals } from './refused-connect.ts'
 import { answerTooLarge, packetTooLarge, withPacketFacts } from './refused-packet.ts'
 
 /** Services that all connections of a broker share. */
@@ -35,6 +43,8 @@ export interface ConnectionContext<S> {
   /** Default: creates a `PacketSender`. */
   readonly createSender?:
     ((client: Connection<S>, ...options: ConstructorParameters<typeof PacketSender>) => PacketSender) | undefined
+  /** A reload replaces it. */
+  temporaryRefusals: TemporaryRefusals
   /** A reload replaces the limits. A connection keeps the limits that it began with, as CONNACK has told them to the client. */
   limits: {
     readonly packetBytes: number
@@ -293,6 +303,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
       this.version = packet.version
       this.bridge = packet.bridge
       this.isTool = packet.isTool
+      if (packet.numbersMessages) this.producer = new ProducerState()
       this.username = packet.username
       this.cleanStart = packet.clean
       this.authenticationMethod = packet.authenticationMethod
@@ -443,10 +454,10 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   /** Closes the connection because of an error of the client (`MqttError`) or of the broker. */
   fail(error: Error): void {
     if (this.state === 'closed') return
-    if (error instanceof MqttError) this.#sendRefusal(error.reason, error.peerMessage)
+    if (error instanceof MqttError) this.#sendRefusal(error, error.peerMessage)
     else {
       this.#logFailure(error)
-      this.#sendRefusal(Reason.unspecifiedError, undefined)
+      this.#sendRefusal({ reason: Reason.unspecifiedError }, undefined)
     }
     this.finish(error)
   }
@@ -462,8 +473,9 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     // Packets that have already arrived are handled first; one may be a DISCONNECT.
     this.#context.pace.runNow(this)
     if (this.state === 'closed') return
-    this.#sendRefusal(reason, why, options?.serverReference)
-    this.finish(new ClosedByBroker(reason, why, options))
+    const closed = new ClosedByBroker(reason, why, options)
+    this.#sendRefusal(closed, why, options?.serverReference)
+    this.finish(closed)
   }
 
   /** Closes the connection after a DISCONNECT of the client. */
@@ -471,18 +483,19 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
     this.finish(reason === Reason.success ? undefined : new Error(`the client left: ${reasonName(reason)}`))
   }
 
-  #sendRefusal(reason: Reason, why: string | undefined, serverReference?: string): void {
+  #sendRefusal(
+    { reason, isTemporary }: Pick<Refusal, 'reason' | 'isTemporary'>,
+    why: string | undefined,
+    serverReference?: string,
+  ): void {
     const properties = { ...this.#reasonStringOf(why), ...(serverReference !== undefined && { serverReference }) }
     if (this.state === 'connected') {
       const reasonCode = allowedReason(disconnectReasons, reason)
       if (this.version === 5) this.sender.packet({ cmd: 'disconnect', reasonCode, properties })
     } else if (this.state === 'connecting') {
-      const reasonCode = allowedReason(connectReasons, connackReasons.get(reason) ?? reason)
-      if (this.version === 5)
-        return void this.sender.packet({ cmd: 'connack', sessionPresent: false, reasonCode, properties })
-      // If no return code fits, the connection is closed without CONNACK [MQTT-3.2.2-6 of 3.1.1].
-      const returnCode = departureReasons.includes(reason) ? undefined : connackCodes.get(reasonCode)
-      if (returnCode !== undefined) this.sender.packet({ cmd: 'connack', sessionPresent: false, returnCode })
+      if (isTemporary && omitsConnack(this.#context.temporaryRefusals, this)) return
+      const connack = refusingConnack(this.version, reason, properties)
+      if (connack) this.sender.packet(connack)
     }
   }
 
@@ -535,8 +548,6 @@ const closedWithoutDisconnect = new Error('the client closed without DISCONNECT'
 
 const noBytes = Buffer.alloc(0)
 
-/** No return code of MQTT 3 sends a client to another node, and mqtt.js stops reconnecting after any of them. */
-const departureReasons: readonly Reason[] = [Reason.serverMoved, Reason.serverShuttingDown]
 const connackV3 = { new: Buffer.of(0x20, 2, 0, 0), resumed: Buffer.of(0x20, 2, 1, 0) }
 
 // The first bytes of an MQTT 5.0 CONNECT: protocol name and version.

@@ -492,6 +492,7 @@ function reloadableOf(config: Config) {
     deadLetters,
     presence,
     devices: config.devices,
+    temporaryRefusals: config.temporaryRefusals,
     reconnectLoops,
     destinations,
     formats: config.formats,

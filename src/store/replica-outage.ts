@@ -1,4 +1,4 @@
-import { MqttError, Reason } from '../base/message/reason.ts'
+import { MqttError, Reason, temporary } from '../base/message/reason.ts'
 import { remedies } from '../base/message/remedies.ts'
 import type { Store } from './port.ts'
 
@@ -14,7 +14,7 @@ export const outcomeUnknown = 'the replica is not reachable: the last requests m
 /** Ends a connection without an answer to its open requests. DISCONNECT cannot carry the code 0x88 of CONNACK. */
 export function outageError(isConnected: boolean): MqttError {
   const reason = isConnected ? Reason.serverBusy : Reason.serverUnavailable
-  return new MqttError(reason, 'godwit', outcomeUnknown, { remedy: remedies.replicaUnreachable })
+  return temporary(new MqttError(reason, 'godwit', outcomeUnknown, { remedy: remedies.replicaUnreachable }))
 }
 
 /**

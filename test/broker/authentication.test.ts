@@ -70,11 +70,12 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
     username?: string,
     password?: string,
     told = 'not authorized',
-  ): Promise<number> {
+  ): Promise<number | 'closed'> {
     const client = await RawClient.open(broker, version)
     const shown = { ...(username !== undefined && { username }), ...(password !== undefined && { password }) }
     client.send(connectPacket(version, { clientId: `c-${username}`, ...shown } as object))
-    const connack = await client.expect('connack')
+    const connack = await client.connack()
+    if (connack === 'closed') return connack
     const code = Number(version === 5 ? connack.reasonCode : connack.returnCode)
     if (code !== 0) await client.expectClosed()
     if (code !== 0 && version === 5)
@@ -83,7 +84,7 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
   }
   const wrong = version === 5 ? Reason.badUserNameOrPassword : 4
   const nothing = version === 5 ? Reason.notAuthorized : 5
-  const unavailable = version === 5 ? Reason.serverBusy : 3
+  const unavailable = version === 5 ? Reason.serverBusy : 'closed'
 
   test('accepts valid credentials, and answers others with the matching reason code', async () => {
     const broker = await start()
@@ -121,7 +122,7 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
     const hasher = new CountingHasher()
     hasher.busy = true
     const broker = await start({ hasher })
-    expect(await enter(broker, 'anna', 'right')).toBe(version === 5 ? Reason.serverBusy : 3)
+    expect(await enter(broker, 'anna', 'right')).toBe(unavailable)
     hasher.busy = false
     // It does not count as a failed log-in of the user.
     expect(await enter(broker, 'anna', 'right')).toBe(0)

@@ -8,6 +8,12 @@ import { accept, listen, startScripted } from './brokers.ts'
 import { Godwit, godwit } from './godwit.ts'
 
 describe('a broker', () => {
+  test('that closes the connection without CONNACK', async () => {
+    const port = await startScripted((_packet, { socket }) => void socket.end(), 4)
+    const { code, err } = await godwit(['pub', '-V', '3.1.1', '-p', String(port), '-t', 'a', '-m', 'x'])
+    expect([code, err]).toEqual([1, expect.stringContaining('closed the connection; it may be unavailable')])
+  })
+
   for (const [name, version, code, wanted] of [
     ['3.1.1: bad password', 4, 4, 'bad user name or password (0x04)'],
     ['3.1.1: not authorized', 4, 5, 'not authorized (0x05)'],

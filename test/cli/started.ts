@@ -32,5 +32,5 @@ export async function started(text: string, env: Record<string, string> = { GODW
     await client.err.until('received SUBACK')
     return client
   }
-  return { command, write, run, subscriber, file }
+  return { command, write, run, subscriber, file, port }
 }

@@ -77,6 +77,7 @@ export class TestContext {
     const clock: Clock = { now: () => this.nowMs, wall: () => 0, every: () => () => {}, endOfTurn: (run) => run() }
     this.context = {
       events: recorder,
+      temporaryRefusals: 'auto',
       decoder: new PacketDecoder({
         userProperties: options.userProperties ?? 64,
         userPropertyBytes: options.userPropertyBytes ?? 8192,

@@ -125,8 +125,6 @@ test('of two CONNECTs with one client id the later one wins, although the hook a
   early.markTakenOver()
   delayMs = 0
   const late = connectClient(simulation, simulation.client({ id: 'a' }))
-  // The broker refuses the early client with the return code "server unavailable" of 3.1.1.
-  early.wire!.isIgnored = true
   simulation.run(2000)
   expect(late.online).toBe(true)
   expect(simulation.broker.connections).toBe(1)

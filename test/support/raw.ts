@@ -94,6 +94,12 @@ export class RawClient {
     return packet
   }
 
+  /** The answer to CONNECT, which a temporary refusal may leave out. */
+  async connack(): Promise<Received | 'closed'> {
+    await this.#until(() => this.packets.length > 0 || this.closed, 'a connack')
+    return this.packets.length > 0 ? this.expect('connack') : 'closed'
+  }
+
   /** Expects the connection to close without another packet. */
   async expectClosed(): Promise<void> {
     await this.#until(() => this.closed || this.packets.length > 0, 'the end of the connection')

@@ -5,6 +5,10 @@ listeners:
 auth:
   users: /secrets/users.yaml
 
+# During a temporary problem, new connections are closed without an error code,
+# because some clients, such as mqtt.js, never try again after a code.
+temporaryRefusals: close
+
 cluster:
   directory: /secrets/cluster
   listen: 0.0.0.0:7001

@@ -34,6 +34,8 @@ config:
   limits:
     # Load balancers forget a connection that is idle for four minutes. TCP probes keep it known.
     probeSeconds: 120
+  # Recommended: mqtt.js with MQTT 5 then keeps reconnecting while a node restarts. Images up to 0.7.0 refuse this key.
+  # temporaryRefusals: close
   # replica: { url: 'postgres://godwit@db.example.com/mqtt', passwordFile: /secrets/replica-password }
   # admin:
   #   tokens: [{ file: /secrets/metrics-token, scope: metrics }]

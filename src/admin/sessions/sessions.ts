@@ -342,7 +342,7 @@ function disconnect(
   { connection }: ListedSession,
   { reasonCode = Reason.administrativeAction, reason }: DisconnectOptions,
 ): void {
-  connection?.close(reasonCode, reason, { remedy: remedies.kicked })
+  connection?.close(reasonCode, reason, { remedy: remedies.kicked, isTemporary: true })
 }
 
 /** The options of a subscription of a session, without the tenant's prefix. */

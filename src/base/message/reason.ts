@@ -109,7 +109,8 @@ export interface Refusal {
   readonly facts?: RefusalFacts | undefined
   /**
    * Something is short, such as the disk, the replica, the memory, a node or the space of a recipient. The same message can succeed
-   * later, so whoever passes on a stored message keeps it and tries again. Otherwise the refusal is final.
+   * later, so whoever passes on a stored message keeps it and tries again. So can the same CONNECT, which is refused as
+   * `TemporaryRefusals` says. Otherwise the refusal is final.
    */
   readonly isTemporary?: boolean
 }
@@ -134,7 +135,7 @@ export class MqttError extends Error implements Refusal {
   /** The reason string for the client. */
   readonly peerMessage: string
   readonly facts: RefusalFacts | undefined
-  /** Only `errorOf` makes a temporary error. */
+  /** Set by `temporary`. */
   declare readonly isTemporary?: boolean
 
   /** @param more the reason string if the client must not see the whole message, or facts for the operator */
@@ -158,7 +159,13 @@ export class MqttError extends Error implements Refusal {
 
 /** For a refusal that ends a connection, or is thrown. */
 export function errorOf({ reason, message, facts, isTemporary }: Refusal, clause: string): MqttError {
-  return Object.assign(new MqttError(reason, clause, message, facts), isTemporary && { isTemporary })
+  const error = new MqttError(reason, clause, message, facts)
+  return isTemporary ? temporary(error) : error
+}
+
+/** Marks a new error as temporary. Its code does not tell, because hooks and invalid packets cause the same codes. */
+export function temporary(error: MqttError): MqttError {
+  return Object.assign(error, { isTemporary: true })
 }
 
 /** Shortens texts that quote the client, as a reason string has 65,535 bytes at most. */

@@ -12,9 +12,9 @@ import type { Chain } from '../../peers/access/login/chain.ts'
 import { setLatest } from '../../peers/access/login/counts.ts'
 import { ReconnectLoops } from '../../peers/access/bans/reconnect-loops.ts'
 import { inSlices, type Steps } from '../../base/util/steps.ts'
-import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
+import { ClosedByBroker, type CloseOptions } from '../../mqtt/closed-by-broker.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
-import { Reason, type RefusalFacts } from '../../base/message/reason.ts'
+import { Reason } from '../../base/message/reason.ts'
 import { checkClient, type Peer } from '../../peers/connections/peer.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
@@ -180,13 +180,14 @@ export class ClientBans {
 
   #refuses(client: Peer, facts: BanTarget): boolean {
     const { clock, audit, ledger } = this.#parts
-    const ban = this.index.find(facts, clock.wall()) ?? this.#withdrawing.find(facts, 0)
+    const active = this.index.find(facts, clock.wall())
+    const ban = active ?? this.#withdrawing.find(facts, 0)
     if (!ban) return false
     this.counts.refused++
     ledger.refusal(Reason.banned)
     audit.refused(client, 'connect', '', `banned: ${banTargetText(ban)}`)
     this.#remember(client, facts)
-    client.close(Reason.banned, undefined, reportedBan('a banned client is refused', ban))
+    client.close(Reason.banned, undefined, reportedBan('a banned client is refused', ban, active === undefined))
     return true
   }
 
@@ -266,23 +267,24 @@ export class ClientBans {
 
   #disconnectIfBanned(client: Peer, facts = factsOf(client)): void {
     const { clock, pastBans } = this.#parts
+    const active = this.index.find(facts, clock.wall())
     // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
-    const ban =
-      this.index.find(facts, clock.wall()) ?? pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
+    const ban = active ?? pastBans.since(facts, client.session!.will?.left?.atMs ?? Infinity)
     if (!ban) return
     this.counts.disconnected++
     this.#remember(client, facts)
     this.#beforeDisconnect(client)
     // 0x8A is not allowed in DISCONNECT.
     const reason = client.state === 'connected' ? Reason.administrativeAction : Reason.banned
-    client.close(reason, 'banned', reportedBan('a banned client is disconnected', ban))
+    client.close(reason, 'banned', reportedBan('a banned client is disconnected', ban, active === undefined))
   }
 }
 
 /** The reason of a ban is for operators, so the client is not told. */
-function reportedBan(what: string, ban: Ban): RefusalFacts {
+function reportedBan(what: string, ban: Ban, hasEnded: boolean): CloseOptions {
   const why = ban.reason ? ` (${ban.reason})` : ''
-  return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned }
+  const isTemporary = hasEnded || ban.expiresMs !== undefined
+  return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned, isTemporary }
 }
 
 function factsOf(client: Peer): BanTarget {

@@ -3,7 +3,7 @@ import type { Host } from '../../base/host.ts'
 import { unsupportedBy } from '../../mqtt/listener-rules.ts'
 import type { ConnectPacket, WillPacket } from '../../mqtt/packets.ts'
 import { retainedCopiesProperty } from '../../routing/bridge-id.ts'
-import { producerOffsetProperty, producerOffsetVersion, ProducerState } from '../../base/message/producer-offset.ts'
+import { producerOffsetProperty, producerOffsetVersion } from '../../base/message/producer-offset.ts'
 import { errorOf, MqttError, Reason } from '../../base/message/reason.ts'
 import { retainedEndProperty, retainedEndVersion } from '../../base/message/retained-end.ts'
 import type { Session } from '../../sessions/session.ts'
@@ -13,7 +13,7 @@ import { holdUntilAnswered, holdWhileConnected } from '../../peers/connections/p
 import type { SessionDecision } from '../../coordination/port/cluster-port.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
 import type { MqttParts } from '../mqtt-handler.ts'
-import { remedies } from '../../base/message/remedies.ts'
+import { noCapacity, remedies } from '../../base/message/remedies.ts'
 
 /** The CONNECT of a client that has logged in. */
 interface ConnectRequest {
@@ -149,7 +149,7 @@ export class ConnectHandshake {
     if ((store.stalled && mustRecord) || (store.full && isNew && expirySeconds > 0))
       return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
     const noSpace = sessions.refuseSession(sessionId, client.username, packet.will, expirySeconds === 0)
-    if (noSpace !== undefined) return client.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', noSpace))
+    if (noSpace !== undefined) return client.fail(errorOf(noCapacity(noSpace), 'MQTT-3.2.2'))
     if (holder) {
       this.#parts.events.takenOver(holder, client.remote)
       this.#takeoverLoops.takenOver(holder, client)
@@ -177,10 +177,7 @@ export class ConnectHandshake {
     const { limits, peers, sessions, cluster } = this.#parts
     session.will = packet.will && this.#parts.wills.accepted(session, client, packet.will)
     peers.attach(client, session)
-    if (packet.numbersMessages) {
-      client.producer = new ProducerState()
-      this.#parts.mesh.addPublisher(session, session.clientId)
-    }
+    if (packet.numbersMessages) this.#parts.mesh.addPublisher(session, session.clientId)
     client.keepAliveSeconds = keepAliveOf(packet, limits)
     sessions.attach(session, client)
     if (!present) cluster.handover.began(session)

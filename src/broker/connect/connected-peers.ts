@@ -6,13 +6,13 @@ import type { ConsumePort } from '../../destinations/consumers/consume-port.ts'
 import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
 import { Watchdog } from '../../peers/limits/watchdog.ts'
-import { assert, MqttError, Reason, type RefusalFacts } from '../../base/message/reason.ts'
+import { assert, errorOf, MqttError, Reason, type RefusalFacts } from '../../base/message/reason.ts'
 import { sessionKey } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { BrokerParts } from '../parts.ts'
 import type { ClientBans } from './client-bans.ts'
 import type { Revocation } from './revocation.ts'
-import { remedies, raiseLimit, foreignSession } from '../../base/message/remedies.ts'
+import { remedies, raiseLimit, foreignSession, noCapacity } from '../../base/message/remedies.ts'
 import type { RefusalReport } from '../../peers/monitoring/events.ts'
 
 /**
@@ -64,7 +64,7 @@ export class ConnectedPeers {
       if (this.refuses(peer, sessionId)) return
       const session = new TransientSession(sessionId, peer, this.#parts)
       const why = session.refuse()
-      if (why !== undefined) return peer.fail(new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why))
+      if (why !== undefined) return peer.fail(errorOf(noCapacity(why), 'MQTT-3.2.2'))
       this.attach(peer, session)
       events.connected(peer)
       accept(data)
@@ -163,12 +163,12 @@ export class ConnectedPeers {
     else return undefined
     tenant.refused++
     const remedy = raiseLimit(`${tenants.keyOf(tenant.name)}.${key}`)
-    return new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', `its tenant may have ${limits[key]} ${key}`, { remedy })
+    return errorOf(noCapacity(`its tenant may have ${limits[key]} ${key}`, remedy), 'MQTT-3.2.2')
   }
 
   #connectionShare(peer: Peer): MqttError | undefined {
     const why = this.#parts.connectionShares.refusal(peer)
-    return why === undefined ? undefined : new MqttError(Reason.quotaExceeded, 'MQTT-3.2.2', why)
+    return why === undefined ? undefined : errorOf(noCapacity(why), 'MQTT-3.2.2')
   }
 
   #takenSession(peer: Peer, sessionId: string): Session | undefined {

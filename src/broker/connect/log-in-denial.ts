@@ -1,5 +1,5 @@
 import type { DenyingSource } from '../../peers/access/identity.ts'
-import { MqttError, Reason } from '../../base/message/reason.ts'
+import { MqttError, Reason, temporary } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
 export interface LogInDenial {
@@ -29,16 +29,12 @@ export function logInError(
 ): MqttError {
   const { denied, busy, unavailable, by } = denial
   const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
+  const notChecked = unavailable ? Reason.serverUnavailable : Reason.serverBusy
   const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
   // The client gets the same text in all cases, so that it cannot learn which part was wrong.
   const error =
     busy || unavailable
-      ? new MqttError(
-          unavailable ? Reason.serverUnavailable : Reason.serverBusy,
-          'MQTT-3.1.4-2',
-          why,
-          'try again later',
-        )
+      ? temporary(new MqttError(notChecked, 'MQTT-3.1.4-2', why, 'try again later'))
       : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
   return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser) })
 }

@@ -30,6 +30,10 @@ data: godwit-data
 # With a replica they are acknowledged when PostgreSQL has them, too.
 # replica: postgres://godwit@db.example.com/mqtt
 
+# During a temporary problem, new connections are closed without an error code,
+# because some clients, such as mqtt.js, never try again after a code.
+temporaryRefusals: close
+
 # Every client must log in. Add users with "godwit users add".
 auth:
   users: users.yaml

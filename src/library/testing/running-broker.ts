@@ -56,7 +56,13 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const limits = { ...defaultLimits, sysSeconds: 0, ...options.limits }
   const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
   const growsWindow = options.limits.inflightMessages === undefined
-  const broker = new Broker({ ...parts, growsWindow, createMqttHandler: (shared) => new FaultyHandler(shared, faults) })
+  const broker = new Broker({
+    ...parts,
+    growsWindow,
+    // A test that reaches a limit must fail with its code, and not reconnect for ever.
+    temporaryRefusals: 'code',
+    createMqttHandler: (shared) => new FaultyHandler(shared, faults),
+  })
   broker.restore(recovered)
   const report = (remote: string, refusal: Refusal): void => broker.parts.refusals.socket(remote, refusal)
   const pending = new PendingConnections({ clock, log, report, admission: unlimited, limits, maxSockets: Infinity })

@@ -7,6 +7,7 @@ import type { DurabilityRule } from '../../sessions/durability.ts'
 import { defaultLimits, type Limits } from '../../peers/limits/limits.ts'
 import type { Rates } from '../../peers/limits/rates/throttle.ts'
 import { type ConfiguredTenants, noTenants } from '../../peers/limits/tenants.ts'
+import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
 import type { Overflow } from '../../sessions/outbox-context.ts'
 import type { Durability } from '../../store/port.ts'
 import { type AdminConfig, adminListener } from './admin.ts'
@@ -57,6 +58,7 @@ export interface Config {
   readonly durabilityByTopic: readonly DurabilityRule[]
   /** What happens when a queue is full. */
   readonly overflow: Overflow
+  readonly temporaryRefusals?: TemporaryRefusals
   /** Number of I/O threads; undefined: `auto`. */
   readonly threads?: number | 'auto'
   readonly logLevel: LogLevel
@@ -227,6 +229,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     durability,
     durabilityByTopic,
     overflow: fromEnv.overflow ?? values?.overflow ?? 'drop-newest',
+    temporaryRefusals: fromEnv.temporaryRefusals ?? values?.temporaryRefusals ?? 'auto',
     threads: fromEnv.threads ?? values?.threads ?? 'auto',
     logLevel: fromFlags.logLevel ?? fromEnv.logLevel ?? values?.logLevel ?? 'info',
     logTo: logDestinationsOf(file),

@@ -3,6 +3,7 @@ import type { LogLevel } from '../../admin/api/log-level.ts'
 import { flagName } from '../../admin/api/units.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
+import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
 import type { Overflow } from '../../sessions/outbox-context.ts'
 import type { Durability } from '../../store/port.ts'
 import { issueText } from './file.ts'
@@ -41,6 +42,7 @@ export interface Overrides {
   readonly allowPublic: boolean | undefined
   readonly durability: Durability | undefined
   readonly overflow: Overflow | undefined
+  readonly temporaryRefusals: TemporaryRefusals | undefined
   readonly threads: number | 'auto' | undefined
   readonly limits: Partial<Limits>
   readonly store: Partial<StoreConfig>
@@ -65,6 +67,7 @@ export const variables: ReadonlySet<string> = new Set([
   'GODWIT_DURABILITY',
   'GODWIT_OVERFLOW',
   'GODWIT_REPLICA',
+  'GODWIT_TEMPORARY_REFUSALS',
   'GODWIT_THREADS',
   ...(['limits', 'store', 'cluster', 'admin'] as const).flatMap((map) =>
     Object.keys(fields[map]).map((name) => variableOf(map, name)),
@@ -148,6 +151,7 @@ function readOverrides(problems: Problem[], given: (key: string, field: z.ZodTyp
     allowPublic: read('allowPublic', fields.allowPublic),
     durability: read('durability', fields.durability),
     overflow: read('overflow', fields.overflow),
+    temporaryRefusals: read('temporaryRefusals', fields.temporaryRefusals),
     threads: read('threads', fields.threads),
     limits: section('limits'),
     store: section('store'),

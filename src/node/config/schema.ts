@@ -3,6 +3,7 @@ import { duration, nodeName, parsedText, plainFilter, size, wholeNumber } from '
 import { logLevels } from '../../admin/api/log-level.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
 import type { ClusterSettings } from '../../cluster/cluster.ts'
+import type { TemporaryRefusals } from '../../mqtt/refused-connect.ts'
 import type { Overflow } from '../../sessions/outbox-context.ts'
 import { adminListen } from './admin-listen.ts'
 import { authSchema } from './auth-schema.ts'
@@ -189,6 +190,7 @@ const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.Zod
 }
 
 const overflows: readonly Overflow[] = ['drop-oldest', 'drop-newest', 'reject']
+const temporaryRefusals: readonly TemporaryRefusals[] = ['auto', 'code', 'close']
 const absentOwners: readonly ClusterSettings['absentOwner'][] = ['wait', 'fresh']
 
 const hostPort = (min: number) =>
@@ -234,6 +236,11 @@ export const fields = {
     .describe(
       'What happens when the queue of a session is full: `drop-newest` drops the new message, `drop-oldest` drops the oldest ones, `reject` refuses the message to its publisher, on any node. With `reject`, abandoned sessions are never removed.',
     ),
+  temporaryRefusals: z
+    .enum(temporaryRefusals, `must be ${temporaryRefusals.join(', ')}`)
+    .describe(
+      'How an MQTT client is refused that can connect later, as after the restart of a node: `code` sends CONNACK with a code, `close` closes the connection without it, `auto` closes only for MQTT 3. mqtt.js stops reconnecting after a code.',
+    ),
   threads: z
     .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)
     .describe(
@@ -265,7 +272,7 @@ export const fields = {
     absentOwner: z
       .enum(absentOwners, `must be ${absentOwners.join(', ')}`)
       .describe(
-        'What a client gets whose session is on a node that cannot be reached: `wait` refuses it with reason code 0x88 until that node is back, `fresh` starts a new session and merges the old one into it later.',
+        'What a client gets whose session is on a node that cannot be reached: `wait` refuses it until that node is back, `fresh` starts a new session and merges the old one into it later.',
       ),
     ...clusterFields,
   },
@@ -350,6 +357,7 @@ export const fileSchema = object(
       .optional()
       .describe('Durability by topic. The first entry whose filter matches wins, also over the listener.'),
     overflow: fields.overflow.optional(),
+    temporaryRefusals: fields.temporaryRefusals.optional(),
     threads: fields.threads.optional(),
     limits: limits.optional().describe('Limits of the broker. Each refusal by a limit is counted.'),
     store: store.optional().describe('How the store on disk works. Changes need a restart.'),

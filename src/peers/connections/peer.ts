@@ -3,8 +3,9 @@ import type { ClientInfo } from './hooks.ts'
 import type { ByteStream } from '../../base/host.ts'
 import type { Allowance } from '../../base/message/allowance.ts'
 import type { ProducerState } from '../../base/message/producer-offset.ts'
-import { asError, type Reason, type Refusal, type RefusalFacts } from '../../base/message/reason.ts'
+import { asError, type Reason, type Refusal } from '../../base/message/reason.ts'
 import type { QoS } from '../../base/message/topic.ts'
+import type { CloseOptions } from '../../mqtt/closed-by-broker.ts'
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
 import type { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
@@ -78,7 +79,7 @@ export interface Peer {
   refused?(refusal: Refusal, problem: MessageProblem): void
 
   /** `close` and `fail` set the state `closed` and call `ConnectedPeers.closed`, unless that was done before. */
-  close(reason: Reason, why?: string, facts?: RefusalFacts): void
+  close(reason: Reason, why?: string, options?: CloseOptions): void
   fail(error: Error): void
   /** Closes the socket, and discards what was not sent. */
   destroy(): void

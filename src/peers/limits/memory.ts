@@ -1,12 +1,12 @@
 import type { Log, MemoryGauge } from '../../base/host.ts'
-import { MqttError, Reason } from '../../base/message/reason.ts'
+import { errorOf, Reason } from '../../base/message/reason.ts'
 import type { TopicTable } from '../../base/message/topic.ts'
 import type { OutputTurn } from '../../mqtt/output-turn.ts'
 import type { Ledger } from '../../sessions/ledger.ts'
 import { guardedPart } from '../../sessions/memory-for-clients.ts'
 import type { Peer } from '../connections/peer.ts'
 import type { EventLog } from '../monitoring/events.ts'
-import { remedies } from '../../base/message/remedies.ts'
+import { noCapacity, remedies } from '../../base/message/remedies.ts'
 
 /** Memory by purpose, in bytes. */
 export interface HeldMemory {
@@ -282,11 +282,9 @@ export class MemoryGuard {
     holders.sort((a, b) => a.rank - b.rank)
     rankWithin(holders, ({ session }) => session?.owner)
     rankWithin(holders, ({ session }) => session?.tenant ?? session?.owner)
-    const error = new MqttError(
-      Reason.quotaExceeded,
+    const error = errorOf(
+      noCapacity('incomplete packets and topic aliases use too much memory', remedies.memory),
       'MQTT-4.13.2-1',
-      'incomplete packets and topic aliases use too much memory',
-      { remedy: remedies.memory },
     )
     while (holders.length > 0 && input.bytes > 0.9 * input.maxBytes) holders.pop()!.client.fail(error)
   }

@@ -1,4 +1,4 @@
-import { MqttError, Reason } from '../../base/message/reason.ts'
+import { MqttError, Reason, temporary } from '../../base/message/reason.ts'
 import type { Timed, TimingWheel } from '../../sessions/wheel.ts'
 import type { Limits } from './limits.ts'
 import type { Peer } from '../connections/peer.ts'
@@ -91,14 +91,8 @@ function keepAliveEndMs({ keepAliveSeconds, lastSeenMs }: Peer): number {
 
 /** A client that has waited for the broker must try again, which many do not after a protocol error. */
 function connectTimeout(hasWaited: boolean): MqttError {
-  return hasWaited
-    ? new MqttError(
-        Reason.serverUnavailable,
-        'MQTT-3.1.4',
-        'the broker did not answer CONNECT within limits.connectSeconds',
-        { remedy: remedies.connectSeconds },
-      )
-    : new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time', {
-        remedy: remedies.connectSeconds,
-      })
+  const facts = { remedy: remedies.connectSeconds }
+  if (!hasWaited) return new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time', facts)
+  const why = 'the broker did not answer CONNECT within limits.connectSeconds'
+  return temporary(new MqttError(Reason.serverUnavailable, 'MQTT-3.1.4', why, facts))
 }

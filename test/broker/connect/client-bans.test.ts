@@ -46,7 +46,7 @@ test('the commands ban a connected client without auth, and the log, metrics and
   await lamp.expectDisconnect(Reason.administrativeAction)
   await other.expectQuiet()
   expect(await visit(broker, { clientId: 'lamp' })).toBe(0x8a)
-  await expect(RawClient.connect(broker, 4, { clientId: 'lamp' })).rejects.toThrow('refused with 5')
+  await (await RawClient.open(broker, 4)).send(connectPacket(4, { clientId: 'lamp' })).expectClosed()
   expect(broker.log.filter(({ message }) => message.startsWith('a banned client is refused'))).toMatchObject([
     { fields: { client: 'lamp' }, message: 'a banned client is refused: client lamp (floods)' },
   ])

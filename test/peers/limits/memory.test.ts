@@ -303,11 +303,11 @@ describe('the levels', () => {
     client.publish('kept', 'one', { retain: true })
     at(0.81)
     for (const [version, wanted] of [
-      [5, { reasonCode: Reason.serverBusy }],
-      [4, { returnCode: 3 }],
+      [5, [{ cmd: 'connack', reasonCode: Reason.serverBusy }]],
+      [4, []],
     ] as const) {
       const late = server.open(version).send(connectPacket(version, { clientId: 'late' }))
-      expect(late.takePackets()).toMatchObject([{ cmd: 'connack', ...wanted }])
+      expect(late.takePackets()).toMatchObject(wanted)
       expect(late.closed).toBe(true)
     }
     client.discardPackets()
@@ -330,12 +330,11 @@ describe('the levels', () => {
     server.client('known', { clean: false }, 4).subscribe('set', 1).close()
     server.client('backend').publish('set', 'off', { qos: 1, messageId: 1 })
     const connect = (clientId: string, clean = false) => server.open(4).send(connectPacket(4, { clientId, clean }))
-    const refusal = [{ cmd: 'connack', returnCode: 3 }]
     at(0.84)
-    expect(connect('known').takePackets()).toMatchObject(refusal)
+    expect(connect('known').closed).toBe(true)
     at(0.81)
-    expect(connect('new').takePackets()).toMatchObject(refusal)
-    expect(connect('known', true).takePackets()).toMatchObject(refusal)
+    expect(connect('new').closed).toBe(true)
+    expect(connect('known', true).closed).toBe(true)
     const device = connect('known')
     expect(device.takePackets()).toMatchObject([{ returnCode: 0, sessionPresent: true }, { topic: 'set' }])
     expect(device.subscribe('set', 1).takePackets()).toMatchObject([{ granted: [1] }])

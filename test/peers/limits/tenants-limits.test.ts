@@ -56,9 +56,11 @@ async function enter(...args: Parameters<typeof open>): Promise<RawClient> {
 }
 
 /** The reason code of the CONNACK that refuses the client. */
-async function refused(...args: Parameters<typeof open>): Promise<number> {
+async function refused(...args: Parameters<typeof open>): Promise<number | 'closed'> {
   const client = await open(...args)
-  const { reasonCode, returnCode } = await client.expect('connack')
+  const connack = await client.connack()
+  if (connack === 'closed') return connack
+  const { reasonCode, returnCode } = connack
   await client.expectClosed()
   return Number(reasonCode ?? returnCode)
 }
@@ -90,7 +92,7 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
   })
 
   test('limits connections, sessions and subscriptions', async () => {
-    const full = version === 5 ? 0x97 : 3
+    const full = version === 5 ? 0x97 : 'closed'
     const broker = await start('{ "*": { connections: 2, sessions: 2, subscriptions: 3 } }')
     const [a, b] = [await enter(broker, 'north', 'a', version, kept), await enter(broker, 'north', 'b', version, kept)]
     expect(await refused(broker, 'north', 'c', version)).toBe(full)

@@ -351,7 +351,8 @@ export class SimulatedClient implements WireEvents {
   #answered(wire: Wire, packet: Received): void {
     const code = this.options.version === 5 ? packet.reasonCode : packet.returnCode
     if (code !== 0) {
-      const expected = this.options.version === 5 ? code === 0x88 || code === 0x8e || code === 0x9d : code === 3
+      // An MQTT 3 client gets no code for a temporary refusal.
+      const expected = code === 0x88 || code === 0x8e || code === 0x9d
       if (!expected) return this.fail('CONNACK', `code ${code}`)
       this.refusals++
       wire.isIgnored = true

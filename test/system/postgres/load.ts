@@ -15,7 +15,7 @@ const tickMs = 25
 const pace = { moreTicks: 40, idleTicks: bySize(10, 1) }
 const window = 20
 /** Correct answers while a node or the database is unavailable. */
-const unavailable = /refused CONNECT with (3|136|137|151) |sent DISCONNECT 0x(88|89|8b|8e|97|9c|9d) /
+const unavailable = /refused CONNECT with (136|137|151) |sent DISCONNECT 0x(88|89|8b|8e|97|9c|9d) /
 
 /** Persistent clients that publish and subscribe with QoS 1 and 2, and reconnect to any broker. They end with the test. */
 export class Load {

@@ -93,6 +93,7 @@ export function connectFault(
 ): CliError {
   const code = codeOf(error)
   const url = endpointUrl(endpoint)
-  if (code === undefined) return new CliError(Exit.failure, `cannot connect to ${url}: ${causeOf(error)}`)
+  const advice = error ? '' : '; it may be unavailable for a while, and its log may have the reason'
+  if (code === undefined) return new CliError(Exit.failure, `cannot connect to ${url}: ${causeOf(error)}${advice}`)
   return new CliError(Exit.refused, `${url} refused the connection: ${reasonWords(code, version, text)}`)
 }
