@@ -2,6 +2,7 @@ import type { Outbox } from './outbox.ts'
 import type { SessionContext } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
 import type { Timed } from './wheel.ts'
+import { WindowDemand } from './window-demand.ts'
 
 /** The window of a client whose pace is not known, or is slow. Most clients are tested with this default of Mosquitto. */
 export const startWindow = 20
@@ -25,9 +26,9 @@ export function backlogWindow(backlog: Outbox): number {
  * Fits the window of a connection to its acknowledgements, because SUBACK and PINGRESP wait behind all that is in flight. A session
  * has one from the time that a message waits for the window, until the client is idle.
  *
- * The window is four times the acknowledgements of this period or the previous one, up to the normal window. A client that has
- * acknowledged more than the normal window gets twice that number. A period begins with an acknowledgement, so the pauses of a
- * client that acknowledges in batches do not count.
+ * The window keeps its starting size until `WindowDemand` shows that the client needs more. Then it is four times the
+ * acknowledgements of this period or the previous one, up to the normal window. A client that has acknowledged more than the normal
+ * window gets twice that number. A period begins with an acknowledgement, so the pauses between batches do not count.
  *
  *   acknowledgement ──▶ period of 500 ms ──▶ silence of 10 s ──┬── the window is full ──▶ it doubles, up to the normal window
  *                                                              ├── no packet id is left ──▶ old ones are freed
@@ -39,6 +40,8 @@ export class AdaptiveWindow implements Timed {
   readonly #session: SessionDelivery
   readonly #outbox: Outbox
   readonly #context: Pick<SessionContext, 'wheel' | 'now'>
+  /** Undefined once the window may grow. */
+  #demand: WindowDemand | undefined
   #isInPeriod = false
   // With QoS 2, a client does its work before either PUBREC or PUBCOMP, and the other packet comes in bursts. So the fewer count.
   #receipts = 0
@@ -50,13 +53,22 @@ export class AdaptiveWindow implements Timed {
     this.#session = session
     this.#outbox = outbox
     this.#context = context
+    // If the previous connection ended with a grown window, that may have been the cause, and the same backlog would repeat it.
+    const hadGrown = outbox.sentTo - outbox.head > startWindow
+    this.#demand = new WindowDemand(outbox, hadGrown ? outbox.pending : 0, context.now())
     context.wheel.schedule(this, context.now() + silenceMs)
+  }
+
+  /** The client is known to need more than the starting window. */
+  allowGrowth(): void {
+    this.#demand = undefined
   }
 
   /** Counts PUBREC as a receipt, PUBCOMP as a completion, and PUBACK as both. */
   count(receipts: 0 | 1, completions: 0 | 1): void {
     this.#receipts += receipts
     this.#completions += completions
+    this.#demand?.count(completions, !this.#isInPeriod, this.#context.now())
     if (!this.#isInPeriod) this.#beginPeriod()
     const { unacked, window } = this.#outbox
     // Resizing asks the shares, which is too slow for each acknowledgement of a fast client.
@@ -88,6 +100,7 @@ export class AdaptiveWindow implements Timed {
     if (this.#receipts > 0) this.#previousReceipts = this.#receipts
     if (this.#completions > 0) this.#previousCompletions = this.#completions
     this.#receipts = this.#completions = 0
+    this.#demand?.endPeriod()
     this.#resize()
   }
 
@@ -96,6 +109,7 @@ export class AdaptiveWindow implements Timed {
     const outbox = this.#outbox
     if (outbox.unacked >= outbox.window) {
       // The client may wait for a whole batch, or may never acknowledge these messages.
+      this.allowGrowth()
       const doubled = Math.max(2 * outbox.pacedWindow, session.leastWindow)
       if (outbox.window < session.window) outbox.setWindow(session.window, Math.min(doubled, session.window))
     } else if (outbox.unacked <= outbox.skipped && !outbox.hasUnsent) session.resetWindow()
@@ -103,6 +117,8 @@ export class AdaptiveWindow implements Timed {
 
   #resize(): void {
     const { window, leastWindow, windowLimit } = this.#session
+    if (this.#demand?.isShown === false) return this.#outbox.setWindow(window, leastWindow)
+    this.allowGrowth()
     const receipts = Math.max(this.#receipts, this.#previousReceipts)
     const acks = Math.min(receipts, Math.max(this.#completions, this.#previousCompletions))
     const size =

@@ -345,6 +345,11 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       this.#adaptiveWindow = new AdaptiveWindow(this, outbox, this.context)
   }
 
+  /** For a consumer that waits for the window, and whose backlog is not in the outbox. */
+  allowWindowGrowth(): void {
+    this.#adaptiveWindow?.allowGrowth()
+  }
+
   /** Forgets the pace of the client. */
   resetWindow(): void {
     if (this.#adaptiveWindow !== undefined) this.context.wheel.cancel(this.#adaptiveWindow)

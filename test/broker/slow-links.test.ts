@@ -56,13 +56,13 @@ test.each([
   expect([ids.length, slow.closed]).toEqual([8, kind === 'repeated'])
 })
 
-/** A device that resumes a session with 900 messages of 1 kB. */
+/** A device that resumes a session with 1,100 messages of 1 kB. */
 function resumed() {
   const server = new InProcessBroker()
   const options = { clientId: 'device', clean: false }
   server.client('device', options, 4).subscribe('a', 1).send({ cmd: 'disconnect' })
   const publisher = server.client('publisher')
-  for (let messageId = 1; messageId <= 900; messageId++)
+  for (let messageId = 1; messageId <= 1100; messageId++)
     publisher.publish('a', Buffer.alloc(1024), { qos: 1, messageId })
   const device = server.open(4)
   device.send({ cmd: 'connect', ...options })
@@ -80,7 +80,7 @@ function resumed() {
 
 test('on a fast link, the window for a backlog grows with each round trip', () => {
   const { inFlight, acknowledge } = resumed()
-  for (const window of [15, 60, 300, 525, 0]) {
+  for (const window of [15, 60, 300, 725, 0]) {
     expect(inFlight()).toBe(window)
     acknowledge(window)
   }

@@ -145,8 +145,8 @@ test('the window shrinks within two seconds when a fast client becomes slow', ()
 
 test('a burst after an idle time begins with a small window', () => {
   const { server, read, publish, rounds } = consumer()
-  publish(500)
-  expect(rounds(3, 1)).toEqual([20, 80, 400])
+  publish(1500)
+  expect(rounds(4, 1)).toEqual([20, 80, 400, 1000])
   server.advance(11_000)
   publish(500)
   expect(read()).toHaveLength(20)
@@ -154,9 +154,9 @@ test('a burst after an idle time begins with a small window', () => {
 
 test('retained messages follow the window', () => {
   const { client, publish, rounds } = consumer()
-  publish(300, true)
+  publish(1500, true)
   client.subscribe('r/#', 1)
-  expect(rounds(3, 1)).toEqual([20, 80, 200])
+  expect(rounds(52, 1)).toEqual([...Array<number>(51).fill(20), 480])
 })
 
 test.each<[string, Setup, number[]]>([
@@ -201,6 +201,15 @@ test.each([
   publish(500)
   server.advance(100)
   expect([read().length, ...rounds(1, 11_000), ...rounds(1, 100)]).toEqual(windows)
+})
+
+test('the window of a consumer of a stream grows with its first acknowledgements', () => {
+  const destinations = new Map([['$stream/s', { ...streamDefaults, filter: 'a' }]])
+  const { client, publish, rounds } = consumer({ destinations })
+  client.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['a'] })
+  client.subscribe('$stream/s', 1)
+  publish(500)
+  expect(rounds(3, 100)).toEqual([20, 80, 400])
 })
 
 test('a client with one message in flight needs no timer', () => {

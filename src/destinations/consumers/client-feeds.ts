@@ -107,6 +107,7 @@ export class ClientFeeds implements Borrower {
 
   canSend({ qos, competes }: ClientTarget): boolean {
     const hasSpace = qos === 0 ? !competes || this.#pace.allowsMore : this.#session.canLend(this.#outbox)
+    if (!hasSpace) this.#session.allowWindowGrowth()
     return hasSpace && !this.#client.sender.congested && !this.#isClosing
   }
 

@@ -66,7 +66,7 @@ test.each([
 })
 
 test.each([
-  ['', { durability: 'memory', limits: { queueMessages: 1000, sharePercent: 100 } }],
+  ['', { durability: 'memory', limits: { queueMessages: 1000, inflightMessages: 20, sharePercent: 100 } }],
   [
     'max_packet_size 900;message_size_limit 0;max_queued_messages 0;persistent_client_expiration 2d;max_qos 2',
     { limits: { packetBytes: 900, queueMessages: 1e9, sessionExpirySeconds: 172_800 } },

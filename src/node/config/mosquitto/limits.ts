@@ -18,8 +18,8 @@ export const limitKeys = new Map<string, readonly [key: keyof Limits, zero: numb
 /** Mosquitto has no such limits by default, so those of godwit would lose data or refuse clients. */
 const unlimited: Partial<Limits> = { queueBytes: 2 ** 40, clientIdBytes: 65_535, sharePercent: 100 }
 
-/** The default of `max_queued_messages`. */
-const defaultQueueMessages = 1000
+/** The defaults of `max_queued_messages` and `max_inflight_messages`. */
+const defaults: Partial<Limits> = { queueMessages: 1000, inflightMessages: 20 }
 
 const aliasOptions = ['max_topic_alias', 'max_topic_alias_broker']
 
@@ -34,7 +34,7 @@ export function limitsOf(global: Section, listeners: readonly Section[]): Partia
   }
   const aliases = listeners.flatMap((own) => aliasOptions.flatMap((option) => own.get(option)?.number() ?? []))
   if (aliases.length > 0) limits.set('topicAliases', Math.min(65_535, ...aliases))
-  return { queueMessages: defaultQueueMessages, ...unlimited, ...Object.fromEntries(limits) }
+  return { ...defaults, ...unlimited, ...Object.fromEntries(limits) }
 }
 
 /** The `memory` section. Mosquitto limits its data, and godwit the whole process. @throws ConfigError */

@@ -25,7 +25,7 @@ export const optionRows: Readonly<Record<OptionScope, readonly Row[]>> = {
     ['global_max_connections', 'converted', 'maxConnections'],
     ['max_packet_size', 'converted', 'limits.packetBytes'],
     ['message_size_limit', 'converted', 'limits.payloadBytes'],
-    ['max_inflight_messages', 'converted', 'limits.inflightMessages'],
+    ['max_inflight_messages', 'converted', 'limits.inflightMessages; 20 if it is not set'],
     ['max_queued_messages', 'converted', 'limits.queueMessages'],
     ['max_queued_bytes', 'converted', 'limits.queueBytes'],
     ['max_keepalive', 'converted', 'limits.keepAliveSeconds'],
