@@ -5,7 +5,7 @@ import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
 import type { Config } from './config/config.ts'
 import { addressUrl, type Listener, schemeOf } from './config/listener.ts'
 import { isOriginAllowed } from './config/origins.ts'
-import { protocolNameOf } from './config/protocols.ts'
+import { hasPacketBoundaries, protocolNameOf } from './config/protocols.ts'
 import { type ByteStream, destroyed, type Host, type StreamEvents } from '../base/host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { extraStoreFiles } from '../base/platform/process/descriptors.ts'
@@ -401,6 +401,7 @@ async function settingsOf(listener: Listener, { clock, log }: Host): Promise<Lis
   return {
     tls,
     proxies: new TrustedProxies(listener.proxy ?? []),
+    separatesPackets: hasPacketBoundaries(listener) && !listener.joinPackets,
     onlyPath: listener.anyPath ? undefined : listener.path,
     isOriginAllowed: (origin, host) => isOriginAllowed(listener, origin, host),
   }

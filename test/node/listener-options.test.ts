@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { connect as connectTls, type ConnectionOptions } from 'node:tls'
 import { connectAsync } from 'mqtt'
 import { expect, test, vi } from 'vitest'
+import { connectBytes } from '../base/platform/net/kit.ts'
 import { godwit } from '../cli/godwit.ts'
 import { errorText } from './config/given.ts'
 import { AuthFiles } from '../support/auth.ts'
@@ -46,6 +47,7 @@ test.each([
   ["{ url: 'unix://mqtt.sock' }", 'needs an absolute path'],
   [`{ url: 'unix:///${'x'.repeat(107)}' }`, 'at most 107 bytes'],
   ["{ url: 'unix:///s' }, { url: 'unix:///s' }", 'listed twice'],
+  [`{ ${url}, joinPackets: true }`, 'joinPackets: tcp://127.0.0.1:0 is not an MQTT listener with TLS or WebSocket'],
   ["{ url: 'unix:///s', socketMode: 999 }", 'three octal digits'],
   ["{ url: 'unix:///s', tls: { cert: a, key: b } }", 'cannot use TLS'],
   [`{ ${url}, socketMode: 660 }`, 'is not a Unix socket'],
@@ -106,6 +108,19 @@ async function cipherOf(options: ConnectionOptions): Promise<string> {
   socket.destroy()
   return name
 }
+
+test.each([
+  ['', [2, 2, 2]],
+  ['joinPackets: true', [6]],
+])('a listener with "%s" sends three answers in records of %j bytes', async (key, lengths) => {
+  const socket = connectTls(await tlsNode('', key)).on('error', () => {})
+  socket.write(connectBytes)
+  await once(socket, 'data')
+  const records: number[] = []
+  socket.on('data', ({ length }: Buffer) => records.push(length)).write(Buffer.of(0xc0, 0, 0xc0, 0, 0xc0, 0))
+  await expect.poll(() => records).toEqual(lengths)
+  socket.destroy()
+})
 
 test('tls.minVersion and tls.ciphers limit the handshake', async () => {
   const newest = await tlsNode('minVersion: 1.3')

@@ -1,7 +1,7 @@
 import { addressUrl, isLoopback, type ListenAddress, schemeOf } from './listener.ts'
 import { authNameOf, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
-import { protocolOf } from './protocols.ts'
+import { hasPacketBoundaries, protocolOf } from './protocols.ts'
 import { isSecure } from '../../base/platform/net/listen-options.ts'
 
 /** An address of `--listen`, `GODWIT_LISTEN` or the option `listen`. */
@@ -31,8 +31,15 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
   const [first] = replaced
   if (first === undefined || refusal !== undefined) return { address, allowAnonymous: false, where: () => ({ source }) }
   const shared = Object.entries(first).filter(([key]) => agree(replaced, (one) => one[key as keyof typeof one]))
-  const { origins, stomp, socketMode, advertise, autoCreateTopics, ...settings }: Partial<RequestedListener> =
-    Object.fromEntries(shared)
+  const {
+    origins,
+    stomp,
+    joinPackets,
+    socketMode,
+    advertise,
+    autoCreateTopics,
+    ...settings
+  }: Partial<RequestedListener> = Object.fromEntries(shared)
   const { keys = [] } = protocolOf(address)
   const encrypted = isSecure(address) ? replaced.find(({ tls }) => tls) : undefined
   return {
@@ -43,6 +50,7 @@ export function listenerAt(given: GivenAddress, file: ConfiguredListeners, probl
     tls: encrypted?.tls,
     allowAnonymous: replaced.every((one) => one.allowAnonymous && !isWidened(one, address, file)),
     ...(address.transport.startsWith('ws') && { origins, stomp }),
+    ...(hasPacketBoundaries(address) && { joinPackets }),
     ...(address.transport === 'unix' && { socketMode }),
     ...(keys.includes('advertise') && { advertise }),
     ...(keys.includes('autoCreateTopics') && { autoCreateTopics }),

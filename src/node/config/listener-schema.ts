@@ -168,6 +168,11 @@ export const listenerSchema = object(
       .describe(
         'Addresses and networks of proxies. They must send the address of each client in a PROXY header or `X-Forwarded-For`.',
       ),
+    joinPackets: flag
+      .optional()
+      .describe(
+        'Lets MQTT packets share a TLS record or a WebSocket frame, which is faster for backends, but stalls some devices. Default: each packet has its own, as with Mosquitto.',
+      ),
     stomp: flag.optional().describe('Lets a WebSocket listener accept STOMP clients beside MQTT clients.'),
     origins: z
       .array(origin, 'must be a list')

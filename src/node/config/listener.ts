@@ -46,6 +46,8 @@ export interface Listener extends ListenAddress {
   readonly proxy?: readonly string[]
   /** Origins of web pages that may open a WebSocket; undefined: those of the same host. */
   readonly origins?: readonly string[]
+  /** MQTT packets may share a TLS record or a WebSocket frame. */
+  readonly joinPackets?: boolean
   /** A WebSocket listener also accepts STOMP clients. */
   readonly stomp?: boolean
   /** Durability of messages from this listener, unless a rule for their topic applies. */

@@ -16,7 +16,7 @@ import { isEncrypted, type KeyPair } from '../../base/platform/tls/contexts.ts'
 import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
 import type { Problem } from './problem.ts'
-import { protocolKeys, protocolOf, protocols } from './protocols.ts'
+import { hasPacketBoundaries, protocolKeys, protocolOf, protocols } from './protocols.ts'
 
 /** A requested listener, and its place in the configuration for messages. */
 export interface RequestedListener extends Omit<FileListener, 'url'> {
@@ -65,7 +65,7 @@ export function openListener(
   const url = addressUrl(address)
   const wrong = (key: string, message: string): void => void problems.push({ ...wanted.where(key), message })
   const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
-  const { acceptDeniedWills, advertise, autoCreateTopics, stomp } = wanted
+  const { acceptDeniedWills, advertise, autoCreateTopics, stomp, joinPackets } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
     ...address,
@@ -73,7 +73,7 @@ export function openListener(
     allowAnonymous,
     durability,
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
-    ...definedOnly({ advertise, autoCreateTopics, stomp }),
+    ...definedOnly({ advertise, autoCreateTopics, stomp, joinPackets }),
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
@@ -85,6 +85,8 @@ export function openListener(
     wrong('origins', `${url} is not a WebSocket address: only WebSockets have origins`)
   if (stomp && !address.transport.startsWith('ws'))
     wrong('stomp', `${url} is not a WebSocket address: STOMP over TCP needs a stomp:// or stomps:// listener`)
+  if (joinPackets !== undefined && !hasPacketBoundaries(address))
+    wrong('joinPackets', `${url} is not an MQTT listener with TLS or WebSocket`)
   const { title, keys = [] } = protocolOf(address)
   for (const key of protocolKeys) {
     if (!wanted[key] || keys.includes(key)) continue

@@ -95,6 +95,11 @@ export function protocolOf(address: { readonly protocol?: string }): Protocol {
   return protocols[protocolNameOf(address)]!
 }
 
+/** Whether MQTT packets travel in TLS records or WebSocket frames, whose boundaries a client notices. */
+export function hasPacketBoundaries(address: { readonly protocol?: string; readonly transport: Transport }): boolean {
+  return protocolNameOf(address) === 'mqtt' && address.transport !== 'tcp' && address.transport !== 'unix'
+}
+
 /** With the key `stomp`, a WebSocket listener has two protocols. */
 export function protocolNamesOf(listener: ProtocolUser): readonly string[] {
   return listener.stomp ? [protocolNameOf(listener), 'stomp'] : [protocolNameOf(listener)]

@@ -1,14 +1,16 @@
 import { connect, isIP, type Socket } from 'node:net'
-import { connect as connectTls, type ConnectionOptions } from 'node:tls'
+import { connect as connectTls, type ConnectionOptions, TLSSocket } from 'node:tls'
 import { WebSocket } from 'ws'
 import type { ByteStream, StreamEvents } from '../../host.ts'
 import { definedOnly } from '../../util/defined-only.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import { guardTls } from '../tls/guard.ts'
 import { trustingContext } from '../tls/trust.ts'
+import { recordUnit } from './boundaries.ts'
 import { defaultPorts } from './default-ports.ts'
+import { separateRecords } from './separate-records.ts'
 import { SocketStream } from './socket-stream.ts'
-import { WebSocketStream } from './websocket-stream.ts'
+import { DialledWebSocket } from './websocket-stream.ts'
 
 export interface DialTls {
   /** PEM texts. Without `ca`, the authorities of the system are trusted. */
@@ -49,18 +51,19 @@ export function dialBroker(
     const cause = error instanceof AggregateError ? (error.errors[0] as Error) : error
     failed(new Error(tlsErrorText(cause), { cause }))
   }
-  const open = (stream: SocketStream | WebSocketStream): void => {
+  const open = (stream: SocketStream | DialledWebSocket): void => {
     if (isOver) return
     isOver = true
-    if (stream instanceof WebSocketStream) stream.feedFromServer(opened(stream, socket.localPort))
-    else stream.feed(opened(stream, socket.localPort))
+    stream.feed(opened(stream, socket.localPort))
   }
   socket.setNoDelay(true).on('error', fail)
   socket.once(isTls ? 'secureConnect' : 'connect', () => {
-    if (!url.protocol.startsWith('ws')) return open(new SocketStream(socket))
+    const isWebSocket = url.protocol.startsWith('ws')
+    if (socket instanceof TLSSocket && url.protocol !== 'kafkas:') separateRecords(socket, recordUnit(isWebSocket))
+    if (!isWebSocket) return open(new SocketStream(socket))
     const webSocket = new WebSocket(url, 'mqtt', { createConnection: () => socket, perMessageDeflate: false })
     const origin = { remote: `${host}:${port}`, openedMs: 0, identified() {} }
-    webSocket.on('error', fail).once('open', () => open(new WebSocketStream(webSocket, socket, origin)))
+    webSocket.on('error', fail).once('open', () => open(new DialledWebSocket(webSocket, socket, origin)))
   })
   return () => {
     isOver = true

@@ -11,6 +11,8 @@ export interface ListenSettings {
   readonly tls: TlsContexts | undefined
   /** Peers that must send the client's address. */
   readonly proxies: TrustedProxies
+  /** The clients use MQTT, and get each packet in a TLS record and a WebSocket frame of its own. */
+  readonly separatesPackets: boolean
   /** The only path that accepts WebSockets; undefined: all paths do. */
   readonly onlyPath?: string | undefined
   /** `host` is the Host header of the request. */

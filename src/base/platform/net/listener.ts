@@ -4,12 +4,14 @@ import { createServer as createTlsServer, type Server as TlsServer, type TlsOpti
 import { isMainThread } from 'node:worker_threads'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { turns } from '../host.ts'
+import { recordUnit } from './boundaries.ts'
 import { EpollListener } from './epoll/epoll-listener.ts'
 import { loadSystemCalls } from './epoll/system-calls.ts'
 import { handshakeBytes } from './handshake-memory.ts'
 import { isHttp, isSecure, type ListenOptions, type ListenSettings, type OpenListener } from './listen-options.ts'
 import { type PendingConnection, plainBytes } from './pending-connections.ts'
 import { type SocketProbes, socketProbes } from './probes.ts'
+import { separateRecords } from './separate-records.ts'
 import { listening } from './sockets.ts'
 import { readProxyHeader } from './trusted-proxies.ts'
 import { SocketStream } from './socket-stream.ts'
@@ -17,6 +19,7 @@ import { underlyingSocket, type TlsContexts } from '../tls/contexts.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import { guardTls } from '../tls/guard.ts'
 import { loadOpenSsl } from '../tls/openssl.ts'
+import { SessionCache, sessionCacheSize } from '../tls/session-cache.ts'
 import { listenOnPath, unixPeer } from './unix-socket.ts'
 import { checkUpgrade } from './upgrade-check.ts'
 import type { upgradeServer } from './websocket-upgrade.ts'
@@ -83,6 +86,7 @@ class ConnectionAcceptor {
   readonly #isHttp: boolean
   /** Server for TLS, HTTP or both, which never listens itself; undefined for plain TCP. */
   readonly #protocolServer: Server | undefined
+  readonly #sessions: SessionCache | undefined
   #settings: ListenSettings
 
   /** @param upgraded creates the HTTP server of WebSocket listeners */
@@ -96,6 +100,11 @@ class ConnectionAcceptor {
     this.#protocolServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
     this.#protocolServer?.prependListener('secureConnection', (socket: TLSSocket) => this.#checkRevocation(socket))
     this.#protocolServer?.prependListener('secureConnection', guardTls)
+    this.#protocolServer?.prependListener('secureConnection', (socket: TLSSocket) => {
+      if (this.#settings.separatesPackets) separateRecords(socket, recordUnit(this.#isHttp))
+    })
+    if (this.#isSecure)
+      this.#sessions = new SessionCache(this.#protocolServer as TlsServer, sessionCacheSize(settings.tls!))
     this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
   }
 
@@ -117,6 +126,7 @@ class ConnectionAcceptor {
     this.#settings = settings
     if (!this.#isSecure || !settings.tls) return
     ;(this.#protocolServer as TlsServer).setSecureContext(settings.tls.options)
+    this.#sessions!.reset(sessionCacheSize(settings.tls))
     // Node keeps these two options in the server, not in the secure context.
     Object.assign(this.#protocolServer!, certificateRequest(settings.tls))
   }
@@ -179,7 +189,7 @@ class ConnectionAcceptor {
         take: (webSocket, socket) => {
           const connection = this.#pendingOf(socket)
           if (!connection) return webSocket.terminate()
-          const stream = new WebSocketStream(webSocket, socket, connection)
+          const stream = new WebSocketStream(webSocket, socket, connection, this.#settings.separatesPackets)
           stream.feed(this.#accepted(stream, connection.isStomp))
           this.#handOver(connection, socket as Socket)
         },

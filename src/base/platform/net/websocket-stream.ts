@@ -1,4 +1,3 @@
-import { isUtf8 } from 'node:buffer'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
@@ -6,7 +5,9 @@ import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { MqttError, Reason } from '../../message/reason.ts'
 import { tlsFailureOf } from '../tls/guard.ts'
 import { BaseStream, lingerMs, type StreamOrigin } from './base-stream.ts'
+import { Boundaries, packetLength } from './boundaries.ts'
 import { isStomp } from './subprotocols.ts'
+import { WebSocketFramer } from './websocket-framer.ts'
 import { WebSocketFrames } from './websocket-frames.ts'
 
 const refusals = {
@@ -14,19 +15,53 @@ const refusals = {
   malformed: [1002, 'received a WebSocket frame without a mask, or with a wrong opcode or length'],
 } as const
 
-/** A WebSocket as a byte stream: packets may start anywhere in its binary frames [MQTT-6.0.0-2]. */
-export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream {
+/** Far more parts of control frames than an honest client sends during one packet. */
+const maxHeldControls = 256
+
+/** A WebSocket as a byte stream: received packets may start anywhere in its binary frames [MQTT-6.0.0-2]. */
+abstract class BaseWebSocket extends BaseStream<WebSocket> implements ByteStream {
   readonly remote: string
   readonly protocol: string
-  readonly #usesText: boolean
   readonly #unwritten: (() => void)[] = []
 
   /** @param below the TCP or TLS socket of the WebSocket */
   constructor(socket: WebSocket, below: Duplex, pending: StreamOrigin) {
     super(socket, below, pending)
-    this.#usesText = isStomp(socket.protocol)
     this.remote = pending.remote
     this.protocol = below instanceof TLSSocket ? 'wss' : 'ws'
+  }
+
+  write(bytes: Bytes, written: () => void): void {
+    if (this.socket.readyState === this.socket.OPEN) return this.send(bytes, written)
+    // While the socket closes, it would call back before earlier writes have released their pages, so wait for the close.
+    this.#unwritten.push(written)
+  }
+
+  destroy(): void {
+    this.socket.terminate()
+  }
+
+  protected abstract send(bytes: Bytes, written: () => void): void
+
+  protected startClose(): void {
+    this.socket.close(1000)
+  }
+
+  protected reportClose(events: StreamEvents, fault: Error | undefined): void {
+    for (const written of this.#unwritten.splice(0)) written()
+    events.closed(fault)
+  }
+}
+
+/** The server's side. It reads and writes the data frames, and leaves the control frames to `ws`. */
+export class WebSocketStream extends BaseWebSocket {
+  protected readonly framer: WebSocketFramer
+  /** Each passes a part of a received control frame to `ws`, whose answer must wait for the end of our data frame. */
+  #heldControls: (() => void)[] | undefined = undefined
+
+  constructor(socket: WebSocket, below: Duplex, pending: StreamOrigin, separatesPackets: boolean) {
+    super(socket, below, pending)
+    this.framer = new WebSocketFramer(isStomp(socket.protocol) ? 'text' : separatesPackets ? 'packet' : 'write')
   }
 
   /** Forwards socket events to `events`. Call it in the callback of the upgrade. @returns what reads the transport */
@@ -38,16 +73,17 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
     const frames = new WebSocketFrames(
       {
         payload: (bytes) => events.data(bytes),
-        control: (bytes) => toSocket.call(transport, bytes),
+        control: (bytes) => this.#betweenFrames(() => toSocket.call(transport, bytes)),
         invalid: (kind) => {
           const [status, why] = refusals[kind]
           fault = new MqttError(Reason.protocolError, 'MQTT-6.0.0-1', why)
+          if (this.framer.isInFrame) return socket.terminate()
           socket.close(status)
           transport.end()
           setTimeout(() => socket.terminate(), lingerMs).unref()
         },
       },
-      this.#usesText,
+      isStomp(socket.protocol),
     )
     const read = (chunk: Bytes): void => frames.read(chunk)
     transport.on('data', read).off('data', toSocket)
@@ -63,15 +99,39 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
       fault = error
       frames.stop()
     })
-    socket.on('close', () => {
-      for (const written of this.#unwritten.splice(0)) written()
-      events.closed(fault)
-    })
+    socket.on('close', () => this.reportClose(events, fault))
     return frames
   }
 
-  /** `feed` for a client. The frames of a server have no mask, and `ws` reads them. */
-  feedFromServer(events: StreamEvents): void {
+  protected send(bytes: Bytes, written: () => void): void {
+    this.writeFrames(this.framer.framed(bytes), written)
+    this.releaseControls()
+  }
+
+  protected writeFrames(frames: Bytes, written: () => void): void {
+    this.transport.write(frames, written)
+  }
+
+  /** Call it after each write of the framer. */
+  protected releaseControls(): void {
+    const held = this.#heldControls
+    if (held === undefined || this.framer.isInFrame) return
+    this.#heldControls = undefined
+    for (const pass of held) pass()
+  }
+
+  #betweenFrames(pass: () => void): void {
+    if (!this.framer.isInFrame) pass()
+    else if ((this.#heldControls ??= []).push(pass) > maxHeldControls) this.destroy()
+  }
+}
+
+/** The side of an MQTT client. `ws` reads the frames of the server, and masks ours. */
+export class DialledWebSocket extends BaseWebSocket {
+  readonly #packets = new Boundaries(packetLength)
+
+  /** Forwards socket events to `events`. */
+  feed(events: StreamEvents): void {
     const { socket } = this
     let fault: Error | undefined
     socket.on('message', (data: Buffer, isBinary: boolean) => {
@@ -80,29 +140,17 @@ export class WebSocketStream extends BaseStream<WebSocket> implements ByteStream
       else events.data(data)
     })
     socket.on('error', (error) => (fault = error))
-    socket.on('close', () => {
-      for (const written of this.#unwritten.splice(0)) written()
-      events.closed(fault)
-    })
+    socket.on('close', () => this.reportClose(events, fault))
   }
 
-  write(bytes: Bytes, written: () => void): void {
-    if (this.socket.readyState === this.socket.OPEN)
-      return this.socket.send(bytes, { binary: !this.isText(bytes) }, written)
-    // While the socket closes, `send` calls back before earlier writes have released their pages, so wait for the close.
-    this.#unwritten.push(written)
-  }
-
-  destroy(): void {
-    this.socket.terminate()
-  }
-
-  /** Older STOMP libraries for browsers read only text frames, and those must be UTF-8 (RFC 6455, 5.6). */
-  protected isText(bytes: Bytes, length = bytes.length): boolean {
-    return this.#usesText && isUtf8(bytes.subarray(0, length))
-  }
-
-  protected startClose(): void {
-    this.socket.close(1000)
+  protected send(bytes: Bytes, written: () => void): void {
+    this.transport.cork()
+    let start = 0
+    do {
+      const end = this.#packets.next(bytes, start, bytes.length)
+      this.socket.send(bytes.subarray(start, end), end === bytes.length ? written : undefined)
+      start = end
+    } while (start < bytes.length)
+    this.transport.uncork()
   }
 }

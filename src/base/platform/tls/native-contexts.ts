@@ -1,7 +1,8 @@
 import { defaultCiphers, type KeyPair, type PemFile, secureOptions, type TlsSettings } from './contexts.ts'
 import { type OpenSsl, type Pointer, takeError } from './openssl.ts'
+import { sessionCacheSize } from './session-cache.ts'
 
-/** The contexts of a listener for the epoll engine. Threads share them, and so the keys of session tickets. */
+/** The contexts of a listener for the epoll engine. Threads share them, and so the sessions and the keys of session tickets. */
 export interface NativeContexts {
   readonly main: Pointer
   /** By host name, for `forHost`. */
@@ -9,7 +10,16 @@ export interface NativeContexts {
 }
 
 /** Commands of `SSL_CTX_ctrl`. */
-const Control = { mode: 33, sessionCache: 44, addChainCertificate: 89, automaticDh: 118, minVersion: 123 } as const
+const Control = {
+  mode: 33,
+  sessionCacheSize: 42,
+  sessionCache: 44,
+  addChainCertificate: 89,
+  automaticDh: 118,
+  minVersion: 123,
+} as const
+/** `SSL_SESS_CACHE_OFF` and `SSL_SESS_CACHE_SERVER` */
+const CacheMode = { off: 0, server: 2 } as const
 const tls12 = 0x0303
 const tls13 = 0x0304
 const releaseBuffers = 0x10
@@ -33,6 +43,11 @@ export function nativeContexts(ssl: OpenSsl, settings: TlsSettings): NativeConte
   return contexts
 }
 
+/** For contexts that are replaced. Their open connections would keep the whole cache in memory. */
+export function forgetSessions({ declare }: OpenSsl, { main }: NativeContexts): void {
+  declare('void SSL_CTX_flush_sessions(void*, long)')(main, 0)
+}
+
 function freeing({ declare }: OpenSsl, contexts: readonly Pointer[]): () => void {
   return () => contexts.forEach((context) => declare('void SSL_CTX_free(void*)')(context))
 }
@@ -44,8 +59,9 @@ function createContext(ssl: OpenSsl, pair: KeyPair, settings: TlsSettings): Poin
   check(ssl, control(context, Control.minVersion, settings.minVersion ? tls13 : tls12, null))
   control(context, Control.mode, releaseBuffers, null)
   check(ssl, control(context, Control.automaticDh, 1, null))
-  // Sessions are resumed only with tickets, which take no memory here.
-  control(context, Control.sessionCache, 0, null)
+  const sessions = sessionCacheSize(settings)
+  control(context, Control.sessionCacheSize, sessions, null)
+  control(context, Control.sessionCache, sessions > 0 ? CacheMode.server : CacheMode.off, null)
   check(ssl, declare('int SSL_CTX_set_num_tickets(void*, size_t)')(context, settings.requestCert ? 0 : 1))
   check(ssl, declare('int SSL_CTX_set_cipher_list(void*, const char*)')(context, settings.ciphers ?? defaultCiphers))
   declare('uint64_t SSL_CTX_set_options(void*, uint64_t)')(context, secureOptions(settings))

@@ -31,6 +31,8 @@ export interface OpenSsl {
 }
 
 const bioReset = 1
+/** `SSL_SENT_SHUTDOWN` */
+const sentShutdown = 1
 
 let loaded: Promise<OpenSsl | undefined> | undefined
 
@@ -72,7 +74,11 @@ async function load(): Promise<OpenSsl | undefined> {
       declare('void SSL_set_accept_state(void*)')(connection)
       return connection
     },
-    free: declare('void SSL_free(void*)'),
+    free(connection) {
+      // Otherwise OpenSSL forgets the session of a device that sleeps without closing TLS. A fatal alert has already removed it.
+      declare('void SSL_set_shutdown(void*, int)')(connection, sentShutdown)
+      declare('void SSL_free(void*)')(connection)
+    },
     read: declare('int SSL_read(void*, void*, int)'),
     write: declare('int SSL_write(void*, void*, int)'),
     errorOf: declare('int SSL_get_error(void*, int)'),

@@ -21,6 +21,7 @@ export interface Setup extends Partial<IoThreadsOptions> {
   readonly proxies?: string[]
   /** Sent at the end of a turn in which bytes have arrived, as the broker does. */
   readonly answer?: Buffer
+  readonly separatesPackets?: boolean
   readonly tls?: TlsContexts | undefined
 }
 
@@ -38,13 +39,18 @@ export function listenOptions(setup: Setup = {}): Omit<ListenOptions, 'accept'> 
   const admission = { open: () => undefined, identified() {}, close() {}, settings: {} }
   const limits = { connectSeconds: 60, packetBytesBeforeConnect: 1000, bytesBeforeConnectTotal: 1e9 }
   return {
-    transport: tls ? 'tls' : 'tcp',
+    transport: setup.hasWebSockets ? (tls ? 'wss' : 'ws') : tls ? 'tls' : 'tcp',
     host,
     port,
     path: '',
     probeSeconds: defaultLimits.probeSeconds,
     closed() {},
-    settings: { tls, proxies: new TrustedProxies(proxies), isOriginAllowed: () => true },
+    settings: {
+      tls,
+      proxies: new TrustedProxies(proxies),
+      separatesPackets: setup.separatesPackets ?? false,
+      isOriginAllowed: () => true,
+    },
     pending: new PendingConnections({ clock, log, report, admission, limits, maxSockets: 10_000 }),
     endedSockets: new EndedSockets(clock),
     threads: new IoThreads({ threads: 0, clock, log, hasTls: tls !== undefined, hasWebSockets: false, ...setup }),

@@ -1,3 +1,5 @@
+import type { ClientRequest } from 'node:http'
+import type { Duplex } from 'node:stream'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Peer } from '../../../../src/peers/connections/peer.ts'
@@ -13,17 +15,26 @@ test.each(
   if (engine) vi.stubEnv('GODWIT_SOCKET_ENGINE', engine)
   const broker = await startBroker({ tls, limits: { packetBytes: 64e6 } }).finally(() => vi.unstubAllEnvs())
   const url = kind === 'tcp' ? `mqtt://127.0.0.1:${broker.port}` : broker[kind]
-  const client = await connectAsync(url, { clientId: 'slow', rejectUnauthorized: false, reconnectPeriod: 0 })
+  // The stream of a WebSocket gets the message only when its frame is complete.
+  let below: Duplex | undefined
+  const finishRequest = (request: ClientRequest) => void request.on('socket', (own) => (below = own)).end()
+  const client = await connectAsync(url, {
+    clientId: 'slow',
+    rejectUnauthorized: false,
+    reconnectPeriod: 0,
+    wsOptions: { finishRequest },
+  })
+  const socket = below ?? client.stream
   onTestFinished(() => void client.end(true))
   await client.subscribeAsync('t')
   const { output, transport }: Peer = broker.node.broker.sessions.get('slow')!.connection!
   const marks = new Set<number>()
   const pauseBriefly = (): void => {
     if (output.unsentBytes > 0) marks.add(output.writes - (transport.joinedBytes ?? 0))
-    client.stream.pause()
-    setImmediate(() => client.stream.resume())
+    socket.pause()
+    setImmediate(() => socket.resume())
   }
-  client.stream.on('data', pauseBriefly)
+  socket.on('data', pauseBriefly)
   await new Promise((resolve) => client.once('message', resolve).publish('t', payload))
   expect(marks.size).toBeGreaterThan(3)
 })

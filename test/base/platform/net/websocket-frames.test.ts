@@ -32,7 +32,13 @@ async function open() {
     failed: (_, why) => expect.fail(why),
     received: () => {},
   }
-  const below = new WebSocketLayer().start({ ...noWire, write: (_, written) => written() }, '/mqtt', undefined, events)
+  const below = new WebSocketLayer().start(
+    { ...noWire, write: (_, written) => written() },
+    '/mqtt',
+    false,
+    undefined,
+    events,
+  )
   onTestFinished(() => below.closed())
   below.data(Buffer.from(upgrade))
   await nextTurn()

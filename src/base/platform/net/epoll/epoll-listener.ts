@@ -1,6 +1,6 @@
 import { lookup } from 'node:dns/promises'
 import type { Bytes } from '../../../host.ts'
-import { nativeContexts } from '../../tls/native-contexts.ts'
+import { forgetSessions, nativeContexts } from '../../tls/native-contexts.ts'
 import type { OpenSsl } from '../../tls/openssl.ts'
 import { handshakeBytes } from '../handshake-memory.ts'
 import { isHttp, type ListenOptions, type ListenSettings, type OpenListener } from '../listen-options.ts'
@@ -87,12 +87,15 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   }
 
   change(settings: ListenSettings): void {
+    const replaced = this.#current.layers.tls
     this.#current = this.#prepare(settings)
+    if (replaced) forgetSessions(this.#openSsl!, replaced)
   }
 
   #prepare(settings: ListenSettings): { settings: ListenSettings; layers: LayerSettings } {
     const tls = this.#openSsl && nativeContexts(this.#openSsl, settings.tls!.settings)
-    return { settings, layers: { tls, webSocketPath: isHttp(this.options) ? this.options.path : undefined } }
+    const webSocketPath = isHttp(this.options) ? this.options.path : undefined
+    return { settings, layers: { tls, webSocketPath, separatesPackets: settings.separatesPackets } }
   }
 
   close(): Promise<void> {

@@ -1,6 +1,7 @@
 import type { Bytes } from '../../../host.ts'
 import type { NativeContexts } from '../../tls/native-contexts.ts'
 import type { OpenSsl } from '../../tls/openssl.ts'
+import { Boundaries, recordUnit } from '../boundaries.ts'
 import type { EpollEngine } from './engine.ts'
 import type { EpollSocket } from './epoll-socket.ts'
 import { TlsService, TlsWire } from './tls-wire.ts'
@@ -15,6 +16,8 @@ export interface LayerSettings {
   readonly tls: NativeContexts | undefined
   /** Path of the WebSocket URL that messages show; undefined: no WebSocket. */
   readonly webSocketPath: string | undefined
+  /** As in `ListenSettings`. */
+  readonly separatesPackets: boolean
 }
 
 /** Starts the layers of the connections of one engine. */
@@ -29,13 +32,16 @@ export class Layers {
   }
 
   /** @param first bytes that the listener has read */
-  start(socket: EpollSocket, { tls, webSocketPath }: LayerSettings, events: LayerEvents, first?: Bytes): void {
+  start(socket: EpollSocket, settings: LayerSettings, events: LayerEvents, first?: Bytes): void {
+    const { tls, webSocketPath, separatesPackets } = settings
     const above = (wire: Wire, certificate?: Bytes): WireEvents => {
-      if (webSocketPath !== undefined) return this.#webSockets!.start(wire, webSocketPath, certificate, events)
+      if (webSocketPath !== undefined)
+        return this.#webSockets!.start(wire, webSocketPath, separatesPackets, certificate, events)
       events.opened(wire, certificate)
       return events
     }
-    socket.events = tls ? new TlsWire(this.#tls!, socket, tls, events, above) : above(socket)
+    const records = tls && separatesPackets ? new Boundaries(recordUnit(webSocketPath !== undefined)) : undefined
+    socket.events = tls ? new TlsWire(this.#tls!, socket, tls, records, events, above) : above(socket)
     if (first?.length) socket.events.data(first)
   }
 }

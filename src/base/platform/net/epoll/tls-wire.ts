@@ -1,4 +1,6 @@
 import type { Bytes } from '../../../host.ts'
+import { viewOf } from '../../../message/bytes.ts'
+import type { Boundaries } from '../boundaries.ts'
 import { chunkOf } from '../chunks.ts'
 import { forHost } from '../../tls/contexts.ts'
 import type { NativeContexts } from '../../tls/native-contexts.ts'
@@ -31,7 +33,8 @@ export class TlsService {
 const received = Buffer.allocUnsafeSlow(readBytes)
 /** A chunk can complete a record that began before it. */
 const plain = Buffer.allocUnsafeSlow(readBytes + 2 * recordBytes)
-const encrypted = Buffer.allocUnsafeSlow(readBytes + recordBytes)
+/** With a record for each packet, a page of small messages can double its size. */
+const encrypted = Buffer.allocUnsafeSlow(2 * readBytes)
 
 /**
  * The server's side of TLS. All connections of a thread use the same two memory buffers of OpenSSL, `input` and `output`, so each
@@ -40,6 +43,8 @@ const encrypted = Buffer.allocUnsafeSlow(readBytes + recordBytes)
 export class TlsWire implements Wire, WireEvents {
   readonly #service: TlsService
   readonly #socket: EpollSocket
+  /** Where records begin; undefined: only with each write. */
+  readonly #records: Boundaries | undefined
   /** Undefined: freed. */
   #connection: Pointer | undefined
   /** The layer above, or the core until the handshake is complete. */
@@ -55,11 +60,13 @@ export class TlsWire implements Wire, WireEvents {
     service: TlsService,
     socket: EpollSocket,
     contexts: NativeContexts,
+    records: Boundaries | undefined,
     events: LayerEvents,
     above: Handshake['above'],
   ) {
     this.#service = service
     this.#socket = socket
+    this.#records = records
     this.#events = events
     this.#handshake = { contexts, events, above, chunks: [], isPaused: false }
     this.#connection = service.ssl.accept(contexts.main, contexts.hosts.size > 0)
@@ -173,7 +180,11 @@ export class TlsWire implements Wire, WireEvents {
   #encrypt(bytes: Bytes, length: number): void {
     if (!this.#connection || length === 0) return
     const { ssl } = this.#service
-    const hasFailed = ssl.write(this.#connection, bytes, length) <= 0
+    let hasFailed = false
+    for (let start = 0, end = 0; start < length && !hasFailed; start = end) {
+      end = this.#records?.next(bytes, start, length) ?? length
+      hasFailed = ssl.write(this.#connection, start === 0 ? bytes : viewOf(bytes, start, end), end - start) <= 0
+    }
     this.#flush()
     if (hasFailed) this.#over(takeError(ssl) ?? 'cannot encrypt')
   }

@@ -2,21 +2,27 @@ import type { Server } from 'node:http'
 import { Duplex } from 'node:stream'
 import type { WebSocket } from 'ws'
 import type { Bytes } from '../../../host.ts'
-import { copyInto } from '../../../message/bytes.ts'
 import { chunkOf } from '../chunks.ts'
+import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 import type { WebSocketFrames } from '../websocket-frames.ts'
 import { WebSocketStream } from '../websocket-stream.ts'
 import { upgradeServer } from '../websocket-upgrade.ts'
 import { TlsFailure } from '../../../message/tls-failure.ts'
-import type { LayerEvents, Wire, WireEvents } from './wire.ts'
+import { type LayerEvents, nothing, type Wire, type WireEvents } from './wire.ts'
 
 /** Runs the HTTP server of Node.js and the package `ws` on wires. */
 export class WebSocketLayer {
   readonly #servers = new Map<string, Server>()
 
   /** @returns the events of `below` */
-  start(below: Wire, path: string, certificate: Bytes | undefined, events: LayerEvents): WireEvents {
-    const socket = new WireSocket(below, certificate, events)
+  start(
+    below: Wire,
+    path: string,
+    separatesPackets: boolean,
+    certificate: Bytes | undefined,
+    events: LayerEvents,
+  ): WireEvents {
+    const socket = new WireSocket(below, separatesPackets, certificate, events)
     this.#serverOf(path).emit('connection', socket)
     return socket.wireEvents
   }
@@ -26,30 +32,13 @@ export class WebSocketLayer {
       this.#servers.get(path) ??
       upgradeServer({
         path,
-        check: (socket, request, answer) => (socket as WireSocket).events.checkUpgrade(request, answer),
+        check: (socket, request, answer) => (socket as WireSocket).checkUpgrade(request, answer),
         take: (webSocket, socket) => (socket as WireSocket).upgraded(webSocket),
         failed: (socket, why) => (socket as WireSocket).events.failed('bad-web-socket', why),
       })
     this.#servers.set(path, server)
     return server
   }
-}
-
-/** Longer payloads have another header. */
-const maxFrameBytes = 65_535
-const frame = Buffer.allocUnsafeSlow(4 + maxFrameBytes)
-
-/** Writes the header of a final data frame without a mask (RFC 6455, 5.2) to `frame`. @returns its length */
-function writeHeader(length: number, isText: boolean): number {
-  frame[0] = isText ? 0x81 : 0x82
-  frame[1] = length > maxFrameBytes ? 127 : Math.min(length, 126)
-  if (length > maxFrameBytes) return frame.writeBigUInt64BE(BigInt(length), 2)
-  return length < 126 ? 2 : frame.writeUInt16BE(length, 2)
-}
-
-/** An I/O thread waits for the rest of a frame with an empty write, which needs no frame. */
-function framed(bytes: Bytes, isText: boolean): Bytes {
-  return bytes.length === 0 ? bytes : Buffer.concat([frame.subarray(0, writeHeader(bytes.length, isText)), bytes])
 }
 
 /**
@@ -59,16 +48,14 @@ function framed(bytes: Bytes, isText: boolean): Bytes {
 class WireWebSocket extends WebSocketStream {
   tryWrite(bytes: Bytes, length: number): number {
     const { socket } = this
-    if (socket.readyState !== socket.OPEN || socket.bufferedAmount > 0 || length > maxFrameBytes) return 0
-    const start = writeHeader(length, this.isText(bytes, length))
-    copyInto(frame, start, bytes, 0, length)
-    return (this.transport as WireSocket).writeNow(frame, start + length) ? length : 0
+    if (socket.readyState !== socket.OPEN || !this.framer.tryWrite(bytes, length, this.transport as WireSocket))
+      return 0
+    this.releaseControls()
+    return length
   }
 
-  override write(bytes: Bytes, written: () => void): void {
-    if (this.socket.readyState === this.socket.OPEN)
-      (this.transport as WireSocket).below.write(framed(bytes, this.isText(bytes)), written)
-    else super.write(bytes, written)
+  protected override writeFrames(frames: Bytes, written: () => void): void {
+    ;(this.transport as WireSocket).below.write(frames, written)
   }
 }
 
@@ -76,16 +63,20 @@ class WireWebSocket extends WebSocketStream {
 class WireSocket extends Duplex {
   readonly events: LayerEvents
   readonly below: Wire
+  readonly #separatesPackets: boolean
   readonly #certificate: Bytes | undefined
   #frames: WebSocketFrames | undefined = undefined
+  /** Until the request for the upgrade, the HTTP server must notice a client that does not read its answers. */
+  #isHttp = true
   #isPaused = false
   #isIdentified = false
   #isWireClosed = false
   #destroyed: (() => void) | undefined = undefined
 
-  constructor(below: Wire, certificate: Bytes | undefined, events: LayerEvents) {
+  constructor(below: Wire, separatesPackets: boolean, certificate: Bytes | undefined, events: LayerEvents) {
     super()
     this.below = below
+    this.#separatesPackets = separatesPackets
     this.#certificate = certificate
     this.events = events
     // After the upgrade the WebSocket reports the end, when it has delivered its last messages.
@@ -107,9 +98,14 @@ class WireSocket extends Duplex {
     },
   }
 
+  checkUpgrade(request: UpgradeRequest, answer: (answer: UpgradeAnswer) => void): void {
+    this.#isHttp = false
+    this.events.checkUpgrade(request, answer)
+  }
+
   upgraded(webSocket: WebSocket): void {
     const identified = (): void => void (this.#isIdentified = true)
-    const stream = new WireWebSocket(webSocket, this, { remote: '', openedMs: 0, identified })
+    const stream = new WireWebSocket(webSocket, this, { remote: '', openedMs: 0, identified }, this.#separatesPackets)
     this.#frames = stream.feed(this.events)
     this.events.opened(stream, this.#certificate)
   }
@@ -117,7 +113,7 @@ class WireSocket extends Duplex {
   /** False: the wire has taken nothing. If it takes only a part, the rest is queued. */
   writeNow(bytes: Bytes, length: number): boolean {
     const sent = this.below.tryWrite?.(bytes, length) ?? 0
-    if (sent > 0 && sent < length) this.write(chunkOf(bytes, sent, length))
+    if (sent > 0 && sent < length) this.below.write(chunkOf(bytes, sent, length), nothing)
     return sent > 0
   }
 
@@ -128,7 +124,10 @@ class WireSocket extends Duplex {
   /** `ws` writes the header and the payload of a frame together. */
   override _writev(chunks: { chunk: Buffer }[], written: () => void): void {
     const bytes = chunks.length === 1 ? chunks[0]!.chunk : Buffer.concat(chunks.map(({ chunk }) => chunk))
-    this.below.write(bytes, written)
+    if (this.#isHttp) return this.below.write(bytes, written)
+    // Data frames go directly to the wire, so a control frame that waited in this stream could interrupt one.
+    this.below.write(bytes, nothing)
+    written()
   }
 
   override _final(done: () => void): void {

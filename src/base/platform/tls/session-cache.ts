@@ -1,0 +1,48 @@
+import type { Server } from 'node:tls'
+import { availableMemory } from '../process/memory.ts'
+import type { TlsSettings } from './contexts.ts'
+
+// TLS 1.2 clients without session tickets, such as those with BearSSL, resume by the id of a session that the listener has kept.
+
+/** What OpenSSL needs for one session. */
+const sessionBytes = 1024
+const mostSessions = Math.min(100_000, Math.floor(availableMemory().bytes / 64 / sessionBytes))
+
+/** How many sessions a listener keeps. A resumed session would skip the check of a client's certificate. */
+export function sessionCacheSize({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
+  return requestCert ? 0 : mostSessions
+}
+
+/** The first two fields of an encoded session of TLS 1.2: the format and the protocol version. */
+const tls12Fields = Buffer.of(2, 1, 1, 2, 2, 3, 3)
+
+/** The cache of the Node.js engine, which turns that of OpenSSL off. OpenSSL still refuses a session that has expired. */
+export class SessionCache {
+  /** The oldest come first. They are strings, which take less memory than buffers. */
+  readonly #sessions = new Map<string, string>()
+  #size: number
+
+  constructor(server: Server, size: number) {
+    this.#size = size
+    server.on('newSession', (id, session, done) => {
+      // TLS 1.3 reports its tickets here too, and they would displace the sessions that need the cache.
+      if (session.subarray(0, 4 + tls12Fields.length).includes(tls12Fields)) this.#add(id, session)
+      done()
+    })
+    server.on('resumeSession', (id, done) => {
+      const session = this.#sessions.get(id.toString('latin1'))
+      done(null, session === undefined ? null : Buffer.from(session, 'latin1'))
+    })
+  }
+
+  /** Forgets all sessions, because the settings have changed. */
+  reset(size: number): void {
+    this.#sessions.clear()
+    this.#size = size
+  }
+
+  #add(id: Buffer, session: Buffer): void {
+    this.#sessions.set(id.toString('latin1'), session.toString('latin1'))
+    if (this.#sessions.size > this.#size) this.#sessions.delete(this.#sessions.keys().next().value!)
+  }
+}
