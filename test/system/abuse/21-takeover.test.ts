@@ -103,8 +103,8 @@ describe('abuse 21: concurrent takeovers', () => {
           return client.bytes(bytes(connect(version, { payload: ['one'] }), subscribe(version, 't/#')))
         }),
       )
-      // All accepted clients received CONNACK, and all but one were disconnected.
-      await Promise.all(all.map((client) => client.expect('connack')))
+      // An MQTT 3 client that is taken over before its CONNACK is only closed.
+      await Promise.all(all.map((client) => (version === 5 ? client.expect('connack') : client.connack())))
       const last = await join(broker, 'one', version)
       await Promise.all(all.map((client) => gone(client)))
       expect(broker.node.broker.connections).toBe(3)
