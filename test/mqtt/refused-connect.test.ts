@@ -3,6 +3,7 @@ import type { IConnectPacket } from 'mqtt-packet'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { producerOffsetProperty, producerOffsetVersion } from '../../src/base/message/producer-offset.ts'
 import { Reason, reasonName } from '../../src/base/message/reason.ts'
+import type { TemporaryRefusals } from '../../src/mqtt/refused-connect.ts'
 import { toolClientId, toolProperty } from '../../src/mqtt/tool-declaration.ts'
 import { Denied } from '../../src/peers/connections/hooks.ts'
 import { started } from '../cli/started.ts'
@@ -68,10 +69,10 @@ const causes: readonly Cause[] = [
   },
 ]
 
-describe.each([
-  { temporaryRefusals: 'auto' as const, closes: [3, 4] },
-  { temporaryRefusals: 'code' as const, closes: [] },
-  { temporaryRefusals: 'close' as const, closes: [3, 4, 5] },
+describe.each<{ temporaryRefusals: TemporaryRefusals; closes: number[] }>([
+  { temporaryRefusals: 'auto', closes: [3, 4] },
+  { temporaryRefusals: 'code', closes: [] },
+  { temporaryRefusals: 'close', closes: [3, 4, 5] },
 ])('temporaryRefusals: $temporaryRefusals', ({ temporaryRefusals, closes }) => {
   test.each(causes)('refuses and logs $name', ({ reason, returnCode, isTemporary, options, prepare }) => {
     for (const version of [3, 4, 5] as const) {

@@ -33,7 +33,9 @@ export async function startMosquitto(): Promise<Broker> {
 export async function startOneNode(): Promise<Broker> {
   const port = await freePort()
   const args = ['--config', await writeConfig(), '--listen', `tcp://127.0.0.1:${port}`, '--data', temporary()]
-  return singleProcess('godwit', port, async () => (await startGodwit(args)).program)
+  // The test checks that nobody is refused, and clients cannot tell a refusal without a code from a restart.
+  const env = { GODWIT_TEMPORARY_REFUSALS: 'code' }
+  return singleProcess('godwit', port, async () => (await startGodwit(args, { env })).program)
 }
 
 export async function startThreeNodes(): Promise<Broker> {
