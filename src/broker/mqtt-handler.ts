@@ -206,11 +206,12 @@ export class MqttHandler implements ConnectionEvents<Session> {
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
     if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
+    const command = this.#commands.pendingFor(from)
     this.#commands.remove(from)
     this.#consuming.closed(from, error)
     const reason = error?.message ?? 'disconnected'
     // The list needs the identity of the client too.
-    this.parts.devices.closed(from, reason)
+    this.parts.devices.closed(from, reason, error, command)
     const report = this.parts.peers.closed(from, error)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, reason)

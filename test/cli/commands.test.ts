@@ -243,3 +243,21 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   await run('send', '--remaining-in', sent.id, ...off)
   expect(stopped()).toBe(0)
 })
+
+test('a command and its device show the remedy if the device never acknowledges', async () => {
+  const broker = await startAdministered({ config: { durability: 'memory' } })
+  const connect = () => RawClient.connect(broker, 5, { clientId: 'pump' })
+  await (await connect()).disconnect()
+  const id = (await broker.run(['commands', 'send', 'pump', ...off])).out.trim()
+  for (let wakes = 0; wakes < 3; wakes++) {
+    const pump = await connect()
+    await pump.subscribe('d/pump/set', 1)
+    // The third copy may wait for its pause.
+    if (wakes < 2) await pump.expect('publish')
+    await pump.drop()
+  }
+  await expect.poll(async () => (await broker.run(['devices', 'show', 'pump'])).out).toMatch(/refused.*MQTT buffer/s)
+  expect((await broker.run(['commands', 'show', id, '--state', 'sent'])).out).toMatch(
+    /without acknowledging.*MQTT buffer/,
+  )
+})

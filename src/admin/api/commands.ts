@@ -85,6 +85,10 @@ const recipient = z.object({
   result: z.enum(recipientResults),
   reason: reason.optional(),
   detail: z.string().optional().describe('The reason as a sentence.'),
+  problem: z
+    .string()
+    .optional()
+    .describe('While the result is open: what goes wrong at each connection of the device, and the remedy.'),
   since: z.iso.datetime(),
   answer: z.object({ payload: z.string(), encoding, isCut: z.boolean() }).optional().describe(onlyForSenders),
 })

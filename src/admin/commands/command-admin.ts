@@ -2,7 +2,7 @@ import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from 
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, CommandList, Progress, Recipient } from '../../fleet/commands/command.ts'
 import { isRemaining } from '../../fleet/commands/outcomes.ts'
-import type { Device, DeviceName } from '../../fleet/devices/device.ts'
+import type { Device, DeviceList, DeviceName } from '../../fleet/devices/device.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
@@ -16,6 +16,7 @@ import { commandItem, payloadFields, recipientItem } from './items.ts'
 
 export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
   readonly commands: CommandList
+  readonly devices: DeviceList
 }
 
 interface ListedRecipient {
@@ -121,7 +122,7 @@ export class CommandAdmin {
       yield
     }
     const page = showPage(yield* selection.page(), ({ name, progress, command, index }) => ({
-      ...recipientItem(name, progress, commands.answerOf({ command, index })),
+      ...recipientItem(name, progress, commands.answerOf({ command, index }), this.#services.devices),
       command: commandItem(command, commands.countsOf(command)),
     }))
     return mergePages([page], request.limit) as ListPage<DeviceCommand>
@@ -143,7 +144,12 @@ export class CommandAdmin {
       yield
     }
     const page = showPage(yield* selection.page(), ({ name, progress, index }) =>
-      recipientItem(name, progress, progress.state === 'answered' ? commands.answerOf({ command, index }) : undefined),
+      recipientItem(
+        name,
+        progress,
+        progress.state === 'answered' ? commands.answerOf({ command, index }) : undefined,
+        this.#services.devices,
+      ),
     )
     return mergePages([page], request.limit) as ListPage<RecipientItem>
   }

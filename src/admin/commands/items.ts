@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { CommandItem, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, CommandCounts, Progress } from '../../fleet/commands/command.ts'
 import { recipientReasons } from '../../fleet/commands/states.ts'
-import type { DeviceName } from '../../fleet/devices/device.ts'
+import type { DeviceList, DeviceName } from '../../fleet/devices/device.ts'
 import { timeText } from '../../base/platform/host.ts'
 
 // Commands and their recipients as the admin API shows them.
@@ -46,7 +46,9 @@ export function recipientItem(
   { id, user, tenant }: DeviceName,
   { state, result, reason, atMs }: Progress,
   answer: CommandAnswer | undefined,
+  devices: Pick<DeviceList, 'problemOf'>,
 ): RecipientItem {
+  const problem = result === 'open' ? devices.problemOf({ id, user, tenant }) : undefined
   return {
     id,
     ...(user !== undefined && { user }),
@@ -54,6 +56,7 @@ export function recipientItem(
     state,
     result,
     ...(reason !== undefined && { reason, detail: recipientReasons[reason] }),
+    ...(problem && { problem: `${problem.reason}; ${problem.remedy}` }),
     since: timeText(atMs),
     ...(answer && { answer: { ...payloadFields(answer.payload), isCut: answer.isCut } }),
   }

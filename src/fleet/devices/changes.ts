@@ -5,6 +5,7 @@ import type { DeviceDisconnect } from './device.ts'
 import { settingsFor } from './groups.ts'
 import { LazyRow } from './lazy-row.ts'
 import { earlier, mergeDisconnects, mergePresence } from './merge.ts'
+import { problemOf } from './problems.ts'
 import { hasRoomFor } from './retention.ts'
 import { type DeviceRow, emptyRow, isTombstone, type RowConnection, type RowPresence, type RowRefusal } from './row.ts'
 
@@ -89,6 +90,12 @@ export class PendingChanges {
   /** The latest first, with those that are not written yet. */
   disconnectsOf(key: string): readonly DeviceDisconnect[] {
     return mergeDisconnects(this.#context.table.get(key)?.disconnects ?? [], this.get(key)?.disconnects ?? [])
+  }
+
+  /** Also if it is not written yet. */
+  problemOf(key: string): RowRefusal | undefined {
+    const refusal = this.get(key)?.refusal ?? new LazyRow(this.#context.table.rows.get(key) ?? '').refusal
+    return refusal && problemOf({ refusal, disconnects: this.disconnectsOf(key) })
   }
 
   /** Writes the changes that are waiting now, one in each step. */

@@ -15,6 +15,7 @@ import { boundedName, deviceKey, nameOf, namelessKey, userDeviceKey } from './ke
 import { earlier, mergeDisconnects } from './merge.ts'
 import { isAssignedId, isNameless } from './nameless-ids.ts'
 import { isEvidence, NamelessUser } from './nameless-user.ts'
+import { type Faults, problemOf, recoveredAfterMs, repeatedFault } from './problems.ts'
 import { decodeRow, type DeviceRow, emptyRow, type RowConnection, type RowRefusal, rowText } from './row.ts'
 import type { DeviceSettings } from './settings.ts'
 
@@ -78,6 +79,8 @@ class Watched {
   /** The row when it last had this connection, and needed no change. */
   checkedRow: string | undefined = undefined
   isEstablished = false
+  /** The connection has reached `recoveredAfterMs`. */
+  hasLasted = false
 
   constructor(
     readonly atMs: number,
@@ -161,7 +164,7 @@ export class DeviceConnections {
     this.#unseen.add(client)
   }
 
-  closed(client: Client, reason: string): void {
+  closed(client: Client, reason: string, faults: Faults | undefined): void {
     const watched = this.#clients.get(client)
     if (watched === undefined) return
     this.events++
@@ -170,7 +173,16 @@ export class DeviceConnections {
     else for (const key of keysOfClient(client)) this.#byKey.delete(key, client)
     for (const one of this.#rowsOf(watched)) {
       this.#noteActivity(client, one, 'all')
-      this.#noteEnd(client, one, reason)
+      this.#noteEnd(client, one, reason, faults)
+    }
+  }
+
+  /** Ends the problem of a connected device, which stays its last refusal. */
+  recovered(client: Client): void {
+    for (let one = this.#clients.get(client); one?.key !== undefined; one = one.shared) {
+      const problem = this.#changes.problemOf(one.key)
+      const change = problem && this.#changes.open(one.key)
+      if (change) change.refusal = { ...problem, isOwn: false }
     }
   }
 
@@ -208,6 +220,7 @@ export class DeviceConnections {
       checkClient(client, () => {
         this.#begin(client, watched)
         this.#review(client, watched)
+        this.#checkRecovery(client, watched)
         for (const one of this.#rowsOf(watched)) {
           this.#noteActivity(client, one, urgency)
           this.#checkRow(client, one)
@@ -303,11 +316,11 @@ export class DeviceConnections {
     const { account } = client.session!
     if (canEnd(account)) change.account = account
     // The refusal may be from the same millisecond, but it was not the last attempt.
-    if (change.refusal?.isOwn) change.refusal = { ...change.refusal, isOwn: false }
+    if (change.refusal?.isOwn && !problemOf(change)) change.refusal = { ...change.refusal, isOwn: false }
     return change
   }
 
-  #noteEnd(client: Client, watched: Watched, reason: string): void {
+  #noteEnd(client: Client, watched: Watched, reason: string, faults?: Faults): void {
     if (watched.role === 'shared' && !this.#holds(client, watched)) return
     const change = this.#noteConnection(client, watched, false)
     if (change === undefined) return
@@ -316,7 +329,16 @@ export class DeviceConnections {
     if (isSingleCall && table.rows.get(watched.key!) === undefined) return this.#changes.discard(watched.key!)
     const atMs = Math.floor(clock.wall())
     const disconnect = { atMs, remote: rowText(client.remote), reason: reasonText(reason) }
+    const problem = faults && repeatedFault(faults, disconnect, this.#changes.disconnectsOf(watched.key!))
+    if (problem) change.refusal = rowRefusalOf(client, problem, atMs, true)
     change.disconnects = mergeDisconnects(change.disconnects, [disconnect])
+  }
+
+  #checkRecovery(client: Client, watched: Watched): void {
+    if (watched.hasLasted) return
+    const { clock } = this.#context
+    watched.hasLasted = clock.wall() - (clock.now() - client.lastSeenMs) >= watched.atMs + recoveredAfterMs
+    if (watched.hasLasted) this.recovered(client)
   }
 
   #connectionOf(client: Client, watched: Watched, isOpen: boolean): RowConnection {
@@ -420,7 +442,7 @@ export function reasonText(reason: string): string {
 
 export function rowRefusalOf(
   { remote }: Client,
-  { detail, remedy, topic }: RefusalReport,
+  { detail, remedy, topic }: Pick<RefusalReport, 'detail' | 'remedy' | 'topic'>,
   atMs: number,
   isOwn: boolean,
 ): RowRefusal {

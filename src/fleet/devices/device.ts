@@ -142,6 +142,8 @@ export interface DeviceList {
    * @param names devices that have none of them as id or user may be left out, and then cost no time
    */
   visit(visitor: (device: Device) => void, names?: readonly string[], visitGap?: (gap: ListGap) => void): Steps<void>
+  /** The fault that has ended the last connections of a device, unless it has recovered. */
+  problemOf(device: DeviceName): DeviceRefusal | undefined
   observe(observer: DeviceObserver): void
   /** @returns why the attributes are refused, beginning with the name of the attribute; undefined: they are set */
   setAttributes(device: DeviceName, changes: AttributeChanges): string | undefined

@@ -10,6 +10,7 @@ import { isLeader } from '../../coordination/quorum/leader.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
+import { TlsFailure } from '../../base/message/tls-failure.ts'
 import { meansUser, setAttributes, setUserAttributes, userAttributes } from './attributes.ts'
 import { PendingChanges } from './changes.ts'
 import { type DeviceConnection, DeviceConnections, maxPeriodMs, type Urgency } from './connections.ts'
@@ -21,6 +22,7 @@ import type {
   DeviceList,
   DeviceName,
   DeviceObserver,
+  DeviceRefusal,
   ListGap,
 } from './device.ts'
 import type { DeviceEvents } from './events.ts'
@@ -30,6 +32,7 @@ import { TopicReports } from './gateways/topic-reports.ts'
 import { shortestSilenceMs } from './groups.ts'
 import { boundedName, deviceKey, gatewayKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
 import { gatewayIn } from './lazy-row.ts'
+import type { PendingCommand } from './problems.ts'
 import { noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
 import { acceptsRow, fills } from './retention.ts'
@@ -202,9 +205,20 @@ export class Devices implements DeviceList {
     this.sourceConnected(client)
   }
 
-  closed(client: Client, reason: string): void {
-    this.#connections.closed(client, reason)
+  /** @param command the oldest one that the client has failed to acknowledge */
+  closed(client: Client, reason: string, error: Error | undefined, command: PendingCommand | undefined): void {
+    const tls = error instanceof TlsFailure ? error : undefined
+    this.#connections.closed(client, reason, tls || command ? { tls, command } : undefined)
     this.sourceClosed(client, reason)
+  }
+
+  /** The client has acknowledged a command from before its connection. */
+  recovered(client: Client): void {
+    this.#connections.recovered(client)
+  }
+
+  problemOf(device: DeviceName): DeviceRefusal | undefined {
+    return this.#changes.problemOf(deviceKey(device))
   }
 
   /** The keys are the MQTT clients that have got CONNACK. */

@@ -4,6 +4,7 @@ import type { DirectoryUser } from './context.ts'
 import type { Device, DeviceDisconnect, DeviceName, DeviceNaming, DeviceRefusal, TimedDevice } from './device.ts'
 import type { LazyRow } from './lazy-row.ts'
 import type { NamelessUser } from './nameless-user.ts'
+import { problemOf, recoveredAfterMs } from './problems.ts'
 import { type DeviceRow, lastContactMs } from './row.ts'
 import type { Runs } from './runs.ts'
 import type { DeviceState } from './states.ts'
@@ -146,7 +147,9 @@ export class ListedDevice implements TimedDevice {
     const isOfMessage =
       refusal.remote === connection?.remote && refusal.atMs >= Math.max(connection.atMs, row.lastMessageMs)
     if (isOfMessage && (state === 'silent' || (row.lastMessageMs === 0 && row.firstDeniedMs > 0))) return 'refused'
-    if (this.isConnected) return state
+    // A node of 0.7.0 does not record a recovery, but it records messages.
+    if (this.isConnected)
+      return problemOf(row) && row.lastMessageMs < connection!.atMs + recoveredAfterMs ? 'refused' : state
     const wasLast = refusal.atMs >= Math.max(lastContactMs(row), this.lastDisconnect?.atMs ?? 0)
     return wasLast && (refusal.isOwn || state !== 'active') ? 'refused' : state
   }

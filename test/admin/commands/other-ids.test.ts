@@ -8,7 +8,7 @@ import { listOf } from '../../fleet/devices/kit.ts'
 test('a waiting command says when the user of its device has begun to connect with other ids', async () => {
   const plant = new Plant()
   const { commands, devices, store } = plant.broker.parts
-  const admin = new CommandAdmin({ commands, store, clock }, new DeviceScans(devices, clock))
+  const admin = new CommandAdmin({ commands, devices, store, clock }, new DeviceScans(devices, clock))
   plant.logIn('esp-58ad', 'pump').close()
   const command = plant.command('off')
   expect((await admin.showWithOtherIds(command)).incomplete).toEqual([])
@@ -22,7 +22,7 @@ test('a waiting command says when the user of its device has begun to connect wi
 test('a device lists the command that was sent to its user before its client id was known', async () => {
   const plant = new Plant({ pump: {}, valve: {} })
   const { commands, devices, store } = plant.broker.parts
-  const admin = new CommandAdmin({ commands, store, clock }, new DeviceScans(devices, clock))
+  const admin = new CommandAdmin({ commands, devices, store, clock }, new DeviceScans(devices, clock))
   const { id } = plant.command('off')
   for (const user of ['pump', 'valve']) plant.logIn(`esp-${user}`, user)
   const commandsOf = (name: string) =>

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { TlsFailure } from '../../../src/base/message/tls-failure.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { listOf, statesOf } from './kit.ts'
@@ -152,4 +153,18 @@ test('a step of the wall clock makes no device silent', () => {
   expect(states('a')).toEqual({ lamp: 'active+' })
   cluster.run(45_000)
   expect(states('a')).toEqual({ lamp: 'silent+' })
+})
+
+test('alerts on different nodes are one problem, which ends on a third', () => {
+  const nodes = ['a', 'b', 'c']
+  const { cluster, connect, lampOn } = start(nodes, { skewMs: 3000 })
+  const wake = (node: string, error?: Error) => {
+    connect(node, 'lamp')
+    for (const client of cluster.machine(node).broker.devices.clients.keys()) client.closed(error)
+    cluster.run(15_000)
+    return new Set(nodes.map((name) => lampOn(name)!.state))
+  }
+  expect(wake('a', new TlsFailure('alert'))).toEqual(new Set(['active']))
+  expect(wake('b', new TlsFailure('alert'))).toEqual(new Set(['refused']))
+  expect(wake('c')).toEqual(new Set(['active']))
 })

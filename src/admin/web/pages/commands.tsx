@@ -41,7 +41,7 @@ const recipientColumns: Column<RecipientItem>[] = [
   { head: 'State', cell: (row) => row.state },
   { head: 'Result', cell: (row) => <Badge state={row.result} /> },
   { head: 'Since', cell: (row) => time(row.since) },
-  { head: 'Why', cell: (row) => row.detail },
+  { head: 'Why', cell: (row) => row.problem ?? row.detail },
 ]
 
 const answerColumn: Column<RecipientItem> = {
@@ -55,7 +55,7 @@ const deviceColumns: Column<DeviceCommand>[] = [
   { head: 'Created', cell: (row) => time(row.command.created) },
   { head: 'State', cell: (row) => row.state },
   { head: 'Result', cell: (row) => <Badge state={row.result} /> },
-  { head: 'Why', cell: (row) => row.detail },
+  { head: 'Why', cell: (row) => row.problem ?? row.detail },
   answerColumn,
 ]
 

@@ -25,7 +25,7 @@ export const recipientColumns: readonly Column<RecipientItem>[] = [
   'state',
   'result',
   'since',
-  { head: 'WHY', plain: ({ detail }) => detail ?? '-' },
+  { head: 'WHY', plain: ({ problem, detail }) => problem ?? detail ?? '-' },
   shortened('USER', ({ user }) => user),
   { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
   shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),

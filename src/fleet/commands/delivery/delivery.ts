@@ -4,6 +4,7 @@ import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
 import type { DeviceName } from '../../devices/device.ts'
 import type { Devices } from '../../devices/devices.ts'
 import { deviceKey } from '../../devices/keys.ts'
+import type { PendingCommand } from '../../devices/problems.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
 import type { LocalSubscriber } from '../../../sessions/local-subscriber.ts'
@@ -34,6 +35,7 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
     | 'gatewayIdOf'
     | 'onGatewayChanged'
     | 'isStale'
+    | 'recovered'
   >
 }
 
@@ -111,6 +113,11 @@ export class CommandDelivery implements SenderOwner {
   /** A message of a peer is accepted, and may be an answer. */
   published(peer: Peer | undefined, message: Message): void {
     this.#clients.get(peer)?.published(message)
+  }
+
+  /** See `DeviceSender.pending`. */
+  pendingFor(client: Client): PendingCommand | undefined {
+    return this.#ownSender(client)?.pending
   }
 
   /** Call it when a connection ends, while the list of devices still has the client. */

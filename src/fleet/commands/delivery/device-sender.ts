@@ -8,6 +8,7 @@ import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
 import type { Devices } from '../../devices/devices.ts'
+import type { PendingCommand } from '../../devices/problems.ts'
 import type { Command, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
 import type { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
@@ -32,7 +33,7 @@ export interface SenderParts extends Pick<
   'clock' | 'wheel' | 'topics' | 'ledger' | 'packetTrace' | 'retained' | 'formats'
 > {
   readonly commands: OpenRecipients
-  readonly devices: Pick<Devices, 'isStale'>
+  readonly devices: Pick<Devices, 'isStale' | 'recovered'>
 }
 
 /** What a sender needs from `CommandDelivery`. */
@@ -113,6 +114,7 @@ export class DeviceSender implements Timed {
   #rateOf: CommandHistory | undefined = undefined
   #isBusy = false
   #hasEnded = false
+  #hasAcknowledged = false
 
   /** @param deviceId of a device behind a gateway; undefined: the commands are for the client itself */
   constructor(
@@ -128,6 +130,19 @@ export class DeviceSender implements Timed {
     this.#owner = owner
     this.#backlog = new Backlog(parts.commands)
     this.#startEndMs = parts.clock.now() + Math.min(0, connectedMs - parts.clock.wall()) + startMs
+  }
+
+  /** The oldest command that waits only for the device to read or acknowledge, unless the device is working through a backlog. */
+  get pending(): PendingCommand | undefined {
+    if (this.#hasAcknowledged) return undefined
+    const { commands } = this.#parts
+    for (const recipient of commands.openFor(this.keys)) {
+      const { id } = recipient.command
+      const { state, reason, atMs } = commands.progressOf(recipient)
+      if (state === 'sent' && reason !== 'qos-0') return { id, sinceMs: atMs }
+      if (reason === 'offline' || reason === 'busy') return { id, sinceMs: this.#firstDueMs(recipient) }
+    }
+    return undefined
   }
 
   due(): void {
@@ -186,6 +201,8 @@ export class DeviceSender implements Timed {
     this.#inFlight.delete(packetId)
     this.#connection.byPacketId.delete(packetId)
     history.acknowledged(recipient.index)
+    this.#hasAcknowledged = true
+    if (recipient.command.createdMs < this.#connection.connectedMs) this.#parts.devices.recovered(this.#client)
     this.#owner.runSoon(this)
     if (reason >= 0x80) {
       commands.advance(recipient, 'refused', 'refused-by-device')
