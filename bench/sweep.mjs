@@ -1,9 +1,10 @@
 // Varies one thing at a time around a realistic fleet, and compares the rate with Mosquitto's.
 //
-//   npm run bench:sweep -- [--rounds N] [--only point,…] [--chart FILE.svg] [--main FILE]
+//   npm run bench:sweep -- [--rounds N] [--only point,…] [--chart FILE.svg] [--main FILE] [--before FILE]
 //
 // Each run has a new broker on core 0 and the generator on core 1, and follows a warm-up with the same load. A point for which Mosquitto
 // lacks the feature is compared with godwit's base case. The figures are medians. The exit code is 1 when a message was lost.
+// With `--before`, the comparison is with the dist/main.js of another build.
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -39,6 +40,13 @@ const points = {
   retained: { title: 'retained; only godwit syncs', load: '-R' },
   persistent: { title: 'persistent; only godwit syncs', load: '-c 0' },
   tls: { title: 'TLS', load: '-L', scheme: 'tls', mosquitto: [`certfile ${tls.cert}`, `keyfile ${tls.key}`] },
+  'tls-piped': {
+    title: 'TLS, pipelined small messages',
+    load: '-L -P 10 -S 10 -w 256 -s 64',
+    messages: 400_000,
+    scheme: 'tls',
+    mosquitto: [`certfile ${tls.cert}`, `keyfile ${tls.key}`],
+  },
   websocket: { title: 'WebSocket', load: '-X', scheme: 'ws', mosquitto: ['protocol websockets', 'socket_domain ipv4'] },
   acl: {
     title: 'ACL file of 100 lines',
@@ -67,38 +75,43 @@ const { values } = parseArgs({
     rounds: { type: 'string', default: '3' },
     only: { type: 'string', default: Object.keys(points).join() },
     main: { type: 'string', default: fileURLToPath(new URL('../dist/main.js', import.meta.url)) },
+    before: { type: 'string' },
     chart: { type: 'string' },
   },
 })
 const [ids, rounds, main] = [values.only.split(','), Number(values.rounds), path.resolve(values.main)]
 if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a whole number, 1 or more')
+if (values.before && values.chart) throw new Error('--chart shows the comparison with Mosquitto: leave out --before')
 for (const id of ids) if (!Object.hasOwn(points, id)) throw new Error(`--only: there is no point ${id}`)
 
 const bars = []
 printRow('point', ['ratio', 'to', 'per second', 'other', 'CPU µs', 'other', 'peak MB', 'other', 'lost'])
 for (const id of ids) {
   const point = points[id]
-  const isToBase = point.mosquitto === false
+  const [otherName, measureOther] = comparisonOf(point)
   const runs = []
   for (let round = 0; round < rounds; round++)
-    runs.push([
-      await measure(point.start ?? startGodwit, point),
-      await (isToBase ? measure(startGodwit, points.base) : measure(startMosquitto, point)),
-    ])
+    runs.push([await measure(point.start ?? startGodwit, point), await measureOther()])
   const ratio = median(runs.map(([own, other]) => own.rate / other.rate))
   const both = (figure) => [0, 1].map((at) => Math.round(median(runs.map((run) => run[at][figure]))))
   const lost = runs.flat().reduce((sum, run) => sum + run.lost, 0)
-  printRow(id, [ratio.toFixed(2), isToBase ? 'base' : 'Mosquitto', ...['rate', 'cpuUs', 'peakMb'].flatMap(both), lost])
-  bars.push({ title: point.title, ratio, isToBase })
+  printRow(id, [ratio.toFixed(2), otherName, ...['rate', 'cpuUs', 'peakMb'].flatMap(both), lost])
+  bars.push({ title: point.title, ratio, isToBase: otherName === 'base' })
   if (lost > 0) process.exitCode = 1
 }
 if (values.chart) writeFileSync(values.chart, chartOf(bars))
 
-async function measure(start, point) {
+function comparisonOf(point) {
+  if (values.before) return ['before', () => measure(point.start ?? startGodwit, point, path.resolve(values.before))]
+  if (point.mosquitto === false) return ['base', () => measure(startGodwit, points.base)]
+  return ['Mosquitto', () => measure(startMosquitto, point)]
+}
+
+async function measure(start, point, program = main) {
   const messages = sized(point.messages ?? 50_000, 400)
   const folder = temporaryFolder()
   point.prepare?.(folder)
-  const { port, subscriberPort = port, pids, stop } = await start(point, folder)
+  const { port, subscriberPort = port, pids, stop } = await start(point, folder, program)
   const total = (figureOf) => pids.reduce((sum, pid) => sum + figureOf(pid), 0)
   const scenario = `${base} -b ${subscriberPort} ${point.load ?? ''}`.trim()
   await load(port, `${scenario} -x warm -n ${messages / 2}`)
@@ -111,18 +124,18 @@ async function measure(start, point) {
   return { rate: result.out_per_s, cpuUs, peakMb, lost: Math.max(0, result.want - result.got) }
 }
 
-async function startGodwit({ scheme = 'tcp', godwit }, folder) {
+async function startGodwit({ scheme = 'tcp', godwit }, folder, program) {
   const [port] = await freePorts(1)
   const url = `${scheme}://127.0.0.1:${port}${scheme === 'ws' ? '/mqtt' : ''}`
   const listeners = [scheme === 'tls' ? { url, tls } : { url }]
   writeFileSync(path.join(folder, 'godwit.yaml'), JSON.stringify({ listeners, ...godwit }))
-  const command = [process.execPath, main, 'start', '--config', 'godwit.yaml', '--data', 'data', '--admin', 'off']
+  const command = [process.execPath, program, 'start', '--config', 'godwit.yaml', '--data', 'data', '--admin', 'off']
   const { pid, stop } = await startServer(0, command, port, folder)
   return { port, pids: [pid], stop }
 }
 
-async function startNodes() {
-  const { nodes, stop } = await startCluster(main, ['a', 'b'], { core: 0 })
+async function startNodes(_point, _folder, program) {
+  const { nodes, stop } = await startCluster(program, ['a', 'b'], { core: 0 })
   return { port: nodes[0].port, subscriberPort: nodes[1].port, pids: nodes.map(({ pid }) => pid), stop }
 }
 
