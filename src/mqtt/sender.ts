@@ -23,8 +23,8 @@ export class PacketSender extends Output {
   readonly #clock: Clock
   #version: ProtocolVersion = 4
   #sendsReasonStrings = true
-  /** The client has set Request Problem Information explicitly: acknowledgements then name the durability. */
-  #sendsDurability = false
+  /** The client has set Request Problem Information explicitly: acknowledgements then name the durability, and an unknown packet id. */
+  #sendsDetails = false
   #maximumPacketBytes = noPacketLimit
   #aliases: Map<string, number> | undefined = undefined
   #aliasMaximum = 0
@@ -45,7 +45,7 @@ export class PacketSender extends Output {
   configure(packet: ConnectPacket, aliases: number): void {
     this.#version = packet.version
     this.#sendsReasonStrings = packet.wantsProblemInformation
-    this.#sendsDurability = packet.asksForProblemInformation
+    this.#sendsDetails = packet.asksForProblemInformation
     this.#maximumPacketBytes = Math.min(packet.maximumPacketBytes, noPacketLimit) | 0
     this.#aliasMaximum = Math.min(packet.topicAliasMaximum, aliases)
     this.#aliasSpace = maxUncountedTopicBytes + 80 * aliases
@@ -144,7 +144,7 @@ export class PacketSender extends Output {
    * only sent if the client has asked for them.
    */
   ack(first: 0x40 | 0x50 | 0x62 | 0x70, packetId: number, reason: number, why?: string, durability?: string): void {
-    if (reason === 0 && !this.#sendsDurability) this.shortPacket(first, packetId)
+    if (reason === 0 && !this.#sendsDetails) this.shortPacket(first, packetId)
     else this.#explainedAck(first, packetId, reason, why, durability)
   }
 
@@ -156,12 +156,14 @@ export class PacketSender extends Output {
     why?: string,
     durability?: string,
   ): void {
-    if (this.#sendsDurability && durability !== undefined) {
+    if (this.#sendsDetails && durability !== undefined) {
       const properties = { userProperties: { durability } }
       const packet = { cmd: ackNames[first], messageId: packetId, reasonCode: reason, properties } as Packet
       if (this.packet(packet)) return
     }
     if (reason === 0 || this.#version !== 5) return this.shortPacket(first, packetId)
+    // A client repeats PUBREL if it has missed PUBCOMP. At "packet id not found", mqtt.js reports the delivered message as failed.
+    if (first === 0x70 && !this.#sendsDetails) return this.shortPacket(first, packetId)
     if (why === undefined || !this.#sendsReasonStrings)
       return this.frame(Uint8Array.of(first, 3, packetId >> 8, packetId & 0xff, reason))
     this.packet({ cmd: ackNames[first], messageId: packetId, reasonCode: reason, properties: { reasonString: why } })

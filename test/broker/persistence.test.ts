@@ -104,7 +104,7 @@ describe('after a restart, the broker', () => {
     expect(await receiveTexts(back, 1)).toEqual(['s=third q1'])
     await back.expectQuiet()
     // The broker recognizes the repeated QoS 2 message and does not deliver it again.
-    const resent = await joinKept(next, 'publisher')
+    const resent = await joinKept(next, 'publisher', 5, { requestProblemInformation: true })
     resent.publish('a/c', 'second', { qos: 2, messageId: 2, dup: true })
     await resent.expect('pubrec')
     resent.send({ cmd: 'pubrel', messageId: 2 })

@@ -41,7 +41,7 @@ async function pair(broker: TestBroker, version: Version, properties: Record<str
  * DUP flag), `rel 4` sends PUBREL, `rel 4 unknown` expects the answer that the packet id is unknown, `again` reconnects.
  */
 async function play(broker: TestBroker, version: Version, steps: readonly string[]): Promise<void> {
-  const connect = () => joinKept(broker, 'pub', version, {}, transports[version % 2])
+  const connect = () => joinKept(broker, 'pub', version, { requestProblemInformation: true }, transports[version % 2])
   let pub = await connect()
   for (const step of steps) {
     const [what, id, payload, dup] = step.split(' ')
@@ -303,7 +303,7 @@ covers(
         [
           ['PUBACK of nothing', 'puback', 77, ''],
           ['PUBREC of nothing', 'pubrec', 77, `62${length}004d${reason}`],
-          ['PUBREL of nothing', 'pubrel', 77, `70${length}004d${reason}`],
+          ['PUBREL of nothing', 'pubrel', 77, '7002004d'],
           ['PUBCOMP of nothing', 'pubcomp', 77, ''],
         ] as const,
         async (_, cmd, messageId, answer) => {

@@ -185,9 +185,10 @@ describe('acknowledgements', () => {
         [4, undefined, 0x92, undefined],
         [5, {}, 0, undefined],
         [5, {}, 0x92, why],
+        [5, { requestProblemInformation: true }, 0x92, why],
         [5, { requestProblemInformation: false }, 0x92, undefined],
-        [5, { maximumPacketSize: 16 }, 0x92, why],
-        [5, { maximumPacketSize: 15 }, 0x92, undefined],
+        [5, { requestProblemInformation: true, maximumPacketSize: 16 }, 0x92, why],
+        [5, { requestProblemInformation: true, maximumPacketSize: 15 }, 0x92, undefined],
       ]
       for (const [version, properties, reason, text] of cases) {
         const line = new TestContext().open(version, properties ? { properties } : {})
@@ -195,6 +196,11 @@ describe('acknowledgements', () => {
         const code = reason === 0 ? 0 : first < 0x60 ? 0x87 : reason
         line.connection.sender.ack(first, 0x1234, code, why)
         const [{ packet, bytes }] = received(line) as [{ packet: Packet; bytes: Uint8Array }]
+        // PUBCOMP names an unknown packet id only on request.
+        if (first === 0x70 && properties?.requestProblemInformation !== true) {
+          expect(bytes).toEqual(Buffer.from([first, 2, 0x12, 0x34]))
+          continue
+        }
         expect(packet).toMatchObject({ cmd, messageId: 0x1234, ...(version === 5 && { reasonCode: code }) })
         expect((packet as { properties?: object }).properties).toEqual(text && { reasonString: text })
         if (version !== 5 || reason === 0) expect(bytes).toEqual(Buffer.from([first, 2, 0x12, 0x34]))

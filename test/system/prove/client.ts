@@ -175,6 +175,8 @@ export class Client {
     if (version === 5)
       packet.properties = {
         sessionExpiryInterval: passing ? 0 : sessionSeconds,
+        // PUBCOMP then tells of a forgotten packet id.
+        requestProblemInformation: true,
         ...(receiveMaximum !== undefined && { receiveMaximum }),
       }
     if (will) {
