@@ -7,16 +7,16 @@
 # With `platforms` and micromamba, it also installs the control plane of Kubernetes.
 set -euo pipefail
 
-packages=(influxdb iproute2 kcat librabbitmq-client-java mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp strace systemd)
+packages=(gcc influxdb iproute2 kcat libbearssl-dev libc6-dev libmbedtls-dev libpaho-mqtt-dev librabbitmq-client-java libwolfssl-dev mosquitto mosquitto-clients nats-server postgresql prometheus python3-celery python3-confluent-kafka python3-kafka python3-paho-mqtt python3-pika python3-stomp strace systemd)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
 services=(influxdb mosquitto nats-server postgresql prometheus)
-programs=(influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
+programs=(gcc influxd ip tc javac kcat mosquitto mosquitto_passwd mosquitto_pub mosquitto_sub mosquitto_rr nats-server prometheus promtool strace)
 module=paho.mqtt.client,confluent_kafka,kafka,pika,celery,stomp
 if [ "${1:-}" = replica ]; then
-  packages=(etcd-server mariadb-server patroni pgbouncer postgresql python3-confluent-kafka python3-etcd)
+  packages=(etcd-server mariadb-server patroni pgbouncer postgresql python3-confluent-kafka python3-etcd python3-paho-mqtt)
   services=(etcd mariadb patroni pgbouncer postgresql)
   programs=(etcd mariadb-install-db patroni)
-  module=confluent_kafka,etcd
+  module=confluent_kafka,etcd,paho.mqtt.client
 elif [ "${1:-}" = ui ]; then
   packages=(chromium-headless-shell fonts-liberation nginx postgresql)
   services=(nginx postgresql)

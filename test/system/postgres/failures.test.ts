@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { expect, test } from 'vitest'
+import { DefaultClients } from '../../support/default-clients.ts'
 import { SeededRandom } from '../../support/random.ts'
 import type { Broker } from './broker.ts'
 import { Load, patience } from './load.ts'
@@ -9,7 +10,7 @@ import { type Node, startNodes } from './nodes.ts'
 import { Patroni } from './patroni.ts'
 import { caseCount, givenSeed } from '../../support/size.ts'
 
-const rounds = caseCount(8, 200)
+const rounds = caseCount(9, 200)
 const seed = givenSeed ?? randomInt(1_000_000)
 
 interface Round extends Node {
@@ -29,6 +30,7 @@ const failures: readonly (readonly [name: string, weight: number, run: (round: R
   ['cut the links to a broker', 3, cutNodes],
   ['isolate a broker until it is taken over', 2, isolate],
   ['delete all disks', 1, replaceAll],
+  ['cut all brokers from the database', 1, cutAllFromDatabase],
 ]
 
 const timesMs = new Map<string, number[]>()
@@ -48,11 +50,18 @@ async function replaceAll(round: Round): Promise<void> {
   await Promise.all([round, ...round.others].map(({ broker }) => restart(broker, true)))
 }
 
-async function failOver({ broker, others, load, random }: Round): Promise<void> {
+function startDefaultClients(round: Round): Promise<DefaultClients> {
+  return DefaultClients.start(() => [round, ...round.others].map(({ broker }) => broker.port))
+}
+
+async function failOver(round: Round): Promise<void> {
+  const { broker, others, load, random } = round
+  const clients = await startDefaultClients(round)
   const findSession = await load.sessionAt(broker)
   await broker.kill(random.once(2))
   await timed('failover after a kill', findSession(random.pick(others).broker))
   await load.progress()
+  await clients.verify()
   await broker.start()
 }
 
@@ -69,6 +78,15 @@ async function cutDatabase({ broker, toDatabase, random }: Round): Promise<void>
   if (isKilled) await broker.kill(true)
   for (const link of toDatabase) link.restore()
   if (isKilled) await broker.start()
+}
+
+async function cutAllFromDatabase(round: Round): Promise<void> {
+  const clients = await startDefaultClients(round)
+  const links = [round, ...round.others].flatMap(({ toDatabase }) => toDatabase)
+  for (const link of links) link.cut()
+  await clients.untilAttemptFailed()
+  for (const link of links) link.restore()
+  await clients.verify()
 }
 
 async function cutNodes({ fromNodes, random }: Round): Promise<void> {

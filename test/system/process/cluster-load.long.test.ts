@@ -1,18 +1,23 @@
 import { expect, test } from 'vitest'
 import { Cluster } from '../../support/cluster.ts'
+import { DefaultClients } from '../../support/default-clients.ts'
 import { Load } from '../../support/load.ts'
 
 // Faults of a cluster of three processes under load: after recovery, no acknowledged message is lost.
 
-async function underLoad(causeFault: (cluster: Cluster, load: Load) => Promise<void>): Promise<void> {
+async function underLoad(
+  causeFault: (cluster: Cluster, load: Load, clients: DefaultClients) => Promise<void>,
+): Promise<void> {
   const cluster = await Cluster.start(['a', 'b', 'c'])
+  const clients = await DefaultClients.start(() => cluster.nodes.map(({ ports }) => ports.client))
   const load = await Load.start(cluster.nodes)
   try {
     await load.untilAcknowledged(300)
-    await causeFault(cluster, load)
+    await causeFault(cluster, load, clients)
     await cluster.untilConnected()
     await load.untilAcknowledged(300)
     expect(await load.findErrors()).toEqual([])
+    await clients.verify()
   } finally {
     load.kill()
   }
@@ -53,10 +58,11 @@ test('SIGSTOP of a node until the others consider it dead, then SIGCONT', { tags
   }),
 )
 
-test('rolling restart', { tags: ['full'], timeout: 600_000 }, () =>
-  underLoad(async (cluster, load) => {
+test('rolling restart', { timeout: 600_000 }, () =>
+  underLoad(async (cluster, load, clients) => {
     for (const node of cluster.nodes) {
       await node.stop()
+      await clients.untilAttemptFailed()
       await load.untilAcknowledged(100)
       await node.start()
       await cluster.untilConnected()

@@ -1,0 +1,118 @@
+import { once } from 'node:events'
+import { type AddressInfo, connect as connectSocket, createServer } from 'node:net'
+import { fileURLToPath } from 'node:url'
+import { connect } from 'mqtt'
+import { expect, onTestFinished } from 'vitest'
+import { Program, Transcript } from './program.ts'
+
+const pahoScript = fileURLToPath(new URL('default_paho.py', import.meta.url))
+const intervalMs = 250
+/** Paho doubles its pause after each failed attempt, up to two minutes. */
+const patience = { timeout: 150_000, interval: 100 }
+
+type SessionKind = 'clean' | 'persistent'
+
+interface Client {
+  readonly id: string
+  readonly session: SessionKind
+  /** Lines such as `published 7`, `received 7` and `error TEXT`. */
+  readonly events: Transcript
+  readonly stop: () => Promise<void>
+}
+
+let clientCount = 0
+
+/**
+ * mqtt.js and Paho for Python, each with a clean and a persistent session, and otherwise with their default settings. Only the
+ * libraries reconnect. Each client publishes numbers to itself with QoS 1, also while it is offline.
+ * The suite `core` must not use them, because it runs without Python.
+ */
+export class DefaultClients {
+  readonly #clients: Client[] = []
+
+  /** @param ports gives the current MQTT ports of the nodes on loopback. All clients begin at the first one. */
+  static async start(ports: () => readonly number[]): Promise<DefaultClients> {
+    const clients = new DefaultClients()
+    for (const startClient of [startMqttJs, startPaho])
+      for (const session of ['clean', 'persistent'] as const)
+        clients.#clients.push(startClient(await startBalancer(ports), session))
+    await Promise.all(clients.#clients.map(({ events }) => events.until('received')))
+    return clients
+  }
+
+  /** Waits for the first failed attempt of mqtt.js to resume its session, so that an outage does not end unnoticed. */
+  async untilAttemptFailed(): Promise<void> {
+    await this.#clients.find(({ session }) => session === 'persistent')!.events.until('attempt failed')
+  }
+
+  /** Checks that each client gets a new message, and that those with a persistent session miss none. Then stops them. */
+  async verify(): Promise<void> {
+    const counts = this.#clients.map((client) => valuesOf(client, 'published').length)
+    const problems = (): string[] => this.#clients.flatMap((client, at) => problemOf(client, counts[at]!) ?? [])
+    await expect.poll(problems, patience).toEqual([])
+    await Promise.all(this.#clients.map(({ stop }) => stop()))
+  }
+}
+
+function problemOf(client: Client, published: number): string | undefined {
+  const received = valuesOf(client, 'received').map(Number)
+  if (!received.some((number) => number >= published))
+    return `${client.id} gets no new message; last error: ${valuesOf(client, 'error').at(-1) ?? 'none'}`
+  if (client.session === 'clean') return undefined
+  const missing = Array.from({ length: published }, (_, number) => number).filter(
+    (number) => !received.includes(number),
+  )
+  return missing.length > 0 ? `${client.id} misses ${missing.join()} of ${published} messages` : undefined
+}
+
+function valuesOf({ events }: Client, event: 'published' | 'received' | 'error'): string[] {
+  return events.text.split('\n').flatMap((line) => (line.startsWith(event) ? line.slice(event.length + 1) : []))
+}
+
+function startMqttJs(port: number, session: SessionKind): Client {
+  const id = `mqttjs-${session}-${clientCount++}`
+  const topic = `defaults/${id}`
+  const events = new Transcript()
+  const client = connect(`mqtt://127.0.0.1:${port}`, { clientId: id, clean: session === 'clean' })
+  let isAttempting = false
+  client.on('reconnect', () => (isAttempting = true))
+  client.on('connect', () => (isAttempting = false))
+  client.on('close', () => events.add(isAttempting ? 'attempt failed\n' : 'closed\n'))
+  client.on('error', ({ message }) => events.add(`error ${message}\n`))
+  client.on('message', (_topic, payload) => events.add(`received ${payload.toString()}\n`))
+  let isSubscribed = false
+  client.subscribe(topic, { qos: 1 }, () => (isSubscribed = true))
+  let number = 0
+  const timer = setInterval(() => {
+    if (!isSubscribed) return
+    events.add(`published ${number}\n`)
+    client.publish(topic, String(number++), { qos: 1 })
+  }, intervalMs)
+  const stop = async (): Promise<void> => {
+    clearInterval(timer)
+    await client.endAsync(true)
+  }
+  onTestFinished(stop)
+  return { id, session, events, stop }
+}
+
+function startPaho(port: number, session: SessionKind): Client {
+  const id = `paho-${session}-${clientCount++}`
+  const program = new Program('/usr/bin/python3', [pahoScript, String(port), id, session, String(intervalMs)])
+  void program.ended().then(({ code, err }) => program.out.add(`error exit ${code}: ${JSON.stringify(err)}\n`))
+  return { id, session, events: program.out, stop: () => program.kill() }
+}
+
+/** Paho knows only one address, so a load balancer passes each connection to the next node. It never retries. @returns its port */
+async function startBalancer(ports: () => readonly number[]): Promise<number> {
+  let turn = 0
+  const server = createServer((client) => {
+    const targets = ports()
+    const node = connectSocket(targets[turn++ % targets.length]!, '127.0.0.1')
+    client.on('error', () => node.destroy()).pipe(node)
+    node.on('error', () => client.destroy()).pipe(client)
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close())
+  return (server.address() as AddressInfo).port
+}
