@@ -8,8 +8,8 @@ import type { Outbox } from './outbox.ts'
 const burstMessages = 1020
 /** Large messages fill a queue before there are that many. */
 const burstBytes = MiB
-/** Longer than a round trip, and than the interval at which firmware polls. */
-const batchPauseMs = 750
+/** Longer than the round trip of a slow modem, and than a loop of firmware that sleeps for one or two seconds. */
+const batchPauseMs = 2500
 /** A single pause can be a lost TCP segment, or a device that is starting. */
 const batchPauses = 2
 

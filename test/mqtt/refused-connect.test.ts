@@ -86,6 +86,9 @@ describe.each<{ temporaryRefusals: TemporaryRefusals; closes: number[] }>([
       expect(server.log.map(({ fields }) => fields)).toContainEqual(
         expect.objectContaining({ reason: reasonName(reason) }),
       )
+      expect(JSON.stringify(server.broker.parts.events.read({ type: 'refused', limit: 10 }))).toContain(
+        reasonName(reason),
+      )
     }
   })
 })

@@ -68,6 +68,8 @@ function subscriber({ everyMs, packets = Infinity, qos = 1, version = 4, limits 
 }
 
 describe.each<Setup>([
+  { everyMs: 2000 },
+  { everyMs: 1000, qos: 2 },
   { everyMs: 200 },
   { everyMs: 200, qos: 2 },
   { everyMs: 100, version: 5 },
@@ -121,7 +123,7 @@ test.each<[Setup, perSecond: number, seconds: number]>([
   [{ everyMs: 100, limits: { queueMessages: 100 } }, 1000, 3],
   [{ everyMs: 100, payloadBytes: 20_000 }, 400, 2],
   [{ everyMs: 500 }, 100, 15],
-  [{ everyMs: 1000 }, 100, 6],
+  [{ everyMs: 1000 }, 100, 15],
   [{ everyMs: 3000 }, 20, 18],
 ])('a backend with %j keeps up with %i messages a second after %i s', (setup, perSecond, seconds) => {
   const { seen, publish, round, drain } = subscriber(setup)
