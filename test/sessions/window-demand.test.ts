@@ -15,14 +15,23 @@ interface Setup {
   readonly version?: 4 | 5
   readonly limits?: Partial<Limits>
   readonly payloadBytes?: number
+  readonly filter?: string
 }
 
 /** A subscriber with a persistent session and no receive maximum. */
-function subscriber({ everyMs, packets = Infinity, qos = 1, version = 4, limits = {}, payloadBytes = 1 }: Setup) {
+function subscriber({
+  everyMs,
+  packets = Infinity,
+  qos = 1,
+  version = 4,
+  limits = {},
+  payloadBytes = 1,
+  filter = 'a',
+}: Setup) {
   const server = new InProcessBroker({ limits })
   finish(server.broker.parts.stored.restore([]))
   const options = { clean: false, keepalive: 0, properties: { sessionExpiryInterval: 3600 } }
-  let client = server.client('subscriber', options, version).subscribe('a', qos)
+  let client = server.client('subscriber', options, version).subscribe(filter, qos)
   let unread: [answer: number, packetId: number][] = []
   const seen = { completed: 0, mostInFlight: 0 }
 
@@ -119,6 +128,7 @@ test.each<[Setup, perSecond: number, seconds: number]>([
   [{ everyMs: 100 }, 300, 6],
   [{ everyMs: 200, version: 5 }, 150, 10],
   [{ everyMs: 300 }, 2000, 6],
+  [{ everyMs: 300, filter: '$share/backends/a' }, 2000, 6],
   [{ everyMs: 100, qos: 2 }, 1000, 3],
   [{ everyMs: 100, limits: { queueMessages: 100 } }, 1000, 3],
   [{ everyMs: 100, payloadBytes: 20_000 }, 400, 2],

@@ -58,6 +58,7 @@ describe('abuse 19: secrets', () => {
     const clusterPort = await freePort()
     const settings = `
 logLevel: debug
+temporaryRefusals: code
 limits: { sysSeconds: 1 }
 listeners:
   - url: tcp://127.0.0.1:0

@@ -83,6 +83,8 @@ describe('when a member leaves a group', () => {
     await publish(publisher, 1, 0, 100)
     const others = await group(broker, [5, 5], '$share/workers/jobs/#')
     await stuck.cut()
+    // What exceeds the windows waits in the group, where the last message of a member can overtake it.
+    await expect.poll(() => others.flatMap(({ inbox }) => inbox).length).toBe(100)
     expect(await numbers(others)).toEqual(all.slice(0, 100))
   })
 })
