@@ -160,8 +160,8 @@ export function policyOf({ policy }: Declaration): FieldTable {
 }
 
 /**
- * Whether a message that the full queue refuses also goes to its dead-letter exchange. This is no value of `overflow`, because a node
- * of 0.6.0 would refuse such a definition, and has stored only the argument. It decodes the arguments, so ask only for a full queue.
+ * Whether a message that the full queue refuses also goes to its dead-letter exchange. This is no value of `overflow`, because stored
+ * definitions have only the argument. It decodes the arguments, so ask only for a full queue.
  */
 export function deadLettersRefused({ overflow, deadLetterExchange, declared }: QueueDefinition): boolean {
   if (overflow !== 'reject' || deadLetterExchange === undefined || declared === undefined) return false

@@ -9,7 +9,7 @@ import { outputOfAddress, partitionOfTopic, topicOfAddress } from './address.ts'
 import type { ShareStatus } from './buffer/share-status.ts'
 import { sizeOf } from './log/message-log.ts'
 
-/** Why a destination refuses messages. The numbers are on the wire, and a node of 0.6.0 announces only the first two. */
+/** Why a destination refuses messages. The numbers are on the wire. */
 export const Fullness = {
   none: 0,
   /** It lacks space, or is no queue. */

@@ -415,7 +415,7 @@ export class HostedDestination extends InternalSubscriber {
     return false
   }
 
-  /** Another node confirms messages until it learns that the queue is full. One of 0.6.0 never does, so the excess has a limit. */
+  /** Another node confirms messages until it learns that the queue is full. That can take long, so the excess has a limit. */
   #dropsAsTemporary({ firstNode }: Message): boolean {
     const { used, limit } = this.#context.space
     return this.isTemporary && (firstNode === undefined || used > limit * (1 + temporaryMargin))

@@ -41,7 +41,6 @@ export class ExchangeChanges {
       arguments: tableOfJson(request.arguments),
     }
     checkExchange(this.#broker.destinations.bindings, prefixOfTenant(request.tenant), declaration)
-    if (request.alternateByPolicy) this.#refuseOlderNodes()
     const created = exchanges.find(operator, request.name) === undefined
     if (!request.dryRun) await this.#change((answer) => exchanges.declare(operator, declaration, answer))
     return { created }
@@ -75,7 +74,6 @@ export class ExchangeChanges {
     const policy = tableOfJson(request.policy, 'policy')
     const definition = queues.definitionFor(operator, declaration, policy)
     if (definition instanceof Error) throw malformed(definition.message)
-    if (policy.size > 0) this.#refuseOlderNodes()
     const created = queues.topicOf(operator, name) === undefined
     if (request.dryRun) return { created }
     await this.#change((answer) =>
@@ -125,11 +123,6 @@ export class ExchangeChanges {
       const item = bindingItem(known)
       return item.destinationType === wanted.destinationType && encodeArguments(tableOfJson(item.arguments)) === encoded
     })
-  }
-
-  #refuseOlderNodes(): void {
-    const why = this.#broker.destinations.bindings.olderNodes.refusal('policies')
-    if (why !== undefined) throw new AdminProblem(409, 'refused', why)
   }
 
   #checkExists(operator: Operator, kind: BindingDefinition['destinationType'], name: string): void {

@@ -22,8 +22,8 @@ export function checkExchange(bindings: Bindings, prefix: string, declaration: E
   if (ignored !== undefined) throw malformed(`arguments.${ignored}: has no effect on this type of exchange`)
   const known = bindings.exchanges.find(prefix, wanted.name)
   if (!known && wanted.name.startsWith('amq.')) throw malformed('name: "amq." is reserved for the built-in exchanges')
-  const why = known ? difference(wanted, known, subject) : bindings.typeRefusal(wanted)
-  if (why !== undefined) throw new AdminProblem(409, 'refused', known ? `${why}; to change it, delete it first` : why)
+  const why = known && difference(wanted, known, subject)
+  if (why !== undefined) throw new AdminProblem(409, 'refused', `${why}; to change it, delete it first`)
 }
 
 /** @throws AdminProblem */

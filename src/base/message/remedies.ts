@@ -84,8 +84,6 @@ export const remedies = {
   kafkaTopicRefused: 'remove the cause, or create the topic with godwit streams add',
   kafkaDeviceStream:
     'write without a transaction, or to a topic without a filter; godwit streams show gives the filter',
-  kafkaTransactions:
-    'upgrade all nodes that godwit cluster status lists, or turn transactions off in the client until then',
   kafkaProducer: 'change this setting of the producer; godwit events --type refused names the producers',
   kafkaRecords:
     'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',

@@ -9,10 +9,10 @@
 // Frames of unknown types, and bytes after the known fields, are ignored. Newer versions use this to add frames and fields.
 
 /** Wire versions of this release. Two nodes use the newest version that both support; if there is none, they do not connect. */
-export const wireVersions = { oldest: 5, newest: 6 } as const
+export const wireVersions = { oldest: 6, newest: 6 } as const
 
 /** The oldest release that can be in a cluster with this one. */
-const oldestRelease = '0.6.0'
+const oldestRelease = '0.7.0'
 
 /** Why a node of an older release is refused, and what the operator can do. */
 export function releaseRefusal(node: string): string {

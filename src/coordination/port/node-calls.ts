@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/host.ts'
 import type { TimingWheel } from '../../sessions/wheel.ts'
 import { RecordReader, RecordWriter } from '../../store/records/codec.ts'
-import type { Channel, ChannelKind, ChannelListener, OpenChannel } from './channel.ts'
+import type { Channel, ChannelKind, ChannelListener } from './channel.ts'
 import type { Cluster } from './cluster-port.ts'
 import { json, struct, text, trailing, u8, variants, varint, writing } from './wire/fields.ts'
 import { checkedJson, type Shape } from './wire/shapes.ts'
@@ -31,7 +31,7 @@ export interface JsonCall<Request, Response> {
   readonly response: Shape<Response>
 }
 
-export const callFrame = variants({
+const callFrame = variants({
   /** The content of the call follows. */
   call: [0, struct({ number: varint })],
   answer: [1, struct({ number: varint, code: u8, text: trailing(text, undefined) })],
@@ -50,12 +50,11 @@ export class NodeCalls {
   readonly #callsToSelf = new Map<number, Answered>()
   #number = 0
 
-  /** Create it before the cluster is restored. @param open replaces `Cluster.channel`, to translate frames for 0.6.0 */
-  constructor(kind: ChannelKind, context: NodeCallsContext, listener: CallListener, open?: OpenChannel) {
+  /** Create it before the cluster is restored. */
+  constructor(kind: ChannelKind, context: NodeCallsContext, listener: CallListener) {
     this.#context = context
     this.#called = listener.called
-    open ??= context.cluster.channel.bind(context.cluster)
-    this.channel = open(kind, {
+    this.channel = context.cluster.channel(kind, {
       ...listener,
       frame: (from, reader) => this.#frame(from, reader),
       linked: (node) => {

@@ -69,7 +69,6 @@ interface BackgroundSync {
   readonly kind: ChannelKind
   /** The least time between two pulls from a node over one link. */
   readonly pullPauseMs: number
-  announced?(node: string, key: string, value: number): void
   /** False: the row of another node is ignored. */
   readonly accepts: (key: string, row: string) => boolean
 }
@@ -128,7 +127,6 @@ export class LargeTableSync implements Drainable {
         this.#sendRoots()
       },
       unlinked: (node) => this.#unlink(node),
-      announced: (node, key, value) => background?.announced?.(node, key, value),
     })
     this.stop = clock.every(tickMs, () => this.#tick())
   }

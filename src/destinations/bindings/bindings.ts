@@ -14,10 +14,8 @@ import { announcedJson } from '../shapes.ts'
 import { addressOfKey } from '../tables.ts'
 import { BindingIndex } from './binding-index.ts'
 import { bindingShape, type ExchangeBinding, hashType } from './binding.ts'
-import { declaredTypeOf } from './declarations.ts'
-import { type Exchange, type ExchangeLink, ExchangeTable } from './exchange-table.ts'
+import { type ExchangeLink, ExchangeTable } from './exchange-table.ts'
 import { FullTemporaryQueues, keyOfFullQueue } from './full-temporary-queues.ts'
-import { OlderNodes } from './older-nodes.ts'
 import { type BindingContext, isRefusable } from './queue-bindings.ts'
 
 export interface BindingChange {
@@ -26,7 +24,7 @@ export interface BindingChange {
   readonly isRemoval: boolean
   /** The client may not receive all that the binding brings. */
   readonly hasHiddenTopics: boolean
-  /** The client is not known to have the permission to publish to the destination. Nodes of 0.6.0 neither send nor read it. */
+  /** The client is not known to have the permission to publish to the destination. */
   readonly isOfReader?: boolean | undefined
 }
 
@@ -73,7 +71,6 @@ export class Bindings {
   readonly exchanges: ExchangeTable
   readonly index: BindingIndex
   readonly calls: NodeCalls
-  readonly olderNodes: OlderNodes
   readonly context: BindingContext
   readonly #parts: DestinationParts
   readonly #destinations: BoundDestinations
@@ -91,7 +88,6 @@ export class Bindings {
     const announced = (node: string, key: string, value: number): void => {
       const fields = announcedJson(announcement, key)
       if (fields) this.#record(node, ...fields, value !== 0)
-      else this.olderNodes.announced(node, key, value)
     }
     this.calls = new NodeCalls(ChannelKind.bindings, parts, {
       called: servingJson(bindingCall, ({ change }, answer, from) =>
@@ -99,7 +95,8 @@ export class Bindings {
       ),
       announced,
     })
-    this.olderNodes = new OlderNodes(this.calls.channel)
+    // Without this key, a node of 0.7.0 takes this one for an older release while it is down, and refuses several features.
+    this.calls.channel.announce('"newer"', 1)
     const isLinked = (node: string): boolean =>
       node === this.calls.channel.self || this.calls.channel.wireVersion(node) !== 0
     const full = (this.#fullTemporary = new FullTemporaryQueues(parts.fullQueues, isLinked))
@@ -141,17 +138,6 @@ export class Bindings {
     const key = keyOfFullQueue(topic)
     this.#temporary.announce(key, fullness)
     this.#fullTemporary.announced(this.#temporary.self, key, fullness)
-  }
-
-  /** @returns why it is refused */
-  declareExchange(prefix: string, exchange: Exchange, owner: string): string | undefined {
-    return this.typeRefusal(exchange) ?? this.exchanges.declare(prefix, exchange, owner)
-  }
-
-  /** Why the cluster cannot have such an exchange yet. */
-  typeRefusal(exchange: Exchange): string | undefined {
-    const isNewType = exchange.isDelayed === true || exchange.type === hashType
-    return isNewType ? this.olderNodes.refusal(declaredTypeOf(exchange)) : undefined
   }
 
   deleteExchange(prefix: string, name: string): void {

@@ -43,7 +43,7 @@ export function skipFullQueues(
   // A message that nobody gets is counted as refused, not as dropped. `Capacity` refuses none of `amq.topic`.
   const isForDevices = routeOfTopic(topic.shown).exchange === mqttExchange
   const isRouted = mayRoute && (makesLetters || isForDevices || isRoutable(parts, destinations, message, full))
-  // A node of 0.6.0 knows only `partitioned`.
+  // Later checks for full queues skip those in `partitioned`.
   if (isRouted) message.origin = { ...origin, refusedBy: full, partitioned: [...origin.partitioned, ...full] }
   return { why: `${shownAddress(full[0]!)} is full`, isRouted }
 }

@@ -2,7 +2,6 @@ import { object, string } from '../../coordination/port/wire/shapes.ts'
 import { Fullness, type FullQueues } from '../full-queues.ts'
 import { announcedJson } from '../shapes.ts'
 
-/** A node of 0.6.0 ignores a key with this shape. */
 const announcement = object<{ readonly fullTopic: string }>({ fullTopic: string })
 
 export function keyOfFullQueue(topic: string): string {

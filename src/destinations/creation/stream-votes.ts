@@ -9,7 +9,6 @@ import type { Table } from '../../store/tables/table.ts'
 import { recordAnnouncement } from '../remote/announcements.ts'
 import type { Directory } from '../remote/directory.ts'
 import { FormerHosts } from './former-hosts.ts'
-import { withOlderVotes } from './older-votes.ts'
 import { StreamRanges } from './stream-ranges.ts'
 import { factOfKey, keyOfFact, voteRequest, type VoteRequest } from './wire.ts'
 
@@ -75,7 +74,7 @@ export class StreamVotes {
       },
       announced: (node, key, value) => this.#announced(node, key, value),
     }
-    this.#calls = new NodeCalls(ChannelKind.creation, parts, listener, withOlderVotes(parts, this.#vote.bind(this)))
+    this.#calls = new NodeCalls(ChannelKind.creation, parts, listener)
     this.channel = this.#calls.channel
     this.formerHosts = new FormerHosts(parts)
     this.voters = new Voters(this.channel, store.table('stream-voter', numberCodec))

@@ -11,9 +11,10 @@ export interface VoteRequest {
   readonly isNamed: boolean
 }
 
-export const voteFields = { address: string, claim: number, reached: array(string), isNamed: boolean }
 /** The content of the call. The text of its answer is the objection, and a node that agrees sends none. */
-export const voteRequest = json<VoteRequest>(object(voteFields))
+export const voteRequest = json<VoteRequest>(
+  object({ address: string, claim: number, reached: array(string), isNamed: boolean }),
+)
 
 /** What a node announces: that it votes, that it wants to create a destination, or a filter of one that waits for a majority. */
 export type CreationFact =

@@ -41,7 +41,7 @@ export type MoveStep =
       readonly bytes: number
       readonly needsDisk: boolean
       readonly isDrain: boolean
-      /** Asks for a copy before the cut. A node of 0.6.0 ignores this, and answers `holding`. */
+      /** Asks for a copy before the cut. */
       readonly copiesFirst?: boolean | undefined
       /** Undefined: it has none. */
       readonly bindings?: readonly ExchangeBinding[] | undefined

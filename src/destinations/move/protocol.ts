@@ -21,7 +21,7 @@ import { moveFrame, type MoveStep } from './frames.ts'
 //                                   commit ─▶       appends the held messages, and serves the destination
 //   deletes its copy                ◀─ done         all nodes know the new node
 //
-// A move of an empty destination, or with a node of 0.6.0, begins at the second offer.
+// A move of an empty destination begins at the second offer.
 // `complete` and `commit` are repeated until they are answered. A node that does not know the move answers `abort` or `refused`.
 
 export interface MoveContext extends HostContext {

@@ -16,7 +16,7 @@ export function laneCount({ maxPriority = usualTop }: QueueDefinition): number {
   return (maxPriority > usualTop ? highestTop : usualTop) + 1
 }
 
-/** A quorum queue always has two lanes. A node of 0.6.0 takes it for a queue that had priorities. */
+/** A quorum queue always has two lanes. */
 export function leastLanes({ declared }: QueueDefinition): number {
   return declared?.type === 'quorum' ? PriorityTurns.lanes : 1
 }

@@ -106,7 +106,7 @@ export interface RecipientSet {
 
 export interface CommandRefusal {
   /** `invalid`: the text begins with the name of a field. `key-reused`: another request had the idempotency key. */
-  readonly kind: 'invalid' | 'key-reused' | 'full' | 'older-node'
+  readonly kind: 'invalid' | 'key-reused' | 'full'
   readonly text: string
 }
 

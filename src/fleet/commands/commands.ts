@@ -23,7 +23,7 @@ import type {
   RecipientName,
   RecipientSet,
 } from './command.ts'
-import { chunkRowsOf, delayMs, faultOfDraft, faultOfReservedTopics, newerFieldOf } from './drafts.ts'
+import { chunkRowsOf, delayMs, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
@@ -54,8 +54,6 @@ type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' 
 
 /** A large command is pushed only in part, and the other nodes pull the rest. */
 const pullPauseMs = 1000
-/** A node announces this key if it understands all that `newerFieldOf` looks for. */
-const newerFieldsKey = 'conditions'
 const slice = { ms: 2, steps: 64 } as const
 /** Answers stay in memory while the store is full, so they are cut to this length. */
 const unwrittenAnswerBytes = 256
@@ -76,7 +74,6 @@ export class Commands implements CommandList, OpenRecipients {
   readonly #work: BackgroundWork
   readonly #listeners: ((command: Command) => void)[] = []
   readonly #startedMs: number
-  readonly #newerNodes = new Set<string>()
   #sync: LargeTableSync | undefined = undefined
   #witness = witnessFor('')
   #isStopped = false
@@ -128,20 +125,16 @@ export class Commands implements CommandList, OpenRecipients {
       kind: ChannelKind.commands,
       pullPauseMs,
       accepts: (key, row) => catalog.accepts(key, row),
-      announced: (node, key, value) => {
-        if (key !== newerFieldsKey) return
-        if (value === 0) this.#newerNodes.delete(node)
-        else this.#newerNodes.add(node)
-      },
     }))
-    sync.channel.announce(newerFieldsKey, 1)
+    // A node of 0.7.0 refuses commands with conditions, wildcards or gateways unless all nodes announce this key.
+    sync.channel.announce('conditions', 1)
     this.#witness = witnessFor(sync.channel.self)
     let targets: readonly string[] = []
     cluster.onDrain({
       handOver: (nodes) => void (targets = nodes),
       left: () => {
         const capable = this.#others().filter((node) => targets.includes(node))
-        // Finished commands are no reason to stay among nodes of an earlier release.
+        // Finished commands are no reason to stay if no node can take them.
         if (capable.length === 0) return Number(this.hasOpen)
         return Number(
           catalog.rows.size > 0 && (this.#writer.isBehind || !capable.some((node) => sync.isCopiedBy(node))),
@@ -185,10 +178,7 @@ export class Commands implements CommandList, OpenRecipients {
     const catalog = this.#catalog
     const createdMs = Math.floor(clock.wall())
     const { usesGateways } = recipients as NewRecipients
-    const chunks =
-      this.check(draft) ??
-      this.#olderNode(newerFieldOf(draft, usesGateways)) ??
-      (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
+    const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
     if (!Array.isArray(chunks)) return chunks
     const { size } = recipients
     catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1)
@@ -220,19 +210,6 @@ export class Commands implements CommandList, OpenRecipients {
     const stored = catalog.byId.get(id)!
     while (catalog.load(stored)) yield
     return stored.header!
-  }
-
-  #olderNode(field: string | undefined): CommandRefusal | undefined {
-    if (field === undefined) return undefined
-    const older = this.#sync?.channel
-      .members()
-      .find(({ node, hasFeature }) => hasFeature && !this.#newerNodes.has(node))
-    return (
-      older && {
-        kind: 'older-node',
-        text: `${field}: node ${older.node} runs an earlier release, which cannot handle this value; upgrade all nodes first`,
-      }
-    )
   }
 
   #lackOfRoom(neededBytes: number, sender: string | undefined): CommandRefusal | undefined {

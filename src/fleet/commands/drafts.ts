@@ -58,16 +58,6 @@ export function faultOfReservedTopics(
   return undefined
 }
 
-/** The first field with a value that a node of 0.6.0 would ignore or misread. */
-export function newerFieldOf(draft: CommandDraft, usesGateways: boolean): string | undefined {
-  if (usesGateways) return 'to'
-  if (draft.stopAfter !== undefined) return 'stopAfterFailures'
-  const isNewer = (template = ''): boolean => /^\$|[+#]/.test(template) || namesDevice(template)
-  return (
-    conditionFields.find((field) => draft[field] !== undefined) ?? topicFields.find((field) => isNewer(draft[field]))
-  )
-}
-
 /** The number of failures at which a command stops. */
 export function failureLimitOf({ stopAfter, size }: Command): number | undefined {
   return stopAfter?.isPercent ? Math.ceil((size * Math.round(stopAfter.amount * 1000)) / 100_000) : stopAfter?.amount

@@ -7,7 +7,7 @@ import { type RecipientReason, type RecipientResult, type RecipientState, recipi
 //   state 1 · time 9 · reason 1 · witness 3
 //
 // The witness is the node whose connection is the reason for waiting. Once the command is sent, its place has `--` and a digit
-// with the bits of `Marks`. A node of 0.6.0 ignores those, and the letters of reasons that it does not know.
+// with the bits of `Marks`.
 
 /** The recipients in one row. */
 export const chunkSize = 256

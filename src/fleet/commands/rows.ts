@@ -73,7 +73,7 @@ export function isValidRow(key: string, row: string): boolean {
   return kind === rowKinds.names ? isNames(row) : isOutcomes(row)
 }
 
-/** Fields that 0.6.0 lacks are left out while they have their default. A node of 0.6.0 ignores them, and keeps the row as it is. */
+/** Fields that 0.6.0 lacks are left out while they have their default. */
 export function encodeHeader({
   id: _,
   cancelledMs,

@@ -22,7 +22,7 @@ const standInKey = 'stand-in '
  * The nodes as Kafka clients see them. Each announces `LISTENER HOST` with the port as the value.
  * A client gets the addresses of the listeners that have the same name as its own.
  *
- * A stand-in announces the node that runs it. It is not among `nodes`, so nobody makes it a coordinator, not even a node of 0.6.0.
+ * A stand-in announces the node that runs it. It is not among `nodes`, so nobody makes it a coordinator.
  */
 export class KafkaBrokers {
   /** The name of this node; empty without a cluster. */

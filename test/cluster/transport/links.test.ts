@@ -126,7 +126,7 @@ describe('the release of a peer', () => {
     return { net, a, b }
   }
 
-  test.each([1, 2, 3, 4])('is refused with wire version %i, and no module sees it', (version) => {
+  test.each([1, 2, 3, 4, 5])('is refused with wire version %i, and no module sees it', (version) => {
     const { net, a, b } = connected(version)
     b.send('a', 10)
     net.run(6000)

@@ -90,7 +90,7 @@ export class Exchanges {
       const known = this.find(peer, name)
       const why = known
         ? undefined
-        : (this.#whyFull() ?? this.#bindings.declareExchange(prefixOf(peer), wanted, ownerOf(peer)))
+        : (this.#whyFull() ?? this.#bindings.exchanges.declare(prefixOf(peer), wanted, ownerOf(peer)))
       if (why !== undefined) return answer(this.#cannot(`declare ${subject}`, why))
       // Another node may have declared it at the same time.
       this.#confirm(version, (error) =>

@@ -113,13 +113,10 @@ export class ChannelPublisher implements ReceiptTaker {
     { routing: { keys }, bytes }: MessageTemplate,
     bodyBytes: number,
   ): void {
-    const { destinations, parts } = this.#context.broker
-    const why = destinations.bindings.olderNodes.refusal('the headers CC and BCC')
-    if (why !== undefined) throw invalid(why)
     if (exchange === mqttExchange && [routingKey, ...keys].some((key) => key.startsWith('$')))
       throw invalid('with CC or BCC, a routing key for amq.topic cannot begin with "$"')
     // All copies are in memory until they are written together.
-    const { maxBytes } = parts.turn.input
+    const { maxBytes } = this.#context.broker.parts.turn.input
     if (keys.length * (bodyBytes + bytes) > maxBytes)
       throw invalid(`the copies for CC and BCC may have ${maxBytes} bytes together: publish with fewer keys`)
   }

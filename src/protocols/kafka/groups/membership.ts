@@ -133,7 +133,7 @@ const noEndpoint = { nodeId: -1, host: '', port: -1 }
 export function membershipHandlers(coordinator: Coordinator): Handler[] {
   return [
     handler(findCoordinator, ({ key, keyType, keys }, { peer, version, respond }) => {
-      const find = (name: string) => ({ key: name, ...locate(coordinator, peer, version, keyType, name) })
+      const find = (name: string) => ({ key: name, ...locate(coordinator, peer, keyType, name) })
       const answer = (): void => respond(version < 4 ? find(key) : { coordinators: keys.map(find) })
       if (keyType === CoordinatorType.transaction) coordinator.context.transactions.elect(answer)
       else answer()
@@ -157,16 +157,15 @@ export function claimOf({ session }: Peer, { memberId, instanceId }: Omit<Member
 
 const CoordinatorType = { group: 0, transaction: 1 } as const
 
-function locate(coordinator: Coordinator, peer: KafkaConnection, version: number, keyType: number, name: string) {
-  const unsupported = (errorMessage: string) => ({
-    ...noEndpoint,
-    errorCode: ErrorCode.unsupportedVersion,
-    errorMessage,
-  })
+function locate(coordinator: Coordinator, peer: KafkaConnection, keyType: number, name: string) {
   const isForGroup = keyType === CoordinatorType.group
-  if (!isForGroup && keyType !== CoordinatorType.transaction) return unsupported('godwit does not support share groups')
-  const node = isForGroup ? coordinator.nodeOf(peer, name) : transactionServer(coordinator.context, peer, version)
-  if (typeof node === 'object') return unsupported(node.message)
+  if (!isForGroup && keyType !== CoordinatorType.transaction)
+    return {
+      ...noEndpoint,
+      errorCode: ErrorCode.unsupportedVersion,
+      errorMessage: 'godwit does not support share groups',
+    }
+  const node = isForGroup ? coordinator.nodeOf(peer, name) : transactionServer(coordinator.context)
   const endpoint = node === undefined ? undefined : coordinator.context.brokers.endpointOf(node, peer)
   return { ...(endpoint ?? noEndpoint), errorCode: endpoint ? ErrorCode.none : ErrorCode.coordinatorNotAvailable }
 }

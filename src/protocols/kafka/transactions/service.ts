@@ -37,18 +37,9 @@ export function transactionService(context: KafkaContext): KafkaService {
   }
 }
 
-/** The node that FindCoordinator names for transactions, or why the cluster has none. Undefined: the client must ask again. */
-export function transactionServer(
-  context: KafkaContext,
-  peer: KafkaConnection,
-  version: number,
-): string | Refusal | undefined {
-  const { brokers, transactions } = context
-  const { node, whyUnsupported } = transactions
-  if (node !== undefined) return brokers.nodesAndStandIns().includes(node) ? brokers.serverOf(node) : undefined
-  if (whyUnsupported === undefined) return undefined
-  // The Java client shows the message. librdkafka and KafkaJS, which use earlier versions, only show the error of InitProducerId.
-  return version >= 4 ? report(context, peer, unsupported(whyUnsupported)) : brokers.self
+/** The node that FindCoordinator names for transactions. Undefined: the client must ask again. */
+export function transactionServer({ brokers, transactions: { node } }: KafkaContext): string | undefined {
+  return node !== undefined && brokers.nodesAndStandIns().includes(node) ? brokers.serverOf(node) : undefined
 }
 
 function init(
@@ -127,11 +118,6 @@ function ask(
   answer: Answer,
 ): void {
   const { transactions, brokers, gate } = context
-  const { whyUnsupported } = transactions
-  if (whyUnsupported !== undefined && call.type !== 'end') {
-    report(context, peer, unsupported(whyUnsupported))
-    return answer({ error: ErrorCode.unsupportedVersion })
-  }
   gate.pass(peer, true, () => {
     const { node } = transactions
     // Requests do not name their transaction. One that is delayed between two nodes could end the next one.
@@ -146,11 +132,6 @@ function ask(
   })
 }
 
-function unsupported(message: string): Refusal {
-  return { reason: Reason.implementationError, message, facts: { remedy: remedies.kafkaTransactions } }
-}
-
-function report({ broker }: KafkaContext, peer: KafkaConnection, refusal: Refusal, topic = ''): Refusal {
+function report({ broker }: KafkaContext, peer: KafkaConnection, refusal: Refusal, topic = ''): void {
   broker.parts.refusals.message(peer, topic, refusal, 'transaction-failed')
-  return refusal
 }

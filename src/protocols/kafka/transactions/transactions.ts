@@ -82,15 +82,10 @@ export class KafkaTransactions {
     return this.#nodes[0]
   }
 
-  /** A node of 0.6.0 would deliver the aborted records of a partition that moves to it. */
-  get whyUnsupported(): string | undefined {
-    return this.#broker.destinations.bindings.olderNodes.refusal("Kafka's transactions")
-  }
-
   /** Makes this node the coordinator if the cluster has none, and a majority agrees. */
   elect(then: () => void): void {
     const { destinations, parts } = this.#broker
-    if (this.node !== undefined || !this.#isReady || parts.store.full || this.whyUnsupported) return then()
+    if (this.node !== undefined || !this.#isReady || parts.store.full) return then()
     destinations.requestCreation(transactionsAddress, (why) => {
       if (why === undefined && this.node === undefined) destinations.declare(transactionsAddress, streamDefaults, 'api')
       then()

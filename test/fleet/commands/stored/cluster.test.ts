@@ -1,10 +1,9 @@
 import { expect, test, vi } from 'vitest'
 import type { Command } from '../../../../src/fleet/commands/command.ts'
-import { ChannelKind } from '../../../../src/coordination/port/channel.ts'
 import { textCodec } from '../../../../src/store/tables/codecs.ts'
 import { MiB } from '../../../../src/base/util/units.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
-import { fleet, offer, send, shown, sleeping } from './kit.ts'
+import { fleet, send, shown, sleeping } from './kit.ts'
 
 const pump = sleeping('pump')
 
@@ -115,26 +114,4 @@ test('the failures of all nodes stop a command, and the stop and its handling ou
   for (const outcomes of everywhere(command)) expect(outcomes).toMatch(/cancelled offline failed$/)
   on('b').commands.cancel(command.id)
   expect(alarmsAfterRestart()).toEqual([0, 0])
-})
-
-test('what a node of 0.6.0 would ignore is refused', () => {
-  const cluster = new TestCluster(['a', 'b'], {
-    joinsAll: true,
-    withBroker: ({ commands, parts }, { name }) =>
-      name === 'a' ? commands.share() : void parts.cluster.channel(ChannelKind.commands, { frame() {} }),
-  })
-  cluster.run(3000)
-  const { broker } = cluster.machine('a')
-  const drafts = [
-    { succeedsIf: 'true' },
-    { answerIf: 'true' },
-    { answerTopic: 'a/+' },
-    { topic: '$aws/a' },
-    { topic: '%d' },
-    { stopAfter: { amount: 1, isPercent: false } },
-  ]
-  for (const draft of drafts)
-    expect(offer(broker, [pump], { expectsAnswer: true, ...draft })).toMatchObject({ kind: 'older-node' })
-  expect(offer(broker, [sleeping('lamp', { naming: 'topic' })])).toMatchObject({ kind: 'older-node' })
-  expect(offer(broker, [pump], { expectsAnswer: true, answerTopic: 'a/%u' })).toMatchObject({ size: 1 })
 })

@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import type { FieldTable, FieldValue } from '../../../../src/base/message/amqp/field-table.ts'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
 import { DestinationCluster } from '../../../destinations/destination-cluster.ts'
@@ -152,21 +152,6 @@ test.each<[RegExp, Record<string, FieldValue>, number?]>([
   const { client, broker } = start()
   Object.assign(broker.parts.turn.input, { maxBytes: 1_000_000 })
   expect(() => new Topology(client.channel()).publish('amq.topic', 'k', 'x'.repeat(bytes), headers)).toThrow(why)
-})
-
-test('further keys and the new types of exchange are refused while a node has 0.6.0, also if it is down', () => {
-  const { cluster, on } = startCluster()
-  const { calls, olderNodes } = cluster.machine('a').broker.destinations.bindings
-  const publish = (): string => on('a').publish('', 'a', 'm', { CC: ['b'] })
-  const version = vi.spyOn(calls.channel, 'wireVersion').mockReturnValue(5)
-  expect(publish).toThrow(/^406 .*0\.6\.0/)
-  expect(() => on('a').exchange('h', 'x-consistent-hash')).toThrow(/^406 .*0\.6\.0/)
-  version.mockRestore()
-  cluster.crash('c')
-  cluster.run(15_000)
-  expect(publish()).toBe('ack')
-  olderNodes.announced('c', '"newer"', 0)
-  expect(publish).toThrow(/^406 .*node c has/)
 })
 
 test('further keys and hashes stay in their virtual host', () => {

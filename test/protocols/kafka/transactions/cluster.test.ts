@@ -1,6 +1,5 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { transactionsAddress } from '../../../../src/destinations/address.ts'
-import { initProducerId } from '../../../../src/protocols/kafka/tables/init-producer-id.ts'
 import { endTxn } from '../../../../src/protocols/kafka/transactions/apis.ts'
 import { ErrorCode } from '../../../../src/protocols/kafka/wire/errors.ts'
 import type { TestClusterOptions } from '../../../cluster/support/test-cluster.ts'
@@ -114,16 +113,3 @@ test.for([true, false])(
     expect([producer.write('third', ['t']).end(true), cluster.committed()]).toEqual([none, ['first', 'third']])
   },
 )
-
-test('transactions are refused while a node of 0.6.0 is a member', () => {
-  const { cluster, producer } = start()
-  const { channel } = cluster.machine('a').broker.destinations.bindings.calls
-  const version = vi.spyOn(channel, 'wireVersion').mockImplementation((node) => (node === 'c' ? 5 : 6))
-  const errorCode = ErrorCode.unsupportedVersion
-  const why: unknown = expect.stringContaining('node c has godwit 0.6.0')
-  expect(producer.find()).toMatchObject({ errorCode, errorMessage: why })
-  expect(producer.at('a').call(initProducerId, { ...producer.fields, timeoutMs: 1000 })).toMatchObject({ errorCode })
-  expect(cluster.lines).toContainEqual(why)
-  version.mockRestore()
-  expect(producer.init()).toBe(none)
-})
