@@ -59,13 +59,14 @@ function problemOf(client: Client, published: number): string | undefined {
   if (!received.some((number) => number >= published))
     return `${client.id} gets no new message; last error: ${valuesOf(client, 'error').at(-1) ?? 'none'}`
   if (client.session === 'clean') return undefined
+  const unsent = valuesOf(client, 'unsent').map(Number)
   const missing = Array.from({ length: published }, (_, number) => number).filter(
-    (number) => !received.includes(number),
+    (number) => !received.includes(number) && !unsent.includes(number),
   )
   return missing.length > 0 ? `${client.id} misses ${missing.join()} of ${published} messages` : undefined
 }
 
-function valuesOf({ events }: Client, event: 'published' | 'received' | 'error'): string[] {
+function valuesOf({ events }: Client, event: 'published' | 'unsent' | 'received' | 'error'): string[] {
   return events.text.split('\n').flatMap((line) => (line.startsWith(event) ? line.slice(event.length + 1) : []))
 }
 
@@ -85,8 +86,14 @@ function startMqttJs(port: number, session: SessionKind): Client {
   let number = 0
   const timer = setInterval(() => {
     if (!isSubscribed) return
-    events.add(`published ${number}\n`)
-    client.publish(topic, String(number++), { qos: 1 })
+    const payload = String(number++)
+    events.add(`published ${payload}\n`)
+    // While mqtt.js repeats its stored messages, new ones wait outside its store. If the connection closes then, it reports them
+    // as failed without ever having sent them. Each message that has entered its store must arrive.
+    const cbStorePut = (error?: Error): void => {
+      if (error) events.add(`unsent ${payload}\n`)
+    }
+    client.publish(topic, payload, { qos: 1, cbStorePut })
   }, intervalMs)
   const stop = async (): Promise<void> => {
     clearInterval(timer)
