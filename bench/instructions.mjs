@@ -19,7 +19,11 @@ async function publish(checkout, count) {
     [name, name.replace(/^(base|peers)\//, '')].map((one) => path.resolve(checkout, `dist/${one}.js`))
   const load = (name) => import(pathToFileURL(filesOf(name).find(existsSync)).href)
   const host = (await load('base/platform/host')).nodeHost({ ...console, debug() {}, info() {} })
-  const broker = new (await load('broker/broker')).Broker({
+  // Up to 0.7.0, each broker has the fleet.
+  const Broker = filesOf('fleet/fleet-broker').some(existsSync)
+    ? (await load('fleet/fleet-broker')).FleetBroker
+    : (await load('broker/broker')).Broker
+  const broker = new Broker({
     // Time slices and ticks would otherwise depend on the speed of the machine.
     host: { ...host, clock: { ...host.clock, now: () => 1, every: () => () => {} } },
     limits: { ...(await load('peers/limits/limits')).defaultLimits, sysSeconds: 0 },

@@ -5,7 +5,7 @@
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import mqttPacket from 'mqtt-packet'
 import { compileRules } from '../../dist/peers/access/rules/rules.js'
-import { Broker } from '../../dist/broker/broker.js'
+import { FleetBroker } from '../../dist/fleet/fleet-broker.js'
 import { defaultLimits } from '../../dist/peers/limits/limits.js'
 import { alone } from '../../dist/cluster/alone.js'
 import { MemoryStore } from '../../dist/store/memory-store.js'
@@ -62,7 +62,7 @@ class Side {
 
   constructor(qos, couples, policies) {
     const log = { debug() {}, info() {}, warn: console.error, error: console.error }
-    const broker = new Broker({
+    const broker = new FleetBroker({
       host: {
         clock: {
           now: () => 0,

@@ -1,7 +1,7 @@
 // Memory of a broker for a million subscriptions: 1,000 sessions with 1,000 filters each, half with wildcards. Uses no sockets.
 //   npm run -s build && node --expose-gc bench/routing/broker.mjs
 import mqttPacket from 'mqtt-packet'
-import { Broker } from '../../dist/broker/broker.js'
+import { FleetBroker } from '../../dist/fleet/fleet-broker.js'
 import { defaultLimits } from '../../dist/peers/limits/limits.js'
 import { alone } from '../../dist/cluster/alone.js'
 import { nodeHost } from '../../dist/base/platform/host.js'
@@ -11,7 +11,7 @@ import { sized } from '../support/size.mjs'
 const sessions = sized(1000, 10)
 const filters = 1000
 const log = { debug() {}, info() {}, warn: console.error, error: console.error }
-const broker = new Broker({
+const broker = new FleetBroker({
   host: nodeHost(log),
   limits: { ...defaultLimits, sysSeconds: 0 },
   store: new MemoryStore(),

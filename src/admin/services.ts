@@ -1,12 +1,15 @@
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { BrokerParts } from '../broker/parts.ts'
 
 /** What the admin API uses of a broker. Each handler picks the members that it uses. */
 export type AdminServices = BrokerParts &
-  Pick<Broker, 'admission' | 'publishing' | 'destinations' | 'consuming' | 'peers' | 'clearRetained'>
+  Pick<
+    FleetBroker,
+    'admission' | 'publishing' | 'destinations' | 'consuming' | 'peers' | 'devices' | 'commands' | 'clearRetained'
+  >
 
-export function adminServices(broker: Broker): AdminServices {
-  const { parts, admission, publishing, destinations, consuming, peers } = broker
+export function adminServices(broker: FleetBroker): AdminServices {
+  const { parts, admission, publishing, destinations, consuming, peers, devices, commands } = broker
   return {
     ...parts,
     admission,
@@ -14,6 +17,8 @@ export function adminServices(broker: Broker): AdminServices {
     destinations,
     consuming,
     peers,
+    devices,
+    commands,
     clearRetained: (topic) => broker.clearRetained(topic),
   }
 }

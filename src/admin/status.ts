@@ -1,7 +1,7 @@
 import type { ClusterStatus } from './api/cluster.ts'
 import type { NodeOverview } from './api/status.ts'
 import { sum } from './api/units.ts'
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { OutputControl } from '../outputs/control.ts'
 import { accountOfNode } from './messages/accounting.ts'
 import type { Alarms } from './alarms/alarms.ts'
@@ -9,7 +9,7 @@ import { type ClusterControl, isUnreachable } from './cluster/control.ts'
 import type { ReplicaControl } from './routes/replica.ts'
 
 export interface OverviewParts {
-  readonly broker: Broker
+  readonly broker: FleetBroker
   readonly control: Pick<ClusterControl, 'status'>
   readonly version: string
   readonly sockets?: { readonly engines: NonNullable<NodeOverview['listeners']>; readonly threads: number }

@@ -25,8 +25,9 @@ import type { ProtocolServer } from '../peers/connections/protocol-server.ts'
 import type { BrokerSide, ForwardedMessage } from '../coordination/port/cluster-port.ts'
 import { ClientBans } from './connect/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
-import type { Commands } from '../fleet/commands/commands.ts'
-import type { Devices } from '../fleet/devices/devices.ts'
+import type { BrokerServices } from '../peers/broker-services.ts'
+import type { ClientObserver } from './client-observer.ts'
+import type { Feature } from './feature.ts'
 import { readStats } from '../peers/statistics/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
 import { type BrokerParts, createParts } from './parts.ts'
@@ -71,8 +72,6 @@ export class Broker implements BrokerSide {
   readonly retained: RetainedStore
   readonly tenants: Tenants
   readonly ledger: Ledger
-  readonly devices: Devices
-  readonly commands: Commands
   readonly rates: TrafficRates
   /** Queues and streams, and their consumers. */
   readonly destinations: Destinations
@@ -91,6 +90,7 @@ export class Broker implements BrokerSide {
   ])
   readonly #wills: Wills
   readonly #presence: Presence
+  readonly #features: readonly Feature[]
   readonly #sys: SysTopics
   readonly #options: BrokerCoreOptions
   readonly #stopTicking: () => void
@@ -99,9 +99,12 @@ export class Broker implements BrokerSide {
   #sysDueMs: number
   #isStopped = false
 
-  constructor(options: BrokerCoreOptions) {
+  /** @param observe creates the observer, before the fields of the broker are set */
+  constructor(options: BrokerCoreOptions, observe?: (parts: BrokerServices, broker: Broker) => ClientObserver) {
     this.#options = options
-    const parts = (this.parts = createParts(options, this.#sessionEffects(options), this))
+    const parts = (this.parts = createParts(options, this.#sessionEffects(options), this, (all) =>
+      observe?.(all, this),
+    ))
     const { clock, store, sessions, limits, topics, wheel } = parts
     this.sessions = sessions
     this.stored = parts.stored
@@ -109,9 +112,7 @@ export class Broker implements BrokerSide {
     this.retained = parts.retained
     this.tenants = parts.tenants
     this.ledger = parts.ledger
-    this.devices = parts.devices
-    sessions.abandoned.hasRunFor = (durationMs, pastMs) => parts.devices.hasRunFor(durationMs, pastMs)
-    this.commands = parts.commands
+    sessions.abandoned.hasRunFor = (durationMs, pastMs) => parts.clientObserver?.hasRunFor(durationMs, pastMs) ?? true
     this.rates = new TrafficRates(parts)
     const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
@@ -122,12 +123,13 @@ export class Broker implements BrokerSide {
     this.destinations = new Destinations(parts, options.destinations)
     const consuming = (this.consuming = new ConsumerRegistry(parts, this.destinations))
     const presence = (this.#presence = new Presence(parts, publishing))
-    presence.configure(options.presence)
+    presence.configure(options)
     const revocation = (this.revocation = new Revocation(parts, { publishing, bans, wills }))
     const peers = (this.peers = new ConnectedPeers(parts, bans, revocation, consuming.port))
     const mqttParts = { ...parts, peers, wills, presence, consuming, publishing }
     this.mqtt = options.createMqttHandler?.(mqttParts) ?? new MqttHandler(mqttParts)
     this.mqtt.context.temporaryRefusals = options.temporaryRefusals ?? 'auto'
+    this.#features = this.#listFeatures()
     this.#startedMs = this.#lastTickMs = clock.now()
     this.#sysDueMs = limits.sysSeconds > 0 ? this.#startedMs + 1000 : Infinity
     // $SYS messages are not stored: after a restart the figures begin again.
@@ -142,13 +144,31 @@ export class Broker implements BrokerSide {
     this.#stopTicking = clock.every(wheel.resolutionMs, () => this.#tick())
   }
 
+  #listFeatures(): Feature[] {
+    const { parts, destinations } = this
+    return [
+      {
+        configure: (settings) => destinations.configure(settings.destinations),
+        tick: (nowMs) => destinations.tick(nowMs),
+        stop: () => destinations.stop(),
+      },
+      parts.absentDestinations,
+      { stop: () => parts.delayed.stop() },
+      this.publishing.sharedBacklogs,
+      this.consuming,
+      this.bans,
+      this.#presence,
+      parts.clientObserver ?? {},
+    ]
+  }
+
   #publishRules(): PublishRules {
     return {
       hasDestination: (address) =>
         this.destinations.configured.has(address) || this.destinations.directory.nodesOf(address).length > 0,
       extendDeadlines: (peer, seconds) => isMqttClient(peer) && this.consuming.feedsOf(peer)?.extend(seconds) === true,
       withdrawal: (by) => this.revocation.withdrawal(by),
-      reservesCertificates: () => this.parts.births.isOn,
+      reservesCertificates: () => this.parts.clientObserver?.reservesCertificates === true,
       reservesEvents: () => this.#presence.isOn,
     }
   }
@@ -192,9 +212,8 @@ export class Broker implements BrokerSide {
   /** As `restore`. The clock of the broker, its store and its cluster must not call back between the steps. */
   *restoreInSteps(recovered: Recovered): Steps<void> {
     this.destinations.restored.marker = recovered.restoreMarker
-    this.devices.restore(recovered.stoppedMs)
     yield* restoreState(this.parts, recovered)
-    yield* this.commands.restore()
+    for (const feature of this.#features) if (feature.restore) yield* feature.restore(recovered)
   }
 
   /** See `MqttHandler.accept`. */
@@ -298,14 +317,7 @@ export class Broker implements BrokerSide {
     this.parts.activity.tick(nowMs)
     wheel.advance(nowMs)
     this.retained.tick(nowMs)
-    this.destinations.tick(nowMs)
-    this.parts.absentDestinations.tick()
-    this.consuming.tick()
-    this.bans.tick(nowMs)
-    this.#presence.tick(nowMs)
-    this.devices.tick(nowMs)
-    this.commands.tick(nowMs)
-    this.parts.commandDelivery.tick()
+    for (const feature of this.#features) feature.tick?.(nowMs)
     for (const server of this.protocols.values()) server.tick?.(nowMs)
     if (nowMs < this.#sysDueMs) return
     this.#sysDueMs = nowMs + limits.sysSeconds * 1000
@@ -328,12 +340,9 @@ export class Broker implements BrokerSide {
     this.mqtt.context.limits = limits
     this.mqtt.context.temporaryRefusals = settings.temporaryRefusals ?? 'auto'
     parts.deadLetters.policy = settings.deadLetters
-    this.#presence.configure(settings.presence)
-    this.devices.configure(settings.devices)
     parts.formats.rules = settings.formats ?? []
-    parts.births.configure()
     this.bans.loops.settings = settings.reconnectLoops ?? defaultReconnectLoops
-    this.destinations.configure(settings.destinations)
+    for (const feature of this.#features) feature.configure?.(settings)
     parts.topics.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.activity.fitInto(settings.memoryLimitBytes ?? Infinity)
     parts.memory.setLimit(settings.memoryLimitBytes ?? Infinity)
@@ -406,7 +415,7 @@ export class Broker implements BrokerSide {
 
   /** Refuses new connections and disconnects all clients: v5 with 0x8B. */
   drain(): void {
-    this.devices.drain()
+    for (const feature of this.#features.toReversed()) feature.drain?.()
     this.peers.stop()
     for (const server of this.protocols.values()) server.stop?.()
     for (const client of [...this.parts.watchdogs.keys()]) client.close(Reason.serverShuttingDown)
@@ -431,12 +440,6 @@ export class Broker implements BrokerSide {
     for (const server of this.protocols.values()) server.stop?.()
     this.#isStopped = true
     this.#stopTicking()
-    this.devices.stop()
-    this.parts.commandDelivery.stop()
-    this.commands.stop()
-    this.publishing.sharedBacklogs.stop()
-    this.parts.delayed.stop()
-    this.destinations.stop()
-    this.parts.absentDestinations.stop()
+    for (const feature of this.#features.toReversed()) feature.stop?.()
   }
 }

@@ -26,7 +26,6 @@ import { SubscribeHandler } from './subscribe-handler.ts'
 import type { Tracing } from '../peers/monitoring/trace.ts'
 import type { Wills } from './connect/wills.ts'
 import type { Broker } from './broker.ts'
-import type { CommandDelivery } from '../fleet/commands/delivery/delivery.ts'
 
 /** A few such messages, each with its copy in the store, fill a small memory limit before it is measured again. */
 const hugeMessageBytes = 2 * 2 ** 20
@@ -55,7 +54,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   readonly #publishing: PublishPort
   readonly #packetTrace: Tracing
   readonly #consuming: ConsumerRegistry
-  readonly #commands: CommandDelivery
+  readonly #observer: MqttParts['clientObserver']
 
   constructor(parts: MqttParts, createSender?: ConnectionContext<Session>['createSender']) {
     const { limits, topics, turn, pace, clock } = (this.parts = parts)
@@ -65,7 +64,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     this.#publishing = parts.publishing
     this.#packetTrace = parts.packetTrace
     this.#consuming = parts.consuming
-    this.#commands = parts.commandDelivery
+    this.#observer = parts.clientObserver
     parts.sessions.listeners.onUnacknowledged = (key, messages) => parts.warnings.unacknowledged(key, messages)
     this.context = {
       events: this,
@@ -123,7 +122,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   publish(from: Client, message: Message, packetId: number, isRepeated: boolean): void {
     if (message.payloadLength >= hugeMessageBytes) this.parts.memory.countGarbage(2 * message.payloadLength)
     if (message.qos === 2 && this.#answerDuplicate(from, message, packetId, isRepeated)) return
-    if (isRepeated) this.parts.births.setDuplicate(message)
+    if (isRepeated) this.#observer?.repeated(message)
     this.#publishing.publish(from, message, packetId)
   }
 
@@ -156,10 +155,10 @@ export class MqttHandler implements ConnectionEvents<Session> {
   puback(from: Client, packetId: number, reason: number, reasonString?: string): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBACK', packetId, reason)
     // The refusal of a command is its outcome, and no loss of a message.
-    const isRefusedCommand = reason >= 0x80 && this.#commands.holds(from, packetId)
+    const isRefusedCommand = reason >= 0x80 && this.#observer?.holds(from, packetId) === true
     if (this.#consuming.feedsOf(from)?.puback(packetId, reason, reasonString) !== true)
       from.session!.puback(packetId, isRefusedCommand ? Reason.success : reason)
-    if (this.#commands.isActive) this.#commands.acknowledged(from, packetId, reason)
+    if (this.#observer?.readsMessages === true) this.#observer.acknowledged(from, packetId, reason)
   }
 
   pubrec(from: Client, packetId: number, reason: number, reasonString?: string): void {
@@ -167,7 +166,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     if (this.#consuming.feedsOf(from)?.pubrec(packetId, reason, reasonString) === true) return
     // PUBREL also answers an unknown packet id, so that the client can finish its exchange.
     const lsn = from.session!.pubrec(packetId, reason)
-    if (reason >= 0x80) return this.#commands.wake(from)
+    if (reason >= 0x80) return this.#observer?.wake(from)
     // PUBREL waits until PUBREC is on disk: else a crash would send the message again after the client has forgotten its packet id.
     const answer = lsn < 0 ? Reason.packetIdNotFound : Reason.success
     this.parts.gate.sendWhenDurable(from, Math.max(0, lsn), pubrel, packetId, answer)
@@ -176,7 +175,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   pubcomp(from: Client, packetId: number): void {
     if (this.#packetTrace.active) this.#packetTrace.acknowledged(from, 'PUBCOMP', packetId, 0)
     from.session!.pubcomp(packetId)
-    this.#commands.wake(from)
+    this.#observer?.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
@@ -197,7 +196,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   drained(from: Client): void {
     from.session?.drained()
-    this.#commands.wake(from)
+    this.#observer?.wake(from)
     this.#consuming.feedsOf(from)?.wake()
   }
 
@@ -205,13 +204,10 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const { host, events } = this.parts
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
-    if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.parts.births.unread(from)
-    const command = this.#commands.pendingFor(from)
-    this.#commands.remove(from)
+    // The observer needs the identity of the client too.
+    this.#observer?.closed(from, error)
     this.#consuming.closed(from, error)
     const reason = error?.message ?? 'disconnected'
-    // The list needs the identity of the client too.
-    this.parts.devices.closed(from, reason, error, command)
     const report = this.parts.peers.closed(from, error)
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, reason)

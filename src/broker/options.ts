@@ -7,7 +7,6 @@ import type { DurabilityPolicy } from '../sessions/durability.ts'
 import type { QueueEntryPages } from '../store/queue-entry-pages.ts'
 import type { DeadLetterPolicy } from '../destinations/dead-letters.ts'
 import type { Definitions } from '../destinations/definition.ts'
-import type { DeviceSettings } from '../fleet/devices/settings.ts'
 import type { Store } from '../store/port.ts'
 import type { Access } from './connect/authentication.ts'
 import type { Cluster } from '../coordination/port/cluster-port.ts'
@@ -49,8 +48,6 @@ export interface BrokerCoreOptions {
   readonly deadLetters?: DeadLetterPolicy | undefined
   /** Publishes events when clients connect and disconnect. Default: false. */
   readonly presence?: boolean | undefined
-  /** Default: `defaultDeviceSettings`. */
-  readonly devices?: DeviceSettings | undefined
   /** Default: `auto`. */
   readonly temporaryRefusals?: TemporaryRefusals | undefined
   /** Default: loops are only listed. */
@@ -79,7 +76,6 @@ export interface BrokerSettings extends Pick<
   | 'tenants'
   | 'deadLetters'
   | 'presence'
-  | 'devices'
   | 'temporaryRefusals'
   | 'reconnectLoops'
   | 'destinations'

@@ -49,12 +49,7 @@ import type { BrokerServices } from '../peers/broker-services.ts'
 import type { Broker } from './broker.ts'
 import type { RouterParts } from './publish/message-router.ts'
 import { Formats } from '../payloads/formats/formats.ts'
-import { SparkplugBirths } from '../fleet/sparkplug/births.ts'
-import { Devices } from '../fleet/devices/devices.ts'
-import { commandEventMessage, deviceEventMessage } from './presence/device-event.ts'
-import { Commands } from '../fleet/commands/commands.ts'
-import { CommandDelivery } from '../fleet/commands/delivery/delivery.ts'
-import { isOrdinaryTopic } from './publish/ordinary-topic.ts'
+import type { ClientObserver } from './client-observer.ts'
 import { Refusals } from '../peers/monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
@@ -63,7 +58,6 @@ type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof BrokerServices> {
   readonly access: Access
   readonly connectionShares: ConnectionShares
-  readonly commands: Commands
   readonly delayed: DelayedMessages
   readonly delayedRoutes: DelayedRoutes
   // A reload changes these two in place.
@@ -85,6 +79,7 @@ export function createParts(
   options: BrokerCoreOptions,
   effects: SessionEffects,
   later: Pick<Broker, 'publishing' | 'destinations' | 'admission'>,
+  observe: (parts: BrokerServices) => ClientObserver | undefined,
 ): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
@@ -192,46 +187,8 @@ export function createParts(
   const identities = new ClientIdentities({ wheel, clock, hostAuthenticates: hooks.authenticate !== undefined })
   const permissions = new SessionPermissions(options.policySet ?? openToAll, identities)
   const collections = options.collections ?? new Collections(store, clock)
-  const formats = new Formats(options.formats)
-  const publisherOrigins = new PublisherOrigins()
-  const births = new SparkplugBirths({
-    store,
-    sessions,
-    memory,
-    formats,
-    cluster,
-    retained,
-    topics,
-    hooks,
-    publisherOrigins,
-    clock,
-    gate,
-    publish: (message) => later.publishing.submit('certificate', message),
-    publishCommand: (message) => later.publishing.submit('rebirth', message),
-  })
-  const accounts = new Accounts(collections)
-  const devices = new Devices(
-    { host, clock, store, cluster, collections, accounts, identities, memory, ledger, wheel, retained, secret },
-    (event, device) =>
-      void later.publishing.submit('presence', deviceEventMessage(event, device, topics, clock.wall())),
-    options.devices,
-  )
-  const commands = new Commands(
-    {
-      host,
-      clock,
-      store,
-      cluster,
-      accounts,
-      memory,
-      accountOf: (user) => devices.accountOf(user),
-      isOrdinaryTopic: (name) => isOrdinaryTopic(topics.named(name), later.admission),
-    },
-    (event) => void later.publishing.submit('presence', commandEventMessage(event, topics)),
-  )
-  const packetTrace = new Tracing({ clock, store })
   // No spread: V8 reads the fields of a plain literal fastest, and each PUBLISH reads some.
-  return {
+  const parts: Mutable<BrokerParts> = {
     host,
     clock,
     now,
@@ -242,7 +199,7 @@ export function createParts(
     access,
     limits,
     durabilityPolicy,
-    formats,
+    formats: new Formats(options.formats),
     sessions,
     stored,
     delayed,
@@ -250,8 +207,7 @@ export function createParts(
     deadLetters,
     fullQueues,
     connectionShares: new ConnectionShares(sessions.quotas, tenants, access),
-    publisherOrigins,
-    births,
+    publisherOrigins: new PublisherOrigins(),
     mesh: new BridgeMesh({ host, store, clock, wheel, tree, retained }),
     absentDestinations: new AbsentDestinations(
       { queues: sessions, stored, cluster, clock, log, topics, hashKey: tree.hashKey, deadLetters },
@@ -265,21 +221,7 @@ export function createParts(
     tenants,
     collections,
     replicatedTables: new ReplicatedTables(store, cluster, clock),
-    accounts,
-    devices,
-    commands,
-    commandDelivery: new CommandDelivery({
-      formats,
-      commands,
-      devices,
-      sessions,
-      retained,
-      clock,
-      wheel,
-      topics,
-      ledger,
-      packetTrace,
-    }),
+    accounts: new Accounts(collections),
     pastBans: new PastBans(collections, clock),
     ledger,
     events,
@@ -288,10 +230,10 @@ export function createParts(
       clock,
       events,
       hasUser: (peer, user) => permissions.hasUser(peer, user),
-      onRefused: (peer, report, reason) => devices.refused(peer, report, reason),
+      onRefused: (peer, report, reason) => parts.clientObserver?.refused(peer, report, reason),
     }),
     activity,
-    packetTrace,
+    packetTrace: new Tracing({ clock, store }),
     watchdogs,
     wheel,
     turn,
@@ -304,5 +246,8 @@ export function createParts(
     hookRunner: new HookRunner(wheel, now, limits),
     throttle: new Throttle(options.rates ?? noRates, { wheel, ledger, events, log, tenants, now }),
     warnings: new LimitWarnings({ log, clock, events, sessions, retained, tenants, memory }),
+    clientObserver: undefined,
   }
+  parts.clientObserver = observe(parts)
+  return parts
 }

@@ -25,8 +25,8 @@ import {
 import { RemoteAckCounter } from '../coordination/port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
-import type { CommandDelivery } from '../fleet/commands/delivery/delivery.ts'
 import { remedies, raiseLimit } from '../base/message/remedies.ts'
+import type { Observed } from './client-observer.ts'
 
 type SubscribeParts = Pick<
   BrokerServices,
@@ -46,7 +46,8 @@ type SubscribeParts = Pick<
   | 'hookRunner'
   | 'memory'
   | 'warnings'
-> & { readonly commandDelivery: CommandDelivery }
+> &
+  Observed
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
 interface RequestedFilter extends FilterToCheck {
@@ -129,7 +130,7 @@ export class SubscribeHandler {
       if (this.#unconfirmed.get(session) === answer.lsn) this.#unconfirmed.delete(session)
       session.releaseRetained()
       for (const start of answer.starts) start()
-      this.#parts.commandDelivery.ready(client)
+      this.#parts.clientObserver?.ready(client)
     }
     if (answer.wait !== undefined) gate.sendWhenConfirmed(from, 0, answer.wait, () => {})
     // After SUBACK the client must get what is published on other nodes, so SUBACK waits until they know the subscription.

@@ -16,7 +16,7 @@ import type { AccessInUse } from '../admin/routes/access.ts'
 import { healthRoutes } from '../admin/routes/health.ts'
 import { BusiestSampler } from '../admin/sessions/busiest.ts'
 import type { Refusals } from '../admin/api/stats.ts'
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { AdminConfig } from './config/admin.ts'
 import type { Config } from './config/config.ts'
 import type { Host, Log } from '../base/host.ts'
@@ -42,7 +42,7 @@ interface AdministeredNode {
   readonly log: Log
   readonly logLevels: LogLevels | undefined
   readonly parts: NodeParts
-  readonly broker: Broker
+  readonly broker: FleetBroker
   readonly otherNodes: OtherNodes
   readonly outputs: Outputs
   readonly alarms: Alarms

@@ -11,7 +11,7 @@ import type { LogLevels } from '../admin/log-levels.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
 import { untilStored } from '../admin/full-disk.ts'
 import type { Deletions, RemovedUsers } from '../admin/api/configuration.ts'
-import { Broker } from '../broker/broker.ts'
+import { FleetBroker } from '../fleet/fleet-broker.ts'
 import { DurabilityRules } from '../sessions/durability.ts'
 import type { Observer } from '../peers/monitoring/observer.ts'
 import { type ReloadEffects, reloadEffects } from '../broker/reload-effects.ts'
@@ -100,7 +100,7 @@ function passwordPoolOf({ memory }: Config): PasswordPool {
 }
 
 /** Starts a failed node from its replica. It has no clients, and its log lines have the field `standInFor`. */
-async function startStandIn(config: Config, standIn: StandIn, runner: Broker, hooks: Hooks): Promise<RunningNode> {
+async function startStandIn(config: Config, standIn: StandIn, runner: FleetBroker, hooks: Hooks): Promise<RunningNode> {
   const own = runner.parts.host.log
   const at = (level: keyof Log) => (fields: object, message: string) =>
     own[level]({ ...fields, standInFor: standIn.node }, message)
@@ -122,7 +122,7 @@ async function startStandIn(config: Config, standIn: StandIn, runner: Broker, ho
 
 /** Restore its `broker` before `start`. */
 export class RunningNode {
-  readonly broker: Broker
+  readonly broker: FleetBroker
   /** The data directory; undefined: nothing is stored. */
   readonly data: string | undefined
   /** Resolves when the disk has failed, or with a ReplicaError when the node was replaced. All clients are disconnected then, and the process should end. */
@@ -181,7 +181,7 @@ export class RunningNode {
     const stored = (this.stored = new NodeStoredAccess(this, parts, config, hostOf('access')))
     const policySet = policySetOf(config, hooks, stored.view)
     this.#accessInUse = accessInUse(config, policySet.policies, stored)
-    const broker = (this.broker = new Broker({
+    const broker = (this.broker = new FleetBroker({
       host,
       hooks,
       version,

@@ -1,4 +1,4 @@
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import { AbsentCopies, type AbsentCopy } from '../cluster/failover/absent-copies.ts'
 import { Failover, type StandInRequest } from '../cluster/failover/failover.ts'
 import { mutedWhen } from '../cluster/failover/muted-net.ts'
@@ -146,7 +146,7 @@ export class Replication {
   }
 
   /** The node serves clients. @param open undefined: it takes over no other nodes */
-  start(open: OpenCluster | undefined, broker: Broker, start: StartStandIn, tune?: () => () => void): void {
+  start(open: OpenCluster | undefined, broker: FleetBroker, start: StartStandIn, tune?: () => () => void): void {
     const { host, memory } = broker.parts
     this.replicator.serve()
     if (open?.tunnels === undefined) return
@@ -301,7 +301,7 @@ function hasLocalClasses(config: Config): boolean {
 const rowBytes = 250
 
 /** An estimate of the memory for the retained messages, collections, devices and commands, of which each node has a copy. */
-function sharedBytesOf({ parts }: Broker): number {
+function sharedBytesOf({ parts, devices, commands }: FleetBroker): number {
   const rows = collectionTables.reduce((sum, name) => sum + parts.collections.of(name).size, 0)
-  return parts.retained.bytes + rowBytes * rows + parts.devices.bytes + parts.commands.bytes
+  return parts.retained.bytes + rowBytes * rows + devices.bytes + commands.bytes
 }

@@ -1,4 +1,4 @@
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { Clock, Host } from '../base/host.ts'
 import type { BridgeTopics } from './bridge-topics.ts'
 import type { StoredSource } from './source/stored-source.ts'
@@ -46,7 +46,7 @@ export interface SinkContext {
   /** The log of this host adds the name of the output to each line. */
   readonly host: Host
   /** Undefined for a sink that is made only for `Batch.preview`, and is never opened. */
-  readonly broker: Broker | undefined
+  readonly broker: FleetBroker | undefined
   /** The buffer of the output, or the stream that it reads. Undefined for a preview. */
   readonly buffer?: Pick<StoredSource, SinkSourceMembers> | undefined
   /** Those of the output, with the prefix of the tenant. Undefined for a preview. */

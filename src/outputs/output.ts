@@ -1,4 +1,4 @@
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import type { Host, Log } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
@@ -23,11 +23,16 @@ export class LocalOutput implements HostedOutput {
   source: StoredSource
   #definition: SharedOutput | undefined
   #running: { readonly reader: OutputReader; target: Target } | undefined = undefined
-  readonly #broker: Broker
+  readonly #broker: FleetBroker
   readonly #host: Host
   readonly #scheduler: OutputScheduler
 
-  constructor(source: StoredSource, definition: SharedOutput | undefined, broker: Broker, scheduler: OutputScheduler) {
+  constructor(
+    source: StoredSource,
+    definition: SharedOutput | undefined,
+    broker: FleetBroker,
+    scheduler: OutputScheduler,
+  ) {
     this.source = source
     this.#definition = definition
     this.#broker = broker

@@ -1,4 +1,4 @@
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import { bufferAddress, destinationKey } from '../destinations/address.ts'
 import type { StoredSource } from './source/stored-source.ts'
 import { OutputScheduler } from './scheduler.ts'
@@ -14,12 +14,12 @@ import type { OutputState } from './states.ts'
 /** The outputs and bridges of a node. */
 export class Outputs implements OutputControl {
   configured: ReadonlyMap<string, SharedOutput> = new Map()
-  readonly #broker: Broker
+  readonly #broker: FleetBroker
   readonly #scheduler: OutputScheduler
   readonly #outputs = new Map<string, LocalOutput>()
   #isStopping = false
 
-  constructor(broker: Broker) {
+  constructor(broker: FleetBroker) {
     this.#broker = broker
     this.#scheduler = new OutputScheduler(broker, {
       start: (source) => this.#isStopping || this.#outputOf(source).start(),

@@ -1,4 +1,4 @@
-import type { Broker } from '../broker/broker.ts'
+import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import { bufferAddress, outputOfAddress } from '../destinations/address.ts'
 import type { OutputBufferDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
@@ -53,7 +53,7 @@ export class OutputScheduler {
   readonly stateTopics: StateTopics
   /** Why the outputs of this node are stopped. */
   stoppedBy: string | undefined = undefined
-  readonly #broker: Broker
+  readonly #broker: FleetBroker
   readonly #destinations: Destinations
   readonly #listener: SchedulerListener
   readonly #states: OutputStates
@@ -80,7 +80,7 @@ export class OutputScheduler {
   /** The outputs of which no node had a trace at the last look. */
   #gone = { names: new Set<string>(), atMs: -Infinity }
 
-  constructor(broker: Broker, listener: SchedulerListener) {
+  constructor(broker: FleetBroker, listener: SchedulerListener) {
     this.#broker = broker
     this.#destinations = broker.destinations
     this.#listener = listener

@@ -14,7 +14,7 @@ import { adminServices } from '../../src/admin/services.ts'
 import { SessionAdmin } from '../../src/admin/sessions/sessions.ts'
 import type { OverviewParts } from '../../src/admin/status.ts'
 import { type ApiCall, httpRequestOf } from '../../src/admin/api/index.ts'
-import { Broker } from '../../src/broker/broker.ts'
+import { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import type { ClusterNode } from '../../src/cluster/cluster.ts'
 import type { TestCluster } from '../cluster/support/test-cluster.ts'
 import { recordedLog } from './kit.ts'
@@ -29,8 +29,8 @@ interface NodeAdmin {
 export class SimOperator {
   readonly cluster: TestCluster
   /** Also finds the brokers of stand-ins. */
-  readonly #starts = vi.spyOn(Broker.prototype, 'restore')
-  readonly #admins = new Map<Broker, NodeAdmin>()
+  readonly #starts = vi.spyOn(FleetBroker.prototype, 'restore')
+  readonly #admins = new Map<FleetBroker, NodeAdmin>()
   readonly #node: string
 
   constructor(node: string, startCluster: () => TestCluster) {
@@ -54,8 +54,8 @@ export class SimOperator {
   }
 
   /** The broker that has last started with this name. */
-  brokerOf(node: string): Broker {
-    return (this.#starts.mock.contexts as Broker[]).findLast(({ destinations }) => destinations.self === node)!
+  brokerOf(node: string): FleetBroker {
+    return (this.#starts.mock.contexts as FleetBroker[]).findLast(({ destinations }) => destinations.self === node)!
   }
 
   #adminOf(node: string): NodeAdmin {
@@ -65,7 +65,7 @@ export class SimOperator {
     return admin
   }
 
-  #createAdmin(broker: Broker, self: string): NodeAdmin {
+  #createAdmin(broker: FleetBroker, self: string): NodeAdmin {
     const services = adminServices(broker)
     const outputs = { hosted: new Map() } as unknown as OverviewParts['outputs']
     const control = clusterControl({

@@ -1,4 +1,4 @@
-import type { Broker } from '../../src/broker/broker.ts'
+import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import type { Log } from '../../src/base/host.ts'
 import { TopicTable } from '../../src/base/message/topic.ts'
 import type { DiskStoreOptions } from '../../src/store/disk-options.ts'
@@ -34,20 +34,20 @@ export interface MachineParts {
   readonly syncMs: number
   readonly habits: StoreSizes
   readonly log: Log
-  broker(process: Process, store: RecordingStore, topics: TopicTable): Broker
+  broker(process: Process, store: RecordingStore, topics: TopicTable): FleetBroker
 }
 
 /**
  * The machine that the broker runs on. Its disk survives crashes.
  *
- *   start ─▶ Process · Broker ── RecordingStore ── DiskStore ─▶ SimDisk ─▶ crash ─▶ start …
+ *   start ─▶ Process · FleetBroker ── RecordingStore ── DiskStore ─▶ SimDisk ─▶ crash ─▶ start …
  */
 export class Machine {
   process!: Process
   probe!: Probe
   store!: RecordingStore
   disk!: DiskStore
-  broker!: Broker
+  broker!: FleetBroker
   isUp = false
   /** The number of trie nodes of a broker without sessions. */
   emptyNodes = 0

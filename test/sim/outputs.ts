@@ -1,4 +1,4 @@
-import type { Broker } from '../../src/broker/broker.ts'
+import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import { Tasks } from '../../src/base/util/tasks.ts'
 import { OutputScheduler } from '../../src/outputs/scheduler.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
@@ -87,7 +87,7 @@ export class SimulatedOutputs {
   /** The configuration of a node at its next start. Undefined: it does not use outputs, like a stand-in. */
   definitionsOf: (node: string) => readonly BufferDefinition[] | undefined
   readonly #tables = new Map<string, SimulatedTable>()
-  readonly #nodes = new Map<Broker, { buffers: OutputScheduler; readers: Map<string, OutputReader> }>()
+  readonly #nodes = new Map<FleetBroker, { buffers: OutputScheduler; readers: Map<string, OutputReader> }>()
 
   constructor(definitions: readonly BufferDefinition[]) {
     this.definitionsOf = () => definitions
@@ -108,14 +108,14 @@ export class SimulatedOutputs {
   }
 
   /** As `Outputs.settle`. */
-  readonly settle = (broker: Broker, done: () => void): void => {
+  readonly settle = (broker: FleetBroker, done: () => void): void => {
     const { readers } = this.#nodes.get(broker)!
     let left = readers.size
     if (left === 0) done()
     for (const reader of readers.values()) reader.use(undefined, () => --left === 0 && done())
   }
 
-  readonly attach = (broker: Broker, machine: Machine): void => {
+  readonly attach = (broker: FleetBroker, machine: Machine): void => {
     const definitions = this.definitionsOf(machine.name)
     if (definitions === undefined) return
     const { host } = broker.parts

@@ -1,4 +1,4 @@
-import { Broker } from '../../src/broker/broker.ts'
+import { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import type { Hooks } from '../../src/peers/connections/hooks.ts'
 import type { Limits } from '../../src/peers/limits/limits.ts'
 import { simulatedLimits } from '../support/limits.ts'
@@ -52,7 +52,7 @@ export interface AdmittedLoss {
 /**
  * A broker with simulated clients, network, disk and clock, in one thread and reproducible by its seed.
  *
- *   Client ── Wire ── Link ── Broker ── DiskStore ── SimDisk        every connection is driven by events of `SimulatedClock`
+ *   Client ── Wire ── Link ── FleetBroker ── DiskStore ── SimDisk        every connection is driven by events of `SimulatedClock`
  */
 export class BrokerSimulation {
   readonly random: SimulationRandom
@@ -91,7 +91,7 @@ export class BrokerSimulation {
       habits: keeps,
       log,
       broker: (process, store, topics) => {
-        const broker = new Broker({
+        const broker = new FleetBroker({
           host: { clock: process, random: this.random.fork(3), log },
           limits: this.limits,
           store,
@@ -126,7 +126,7 @@ export class BrokerSimulation {
     return this.#machine.process
   }
 
-  get broker(): Broker {
+  get broker(): FleetBroker {
     return this.#machine.broker
   }
 

@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
-import type { Broker } from '../../src/broker/broker.ts'
+import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
 import { DeviceTopic } from '../../src/fleet/devices/gateways/device-topic.ts'
 import { defaultDeviceSettings } from '../../src/fleet/devices/settings.ts'
@@ -20,7 +20,7 @@ import { finish } from '../../src/base/util/steps.ts'
 const here = fileURLToPath(new URL('golden/', import.meta.url))
 const options = {
   logIns: true,
-  withBroker: ({ devices }: Broker) =>
+  withBroker: ({ devices }: FleetBroker) =>
     devices.configure({ ...defaultDeviceSettings, topics: [new DeviceTopic('z/%d')] }),
 }
 const draft = {
@@ -33,11 +33,11 @@ const draft = {
   stopAfter: { amount: 50, isPercent: true },
   sender: 'the user ann',
 }
-const sensorsOf = (broker: Broker) =>
+const sensorsOf = (broker: FleetBroker) =>
   listOf(broker)
     .filter(({ naming }) => naming === 'topic')
     .sort((one, other) => one.id.localeCompare(other.id))
-const logOf = ({ destinations }: Broker) => destinations.hosted.get('$stream/reports')!.destination.logs[0]!
+const logOf = ({ destinations }: FleetBroker) => destinations.hosted.get('$stream/reports')!.destination.logs[0]!
 
 goldenPart('state', (to) => makeGateways(join(to, 'gateways')))
 

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { DashboardLogIns } from '../../src/admin/dashboard/log-ins.ts'
-import type { Broker } from '../../src/broker/broker.ts'
+import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { format } from '../../src/base/platform/files/store-format.ts'
 import { readStore } from '../../src/store/inspect/offline.ts'
@@ -189,7 +189,7 @@ function topologyOn(cluster: TestCluster): Topology {
   return new Topology(connectTo(cluster, 'a', { username: 'ann' }).channel())
 }
 
-function logInsOf({ parts }: Broker): DashboardLogIns {
+function logInsOf({ parts }: FleetBroker): DashboardLogIns {
   return new DashboardLogIns({ clock: parts.clock, random: new SeededRandom(1) }, parts.replicatedTables, 'a')
 }
 

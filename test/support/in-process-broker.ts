@@ -1,6 +1,5 @@
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
-import { Broker } from '../../src/broker/broker.ts'
-import type { BrokerCoreOptions } from '../../src/broker/options.ts'
+import { FleetBroker, type FleetBrokerOptions } from '../../src/fleet/fleet-broker.ts'
 import { defaultLimits, type Limits } from '../../src/peers/limits/limits.ts'
 import { alone } from '../../src/cluster/alone.ts'
 import type { ByteStream } from '../../src/base/host.ts'
@@ -11,15 +10,15 @@ import { connectPacket } from './raw.ts'
 
 /** A broker without sockets: the test controls the clock, the end of each event-loop turn and the clients. */
 export class InProcessBroker {
-  readonly broker: Broker
+  readonly broker: FleetBroker
   readonly log: { readonly fields: Record<string, unknown>; readonly message: string }[] = []
   nowMs = 0
   #tick = () => {}
   #turns: (() => void)[] = []
 
-  constructor({ limits, ...options }: Partial<Omit<BrokerCoreOptions, 'limits'>> & { limits?: Partial<Limits> } = {}) {
+  constructor({ limits, ...options }: Partial<Omit<FleetBrokerOptions, 'limits'>> & { limits?: Partial<Limits> } = {}) {
     const line = (fields: object, message: string) => void this.log.push({ fields: { ...fields }, message })
-    this.broker = new Broker({
+    this.broker = new FleetBroker({
       host: {
         clock: {
           now: () => this.nowMs,

@@ -1,7 +1,7 @@
 import type { SqlFault } from '../../peers/access/login/sql-database.ts'
 import { type AlarmKind, alarmKinds, kindNames } from '../api/alarm-kinds.ts'
 import type { Alarm } from '../api/status.ts'
-import type { Broker } from '../../broker/broker.ts'
+import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import { Census } from '../../fleet/devices/census.ts'
 import type { Clock, Log } from '../../base/host.ts'
@@ -31,7 +31,7 @@ import { transactionAlarms } from './transactions.ts'
 import { DestinationAlarms } from './destinations.ts'
 
 export interface WatchedNode {
-  readonly broker: Broker
+  readonly broker: FleetBroker
   readonly log: Log
   /** Undefined: nothing is stored. */
   readonly store: (() => StoreStats) | undefined

@@ -197,12 +197,12 @@ export class ConnectHandshake {
     client.accept(present, properties)
     // The connection is closed if CONNACK is larger than the client accepts.
     if (client.state !== 'connected') return
-    this.#parts.devices.connected(client)
+    this.#parts.clientObserver?.connected(client)
     watchdogs.get(client)?.connectAccepted(host.clock.now())
     client.sender.stream.keepAliveAgreed?.(client.keepAliveSeconds)
     client.session!.attach(client, receiveMaximum)
     if (present) this.#parts.consuming.resume(client)
-    this.#parts.commandDelivery.ready(client)
+    this.#parts.clientObserver?.ready(client)
     if (client.state === 'connected') this.#parts.presence.connected(client)
   }
 }

@@ -192,7 +192,7 @@ export class ConnectedPeers {
     if (session instanceof TransientSession) {
       session.begin()
       this.transient.add(session)
-      this.#parts.devices.sourceConnected(peer)
+      this.#parts.clientObserver?.connected(peer)
     }
     throttle.begin(peer)
   }
@@ -215,7 +215,7 @@ export class ConnectedPeers {
     const report = refusals.closed(peer, error)
     if (!(session instanceof TransientSession)) return report
     this.#consumers.closed(peer, error !== undefined && !(error instanceof ClosedByBroker))
-    this.#parts.devices.sourceClosed(peer, error?.message ?? 'disconnected')
+    this.#parts.clientObserver?.closed(peer, error)
     session.end()
     this.transient.delete(session)
     events.disconnected(peer, error?.message ?? 'disconnected', report)

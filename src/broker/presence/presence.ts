@@ -66,7 +66,7 @@ export class Presence {
   }
 
   /** Clients that are connected already get an event too. */
-  configure(isOn = false): void {
+  configure({ presence: isOn = false }: { readonly presence?: boolean | undefined }): void {
     if (isOn === this.#isOn) return
     this.#isOn = isOn
     if (isOn) {

@@ -1,13 +1,11 @@
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
-import type { CommandDelivery } from '../../fleet/commands/delivery/delivery.ts'
 import type { PeerSession } from '../../peers/connections/peer.ts'
 import { isDestinationKey, partitionPrefix } from '../../destinations/address.ts'
 import type { FurtherCopy } from '../../destinations/bindings/further-copies.ts'
 import type { DeadLetters } from '../../destinations/dead-letters.ts'
 import { wrappedFor } from '../../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../../destinations/partitions/routes.ts'
-import type { Devices } from '../../fleet/devices/devices.ts'
 import type { Message } from '../../base/message/message.ts'
 import { publisherFactsIn } from '../../base/message/origin.ts'
 import { assert } from '../../base/message/reason.ts'
@@ -16,23 +14,21 @@ import type { Delivery, Match } from '../../routing/delivery.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import type { Session } from '../../sessions/session.ts'
-import type { SparkplugBirths } from '../../fleet/sparkplug/births.ts'
 import { type Durability, type Lsn, recordDurability } from '../../store/port.ts'
 import { type CapacityParts, withoutFullGroups } from './capacity.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import { type LocalDelivery, Outcome } from './local-delivery.ts'
 import { PartitionCopies } from './partition-copies.ts'
 import type { Publisher } from '../../base/message/publisher.ts'
+import type { Observed } from '../client-observer.ts'
 
 export interface RouterParts
   extends
     CapacityParts,
+    Observed,
     Pick<BrokerServices, 'now' | 'durabilityPolicy' | 'topics' | 'ledger' | 'packetTrace' | 'activity'> {
   readonly deadLetters: DeadLetters
-  readonly births: SparkplugBirths
   readonly mesh: BridgeMesh
-  readonly devices: Devices
-  readonly commandDelivery: CommandDelivery
 }
 
 /** What the receipt of a message waits for: its record, 0 if it has none, or other nodes together with the record. */
@@ -159,8 +155,7 @@ export class MessageRouter {
     if (!isFurther) {
       // Before the next stage, in which a deletion removes the topic from this list again.
       if (activity.active) activity.record(message)
-      if (parts.devices.readsMessages) parts.devices.published(publisher?.connection, message)
-      if (parts.commandDelivery.isActive) parts.commandDelivery.published(publisher?.connection, message)
+      if (parts.clientObserver?.readsMessages === true) parts.clientObserver.published(publisher?.connection, message)
     }
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))

@@ -1,4 +1,3 @@
-import { reservedAnswerTopic } from '../../fleet/commands/delivery/command-message.ts'
 import type { Message } from '../../base/message/message.ts'
 import { MqttError, Reason, assert, errorOf } from '../../base/message/reason.ts'
 import type { Topic } from '../../base/message/topic.ts'
@@ -144,8 +143,8 @@ export class PublishPort {
     const message =
       ingress === 'dead-letter' || ingress === 'tx-check' || ingress === 'output' ? sent : withoutBrokerProperties(sent)
     const durability = router.durabilityOf(address.topic)
-    if (ingress === 'delayed' || ingress === 'will') this.#parts.births.setLate(message)
-    if (address.kind === 'delayed' && ingress !== 'will') this.#parts.births.withheld(undefined, address.topic)
+    if (ingress === 'delayed' || ingress === 'will') this.#parts.clientObserver?.late(message)
+    if (address.kind === 'delayed' && ingress !== 'will') this.#parts.clientObserver?.withheld(undefined, address.topic)
     if (address.kind === 'delayed')
       return this.delayed.submit(message, options?.publisher, durability, ingress === 'will')
     assert(address.kind === 'plain', 'only peers have transactions')
@@ -158,7 +157,7 @@ export class PublishPort {
       return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
     const why = this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares)
     if (why !== undefined) {
-      if (ingress !== 'delayed') this.#parts.births.withheld(undefined, message.topic)
+      if (ingress !== 'delayed') this.#parts.clientObserver?.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')
     }
     const isRemoved = ingress === 'delayed' || ingress === 'output' || ingress === 'dead-letter-exchange'
@@ -181,9 +180,13 @@ export class PublishPort {
 
   #admit(from: Peer, message: Message, id: number): void {
     if (isExtension(message.topic)) return this.#extend(from, message, id)
-    if (message.topic.shown === reservedAnswerTopic) return this.#answer(from, message, id)
+    if (this.#parts.clientObserver?.takes(from, message)) {
+      if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, Reason.success, 'memory', 0)
+      return
+    }
     const address = this.admission.address('publish', message.topic)
-    if (!(address instanceof MqttError) && address.kind !== 'plain') this.#parts.births.withheld(from, address.topic)
+    if (!(address instanceof MqttError) && address.kind !== 'plain')
+      this.#parts.clientObserver?.withheld(from, address.topic)
     if (isTransactional(message.topic)) this.transactional.publish(from, message, id, address)
     else if (address instanceof MqttError) this.receipts.deny(from, message, id, address)
     else if (address.kind === 'delayed') this.delayed.add(from, message, id, address)
@@ -199,12 +202,6 @@ export class PublishPort {
     if (seconds instanceof MqttError) return this.receipts.deny(from, message, id, seconds)
     const reason = this.#rules.extendDeadlines(from, seconds) ? Reason.success : Reason.noMatchingSubscribers
     if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, reason, 'memory', 0)
-  }
-
-  /** An answer needs no permission, because it concerns only a command that the client has. */
-  #answer(from: Peer, message: Message, id: number): void {
-    this.#parts.commandDelivery.published(from, message)
-    if (message.qos !== 0) this.receipts.confirm(from, message.qos, id, Reason.success, 'memory', 0)
   }
 
   #overLimit(from: Peer, message: Message, id: number, error: MqttError): void {

@@ -11,12 +11,10 @@ import type { AwaitedStorage } from './message-router.ts'
 import type { QoS } from '../../base/message/topic.ts'
 import type { AckSender } from '../../peers/connections/ack-gate.ts'
 import type { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
-import type { SparkplugBirths } from '../../fleet/sparkplug/births.ts'
 import { remedies } from '../../base/message/remedies.ts'
+import type { Observed } from '../client-observer.ts'
 
-type ReceiptParts = Pick<BrokerServices, 'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'> & {
-  readonly births: SparkplugBirths
-}
+type ReceiptParts = Pick<BrokerServices, 'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'> & Observed
 
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {
@@ -131,7 +129,7 @@ export class Receipts {
   #count(from: Peer, message: Message, refusal: Refusal, problem: MessageProblem): void {
     const session = from.session!
     from.producer?.refused()
-    this.#parts.births.withheld(from, message.topic)
+    this.#parts.clientObserver?.withheld(from, message.topic)
     this.#parts.ledger.refuse(refusal.reason, from.clientId, message, problem)
     this.#parts.refusals.message(from, message.topic.shown, refusal, problem)
     session.published++

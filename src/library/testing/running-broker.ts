@@ -1,5 +1,5 @@
 import type { Hooks } from '../../peers/connections/hooks.ts'
-import { Broker } from '../../broker/broker.ts'
+import { FleetBroker } from '../../fleet/fleet-broker.ts'
 import { defaultLimits, type Limits } from '../../peers/limits/limits.ts'
 import type { Observer } from '../../peers/monitoring/observer.ts'
 import { alone } from '../../cluster/alone.ts'
@@ -31,7 +31,7 @@ export interface RunningBrokerOptions {
 }
 
 export interface RunningBroker {
-  readonly broker: Broker
+  readonly broker: FleetBroker
   readonly urls: readonly string[]
   close(): Promise<void>
 }
@@ -56,7 +56,7 @@ export async function runBroker(options: RunningBrokerOptions): Promise<RunningB
   const limits = { ...defaultLimits, sysSeconds: 0, ...options.limits }
   const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
   const growsWindow = options.limits.inflightMessages === undefined
-  const broker = new Broker({
+  const broker = new FleetBroker({
     ...parts,
     growsWindow,
     // A test that reaches a limit must fail with its code, and not reconnect for ever.

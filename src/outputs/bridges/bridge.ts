@@ -1,4 +1,4 @@
-import type { Broker } from '../../broker/broker.ts'
+import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import type { Host } from '../../base/host.ts'
 import { Message } from '../../base/message/message.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
@@ -94,7 +94,7 @@ export class Bridge implements Sink {
     return [...new Set(warnings)].filter(Boolean).join('; ') || undefined
   }
 
-  get #broker(): Broker {
+  get #broker(): FleetBroker {
     return this.#context.broker!
   }
 

@@ -1,4 +1,4 @@
-import type { Broker } from '../../broker/broker.ts'
+import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import { bufferAddress } from '../../destinations/address.ts'
 import type { Host } from '../../base/host.ts'
 import { changeBridgeId, topicChange } from '../../routing/bridge-id.ts'
@@ -80,7 +80,7 @@ export class BridgeIncoming {
   readonly #settings: BridgeSettings
   readonly #parts: IncomingParts
   readonly #host: Host
-  readonly #broker: Broker
+  readonly #broker: FleetBroker
   readonly #mayRun: () => boolean
   readonly #state: OutputState
   /** The remote session may still have messages for them. */
@@ -124,7 +124,7 @@ export class BridgeIncoming {
     this.#previousRules = stored.filter(({ source }) => !sources.has(source)).slice(0, maxPreviousRules)
     const rules = [...settings.in, ...this.#previousRules]
     if (JSON.stringify(rules) !== JSON.stringify(stored)) this.#state.set(BridgeKey.inRules, rules)
-    broker.parts.births.bridgeConnected(
+    broker.fleet.births.bridgeConnected(
       bridgeClientId(settings.name),
       connack.sessionPresent ? settings.in.filter(({ qos }) => qos > 0).map(({ target }) => target) : [],
       this.#state.get(BridgeKey.births),
@@ -182,7 +182,7 @@ export class BridgeIncoming {
   close(done: () => void): void {
     this.#isClosed = true
     this.#broker.devices.sourceClosed(this.#source, 'the connection of the bridge has ended')
-    this.#state.set(BridgeKey.births, this.#broker.parts.births.bridgeClosed(bridgeClientId(this.#settings.name)))
+    this.#state.set(BridgeKey.births, this.#broker.fleet.births.bridgeClosed(bridgeClientId(this.#settings.name)))
     this.#broker.parts.gate.sendWhenDurable(this.#remote, 0, done)
   }
 
@@ -311,7 +311,7 @@ export class BridgeIncoming {
       throw this.#keepAsLetter(fault === tooMany ? 'too-large' : 'output-rejected', message, kind !== 'live', fault)
     const form = imported.formOf(message, kind)
     this.#isLive = kind === 'live'
-    if (isRepeated) this.#broker.parts.births.setDuplicate(form)
+    if (isRepeated) this.#broker.fleet.births.setDuplicate(form)
     return kind === 'repeated' && !imported.hasCapacityFor(form) ? undefined : form
   }
 
@@ -345,13 +345,13 @@ export class BridgeIncoming {
     if (isCopy && memory.tooLarge.get(message.topic.name) === sum) return error
     if (message.retain) memory.tooLarge.set(message.topic.name, sum)
     message.origin = { ...noOrigin, client: bridgeClientId(name) }
-    this.#broker.parts.births.withheld(undefined, message.topic)
+    this.#broker.fleet.births.withheld(undefined, message.topic)
     this.#broker.parts.deadLetters.add(loss, bufferAddress(name), message, 1, `an incoming message: ${why}`)
     return error
   }
 
   #submit(message: Message): boolean {
-    const { ledger, devices } = this.#broker.parts
+    const { ledger, devices } = this.#broker
     const { notRetained } = ledger
     const result = this.#broker.publishing.submit('bridge', message)
     if (message.retain && !(result instanceof MqttError))

@@ -7,7 +7,8 @@ import { listOf } from '../../fleet/devices/kit.ts'
 
 test('a waiting command says when the user of its device has begun to connect with other ids', async () => {
   const plant = new Plant()
-  const { commands, devices, store } = plant.broker.parts
+  const { commands, devices } = plant.broker
+  const { store } = plant.broker.parts
   const admin = new CommandAdmin({ commands, devices, store, clock }, new DeviceScans(devices, clock))
   plant.logIn('esp-58ad', 'pump').close()
   const command = plant.command('off')
@@ -21,7 +22,8 @@ test('a waiting command says when the user of its device has begun to connect wi
 
 test('a device lists the command that was sent to its user before its client id was known', async () => {
   const plant = new Plant({ pump: {}, valve: {} })
-  const { commands, devices, store } = plant.broker.parts
+  const { commands, devices } = plant.broker
+  const { store } = plant.broker.parts
   const admin = new CommandAdmin({ commands, devices, store, clock }, new DeviceScans(devices, clock))
   const { id } = plant.command('off')
   for (const user of ['pump', 'valve']) plant.logIn(`esp-${user}`, user)

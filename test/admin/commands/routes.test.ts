@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { adminServices } from '../../../src/admin/services.ts'
 import { commandMethods } from '../../../src/admin/commands/methods.ts'
 import { localCalls } from '../../../src/admin/http/requests.ts'
 import * as contracts from '../../../src/admin/api/contracts.ts'
@@ -33,7 +34,7 @@ async function fleet() {
   onTestFinished(() => void vi.restoreAllMocks())
   return {
     broker,
-    parts: broker.node.broker.parts,
+    parts: adminServices(broker.node.broker),
     clients: { a: a!, b: b!, c: c! },
     ask: askWith('command'),
     askAsReader: askWith('read'),

@@ -1,7 +1,7 @@
 // Each way in which the broker passes on a stored message, crossed with each shortage.
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { EntryContext } from '../../../src/node/config/outputs/kind.ts'
 import { topicKind } from '../../../src/node/config/outputs/topic.ts'
 import { Outcome } from '../../../src/destinations/consumer.ts'
@@ -24,7 +24,7 @@ interface Shortage {
   set(site: TestCluster, isShort: boolean): void
 }
 
-const brokerOf = (site: TestCluster, node = 'a'): Broker => site.machine(node).broker
+const brokerOf = (site: TestCluster, node = 'a'): FleetBroker => site.machine(node).broker
 
 const shortages: Record<string, Shortage> = {
   replica: {
@@ -71,7 +71,7 @@ const shortages: Record<string, Shortage> = {
 
 interface Path {
   readonly source?: Partial<QueueDefinition>
-  readonly withBroker?: (broker: Broker) => void
+  readonly withBroker?: (broker: FleetBroker) => void
   /** What it is not crossed with, because such messages skip a full recipient instead of delaying the others. */
   readonly skips?: readonly string[]
   /** Stores the jobs. @returns makes them due, unless time does that */
@@ -104,7 +104,7 @@ const createSink = await topicKind
   } as unknown as EntryContext)!
   .loadSink()
 
-function withOutput(broker: Broker): void {
+function withOutput(broker: FleetBroker): void {
   const output = { kind: 'topic', to: '', when: undefined, batch: 500, fingerprint: '', createSink } as const
   new Outputs(broker).configure([{ ...bufferDefinition('copy', { node: 'a' }), ...output }])
 }

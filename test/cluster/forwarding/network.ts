@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import { Broker } from '../../../src/broker/broker.ts'
+import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { type Cluster, RemoteAckCounter } from '../../../src/coordination/port/cluster-port.ts'
 import type { Limits } from '../../../src/peers/limits/limits.ts'
 import { simulatedLimits } from '../../support/limits.ts'
@@ -182,7 +182,7 @@ class Link {
 export class Node implements Peers {
   readonly self: NodeId
   process!: Process
-  broker!: Broker
+  broker!: FleetBroker
   forwarding!: Forwarding
   interest!: RemoteSubscriptions<NodeQueue>
   isUp = false
@@ -246,7 +246,7 @@ export class Node implements Peers {
       subscribeBarrier: () => this.#barrier(),
       forward: (message, durability, local, repeatedBy) => forwarding.forward(message, durability, local, repeatedBy),
     }
-    this.broker = new Broker({
+    this.broker = new FleetBroker({
       host: { clock, random: this.network.random.fork(3), log: silent },
       limits: { ...simulatedLimits, ...habits.limits },
       store,

@@ -1,6 +1,6 @@
 import type { Chain, LogIn } from '../../../src/peers/access/login/chain.ts'
 import type { Credentials, Identity } from '../../../src/peers/access/identity.ts'
-import { Broker } from '../../../src/broker/broker.ts'
+import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { Cluster } from '../../../src/coordination/port/cluster-port.ts'
 import { simulatedLimits } from '../../support/limits.ts'
 import { alone } from '../../../src/cluster/alone.ts'
@@ -38,7 +38,7 @@ const tenants = { named: new Map(), others: { ...unlimited, retained: { messages
 /** A node of the cluster, with its disk and clock. */
 export class Machine {
   process: Process
-  broker!: Broker
+  broker!: FleetBroker
   cluster!: ClusterNode
   store!: Store
   isUp = false
@@ -104,9 +104,9 @@ export class Machine {
     this.broker.restore(recovered)
   }
 
-  protected createBroker(cluster: Cluster, store: Store, topics: TopicTable, clock = this.process): Broker {
+  protected createBroker(cluster: Cluster, store: Store, topics: TopicTable, clock = this.process): FleetBroker {
     const { options, random } = this.testCluster
-    const broker = new Broker({
+    const broker = new FleetBroker({
       store,
       topics,
       cluster,

@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { BrokerCoreOptions } from '../../../src/broker/options.ts'
 import type { Limits } from '../../../src/peers/limits/limits.ts'
 import type { ClusterNode, ClusterSettings } from '../../../src/cluster/cluster.ts'
@@ -44,9 +44,9 @@ export interface TestClusterOptions {
   /** Whether each node gets the addresses of all others, not only of the first one. */
   readonly joinsAll?: boolean
   /** Called for each new broker, before its state is restored. */
-  readonly withBroker?: (broker: Broker, machine: Machine) => void
+  readonly withBroker?: (broker: FleetBroker, machine: Machine) => void
   /** As `withBroker`, for the broker of a stand-in. */
-  readonly withStandIn?: (broker: Broker) => void
+  readonly withStandIn?: (broker: FleetBroker) => void
   /** Called for all data between nodes. */
   readonly crosses?: (from: NodeId, to: NodeId, bytes: Uint8Array) => void
   /** Called for each log message of the nodes. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { BufferDefinition } from '../../../src/outputs/definition.ts'
 import { Outputs } from '../../../src/outputs/outputs.ts'
 import type { Sink } from '../../../src/outputs/sink.ts'
@@ -216,7 +216,7 @@ test('the output names the user whose share is used up, and the reason of a refu
   const sink = { window: 1, open() {}, close() {} } as unknown as Sink
   const buffer = bufferDefinition('out', { maxBytes: 10_000, filters: ['$tenant/north/t/#'] })
   let outputs!: Outputs
-  const withBroker = (broker: Broker): void => {
+  const withBroker = (broker: FleetBroker): void => {
     outputs = new Outputs(broker)
     outputs.configure([
       { ...buffer, kind: '', to: '', when: undefined, batch: 1, fingerprint: '', createSink: () => sink },

@@ -2,8 +2,7 @@ import type { IConnectPacket } from 'mqtt-packet'
 import type { Affiliation, Credentials } from '../../../src/peers/access/identity.ts'
 import { openToAll } from '../../../src/peers/access/authorization/authorization.ts'
 import type { Chain, LogIn } from '../../../src/peers/access/login/chain.ts'
-import type { Broker } from '../../../src/broker/broker.ts'
-import type { BrokerCoreOptions } from '../../../src/broker/options.ts'
+import type { FleetBroker, FleetBrokerOptions } from '../../../src/fleet/fleet-broker.ts'
 import type { Device, ListGap } from '../../../src/fleet/devices/device.ts'
 import { defaultDeviceSettings, type DeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
@@ -14,7 +13,7 @@ import { connectPacket } from '../../support/raw.ts'
 export const dayMs = 86_400_000
 
 /** The devices as the admin API reads them, sorted by id. */
-export function listOf({ devices }: Broker): Device[] {
+export function listOf({ devices }: FleetBroker): Device[] {
   const all: Device[] = []
   finish(devices.refresh())
   finish(devices.visit((device) => all.push(device)))
@@ -22,7 +21,7 @@ export function listOf({ devices }: Broker): Device[] {
 }
 
 /** What the list cannot tell. */
-export function gapsOf({ devices }: Broker): ListGap[] {
+export function gapsOf({ devices }: FleetBroker): ListGap[] {
   const gaps: ListGap[] = []
   finish(devices.refresh())
   finish(
@@ -36,7 +35,7 @@ export function gapsOf({ devices }: Broker): ListGap[] {
 }
 
 /** The state of each device by its id, with `+` if it is connected. */
-export function statesOf(broker: Broker): Record<string, string> {
+export function statesOf(broker: FleetBroker): Record<string, string> {
   return Object.fromEntries(listOf(broker).map(({ id, state, isConnected }) => [id, state + (isConnected ? '+' : '')]))
 }
 
@@ -49,7 +48,7 @@ export class Site extends InProcessBroker {
   constructor(
     users?: Record<string, Affiliation>,
     settings: Partial<DeviceSettings> = {},
-    options: Partial<BrokerCoreOptions> = {},
+    options: Partial<FleetBrokerOptions> = {},
   ) {
     const known = new Map(Object.entries(users ?? {}))
     const logIn = ({ username: user = '', password = new Uint8Array() }: Credentials): LogIn =>

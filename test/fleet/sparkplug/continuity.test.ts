@@ -1,6 +1,6 @@
 import { gzipSync } from 'node:zlib'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { sparkplugFormat } from '../../../src/payloads/formats/formats.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeRule } from '../../../src/outputs/bridge-topics.ts'
@@ -278,7 +278,7 @@ function withBridge(nodes: string[]) {
     createSink: (context) =>
       new Bridge(settings, context, (...dial) => remote.dialFrom(context.host.clock as Process)(...dial)),
   }
-  const withBroker = (broker: Broker, { name }: Machine): void => {
+  const withBroker = (broker: FleetBroker, { name }: Machine): void => {
     outputs.set(name, new Outputs(broker))
     outputs.get(name)!.configure([definition])
   }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeSettings } from '../../../src/outputs/bridges/settings.ts'
 import type { LoadedOutput } from '../../../src/outputs/definition.ts'
@@ -32,7 +32,7 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
         remote.dialFrom(context.host.clock as Process)(...dial),
       ),
   })
-  const withBroker = (broker: Broker, { name }: Machine): void => {
+  const withBroker = (broker: FleetBroker, { name }: Machine): void => {
     outputs.set(name, new Outputs(broker))
     outputs.get(name)!.configure([definition()])
   }
@@ -66,7 +66,7 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
 
 /** The stand-ins of the simulation run no outputs. */
 function keepStatesInStandIns(machine: Machine): void {
-  const own = machine as unknown as { createBroker: (...parts: unknown[]) => Broker }
+  const own = machine as unknown as { createBroker: (...parts: unknown[]) => FleetBroker }
   const create = own.createBroker.bind(machine)
   own.createBroker = (...parts) => {
     const broker = create(...parts)

@@ -1,5 +1,5 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { StreamEvents } from '../../../src/base/host.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeSettings, DialUrl } from '../../../src/outputs/bridges/settings.ts'
@@ -40,7 +40,7 @@ export class SimulatedPair {
     prepare?: (machine: Machine, world: TestCluster) => void,
   ) {
     const settings = { ...bridgeSettings, ...changes }
-    const withBroker = (broker: Broker, { name }: Machine): void => {
+    const withBroker = (broker: FleetBroker, { name }: Machine): void => {
       if (name !== 'here') return
       this.#outputs = new Outputs(broker)
       this.#outputs.configure([

@@ -1,6 +1,6 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import { expect, test } from 'vitest'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { DialUrl } from '../../../src/outputs/bridges/settings.ts'
@@ -61,7 +61,7 @@ function setUp(qos: 0 | 1 | 2, bytesPerSecond: number, reasonCode?: number) {
     }
   let outputs: Outputs
   const settings = { ...bridgeSettings, cleanStart: true, out: [{ ...rule('out/#'), qos }], in: [] }
-  const withBroker = (broker: Broker): void => {
+  const withBroker = (broker: FleetBroker): void => {
     outputs = new Outputs(broker)
     outputs.configure([
       {

@@ -1,7 +1,7 @@
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import type { Identity } from '../../../src/peers/access/identity.ts'
 import { actions, compileRules, type Rule } from '../../../src/peers/access/rules/rules.ts'
-import { Broker } from '../../../src/broker/broker.ts'
+import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { defaultLimits } from '../../../src/peers/limits/limits.ts'
 import type { ConfiguredTenants } from '../../../src/peers/limits/tenants.ts'
 import { alone } from '../../../src/cluster/alone.ts'
@@ -70,7 +70,7 @@ class ProcessClock implements Clock {
 class PersistentBroker {
   readonly clock = new ManualClock()
   process: ProcessClock
-  broker!: Broker
+  broker!: FleetBroker
   readonly #random: SimulationRandom
   readonly #tenants: boolean
   readonly #separate: boolean
@@ -114,7 +114,7 @@ class PersistentBroker {
       return Promise.resolve({ identity })
     }
     const logIns = { chain: { authenticate }, scram: undefined, separate: this.#separate }
-    this.broker = new Broker({
+    this.broker = new FleetBroker({
       host: { clock: this.process, random: new SeededRandom(5), log },
       // The shared broker has all tenants, so its total limits must not apply.
       limits: { ...defaultLimits, sysSeconds: 0, queueMessages: 20, inflightMessages: 5, subscriptionsPerSession: 6 },
@@ -563,7 +563,7 @@ function texts(one: Buffer, other: Buffer): readonly [string, string] {
 }
 
 /** The additional bytes that a tenant's retained messages count in the shared broker, for the prefix of topics and client ids. */
-function scopeBytes(broker: Broker, tenant: string, root: string): number {
+function scopeBytes(broker: FleetBroker, tenant: string, root: string): number {
   let bytes = 0
   for (const { topic, publisher } of broker.retained.all()) {
     if (!topic.name.startsWith(root)) continue

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { Command, CommandDraft, Progress, RecipientName } from '../../../src/fleet/commands/command.ts'
 import type { Device } from '../../../src/fleet/devices/device.ts'
 import { finish } from '../../../src/base/util/steps.ts'
@@ -11,14 +11,14 @@ export interface Outcome extends Progress {
 }
 
 /** Connects the tables of devices and commands with those of the other nodes, as src/node/node.ts does. */
-export function shareTables(broker: Broker): void {
+export function shareTables(broker: FleetBroker): void {
   broker.devices.share()
   broker.commands.share()
 }
 
 /** Stores a command as the admin API does. The sender has its answer only after `whenConfirmed`. */
 export function accept(
-  { commands }: Broker,
+  { commands }: FleetBroker,
   devices: readonly Device[],
   text: string,
   more: Partial<CommandDraft> = {},
@@ -44,7 +44,7 @@ export function accept(
 }
 
 /** The recipients of a command as one node shows them. Empty: the node does not have the command. */
-export function outcomesOf({ commands }: Broker, id: string): Outcome[] {
+export function outcomesOf({ commands }: FleetBroker, id: string): Outcome[] {
   const command = commands.get(id)
   const outcomes: Outcome[] = []
   if (command === undefined) return outcomes

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { CommandDraft } from '../../../src/fleet/commands/command.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
@@ -199,7 +199,7 @@ export class CommandSimulation implements DeviceEnvironment {
 }
 
 /** The directory of users makes the newcomer a device before its first connection. */
-function prepare(broker: Broker): void {
+function prepare(broker: FleetBroker): void {
   const users = new Map([[profiles.newcomer.user as string, {}]])
   shareTables(broker)
   broker.devices.useUsers({

@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises'
 import { selectDevices } from '../../../src/admin/commands/selection.ts'
 import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import type { CommandRequest } from '../../../src/admin/api/commands.ts'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { Command } from '../../../src/fleet/commands/command.ts'
 import type { Device, DeviceName } from '../../../src/fleet/devices/device.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
@@ -88,7 +88,7 @@ export class IdentitySimulation {
     return this.#reports
   }
 
-  get #brokers(): Broker[] {
+  get #brokers(): FleetBroker[] {
     return this.#scenario.nodes.map((node) => this.#cluster.machine(node).broker)
   }
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { queueDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/store/replica/replicator.ts'
 import { WatchedDisk } from '../../../src/store/replica/watched-disk.ts'
@@ -24,7 +24,7 @@ export class Deployment extends TestCluster {
   /** How long a process is blocked while its stand-in reads the store. */
   standInReadMs = 0
   /** Undefined: stand-ins do not answer a recall, as in release 0.6. */
-  settleOutputs: ((standIn: Broker, done: () => void) => void) | undefined = (_standIn, done) => done()
+  settleOutputs: ((standIn: FleetBroker, done: () => void) => void) | undefined = (_standIn, done) => done()
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {

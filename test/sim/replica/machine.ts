@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { alone } from '../../../src/cluster/alone.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { Failover, type StandInRequest } from '../../../src/cluster/failover/failover.ts'
@@ -155,7 +155,7 @@ export class ReplicatedMachine extends Machine {
     const folder = new Folder(standInDisk(this.disk, request.node, process), 1)
     let cluster: ClusterNode | undefined
     let release = (then: () => void) => then()
-    let broker: Broker | undefined
+    let broker: FleetBroker | undefined
     const failed = (fault: Error) =>
       process.endOfTurn(() => {
         cluster?.stop()

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Broker } from '../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { leaseMs } from '../../../src/store/replica/replicator.ts'
 import { bufferDefinition, SimulatedOutputs } from '../outputs.ts'
 import { Deployment } from './deployment.ts'
@@ -8,9 +8,9 @@ import { Deployment } from './deployment.ts'
 function takenOver(seed = 1, end = (site: Deployment) => site.machine('c').stop()) {
   const outputs = new SimulatedOutputs([bufferDefinition('out', { node: 'c', filters: ['out'] })])
   const webhook = outputs.table('out')
-  const standIns: Broker[] = []
+  const standIns: FleetBroker[] = []
   const row = () => site.database.rows.get('c')!
-  const withStandIn = (broker: Broker) => {
+  const withStandIn = (broker: FleetBroker) => {
     standIns.push(broker)
     outputs.attach(broker, site.machine(row().standIn!))
   }
@@ -37,7 +37,7 @@ function takenOver(seed = 1, end = (site: Deployment) => site.machine('c').stop(
   return { site, standIns, row, awaitBatch, expectAllOnce }
 }
 
-const mayRun = ({ parts }: Broker) => parts.store.replica!.replacementRisk === undefined
+const mayRun = ({ parts }: FleetBroker) => parts.store.replica!.replacementRisk === undefined
 
 test.for([
   [1, 'its'],

@@ -1,5 +1,5 @@
 import { cpSync } from 'node:fs'
-import { Broker } from '../../../src/broker/broker.ts'
+import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { Grant } from '../../../src/routing/delivery.ts'
 import { defaultConnectionRates } from '../../../src/peers/limits/rates/connection-rates.ts'
 import { defaultLimits } from '../../../src/peers/limits/limits.ts'
@@ -217,7 +217,7 @@ async function stamped(data: string, first: number, then: () => void): Promise<v
     segmentBytes: 4096,
   })
   let count = first
-  const broker = new Broker({
+  const broker = new FleetBroker({
     host: { ...host, clock },
     store,
     topics,

@@ -1,4 +1,4 @@
-import { Broker } from '../../../src/broker/broker.ts'
+import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { alone } from '../../../src/cluster/alone.ts'
 import type { Connection } from '../../../src/mqtt/connection.ts'
 import { OutputPages } from '../../../src/mqtt/output-pages.ts'
@@ -31,7 +31,7 @@ const restartsEvery = 2
  * scripts do not affect each other.
  */
 export class ScriptRunner {
-  broker!: Broker
+  broker!: FleetBroker
   #clock = new ManualClock()
   readonly #setup: BrokerSetup
   readonly #disk: FuzzDisk | undefined
@@ -83,7 +83,7 @@ export class ScriptRunner {
     const { limits, hooks, policySet, rates } = this.#setup
     const log = { debug() {}, info() {}, warn() {}, error }
     const disk = this.#disk?.open(this.#clock, log)
-    this.broker = new Broker({
+    this.broker = new FleetBroker({
       host: { clock: this.#clock, random, log },
       limits,
       store: disk?.store ?? new MemoryStore(),

@@ -35,14 +35,15 @@ import {
   type TransactionState,
 } from './transaction.ts'
 import { assert } from '../../../base/message/reason.ts'
-import type { SparkplugBirths } from '../../../fleet/sparkplug/births.ts'
 import { datedText } from '../older-formats/stored-messages.ts'
+import type { Observed } from '../../client-observer.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
   'clock' | 'observer' | 'limits' | 'sessions' | 'stored' | 'topics' | 'tenants' | 'wheel' | 'gate' | 'publisherOrigins'
 > &
-  CommitCapacityParts & { readonly births: SparkplugBirths }
+  CommitCapacityParts &
+  Observed
 
 interface TransactionContext extends TransactionalParts, StoredContext {
   readonly deduplication: Deduplication
@@ -368,7 +369,7 @@ export class LocalTransactions {
     const { message, annotation } = copy
     const publish = (): Lsn => {
       const sent = this.#sentBy(message, transaction.current, annotation).keep()
-      this.#context.births.setLate(sent)
+      this.#context.clientObserver?.late(sent)
       observer.published?.(sent, clientIdOf(transaction.current.client))
       return steps.router.inject(sent, store.highestDurability, 'record')
     }

@@ -425,7 +425,7 @@ describe('the rate', () => {
 describe('the cost', () => {
   test('of a command for a sleeping device is nothing for the messages and ticks of others', () => {
     const plant = new Plant({ pump: {}, app: {} })
-    const { commands, commandDelivery } = plant.broker.parts
+    const { commands, delivery } = plant.broker.fleet
     const app = plant.logIn('app').subscribe('t', 1)
     plant.command('off')
     let searches = 0
@@ -433,11 +433,11 @@ describe('the cost', () => {
     commands.openFor = (keys) => (searches++, openFor(keys))
     acknowledge(app.publish('t', '', { qos: 1, messageId: 1 }))
     plant.advance(6000)
-    expect([searches, commandDelivery.isActive]).toEqual([0, false])
+    expect([searches, delivery.isActive]).toEqual([0, false])
     const pump = plant.connect().subscribe('set/pump', 1)
-    expect(commandDelivery.isActive).toBe(true)
+    expect(delivery.isActive).toBe(true)
     acknowledge(pump)
-    expect([commandDelivery.isActive, pump.connection.session!.outbox!.lent]).toEqual([false, undefined])
+    expect([delivery.isActive, pump.connection.session!.outbox!.lent]).toEqual([false, undefined])
   })
 
   test.each<[string, (at: number) => Partial<CommandDraft>]>([
@@ -472,7 +472,7 @@ describe('the cost', () => {
     const users = usersUpTo(50)
     const plant = new Plant(users)
     const [first] = Object.keys(users).map((user) => plant.logIn(user).subscribe('set/+', 1))
-    const keysOf = vi.spyOn(plant.broker.parts.commandDelivery, 'keysOf')
+    const keysOf = vi.spyOn(plant.broker.fleet.delivery, 'keysOf')
     plant.command('off', {}, ({ user }) => user === 'u0')
     expect([payloadsOf(first!), new Set(keysOf.mock.calls.map(([client]) => client)).size]).toEqual([['off'], 1])
   })

@@ -47,7 +47,7 @@ test.each([undefined, 'north'])(
       reasons: { 'gateway-acknowledged': 2 },
     })
     plant.advance(100)
-    expect(plant.broker.parts.commandDelivery.isActive).toBe(false)
+    expect(plant.broker.fleet.delivery.isActive).toBe(false)
   },
 )
 
@@ -210,5 +210,5 @@ test('a late answer counts, and nothing is left of a device that never answers',
   hub.publish('z/lamp', 'late')
   plant.advance(130_000)
   expect(plant.outcomes(command)).toEqual(['acknowledged no-answer', 'answered late'])
-  expect(plant.broker.parts.commandDelivery.isActive).toBe(false)
+  expect(plant.broker.fleet.delivery.isActive).toBe(false)
 })

@@ -2,7 +2,7 @@ import type { IConnectPacket, IPublishPacket, Packet } from 'mqtt-packet'
 import { onTestFinished } from 'vitest'
 import type { Affiliation } from '../../../../src/peers/access/identity.ts'
 import { type Action, actions, compileRules } from '../../../../src/peers/access/rules/rules.ts'
-import type { BrokerCoreOptions } from '../../../../src/broker/options.ts'
+import type { FleetBrokerOptions } from '../../../../src/fleet/fleet-broker.ts'
 import type { Command, CommandDraft } from '../../../../src/fleet/commands/command.ts'
 import type { Device } from '../../../../src/fleet/devices/device.ts'
 import type { DeviceSettings } from '../../../../src/fleet/devices/settings.ts'
@@ -18,7 +18,7 @@ export class Plant extends Site {
   constructor(
     users: Record<string, Affiliation> = { pump: {} },
     settings: Partial<DeviceSettings> = {},
-    options: Partial<BrokerCoreOptions> = {},
+    options: Partial<FleetBrokerOptions> = {},
   ) {
     super(users, settings, options)
     onTestFinished(() => this.broker.checkInvariants())

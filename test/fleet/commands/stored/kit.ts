@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Broker } from '../../../../src/broker/broker.ts'
+import type { FleetBroker } from '../../../../src/fleet/fleet-broker.ts'
 import type { Command, CommandDraft, CommandRefusal, RecipientSet } from '../../../../src/fleet/commands/command.ts'
 import type { Device } from '../../../../src/fleet/devices/device.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
@@ -29,28 +29,28 @@ export function draftOf(more: Partial<CommandDraft> = {}): CommandDraft {
   }
 }
 
-export function setOf({ commands }: Broker, devices: readonly Device[]): RecipientSet {
+export function setOf({ commands }: FleetBroker, devices: readonly Device[]): RecipientSet {
   const recipients = commands.newRecipients()
   for (const device of devices) recipients.add(device)
   return recipients
 }
 
 export function offer(
-  broker: Broker,
+  broker: FleetBroker,
   devices: readonly Device[],
   more?: Partial<CommandDraft>,
 ): Command | CommandRefusal {
   return finish(broker.commands.accept(draftOf(more), setOf(broker, devices)))
 }
 
-export function send(broker: Broker, devices: readonly Device[], more?: Partial<CommandDraft>): Command {
+export function send(broker: FleetBroker, devices: readonly Device[], more?: Partial<CommandDraft>): Command {
   const result = offer(broker, devices, more)
   assert('id' in result, JSON.stringify(result))
   return result
 }
 
 /** Each recipient as `state reason result`. Empty: the broker does not have the command. */
-export function shown({ commands }: Broker, command: Command): string[] {
+export function shown({ commands }: FleetBroker, command: Command): string[] {
   const lines: string[] = []
   finish(commands.visit(command, (_, { state, reason, result }) => lines.push(`${state} ${reason ?? '-'} ${result}`)))
   return lines

@@ -2,7 +2,7 @@ import { defaultListenerRules } from '../../../../src/mqtt/listener-rules.ts'
 import mqttPacket, { type Packet } from 'mqtt-packet'
 import type { Identity } from '../../../../src/peers/access/identity.ts'
 import { type Action, actions, compileRules, type Rule } from '../../../../src/peers/access/rules/rules.ts'
-import { Broker } from '../../../../src/broker/broker.ts'
+import { FleetBroker } from '../../../../src/fleet/fleet-broker.ts'
 import { defaultLimits } from '../../../../src/peers/limits/limits.ts'
 import { alone } from '../../../../src/cluster/alone.ts'
 import type { ByteStream } from '../../../../src/base/host.ts'
@@ -63,7 +63,7 @@ class PermissionSimulation {
   readonly #random: SeededRandom
   readonly #counts: Cases
   readonly #clock = new ManualClock()
-  readonly #broker: Broker
+  readonly #broker: FleetBroker
   readonly #clients: SimulatedClient[]
   readonly #topics: readonly string[]
   readonly #retained = new Map<string, { key: string; qos: number }>()
@@ -90,7 +90,7 @@ class PermissionSimulation {
       () => this.#filter(false).replace(/[+#]/g, () => random.pick(words)) || 'a',
     )
     const identities = new Map(this.#clients.map((client) => [client.who.clientId, client.identity]))
-    this.#broker = new Broker({
+    this.#broker = new FleetBroker({
       host: { clock: this.#clock, random, log: { debug() {}, info() {}, warn() {}, error: this.#failed } },
       limits: { ...defaultLimits, sysSeconds: 0 },
       store: new MemoryStore(),
@@ -451,7 +451,7 @@ class SimulatedClient implements ByteStream {
     if (qos > 0 && (this.lazy || !this.online)) this.owed.push({ key, topic, qos, sent: this.online })
   }
 
-  open(broker: Broker, will: Will | undefined): void {
+  open(broker: FleetBroker, will: Will | undefined): void {
     this.connack = -1
     this.released = 0
     this.#parser = mqttPacket.parser({ protocolVersion: 5 })

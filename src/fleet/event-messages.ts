@@ -1,13 +1,13 @@
 import { isUtf8 } from 'node:buffer'
-import type { CommandAnswer } from '../../fleet/commands/command.ts'
-import type { CommandEvent } from '../../fleet/commands/outcome-writer.ts'
-import type { Device, DeviceName } from '../../fleet/devices/device.ts'
-import type { DeviceEvent } from '../../fleet/devices/events.ts'
-import { Message } from '../../base/message/message.ts'
-import { originAbout } from '../../base/message/origin.ts'
-import type { TopicTable } from '../../base/message/topic.ts'
-import { sessionKey } from '../../sessions/client-key.ts'
-import { eventTopic } from './event.ts'
+import type { CommandAnswer } from './commands/command.ts'
+import type { CommandEvent } from './commands/outcome-writer.ts'
+import type { Device, DeviceName } from './devices/device.ts'
+import type { DeviceEvent } from './devices/events.ts'
+import { Message } from '../base/message/message.ts'
+import { originAbout } from '../base/message/origin.ts'
+import type { TopicTable } from '../base/message/topic.ts'
+import { sessionKey } from '../sessions/client-key.ts'
+import { eventTopic } from '../broker/presence/event.ts'
 
 /** The message which says that a device has become silent, or is active again. */
 export function deviceEventMessage(event: DeviceEvent, device: Device, topics: TopicTable, wallMs: number): Message {

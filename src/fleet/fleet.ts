@@ -1,0 +1,161 @@
+import type { Message } from '../base/message/message.ts'
+import { MqttError, Reason } from '../base/message/reason.ts'
+import type { Topic } from '../base/message/topic.ts'
+import type { Steps } from '../base/util/steps.ts'
+import type { Broker } from '../broker/broker.ts'
+import type { ClientObserver } from '../broker/client-observer.ts'
+import type { BrokerSettings } from '../broker/options.ts'
+import { isForDestination, isReserved } from '../broker/publish/admission/address.ts'
+import type { BrokerServices } from '../peers/broker-services.ts'
+import { type Client, isMqttClient } from '../peers/connections/mqtt-client.ts'
+import type { Peer } from '../peers/connections/peer.ts'
+import type { RefusalReport } from '../peers/monitoring/events.ts'
+import type { Recovered } from '../store/port.ts'
+import { Commands } from './commands/commands.ts'
+import { reservedAnswerTopic } from './commands/delivery/command-message.ts'
+import { CommandDelivery } from './commands/delivery/delivery.ts'
+import { Devices } from './devices/devices.ts'
+import type { DeviceSettings } from './devices/settings.ts'
+import { commandEventMessage, deviceEventMessage } from './event-messages.ts'
+import { SparkplugBirths } from './sparkplug/births.ts'
+
+export interface FleetSettings {
+  /** Default: `defaultDeviceSettings`. */
+  readonly devices?: DeviceSettings | undefined
+}
+
+/** Builds the parts of the fleet, and gives them the events of the broker. */
+export class Fleet implements ClientObserver {
+  readonly births: SparkplugBirths
+  readonly devices: Devices
+  readonly commands: Commands
+  readonly delivery: CommandDelivery
+
+  /** @param broker is still being built, and is not read before the first message */
+  constructor(parts: BrokerServices, broker: Broker, settings: FleetSettings) {
+    const { host, clock, topics } = parts
+    const announce = (event: Message): void => void broker.publishing.submit('presence', event)
+    this.births = new SparkplugBirths({
+      ...parts,
+      publish: (message) => broker.publishing.submit('certificate', message),
+      publishCommand: (message) => broker.publishing.submit('rebirth', message),
+    })
+    this.devices = new Devices(
+      { ...parts, secret: () => host.random.below(0x1_0000_0000) },
+      (event, device) => announce(deviceEventMessage(event, device, topics, clock.wall())),
+      settings.devices,
+    )
+    this.commands = new Commands(
+      {
+        ...parts,
+        accountOf: (user) => this.devices.accountOf(user),
+        isOrdinaryTopic: (name) => isOrdinaryTopic(topics.named(name), broker),
+      },
+      (event) => announce(commandEventMessage(event, topics)),
+    )
+    this.delivery = new CommandDelivery({ ...parts, commands: this.commands, devices: this.devices })
+  }
+
+  restore({ stoppedMs }: Recovered): Steps<void> {
+    this.devices.restore(stoppedMs)
+    return this.commands.restore()
+  }
+
+  configure({ devices }: BrokerSettings & FleetSettings): void {
+    this.devices.configure(devices)
+    this.births.configure()
+  }
+
+  tick(nowMs: number): void {
+    this.devices.tick(nowMs)
+    this.commands.tick(nowMs)
+    this.delivery.tick()
+  }
+
+  drain(): void {
+    this.devices.drain()
+  }
+
+  stop(): void {
+    this.devices.stop()
+    this.delivery.stop()
+    this.commands.stop()
+  }
+
+  get readsMessages(): boolean {
+    return this.devices.readsMessages || this.delivery.isActive
+  }
+
+  get reservesCertificates(): boolean {
+    return this.births.isOn
+  }
+
+  connected(peer: Peer): void {
+    if (isMqttClient(peer)) this.devices.connected(peer)
+    else this.devices.sourceConnected(peer)
+  }
+
+  ready(client: Client): void {
+    this.delivery.ready(client)
+  }
+
+  wake(client: Client): void {
+    this.delivery.wake(client)
+  }
+
+  refused(peer: Peer, report: RefusalReport, reason: Reason): void {
+    this.devices.refused(peer, report, reason)
+  }
+
+  closed(peer: Peer, error: Error | undefined): void {
+    const reason = error?.message ?? 'disconnected'
+    if (!isMqttClient(peer)) return this.devices.sourceClosed(peer, reason)
+    if (error instanceof MqttError && error.reason === Reason.packetTooLarge) this.births.unread(peer)
+    const command = this.delivery.pendingFor(peer)
+    this.delivery.remove(peer)
+    this.devices.closed(peer, reason, error, command)
+  }
+
+  /** An answer needs no permission, because it concerns only a command that the client has. */
+  takes(from: Peer, message: Message): boolean {
+    if (message.topic.shown !== reservedAnswerTopic) return false
+    this.delivery.published(from, message)
+    return true
+  }
+
+  late(message: Message): void {
+    this.births.setLate(message)
+  }
+
+  repeated(message: Message): void {
+    this.births.setDuplicate(message)
+  }
+
+  withheld(from: Peer | undefined, topic: Topic): void {
+    this.births.withheld(from, topic)
+  }
+
+  published(from: Peer | undefined, message: Message): void {
+    if (this.devices.readsMessages) this.devices.published(from, message)
+    if (this.delivery.isActive) this.delivery.published(from, message)
+  }
+
+  holds(client: Client, packetId: number): boolean {
+    return this.delivery.holds(client, packetId)
+  }
+
+  acknowledged(client: Client, packetId: number, reason: number): void {
+    if (this.delivery.isActive) this.delivery.acknowledged(client, packetId, reason)
+  }
+
+  hasRunFor(durationMs: number, pastMs: number): boolean {
+    return this.devices.hasRunFor(durationMs, pastMs)
+  }
+}
+
+/** Whether a client could publish to a topic, and the broker would only deliver that message to its subscribers. */
+function isOrdinaryTopic(topic: Topic, { admission }: Broker): boolean {
+  if (isReserved(topic, false, false) || isForDestination(topic) || topic.name === reservedAnswerTopic) return false
+  const address = admission.address('publish', topic)
+  return !(address instanceof MqttError) && address.kind === 'plain' && !admission.eventDenial(address)
+}
