@@ -2,9 +2,9 @@
 // `npm ci`, before `npm pack`, and to install from a git URL.
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join, relative, sep } from 'node:path'
+import { dirname, join, relative, sep } from 'node:path'
 import { deflateRawSync } from 'node:zlib'
 
 process.chdir(join(import.meta.dirname, '..'))
@@ -48,14 +48,23 @@ function build() {
   writeFileSync(stamp, sources)
 }
 
-/** Copies the declarations that the entry points need to dist/types/. The others are not in the package. */
+/**
+ * Copies the declarations that the entry points need to dist/types/. The others are not in the package. Many public types are
+ * inferred from schemas, and zod is not installed with godwit, so its declarations are copied too.
+ */
 function copyPublicTypes() {
   const { exports } = JSON.parse(readFileSync('package.json', 'utf8'))
   const needed = new Set(Object.values(exports).map(({ types }) => relative('dist/types', types)))
   // The loop also visits the files that it adds.
   for (const file of needed) {
-    cpSync(join('dist', file), join('dist/types', file))
-    const imports = readFileSync(join('dist', file), 'utf8').matchAll(/(?:from |import[ (])['"](\.[^'"]*)\.ts['"]/g)
+    const source = join(file.startsWith(`zod${sep}`) ? 'node_modules' : 'dist', file)
+    const text = readFileSync(source, 'utf8').replace(
+      /(?<=(?:from |import\()['"])zod(\/[^'"]*)?(?=['"])/g,
+      (name) => `./${relative(dirname(file), name).replaceAll(sep, '/')}/index.js`,
+    )
+    mkdirSync(join('dist/types', dirname(file)), { recursive: true })
+    writeFileSync(join('dist/types', file), text)
+    const imports = text.matchAll(/(?:from |import[ (])['"](\.[^'"]*)\.[jt]s['"]/g)
     for (const [, path] of imports) needed.add(join(file, '..', `${path}.d.ts`))
   }
 }

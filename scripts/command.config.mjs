@@ -4,8 +4,11 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative, sep } from 'node:path'
 import { v8Plugins } from './v8-plugins.mjs'
 
-/** The libraries that most commands load, which are bundled with their dependencies. All others stay in node_modules. */
-const included = ['commander', 'find-my-way', 'mqtt', 'mqtt-packet', 'pino', 'socks', 'yaml', 'zod']
+/**
+ * A library under `devDependencies` is bundled, and one under `dependencies` is installed. Only these are both: programs need
+ * them for `godwit/client` and its types, and the broker and `godwit pub` would start more slowly with the installed files.
+ */
+const alsoBundled = ['mqtt', 'mqtt-packet']
 const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
 
 const compiledPath = (id) => relative('src', id).replaceAll(sep, '/').replace(/\.ts$/, '.js')
@@ -55,8 +58,9 @@ const licenses = {
 
 function licenseOf(folder) {
   const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
-  const file = readdirSync(folder).find((own) => /^licen[cs]e/i.test(own))
-  return `# ${name} ${version} (${license})\n\n${file ? readFileSync(join(folder, file), 'utf8') : ''}`
+  const files = readdirSync(folder).filter((own) => /^(licen[cs]e|(copyright)?notice)/i.test(own))
+  const texts = files.map((file) => readFileSync(join(folder, file), 'utf8'))
+  return `# ${name} ${version} (${license})\n\n${texts.join('\n')}`
 }
 
 const entryFileNames = ({ facadeModuleId: id }) => compiledPath(id)
@@ -85,7 +89,7 @@ export default {
   ],
   platform: 'node',
   // `debug` uses supports-color if it happens to be installed.
-  external: [...Object.keys(dependencies).filter((name) => !included.includes(name)), 'supports-color'],
+  external: [...Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
   plugins: [moduleUrls, ...v8Plugins, plainBufferList, asciiOnly, licenses],

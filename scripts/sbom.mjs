@@ -4,14 +4,26 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 
 /** Development dependencies whose code is part of dist/dashboard or dist/command. */
-const bundled = { preact: '*', uplot: '*', yaml: '*' }
+const bundled = [
+  '@peculiar/x509',
+  'commander',
+  'csv-parse',
+  'find-my-way',
+  'pino',
+  'preact',
+  'prom-client',
+  'reflect-metadata',
+  'socks',
+  'uplot',
+  'yaml',
+  'zod',
+]
 
 /** @param lock a parsed package-lock.json of version 3 */
 export function sbomOf({ name, version, packages }) {
-  const shipped = Object.entries(packages).filter(
-    ([place, { dev }]) => place !== '' && (!dev || Object.hasOwn(bundled, nameOf(place))),
-  )
-  const root = { ...packages[''], name, version, dependencies: { ...packages[''].dependencies, ...bundled } }
+  const included = Object.fromEntries(bundled.map((library) => [library, '*']))
+  const root = { dependencies: { ...packages[''].dependencies, ...included } }
+  const shipped = shippedOf(new Map(Object.entries(packages)))
   const purls = new Map([
     ['', purlOf(name, version)],
     ...shipped.map(([place, { version }]) => [place, purlOf(nameOf(place), version)]),
@@ -33,6 +45,15 @@ export function sbomOf({ name, version, packages }) {
   }
 }
 
+/** The entries of the installed packages, and of the bundled ones with their dependencies. */
+function shippedOf(entries) {
+  const places = new Set(bundled.map((name) => foundFrom('', name, entries)))
+  // The loop also visits the places that it adds.
+  for (const place of places)
+    for (const wish of Object.keys(entries.get(place).dependencies ?? {})) places.add(foundFrom(place, wish, entries))
+  return [...entries].filter(([place, { dev }]) => place !== '' && (!dev || places.has(place)))
+}
+
 function component(place, { version, integrity, license, optional, devOptional }, purl) {
   return {
     type: 'library',
@@ -52,10 +73,10 @@ function wanted({ dependencies = {}, optionalDependencies = {}, peerDependencies
 }
 
 /** Resolves a dependency as Node does: in the nearest node_modules folder that has it. */
-function foundFrom(place, wish, purls) {
+function foundFrom(place, wish, places) {
   for (let from = place; ; from = from.slice(0, Math.max(0, from.lastIndexOf('/node_modules/')))) {
     const at = `${from === '' ? '' : `${from}/`}node_modules/${wish}`
-    if (purls.has(at)) return at
+    if (places.has(at)) return at
     if (from === '') return undefined
   }
 }

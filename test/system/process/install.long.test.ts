@@ -2,7 +2,7 @@ import { cpSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'nod
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
-import { Program, root, run, readListeners, temporary } from '../../support/program.ts'
+import { freePort, Program, root, run, readListeners, temporary } from '../../support/program.ts'
 
 // Installs the package in an empty project.
 
@@ -32,6 +32,8 @@ const entryPoints = `
   import * as testing from 'godwit/testing'
   // @ts-expect-error
   export const wrong: BrokerStatus = 1
+  // @ts-expect-error
+  export const wrongField: BrokerStatus['version'] = 1
   export const names = [{ createBroker }, aedes, client, testing].map((entry) => Object.keys(entry).length)`
 
 /** Bytes as a file system with blocks of 4 KiB stores them. */
@@ -42,8 +44,8 @@ function bytesOnDisk(folder: string): number {
 }
 
 /**
- * Tests the command with both kinds of threads and a store of format 3, all entry points, and the example in README.md, as
- * JavaScript and as TypeScript with the defaults of `tsc --init`.
+ * Tests the command with both kinds of threads, a store of format 3, metrics and certificates, all entry points, and the example
+ * in README.md, as JavaScript and as TypeScript with the defaults of `tsc --init`.
  */
 async function expectWorks(project: string, typescript: string): Promise<void> {
   const command = join(project, 'node_modules/.bin/godwit')
@@ -51,11 +53,25 @@ async function expectWorks(project: string, typescript: string): Promise<void> {
   writeFileSync(join(project, 'password'), 'correct horse battery')
   writeFileSync(join(project, 'godwit.yaml'), 'auth: { users: users.yaml }\n')
   await succeeds(project, command, 'users', 'add', 'ann', '--password-file', 'password')
-  const start = ['start', '--config', 'godwit.yaml', '--data', 'data', '--listen', 'tcp://127.0.0.1:0']
+  const admin = `127.0.0.1:${await freePort()}`
+  const start = [
+    'start',
+    '--admin',
+    admin,
+    '--config',
+    'godwit.yaml',
+    '--data',
+    'data',
+    '--listen',
+    'tcp://127.0.0.1:0',
+  ]
   const { port } = await readListeners(new Program(command, start, { cwd: project, env: { GODWIT_THREADS: '2' } }))
   const to = ['-p', String(port), '-u', 'ann', '-P', 'correct horse battery', '-t', 'demo/hello']
   await succeeds(project, command, 'pub', ...to, '-m', 'hi', '-r')
   expect(await succeeds(project, command, 'sub', ...to, '-C', '1')).toBe('hi\n')
+  const headers = { authorization: `Bearer ${readFileSync(join(project, 'data/admin-token'), 'utf8').trim()}` }
+  expect(await (await fetch(`http://${admin}/metrics`, { headers })).text()).toContain('# TYPE godwit_')
+  await succeeds(project, command, 'cluster', 'init', 'cluster')
 
   const [, example] = /```js\n(import { createBroker }[^]*?)```/.exec(readFileSync(join(root, 'README.md'), 'utf8'))!
   for (const name of ['broker.mjs', 'broker.mts']) writeFileSync(join(project, name), example!)
@@ -82,7 +98,7 @@ test('the package works when installed from a tarball', async () => {
   expect(paths.filter((path) => /\.map$|^dist\/(prove|fuzz|broker)\/|^(src|test)\//.test(path))).toEqual([])
 
   const project = await projectWith(join(folder, filename), '--engine-strict')
-  expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(74e6)
+  expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(53e6)
   await expectWorks(project, 'typescript')
 }, 300_000)
 
@@ -95,8 +111,10 @@ test(
       cpSync(join(root, name), join(repository, name), { recursive: true })
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest
     // Only the devDependencies that the build needs, because installing all of them is slow.
-    const needed = Object.entries(manifest.devDependencies).filter(([name]) =>
-      /^(typescript-native|rolldown|vite|preact|uplot|yaml|@types\/.*)$/.test(name),
+    const bundled = readFileSync(join(root, 'dist/command/licenses.txt'), 'utf8')
+    const needed = Object.entries(manifest.devDependencies).filter(
+      ([name]) =>
+        /^(typescript-native|rolldown|vite|preact|uplot|@types\/.*)$/.test(name) || bundled.includes(`# ${name} `),
     )
     const text = JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) })
     writeFileSync(join(repository, 'package.json'), text)

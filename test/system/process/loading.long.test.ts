@@ -11,7 +11,7 @@ import { godwit, startGodwit, temporary } from '../../support/program.ts'
 const heavy = new Map([
   ['jose', '/node_modules/jose/'],
   ['ws', '/node_modules/ws/'],
-  ['x509', '/node_modules/@peculiar/x509/'],
+  ['x509', '/dist/command/x509'],
   ['cluster', '/dist/command/node-cluster-'],
   ['admin routes', '/dist/command/admin-routes-index-'],
   ['amqp', '/dist/command/protocols-amqp-'],
