@@ -159,12 +159,12 @@ function silentConsumer({ request, inFlight }: Member, source: string): AlarmCau
 
 /** Saves a generator for each of thousands of queues. */
 function hasOverdue({ members }: Dispatcher): boolean {
-  return members.all.some(({ isOverdue }) => isOverdue)
+  return members.all.some(({ state }) => state === 'overdue')
 }
 
 function* stalled({ members }: Dispatcher, source: string, group: string | undefined): Generator<AlarmCause> {
-  for (const { isOverdue, request } of members.all) {
-    if (!isOverdue) continue
+  for (const { state, request } of members.all) {
+    if (state !== 'overdue') continue
     const names = { ...clientNames(request.client), ...(group !== undefined && { group: shortened(group) }), source }
     yield {
       alarm: 'stalled',

@@ -52,9 +52,10 @@ const maxPauseMs = 2000
 /**
  * All messages for one other node.
  *
- *   reachable ──┬─ live      QoS 1 is in memory until the node has stored it; publishers wait for its acknowledgement
- *               └─ storing   the node still receives messages that were stored here, or cannot store any itself
- *   unreachable ── storing   all messages are stored here; publishers wait for that only
+ *   live          QoS 1 is in memory until the node has stored it; publishers wait for its acknowledgement
+ *   storing       the node still receives messages that were stored here, or cannot store any itself
+ *   unreachable   all messages are stored here; publishers wait for that only
+ *   evicted       the node gets nothing until it has a link again
  *
  * There is one stream for each start of this node. The streams of earlier starts are sent first and end when they are empty.
  */
@@ -63,14 +64,8 @@ export class NodeQueue implements StreamLink {
   readonly online = true
   readonly freeSlots = 0
   readonly node: NodeId
-  /** The node is alive and has a link, or lost it less than `handoffAfterMs` ago. */
-  reachable = false
-  /** New messages are stored here, and sent from the store. */
-  storing = true
   /** The node has reported a full disk or an unreachable replica. Such a node still delivers messages, but acknowledges none that it must store. */
   isStalled = false
-  /** The node was evicted: it gets nothing. */
-  isEvicted = false
   /** Nothing is sent from the streams. See `RestartedNodes`. */
   isPaused = false
   /** The serial of the last message for this node. */
@@ -84,6 +79,7 @@ export class NodeQueue implements StreamLink {
   readonly #ending = new Set<OutgoingStream>()
   readonly #context: NodeQueueContext
   readonly #shares: HandoffShares
+  #state: 'live' | 'storing' | 'unreachable' | 'evicted' = 'unreachable'
   #isDead = false
   /** `cannotStore` of this node, as the other one knows it. */
   #reportedStall = false
@@ -119,6 +115,20 @@ export class NodeQueue implements StreamLink {
     this.streams.push(stream)
     this.#context.broker.stored.add(stream)
     return stream
+  }
+
+  /** The node is alive and has a link, or lost it less than `handoffAfterMs` ago. */
+  get reachable(): boolean {
+    return this.#state === 'live' || this.#state === 'storing'
+  }
+
+  /** New messages are stored here, and sent from the store. */
+  get storing(): boolean {
+    return this.#state !== 'live'
+  }
+
+  get isEvicted(): boolean {
+    return this.#state === 'evicted'
   }
 
   get linked(): boolean {
@@ -261,7 +271,7 @@ export class NodeQueue implements StreamLink {
     const nowMs = this.#context.now()
     const endsPause = this.#pauseEndMs !== Infinity && !this.#context.peers.congested(this.node)
     const isDrained = this.streams.every((stream) => stream.pump(nowMs))
-    if (isDrained && this.reachable && !this.isStalled) this.storing = false
+    if (isDrained && this.reachable && !this.isStalled) this.#state = 'live'
     this.#update()
     if (!endsPause) return
     // After the streams, so that QoS 0 messages cannot take all the credit.
@@ -284,7 +294,8 @@ export class NodeQueue implements StreamLink {
 
   linkUp(): void {
     this.#frames = new PublishWriter(this.#context.peers.self)
-    this.#isDead = this.isEvicted = this.isStalled = this.#reportedStall = false
+    if (this.isEvicted) this.#state = 'unreachable'
+    this.#isDead = this.isStalled = this.#reportedStall = false
     this.#announceStreams()
     for (const stream of this.streams) stream.resume()
     this.#updateReachable()
@@ -338,12 +349,12 @@ export class NodeQueue implements StreamLink {
     const isLinked = this.linked || this.#context.now() - this.#unlinkedMs < handoffAfterMs
     const reachable = !this.#isDead && !this.isEvicted && isLinked
     if (reachable === this.reachable) return
-    this.reachable = reachable
+    this.#state = reachable ? 'storing' : 'unreachable'
     if (!reachable) this.#beginStoring()
   }
 
   #beginStoring(): void {
-    this.storing = true
+    if (this.#state === 'live') this.#state = 'storing'
     this.#update()
     this.#persistQueued(0)
   }
@@ -376,9 +387,8 @@ export class NodeQueue implements StreamLink {
 
   /** The node was evicted: drops all messages, and new ones until it has a link again. */
   evict(): void {
-    this.isEvicted = true
-    this.reachable = this.isStalled = false
-    this.storing = true
+    this.#state = 'evicted'
+    this.isStalled = false
     for (const stream of this.streams) stream.dropAll()
     this.#update()
   }

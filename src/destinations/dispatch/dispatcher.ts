@@ -409,11 +409,12 @@ export class Dispatcher {
   /** An acknowledgement after the deadline counts, unless another member has the message. */
   #settle(member: Member, open: OpenMessage, outcome: Outcome, error?: string): boolean {
     const isHeld = open.member === member
+    const wasOverdue = member.state === 'overdue'
     if (!isHeld) {
       member.answeredLate()
       this.wake()
     } else if (isAnswer(outcome)) member.completed(open)
-    if (member.isOverdue) this.#setOverdue(member, false)
+    if (wasOverdue) this.#setState(member, isHeld ? 'timely' : member.state)
     if (outcome !== Outcome.acknowledged) {
       if (isHeld) this.#notAcknowledged(member, open, outcome, error)
       return false
@@ -467,8 +468,8 @@ export class Dispatcher {
     this.#updateWindow(member, nowMs)
     if (member.hasProgressed) member.sinceMs = Math.floor(nowMs)
     member.hasProgressed = false
-    if (member.isCatchingUp && nowMs >= member.sinceMs + catchUpMs) {
-      member.isCatchingUp = false
+    if (member.state === 'catching-up' && nowMs >= member.sinceMs + catchUpMs) {
+      member.state = 'timely'
       this.wake()
     }
     const { oldest, sinceMs, isConcurrent, hasReachedOldest } = member
@@ -477,7 +478,7 @@ export class Dispatcher {
     const taken = isConcurrent ? [oldest] : member.messages()
     member.stale += taken.length
     member.window.batch.reduce(1)
-    this.#setOverdue(member, true)
+    this.#setState(member, 'overdue')
     oldest.isSuspect ||= hasReachedOldest && !isConcurrent
     for (const open of taken)
       if (open === oldest && (isConcurrent || hasReachedOldest)) this.#fail(member, open, failureTexts.overdue)
@@ -583,8 +584,8 @@ export class Dispatcher {
     if (dueMs < this.#nextDueMs) this.#nextDueMs = dueMs
   }
 
-  #setOverdue(member: Member, isOverdue: boolean): void {
-    this.members.setOverdue(member, isOverdue)
+  #setState(member: Member, state: Member['state']): void {
+    this.members.setState(member, state)
     this.#membersChanged()
   }
 

@@ -27,10 +27,11 @@ export class Member {
   isConcurrent = false
   /** Its client has an earlier message of another subscription. */
   isBehind = false
-  /** It has missed a deadline, and has not answered since. */
-  isOverdue = false
-  /** It was overdue, and is answering its stale messages. It would get them a second time. */
-  isCatchingUp = false
+  /**
+   *   overdue       it has missed a deadline, and has not answered since
+   *   catching-up   it was overdue, and is answering its stale messages, which it would get a second time
+   */
+  state: 'timely' | 'overdue' | 'catching-up' = 'timely'
   /** A suspect waits until it has no messages. */
   isReserved = false
   /** Another member gets all messages. See `AttachRequest.isSingleActive`. */
@@ -48,7 +49,7 @@ export class Member {
 
   /** It can get a message now. */
   get ready(): boolean {
-    if (this.inFlight >= this.window.size || this.isOverdue || this.isCatchingUp || this.isReserved) return false
+    if (this.inFlight >= this.window.size || this.state !== 'timely' || this.isReserved) return false
     return !this.isStandby && this.oldest?.isSuspect !== true && this.consumer.ready
   }
 
@@ -120,14 +121,14 @@ export class Member {
   completed(open: OpenMessage): void {
     this.window.countCompletion()
     this.isConcurrent = open !== this.oldest
-    this.isCatchingUp = false
+    this.state = 'timely'
     this.stale = 0
   }
 
   /** It has answered a message that is no longer in flight. */
   answeredLate(): void {
     if (this.stale > 0) this.stale--
-    this.isCatchingUp = this.stale > 0 && (this.isOverdue || this.isCatchingUp)
+    this.state = this.stale > 0 && this.state !== 'timely' ? 'catching-up' : 'timely'
     this.hasProgressed = true
   }
 }

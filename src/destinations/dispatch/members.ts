@@ -43,17 +43,17 @@ export class Members {
 
   /** The member that gets all messages with the strategy `single-active`. */
   get active(): Member | undefined {
-    return this.#single ?? this.all.find(({ isOverdue }) => !isOverdue)
+    return this.#single ?? this.all.find(({ state }) => state !== 'overdue')
   }
 
   /** The first member that may get a message which others have refused. */
   firstFor({ refusers }: OpenMessage): Member | undefined {
-    return this.all.find((member) => !member.isOverdue && !member.isStandby && refusers?.has(member) !== true)
+    return this.all.find((one) => one.state !== 'overdue' && !one.isStandby && refusers?.has(one) !== true)
   }
 
   /** An overdue member loses its keys, and its place as the active one. */
-  setOverdue(member: Member, isOverdue: boolean): void {
-    member.isOverdue = isOverdue
+  setState(member: Member, state: Member['state']): void {
+    member.state = state
     if (this.remove(member)) this.add(member)
   }
 
@@ -96,7 +96,7 @@ export class Members {
 
   #changed(): void {
     this.#owners = undefined
-    const single = this.all.find(({ request, isOverdue }) => request.isSingleActive === true && !isOverdue)
+    const single = this.all.find(({ request, state }) => request.isSingleActive === true && state !== 'overdue')
     if (single === this.#single) return
     this.#single = single
     for (const member of this.all) member.isStandby = single !== undefined && member !== single
@@ -109,6 +109,6 @@ export class Members {
   }
 }
 
-function rank({ hash, isOverdue }: Member, slot: number): number {
-  return mix(hash ^ mix(slot)) + (isOverdue ? 0 : 2 ** 32)
+function rank({ hash, state }: Member, slot: number): number {
+  return mix(hash ^ mix(slot)) + (state === 'overdue' ? 0 : 2 ** 32)
 }

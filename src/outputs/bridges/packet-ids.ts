@@ -94,7 +94,10 @@ export class RemotePacketIds {
   /** What an earlier attempt has left of this message. */
   stepOf({ offset, atMs }: OutgoingMessage, packetId: number): 'held' | 'released' | undefined {
     const held = this.#held.size === 0 ? undefined : this.#held.get(packetId)
-    return held?.[0] !== offset || held[1] !== atMs ? undefined : held[2] ? 'released' : 'held'
+    if (held === undefined) return undefined
+    const [heldOffset, heldAtMs, isReleased] = held
+    if (heldOffset !== offset || heldAtMs !== atMs) return undefined
+    return isReleased ? 'released' : 'held'
   }
 
   /** Whether a new message with this QoS can have the id. */

@@ -105,15 +105,15 @@ export class Replicator implements StoreReplica {
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
   readonly #history: readonly LogBranch[]
-  /** It was published since the last claim. */
-  #hasSentHistory = false
   #outputs: LogBranch['outputs'] = undefined
-  #sentOutputs: LogBranch['outputs'] = undefined
+  /** The outputs in the published history. `unsent`: no history was published since the last claim. */
+  #sentOutputs: LogBranch['outputs'] | 'unsent' = 'unsent'
   readonly #snapshots: Snapshots
   readonly #outage = new OutageDetector()
   #store!: Parameters<StoreReplica['start']>[0]
-  /** Undefined: the copy must be claimed. */
-  #position: { readonly epoch: number; commit: number } | undefined = undefined
+  /** `unclaimed` ⇄ `held`, because the database can lose commits. `fenced` is final: another process has the copy. */
+  #ownership: 'unclaimed' | 'held' | 'fenced' = 'unclaimed'
+  #lastCommit = 0
   /** The last one that this process has had. */
   #epoch: number | undefined = undefined
   /** See `ClaimedCopy.offsetMs`. */
@@ -133,15 +133,14 @@ export class Replicator implements StoreReplica {
   #isLagging = true
   /** The copy has all that was acknowledged, and the database was told so. */
   #isCurrent = false
-  #isFenced = false
   #claims = 0
   /** See `abandon`. */
   #isAbandoned = false
   #rebuilds = false
-  #isDue = true
+  /** Whether another snapshot is requested. While the replicator is idle, it is the function that begins one. */
+  #next: 'due' | 'not-due' | Done<void> = 'due'
   /** During a snapshot, but only until the next tick: the database may not answer. */
   #holdsLog = false
-  #resume: Done<void> | undefined = undefined
   #stopped: (() => void) | undefined = undefined
   #isRunning = false
   readonly #counts = {
@@ -200,13 +199,13 @@ export class Replicator implements StoreReplica {
 
   get currentForMs(): number {
     // Before its first snapshot is copied, the copy may lack what the previous process has acknowledged alone.
-    if (this.stats.state !== 'replicating' || !this.#hasSentHistory) return 0
+    if (this.stats.state !== 'replicating' || this.#sentOutputs === 'unsent') return 0
     return Math.max(0, this.#context.settings.timeoutSeconds * 1000 - this.#outage.silentMs - tickMs)
   }
 
   get replacementRisk(): string | undefined {
     const nowMs = this.#context.host.clock.now()
-    if (this.#isFenced) return 'another process has taken over the replica'
+    if (this.#ownership === 'fenced') return 'another process has taken over the replica'
     if (this.#outputs === 'settled') return 'the node of this stand-in is returning'
     if (nowMs < this.#soleFromMs) return 'the process that this one replaces may still run'
     const isUnchecked = this.#wasPaused || nowMs - this.#tickedMs > leaseMs.serving
@@ -220,7 +219,7 @@ export class Replicator implements StoreReplica {
 
   get stats(): ReplicaStats {
     const working = this.#isLagging || this.#rebuilds || !this.#isCurrent ? 'copying' : 'replicating'
-    const state = this.#isFenced ? 'fenced' : this.#outage.isUnreachable ? 'unreachable' : working
+    const state = this.#ownership === 'fenced' ? 'fenced' : this.#outage.isUnreachable ? 'unreachable' : working
     return { state, epoch: this.#epoch ?? 0, missingBytes: this.#snapshots.missingBytes, ...this.#counts }
   }
 
@@ -279,7 +278,7 @@ export class Replicator implements StoreReplica {
   /** Copies what the closed store has written last, unless the database fails or the copy is far behind. */
   stop(then: () => void): void {
     // The store could not be opened, and the next stand-in must not wait for the lease of this start.
-    const endsLease = !this.#isRunning && this.#isAbandoned && this.#position !== undefined
+    const endsLease = !this.#isRunning && this.#isAbandoned && this.#ownership === 'held'
     if (!this.#isRunning && !endsLease) return then()
     this.#stopped = then
     // Starts that fail again and again must not keep the lease.
@@ -294,10 +293,10 @@ export class Replicator implements StoreReplica {
 
   *#replicate(): Procedure<void> {
     for (let isLast = false; !isLast;) {
-      if (!this.#isDue) yield* call<void>((done) => (this.#resume = done))
-      this.#isDue = false
+      if (this.#next !== 'due') yield* call<void>((done) => (this.#next = done))
+      this.#next = 'not-due'
       isLast = this.#stopped !== undefined
-      while (this.#position === undefined) yield* this.#claim()
+      while (this.#ownership !== 'held') yield* this.#claim()
       if (this.#isAbandoned) yield* this.#commit({ isCurrent: this.#isCurrent })
       else if (this.#rebuilds) yield* this.#beginRebuild()
       else yield* this.#copyNext()
@@ -305,7 +304,7 @@ export class Replicator implements StoreReplica {
   }
 
   *#copyNext(): Procedure<void> {
-    assert(!this.#holdsLog && this.#resume === undefined, 'one snapshot is copied at a time')
+    assert(!this.#holdsLog && typeof this.#next !== 'function', 'one snapshot is copied at a time')
     const before = this.#copied
     this.#holdsLog = true
     try {
@@ -315,7 +314,7 @@ export class Replicator implements StoreReplica {
       // The next snapshot includes what this one has not read.
       this.#releaseLog()
       yield* pause(this.#context.host.clock, 100)
-      this.#isDue = true
+      this.#next = 'due'
     } finally {
       this.#releaseLog()
     }
@@ -337,7 +336,7 @@ export class Replicator implements StoreReplica {
     // A start that has failed may not have stored the gap in the offsets that its restore needs.
     const isClosed = this.#stopped !== undefined && this.#hasServed && this.#inheritedLeaseMs === 0
     const outputs = this.#outputs
-    const sendsHistory = !this.#hasSentHistory || isClosed || outputs !== this.#sentOutputs
+    const sendsHistory = isClosed || outputs !== this.#sentOutputs
     snapshots.take()
     for (let isLast = false; !isLast;) {
       const chunk = yield* snapshots.next(this.#isCurrent)
@@ -347,7 +346,6 @@ export class Replicator implements StoreReplica {
       const publish = isLast ? { ...snapshots.publish(), synced: durable, history } : undefined
       if (!(yield* this.#commit({ chunk, publish, isCurrent: !this.#isLagging && (isLast || this.#isCurrent) }))) return
     }
-    this.#hasSentHistory = true
     this.#sentOutputs = outputs
     this.#copied = end
   }
@@ -368,7 +366,7 @@ export class Replicator implements StoreReplica {
   *#beginRebuild(): Procedure<void> {
     if (!(yield* this.#commit({ isCurrent: false }))) return
     this.#rebuilds = false
-    this.#isDue = true
+    this.#next = 'due'
     this.#snapshots.forget()
     this.#isLagging ||= this.#snapshots.missingBytes > caughtUpBytes
     this.#store.progress()
@@ -377,18 +375,17 @@ export class Replicator implements StoreReplica {
   /** False: the copy is not as this process has left it. */
   *#commit(change: Omit<CopyChange, 'leaseMs'>): Procedure<boolean> {
     const { database, node, host } = this.#context
-    const position = this.#position
-    assert(position !== undefined && !this.#isFenced, 'only the holder of a copy commits to it')
+    assert(this.#ownership === 'held', 'only the holder of a copy commits to it')
     const { holder } = this.#owner
-    const commit = { node, holder, epoch: position.epoch, commit: ++position.commit, leaseMs: this.#leaseMs, ...change }
+    const commit = { node, holder, epoch: this.#epoch!, commit: ++this.#lastCommit, leaseMs: this.#leaseMs, ...change }
     const startMs = host.clock.now()
     // After an early claim, the successor waits no longer than this, whatever the lease is.
     const leaseEndMs = startMs + Math.min(commit.leaseMs, leaseMs.serving)
     // A commit can shorten the lease, also if its answer is lost.
     this.#leaseEndMs = Math.min(this.#leaseEndMs, leaseEndMs)
     if (!(yield* this.#ask<boolean>((done) => database.commit(commit, done)))) {
-      this.#position = undefined
-      this.#isDue = true
+      this.#ownership = 'unclaimed'
+      this.#next = 'due'
       return false
     }
     this.#leaseEndMs = leaseEndMs
@@ -425,7 +422,7 @@ export class Replicator implements StoreReplica {
   #checkEarlier(copy: Copy, epoch: number): void {
     const relation = this.#relationOf(copy)
     if (relation === 'contained' && copy.epoch < epoch) return
-    this.#isFenced = true
+    this.#ownership = 'fenced'
     const by = copy.standIn === undefined ? 'another process' : `node ${copy.standIn}`
     const text = `${by} has taken over the replica of "${this.#context.node}"`
     const isAhead = relation === 'contained' && (this.#context.folder.acknowledged ?? 0) > logEndOf(copy.files)
@@ -444,14 +441,12 @@ export class Replicator implements StoreReplica {
   }
 
   #continue(copy: Copy, isIdentical: boolean): void {
-    assert(
-      this.#position === undefined && !this.#isFenced,
-      'a copy is claimed only after its loss, and never by a replaced process',
-    )
-    this.#position = { epoch: copy.epoch, commit: copy.commit }
+    assert(this.#ownership === 'unclaimed', 'a copy is claimed only after its loss, and never by a replaced process')
+    this.#ownership = 'held'
+    this.#lastCommit = copy.commit
     this.#epoch = copy.epoch
     this.#claims++
-    this.#hasSentHistory = false
+    this.#sentOutputs = 'unsent'
     this.#isCurrent = copy.isCurrent
     this.#snapshots.continueCopy(copy, isIdentical)
   }
@@ -480,10 +475,9 @@ export class Replicator implements StoreReplica {
 
   /** Requests a snapshot. @returns a function that begins it, unless another one is being copied */
   #due(): Done<void> | undefined {
-    const resume = this.#resume
-    this.#isDue = true
-    this.#resume = undefined
-    return resume
+    const next = this.#next
+    this.#next = 'due'
+    return typeof next === 'function' ? next : undefined
   }
 
   #wake(): void {
