@@ -323,7 +323,7 @@ export class AbsentDestinations implements DestinationBacklog {
     const wanted = definition ? filtersOf(address, definition) : pendingFilters
     if (backlog && wanted) backlog.filters = wanted
     if (!directory.takesMessages(address)) {
-      const isRefused = definition !== undefined && !this.#broker.destinations.isExpected(address, definition)
+      const isRefused = definition !== undefined && !this.#broker.destinations.creation.isExpected(address, definition)
       const why = isRefused ? whyAbsent(address, definition) : undefined
       return wanted ? [{ address, filters: wanted, node: definition?.node, why, exists: false }] : []
     }

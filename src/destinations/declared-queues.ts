@@ -61,6 +61,7 @@ export class DeclaredQueues {
   /** A new temporary queue lasts as long as this connection. */
   endWith(peer: Peer, hosted: HostedDestination): void {
     hosted.creator = peer
+    hosted.shares.join(peer)
     this.#temporary.set(peer, (this.#temporary.get(peer) ?? new Set()).add(hosted))
   }
 
@@ -118,9 +119,8 @@ export class DeclaredQueues {
   /** Deletes the queues that have ended in this turn. */
   deleteEnded(): void {
     for (const hosted of this.#ended) {
-      const { address } = hosted.destination
       this.#ended.delete(hosted)
-      if (this.#destinations.hosted.get(address) === hosted) this.#destinations.delete(address)
+      if (this.#destinations.hosted.get(hosted.address) === hosted) this.#destinations.delete(hosted.address)
     }
   }
 

@@ -1,11 +1,12 @@
 import type { Message } from '../base/message/message.ts'
 import type { LossCounts, MessageLoss } from '../sessions/losses.ts'
 import type { RecoveredSession } from '../store/port.ts'
-import { destinationKey } from './address.ts'
 import type { Attachment, AttachRequest, Consumer } from './consumer.ts'
 import type { DeadLetters } from './dead-letters.ts'
 import type { Definition } from './definition.ts'
 import type { DispatchContext, Dispatcher } from './dispatch/dispatcher.ts'
+import { Fullness } from './full-queues.ts'
+import type { HostedDestination } from './hosted-destination.ts'
 import type { ArrivalTimes } from './log/arrival-times.ts'
 import { usedOffsets } from './log/gaps.ts'
 import { type LogOwner, MessageLog } from './log/message-log.ts'
@@ -13,7 +14,7 @@ import type { ProducerSequences } from './log/producer-sequences.ts'
 import { OutputPositions } from './output/positions.ts'
 import type { Quota } from '../base/quotas/quotas.ts'
 import type { StreamTransactions } from './stream/transactions.ts'
-import { keyOfSession } from './tables.ts'
+import { keyOfSession, type StoredOffset } from './tables.ts'
 import type { BacklogMemory } from './queue/backlog-memory.ts'
 import type { Formats } from '../payloads/formats/formats.ts'
 
@@ -24,14 +25,13 @@ export interface DestinationContext extends DispatchContext {
   readonly backlogMemory: BacklogMemory
 }
 
-/** What queues and streams have in common. */
+/** What queues, streams and buffers have in common. */
 export abstract class Destination<Kind extends Definition = Definition> implements LogOwner {
+  readonly address: string
   /** By priority. A stream has one. */
   readonly logs: MessageLog[] = []
   /** For the ledger, which counts the losses here. */
   readonly clientId: string
-  /** See `HostedDestination.shareOwner`, which sets it. */
-  shareOwner: string
   losses: LossCounts | undefined = undefined
   readonly keepsSenders: boolean = false
   readonly outputs: OutputPositions
@@ -45,13 +45,13 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   readonly #record: () => void
 
   constructor(
-    readonly address: string,
+    readonly host: HostedDestination,
     public definition: Kind,
     readonly context: DestinationContext,
   ) {
-    this.clientId = destinationKey(address)
-    this.shareOwner = address
-    this.outputs = new OutputPositions(context.tables.outputs, address)
+    this.address = host.address
+    this.clientId = host.clientId
+    this.outputs = new OutputPositions(context.tables.outputs, this.address)
     this.#record = context.tasks.create(() => this.#recordNow())
   }
 
@@ -66,6 +66,21 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   /** Messages since it was created. */
   get received(): number {
     return this.logs.reduce((sum, log) => sum + usedOffsets(log.gaps, 0, log.end), 0)
+  }
+
+  /** Whether it has a consumer. */
+  get isRead(): boolean {
+    return this.dispatchers.some(({ members }) => members.all.length > 0)
+  }
+
+  /** Whether it has messages that a consumer or an output may still need. */
+  get hasUnsent(): boolean {
+    return this.messages > 0
+  }
+
+  /** What all nodes are told while it is full. */
+  get fullness(): number {
+    return this.host.isTemporary ? Fullness.limit : Fullness.space
   }
 
   /** One for a queue, and one for each reader or group of a stream. */
@@ -90,8 +105,24 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
     return false
   }
 
-  /** A message was not added for lack of space. Called while its record is being written. */
-  countDropped(): void {}
+  /** A message is not added for lack of space. Called while its record is being written. @returns as `append` */
+  refuse(message: Message): false {
+    const { ledger } = this.context.queues
+    ledger.copies++
+    ledger.lose('queue-full', this, message)
+    return false
+  }
+
+  /** Called when it may have begun or ceased to take messages. */
+  announceShares(): void {}
+
+  /** Called after a start, with a unique id. */
+  beginRun(_id: string): void {}
+
+  /** Continues the deliveries of the node from which it has moved here. */
+  adoptProgress(_offsets: Iterable<readonly [string, StoredOffset]>): void {
+    for (const dispatcher of this.dispatchers) dispatcher.restoreFailures()
+  }
 
   /** Records all changes. */
   flush(): void {

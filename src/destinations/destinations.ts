@@ -1,34 +1,22 @@
 import type { Clock } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
-import { noSuchDestination, keptUntilDeleted, outputOfAddress, partitionIndex } from './address.ts'
 import { Bindings } from './bindings/bindings.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from './consumer.ts'
 import { checkTenantLimit, ConsumerFilters } from './consumers/consumer-filters.ts'
 import { ClientLimits } from './creation/client-limits.ts'
+import { Creation } from './creation/creation.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
-import type { FormerHosts } from './creation/former-hosts.ts'
-import { announceMs, MissingDestinations } from './creation/missing-destinations.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
-import { StreamVotes } from './creation/stream-votes.ts'
+import type { StreamVotes } from './creation/stream-votes.ts'
 import { DeclaredQueues } from './declared-queues.ts'
-import {
-  type ClientDefinition,
-  declarationOf,
-  type Definition,
-  type Definitions,
-  isTemporary,
-  queueDefaults,
-  streamDefaults,
-} from './definition.ts'
+import { declarationOf, type Definition, type Definitions, isTemporary } from './definition.ts'
 import { FormerFilters } from './former-filters.ts'
-import { rankedNodes } from '../base/util/hash.ts'
 import { ProducerSequences } from './log/producer-sequences.ts'
 import { LaterAttachment } from './later-attachment.ts'
-import { type StoredState, withLife } from './life/codec.ts'
-import { Life } from './life/life.ts'
+import type { StoredState } from './life/codec.ts'
 import { OutrankedParts } from './outranked-parts.ts'
 import { Moves } from './move/moves.ts'
 import { attachReader } from './stream/identity.ts'
@@ -37,9 +25,8 @@ import { SessionPositions } from './stream/session-positions.ts'
 import { addressOfKey, type DestinationOrigin, destinationPrefix } from './tables.ts'
 import type { Tasks } from '../base/util/tasks.ts'
 import type { RecoveredSession } from '../store/port.ts'
-import { anonymous } from '../base/quotas/quotas.ts'
 import type { GroupStarts } from './stream/group-starts.ts'
-import { type KafkaGroups, MessageStream } from './stream/stream.ts'
+import type { KafkaGroups } from './stream/stream.ts'
 import { StreamTransactions } from './stream/transactions.ts'
 import { destinationContext, type DestinationParts, spaceQuota } from './context.ts'
 import { Partitions } from './partitions/partitions.ts'
@@ -71,11 +58,11 @@ export class Destinations {
   readonly directory: Directory
   readonly consumerFilters: ConsumerFilters
   readonly clientLimits: ClientLimits
+  readonly creation: Creation
   readonly declared: DeclaredQueues
   readonly moves: Moves
   readonly pending: PendingStreams
   readonly voters: StreamVotes['voters']
-  readonly formerHosts: FormerHosts
   readonly earlyMessages: EarlyMessages
   readonly formerFilters: FormerFilters
   readonly bindings: Bindings
@@ -90,19 +77,12 @@ export class Destinations {
   /** With the buffers of outputs, and all partitions. */
   readonly configured: Definitions
   onTick = (): void => {}
-  /** Configured destinations may have been created or changed. */
-  onConfigured = (): void => {}
   readonly #parts: DestinationParts
   readonly #context: HostContext
   readonly #channel: Channel
   readonly #remote: RemoteDestinations
-  readonly #votes: StreamVotes
   readonly #positions: SessionPositions
-  /** Since when a configured destination is missing. */
-  readonly #missingSinceMs = new Map<string, number>()
-  readonly #missing: MissingDestinations
   readonly #outranked: OutrankedParts
-  #isRestored = false
   #ids = 0
   #rotation = this.hosted.values()
 
@@ -119,8 +99,7 @@ export class Destinations {
       linked: () => {
         this.directory.version++
         parts.absentDestinations.invalidate()
-        for (const { destination } of this.hosted.values())
-          if (destination instanceof MessageStream) destination.linked()
+        for (const { stream } of this.hosted.values()) stream?.linked()
       },
       unlinked: (node) => {
         this.declared.linkEnded(() => consumers.unlinked(node))
@@ -132,10 +111,8 @@ export class Destinations {
     this.self = channel.self
     this.directory = new Directory(channel, (kind, listener) => parts.cluster.channel(kind, listener), parts.fullQueues)
     this.directory.onChange((address) => parts.absentDestinations.changed(address))
-    this.#missing = new MissingDestinations(this)
     this.#outranked = new OutrankedParts(this, channel)
-    const votes = (this.#votes = new StreamVotes(parts, this.directory))
-    this.formerHosts = votes.formerHosts
+    const { votes } = (this.creation = new Creation(parts, this, channel))
     this.voters = votes.voters
     this.restored = new RestoredDestinations(parts, channel, this.directory, votes.ranges)
     const { cluster, store } = parts
@@ -144,7 +121,7 @@ export class Destinations {
     const isKept = (address: string): boolean => parts.absentDestinations.has(address)
     this.earlyMessages = new EarlyMessages(cluster, store, (address, node) => this.#mayKeepFor(address, node), isKept)
     this.pending = new PendingStreams(parts, votes, this.directory, (...stream) => this.declare(...stream, 'api'))
-    this.partitions = new Partitions(parts, this, () => this.#follow())
+    this.partitions = new Partitions(parts, this, () => this.creation.follow())
     this.configured = this.partitions.configured
     this.#configure(configured)
     const destinations = destinationContext(parts, channel)
@@ -182,7 +159,7 @@ export class Destinations {
     const moveContext = { ...this.#context, outputNodes, hosted: this.hosted, newId: () => this.#newId() }
     this.moves = new Moves(moveContext, (address) => this.configured.get(address))
     // Before the first client connects.
-    if (!parts.cluster.ready) parts.cluster.whenReady(() => this.#createConfigured())
+    if (!parts.cluster.ready) parts.cluster.whenReady(() => this.creation.createConfigured())
     parts.stored.onRestoreInSteps(destinationPrefix, (sessions) => this.#restore(sessions))
   }
 
@@ -209,58 +186,13 @@ export class Destinations {
 
   #configure(inFile = this.partitions.inFile): void {
     this.partitions.configure(inFile)
-    this.#follow([...this.hosted.keys()])
-  }
-
-  /** Applies the changes of the file and of the layouts. @param also further addresses to review */
-  #follow(also: readonly string[] = []): void {
-    const addresses = [...new Set([...also, ...this.partitions.expand()])]
-    if (!this.#isRestored) return
-    for (const address of addresses) this.#followDefinition(address)
-    if (this.partitions.isChanged) this.#follow(addresses)
-    else this.#createConfigured(addresses)
-  }
-
-  #followDefinition(address: string): void {
-    const hosted = this.hosted.get(address)
-    const definition = this.configured.get(address)
-    // The configured queue must be stored, so it is created anew.
-    if (definition !== undefined && hosted?.isTemporary) return void this.delete(address)
-    if (hosted === undefined) return
-    const { origin } = hosted.state
-    const wasInFile = origin === 'configuration' && outputOfAddress(address) === undefined
-    if (definition !== undefined) hosted.update({ definition, ...this.partitions.originOf(address) })
-    else if (wasInFile) hosted.update({ origin: 'api' })
-    if (wasInFile && hosted.state.origin !== origin && partitionIndex(address) === 0)
-      this.#parts.host.log.warn({ address }, keptUntilDeleted(hosted.state.definition.kind))
+    this.creation.follow([...this.hosted.keys()])
   }
 
   /** Creates a destination on this node, or changes it. In a cluster, a new one must have been granted by `StreamVotes`. */
   declare(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
-    const hosted = this.#declare(address, definition, origin, owner)
-    if (this.partitions.isChanged) this.#follow()
-    return hosted
-  }
-
-  #declare(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
-    const known = this.hosted.get(address)
-    known?.update({ definition, origin })
-    return known ?? this.#create(address, definition, origin, owner)
-  }
-
-  #declareConfigured(address: string, definition: Definition): void {
-    const { origin, owner } = this.partitions.originOf(address)
-    this.#declare(address, definition, origin, owner)
-  }
-
-  #create(address: string, definition: Definition, origin: DestinationOrigin, owner?: string): HostedDestination {
-    const createdSeconds = Math.floor(this.clock.wall() / 1000)
-    const range = definition.kind === 'stream' && this.#votes.ranges.next(address)
-    if (!isTemporary(definition)) this.earlyMessages.created(address)
-    const state = withLife({ definition, origin, owner, createdSeconds, ...range }, Life.created)
-    const hosted = this.#host(address, state, [])
-    if (!hosted.isTemporary) this.formerHosts.end(address)
-    this.#reserveOffsets(hosted)
+    const hosted = this.creation.declare(address, definition, origin, owner)
+    if (this.partitions.isChanged) this.creation.follow()
     return hosted
   }
 
@@ -268,16 +200,10 @@ export class Destinations {
   delete(address: string): boolean {
     this.moves.cancel(address)
     const hosted = this.hosted.get(address)
-    // Another part may go on using offsets.
-    if (hosted?.destination instanceof MessageStream && this.directory.nodesOf(address).length === 1)
-      this.#votes.ranges.deleted(address, hosted.state.generation ?? 0, hosted.destination.log.end)
-    // The client of a queue that is not durable declares it on another node when this one stops.
-    const isKept = hosted && !hosted.isTemporary && declarationOf(hosted.state.definition)?.isDurable !== false
-    if (isKept && hosted.life.is('current')) this.formerHosts.deleted(address)
+    this.creation.deleted(address, hosted)
     if (hosted) this.declared.deleted(hosted)
     hosted?.delete()
     this.earlyMessages.deleted(address)
-    this.#missingSinceMs.delete(address)
     return this.hosted.delete(address)
   }
 
@@ -298,26 +224,10 @@ export class Destinations {
     else store.whenDurable(store.sync(), recorded)
   }
 
-  /** Asks the other nodes whether this one may create a destination. @param then gets the reason of a refusal */
-  requestCreation(address: string, then: (why: string | undefined) => void): void {
-    this.#votes.request(address, false, then)
-  }
-
-  /** The node that creates a destination. All nodes select the same one, so that it is not created twice. */
-  creatorOf(address: string): string {
-    const named = this.#parts.cluster.alone ? undefined : this.configured.get(address)?.node
-    return this.formerHosts.of(address)[0] ?? named ?? this.#candidates(address)[0]!
-  }
-
-  /** Whether the cluster has the nodes to create a configured destination, and has not lost it a moment ago. */
-  isExpected(address: string, { node }: Definition): boolean {
-    if (this.#missing.wasSeenElsewhere(address)) return false
-    return node === undefined ? this.#votes.reachesMajority() : node === this.self || this.#parts.cluster.isMember(node)
-  }
-
   /** The node that has a destination, or else the one that is known to create it next. */
   holderOf(address: string): string | undefined {
-    return this.directory.nodesOf(address)[0] ?? this.formerHosts.of(address)[0] ?? this.#votes.claimantOf(address)
+    const { votes } = this.creation
+    return this.directory.nodesOf(address)[0] ?? votes.formerHosts.of(address)[0] ?? votes.claimantOf(address)
   }
 
   /** Whether consumers and changes must wait for a move from or to this node. */
@@ -336,9 +246,9 @@ export class Destinations {
   }
 
   tick(nowMs: number): void {
-    this.#votes.tick(nowMs)
+    this.creation.votes.tick(nowMs)
     this.partitions.tick(nowMs)
-    this.#createConfigured()
+    this.creation.createConfigured()
     this.pending.tick(nowMs)
     if (this.#parts.cluster.ready) this.earlyMessages.tick()
     this.formerFilters.tick()
@@ -349,7 +259,7 @@ export class Destinations {
       if (!hosted.life.allows('serve')) continue
       hosted.correctCreation(wallMs)
       hosted.checkRank()
-      this.#reserveOffsets(hosted)
+      this.creation.reserveOffsets(hosted)
       hosted.tick(nowMs)
       if (this.declared.awaitsConsumer(hosted, this.#channel)) hosted.markUsed()
       if (hosted.isAbandoned(nowMs)) this.#deleteAbandoned(hosted)
@@ -385,10 +295,10 @@ export class Destinations {
     if (this.hosted.has(address) || this.moves.has(address) || this.#parts.cluster.alone)
       return this.#attachNow(consumer, request, attached)
     this.#check(request)
-    this.#definitionFor(request)
+    this.creation.definitionFor(request)
     const later = new LaterAttachment(attached)
     this.clock.endOfTurn(() =>
-      this.#votes.request(address, this.configured.get(address)?.node === this.self, (why) =>
+      this.creation.votes.request(address, this.configured.get(address)?.node === this.self, (why) =>
         later.begin(() => {
           if (why === undefined || this.hosted.has(address)) return this.#attachNow(consumer, request, attached)
           throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} cannot be created now: ${why}`)
@@ -405,20 +315,17 @@ export class Destinations {
     const known = this.hosted.get(address)
     if (known) this.declared.checkAccess(known, request)
     // Until the old node has deleted its copy, that may still become the stream, with other messages at the newest offsets.
-    const isCopied = known?.destination instanceof MessageStream && this.directory.isCopied(address)
+    const isCopied = known?.stream && this.directory.isCopied(address)
     if (isCopied || this.isMoving(address)) {
       // During a move, a consumer tries again with each tick.
       this.clock.endOfTurn(() => consumer.detached(Detached.interrupted))
       return new LaterAttachment(attached)
     }
-    const hosted = known ?? this.declare(address, ...this.#definitionFor(request))
-    const { destination } = hosted
-    const stream = destination instanceof MessageStream ? destination : undefined
+    const hosted = known ?? this.declare(address, ...this.creation.definitionFor(request))
+    const { destination, stream } = hosted
     const id = stream && hosted.state.id
     const [attachment, offset] = stream
-      ? this.#positions.attach(stream, request, () =>
-          attachReader(this.#parts, this.#context, stream, hosted.state, consumer, request),
-        )
+      ? this.#positions.attach(stream, request, () => attachReader(this.#parts, stream, consumer, request))
       : destination.attach(consumer, request)
     hosted.markUsed()
     const { store } = this.#parts
@@ -438,33 +345,11 @@ export class Destinations {
     return definition && this.consumerFilters.check(request, definition)?.slice(0, maxWarningChars)
   }
 
-  /** The arguments of `declare` for a destination that a consumer needs. @throws MqttError */
-  #definitionFor(request: AttachRequest): readonly [Definition, DestinationOrigin, string | undefined] {
-    const { address, create: filter, owner = anonymous } = request
-    const { limits } = this.#parts
-    const configured = this.configured.get(address)
-    if (this.#mayBeOnUnknownNode(configured))
-      throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} may be on a node that is down`)
-    if (configured !== undefined && this.directory.nodesOf(address).length === 0) {
-      const { origin, owner } = this.partitions.originOf(address)
-      if (!this.#missing.wasSeenElsewhere(address)) return [configured, origin, owner]
-      throw new MqttError(Reason.unspecifiedError, 'MQTT-3.9.3', `${address} is being created again; subscribe again`)
-    }
-    if (filter === undefined) throw noSuchDestination(address)
-    this.clientLimits.checkNode(request)
-    // With `reject`, a subscriber could stop all publishers of a topic.
-    const defaults: ClientDefinition = address.startsWith('$queue/')
-      ? { ...queueDefaults, overflow: 'drop-oldest' }
-      : streamDefaults
-    return [{ ...defaults, filter, maxBytes: limits.clientQueueBytes }, 'client', owner]
-  }
-
-  #deleteAbandoned({ destination }: HostedDestination): void {
+  #deleteAbandoned({ destination, stream }: HostedDestination): void {
     const { address, messages } = destination
     const why = 'a queue or stream that a client has created is deleted: nobody has read it for limits.unusedSeconds'
     if (declarationOf(destination.definition) === undefined) this.#parts.host.log.warn({ address, messages }, why)
-    if (!(destination instanceof MessageStream))
-      for (let count = 0; count < messages; count++) destination.lose('expired', undefined)
+    if (!stream) for (let count = 0; count < messages; count++) destination.lose('expired', undefined)
     this.delete(address)
   }
 
@@ -472,51 +357,7 @@ export class Destinations {
   #ownerOf(name: string): string {
     const [, group, ...address] = name.split('/')
     const hosted = this.hosted.get(name) ?? this.hosted.get(address.join('/'))
-    const reader = hosted?.destination instanceof MessageStream ? hosted.destination.group(group!) : undefined
-    return reader?.owner ?? hosted?.shareOwner ?? name
-  }
-
-  #createConfigured(addresses: Iterable<string> = this.#missing.addresses): void {
-    const { alone, ready } = this.#parts.cluster
-    for (const address of addresses) {
-      const definition = this.#missing.review(address) ? this.configured.get(address) : undefined
-      if (definition === undefined) this.#missingSinceMs.delete(address)
-      if (definition === undefined || this.moves.has(address) || !this.partitions.mayCreate(address)) continue
-      const { node } = definition
-      const [former] = this.formerHosts.of(address)
-      // At once, because messages for it can come with the first link.
-      if (former !== undefined && this.formerHosts.isOnlyHere(address)) {
-        this.#declareConfigured(address, definition)
-        continue
-      }
-      if (!alone) this.#votes.mayBeCreatedBy(address, node)
-      if (this.earlyMessages.keepersOf(address).length > 0) continue
-      const isOwn = ready && (former ?? node ?? this.self) === this.self
-      const isMissing = isOwn && !this.#missing.wasSeenElsewhere(address) && !this.#mayBeOnUnknownNode(definition)
-      // The nodes before this one may not have the destination in their configuration.
-      const waitMs =
-        isMissing && (former ?? node) === undefined ? this.#candidates(address).indexOf(this.self) * announceMs : 0
-      if (!this.#hasHeldFor(address, isMissing, waitMs) && !alone) continue
-      if (alone) this.#declareConfigured(address, definition)
-      else if (!this.#votes.has(address))
-        this.#votes.request(address, node !== undefined, (why) => {
-          if (why === undefined && this.configured.get(address) === definition)
-            this.#declareConfigured(address, definition)
-          this.#follow()
-        })
-    }
-    if (this.partitions.isChanged) this.#follow()
-    else this.onConfigured()
-  }
-
-  /** The other nodes must know how far its offsets may go if it is lost with this node. */
-  #reserveOffsets(hosted: HostedDestination): void {
-    const { destination, state } = hosted
-    if (!(destination instanceof MessageStream) || this.#parts.cluster.alone) return
-    const { ranges } = this.#votes
-    const { generation = 0 } = state
-    ranges.reserve(destination.address, generation, destination.log.end)
-    if (hosted.life.is('newest') && ranges.of(destination.address)!.generation > generation) hosted.advance('supersede')
+    return hosted?.stream?.group(group!)?.owner ?? hosted?.shareOwner ?? name
   }
 
   /** Messages that wait for an unreachable node with a part of the destination are kept if that node is evicted. */
@@ -526,27 +367,8 @@ export class Destinations {
     return !this.#parts.cluster.ready || !nodes.includes(host) || isAway || this.#parts.absentDestinations.has(address)
   }
 
-  /** A second part would get the messages that other nodes also store for the first one. */
-  #mayBeOnUnknownNode(definition: Definition | undefined): boolean {
-    return definition?.node !== this.self && !this.#channel.knowsAll()
-  }
-
-  /** Whether a condition has been true for some time. */
-  #hasHeldFor(address: string, condition: boolean, ms: number): boolean {
-    const nowMs = this.#parts.now()
-    const sinceMs = this.#missingSinceMs.get(address) ?? nowMs
-    const isOver = condition && nowMs - sinceMs >= ms
-    if (condition && !isOver) this.#missingSinceMs.set(address, sinceMs)
-    else this.#missingSinceMs.delete(address)
-    return isOver
-  }
-
-  #candidates(address: string): string[] {
-    if (this.configured.get(address)?.partitions !== undefined) return this.partitions.candidatesFor(address)
-    return rankedNodes([this.self, ...this.#channel.nodes()], address)
-  }
-
-  #host(address: string, state: StoredState, sessions: readonly RecoveredSession[]): HostedDestination {
+  /** Opens a new or stored destination. */
+  host(address: string, state: StoredState, sessions: readonly RecoveredSession[]): HostedDestination {
     const context = isTemporary(state.definition) ? this.declared.temporaryContext() : this.#context
     const hosted = new HostedDestination(address, { ...state, id: state.id ?? this.#newId() }, context, sessions)
     this.hosted.set(address, hosted)
@@ -566,24 +388,24 @@ export class Destinations {
       const own = byAddress.get(address)!
       restored.set(
         address,
-        state.arrival ? this.moves.restoreArrival(address, state, own) : this.#host(address, state, own),
+        state.arrival ? this.moves.restoreArrival(address, state, own) : this.host(address, state, own),
       )
     }
     for (const [key, offset] of [...tables.offsets]) {
-      const stream = restored.get(addressOfKey(key))?.destination
-      if (stream instanceof MessageStream) stream.restoreReader(key, offset)
+      const stream = restored.get(addressOfKey(key))?.stream
+      if (stream) stream.restoreReader(key, offset)
       else tables.offsets.delete(key)
     }
     this.bindings.restore(tables.bindings, restored)
     ProducerSequences.restore(tables.producers, tables.producers, (at) => restored.get(at)?.destination.producers)
     StreamTransactions.restore(tables, (at) => restored.get(at)?.destination.transactions)
     for (const hosted of this.hosted.values()) this.moves.restoreDeparture(hosted)
-    for (const hosted of restored.values()) hosted?.beginRun(this.#newId())
+    for (const hosted of restored.values()) hosted?.destination.beginRun(this.#newId())
     yield* this.restored.begin(restored.values())
-    this.#votes.restore()
+    this.creation.votes.restore()
     this.pending.restore()
     this.declared.deleteTransient()
-    this.#isRestored = true
+    this.creation.restored()
     this.#configure()
   }
 }

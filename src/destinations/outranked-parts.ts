@@ -1,7 +1,5 @@
 import type { Channel } from '../coordination/port/channel.ts'
-import { OutputBuffer } from './buffer/output-buffer.ts'
 import { announceMs } from './creation/missing-destinations.ts'
-import type { Destination } from './destination.ts'
 import type { HostedDestination } from './hosted-destination.ts'
 import type { Directory } from './remote/directory.ts'
 
@@ -35,7 +33,7 @@ export class OutrankedParts {
       if (nowMs - sinceMs >= announceMs) this.#retire(hosted)
       else this.#sinceMs.set(hosted, sinceMs)
     } else if (life.is('retired') && !isOutranked) hosted.advance('reinstate')
-    else if (life.is('retired') && isSpent(destination)) this.#own.delete(destination.address)
+    else if (life.is('retired') && !destination.hasUnsent) this.#own.delete(destination.address)
   }
 
   /** Waits first for the messages that other nodes accepted before they knew the new host: those come only here. */
@@ -46,8 +44,4 @@ export class OutrankedParts {
         hosted.advance('retire')
     })
   }
-}
-
-function isSpent(destination: Destination): boolean {
-  return destination instanceof OutputBuffer ? !destination.hasUnsent : destination.messages === 0
 }

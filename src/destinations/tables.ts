@@ -109,7 +109,7 @@ export interface DestinationState {
   readonly formerFilters?: readonly FormerFilter[] | undefined
   /** For the buffer of a stored output: see `BufferDefinition.lineage`. */
   readonly lineage?: string | undefined
-  /** For a buffer: see `HostedDestination.beginRun`. */
+  /** For a buffer: see `OutputBuffer.beginRun`. */
   readonly runs?: readonly { readonly first: number; readonly id: string }[] | undefined
   readonly arrival?: ArrivalState | undefined
   /** The move that was decided, and that the new node has not confirmed yet. */

@@ -3,7 +3,6 @@ import { bufferAddress, outputOfAddress } from '../destinations/address.ts'
 import type { OutputBufferDefinition } from '../destinations/definition.ts'
 import type { Destinations } from '../destinations/destinations.ts'
 import type { HostedDestination } from '../destinations/hosted-destination.ts'
-import type { OutputBuffer } from '../destinations/buffer/output-buffer.ts'
 import { OutputClaim } from '../destinations/output/output-nodes.ts'
 import { convertBridgeTables } from './older-formats/bridge-tables.ts'
 import { StateTopics } from './state-topics.ts'
@@ -98,7 +97,7 @@ export class OutputScheduler {
     const destinations = this.#destinations
     this.#configured = definitions
     this.#updateInstances(true)
-    destinations.onConfigured = () => this.#followSources()
+    destinations.creation.onConfigured = () => this.#followSources()
     this.#configureBuffers(true)
     for (const [name, source] of this.#running) if (this.#hostedOf(name) !== source.hosted) this.#stop(source)
     destinations.onTick = () => this.#tick()
@@ -144,7 +143,7 @@ export class OutputScheduler {
   }
 
   stop(): void {
-    this.#destinations.onTick = this.#destinations.onConfigured = () => {}
+    this.#destinations.onTick = this.#destinations.creation.onConfigured = () => {}
     for (const source of this.#running.values()) this.#stop(source)
   }
 
@@ -401,13 +400,13 @@ export class OutputScheduler {
 
   /** While another node has the output, the buffer goes on filling, and moves there. */
   #closeRemoved({ name, hosted }: StoredSource): void {
-    const { state, destination } = hosted
-    const definition = state.definition as OutputBufferDefinition
+    const { state, buffer } = hosted
+    const { definition } = buffer!
     const isWanted = !this.#definitions.has(name) && this.#destinations.outputNodes.nodesOf(name).length > 0
     if (isWanted || !hosted.life.allows('serve')) return
     if (!this.#definitions.has(name)) this.#changes.leave(name, undefined)
     else if (this.#changes.isBoundElsewhere(name, this.addressOf(name)) && definition.filters.length > 0) return
-    const { log, outputs, hasUnsent } = destination as OutputBuffer
+    const { log, outputs, hasUnsent } = buffer!
     // A database may lose the confirmed messages, so they stay for `keep`.
     const isKept = this.#definitions.has(name) && outputs.of(name).periods !== undefined && log.messages > 0
     const awaitsMore = this.#definitions.has(name) && state.formerFilters !== undefined

@@ -1,5 +1,4 @@
 import type { Broker } from '../broker/broker.ts'
-import { OutputBuffer } from '../destinations/buffer/output-buffer.ts'
 import { asBuffer } from '../base/message/bytes.ts'
 import { Message } from '../base/message/message.ts'
 import {
@@ -284,8 +283,8 @@ export class TopicSink implements Sink {
     const result = publishing.submit('output', message)
     const isFull = result instanceof MqttError && result.isTemporary === true
     if (!isFull || !fullQueues.exceedsShare(message)) return result
-    const source = this.#context.buffer?.hosted.destination
-    if (!(source instanceof OutputBuffer) || source.definition.overflow !== 'reject') return result
+    const source = this.#context.buffer?.hosted.buffer
+    if (source?.definition.overflow !== 'reject') return result
     const { clock } = this.#context.host
     const endMs = clock.now() + maxHoldMs
     const lasts = (): boolean => clock.now() < endMs && fullQueues.exceedsShare(message)

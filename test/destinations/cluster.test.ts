@@ -29,7 +29,7 @@ describe('creation', () => {
 
   test('a subscription is refused if the node fails before it has created the queue', () => {
     const cluster = new DestinationCluster('ab')
-    const creator = cluster.machine('a').broker.destinations.creatorOf(queue)
+    const creator = cluster.machine('a').broker.destinations.creation.creatorOf(queue)
     const client = cluster.client(creator === 'a' ? 'b' : 'a', 'consumer')
     client.subscribe(`${queue}/t/#`)
     cluster.crash(creator)
@@ -103,7 +103,7 @@ describe('a change of `node`', () => {
 describe('deletion', () => {
   test.each([queue, stream])('of %s lasts, and consumers continue when it is created again', (address) => {
     const cluster = new DestinationCluster('ab')
-    const creator = cluster.machine('a').broker.destinations.creatorOf(address)
+    const creator = cluster.machine('a').broker.destinations.creation.creatorOf(address)
     const other = creator === 'a' ? 'b' : 'a'
     const consumer = cluster.consume(other, `${address}/t/#`, { acks: false })
     cluster.withSmallTail(address).send(other, numbers(0, 5))

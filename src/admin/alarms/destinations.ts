@@ -6,9 +6,7 @@ import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { Dispatcher } from '../../destinations/dispatch/dispatcher.ts'
 import type { Member } from '../../destinations/dispatch/member.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
-import { MessageStream } from '../../destinations/stream/stream.ts'
 import { isUnreachable } from '../cluster/control.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import { graceMs } from './node.ts'
@@ -51,19 +49,16 @@ export class DestinationAlarms {
 
   *problems(nowMs: number, nodes: readonly NodeStatus[]): Generator<AlarmCause> {
     for (const hosted of this.#destinations.hosted.values()) {
-      const { destination } = hosted
+      const { address, queue, stream, buffer } = hosted
       // Buffers have the alarms of their outputs.
-      if (destination.definition.kind === 'buffer') continue
-      if (hosted.isFull) yield full(hosted)
-      if (destination instanceof WorkQueue && hasOverdue(destination.dispatcher))
-        yield* stalled(destination.dispatcher, destination.address, undefined)
-      if (destination instanceof WorkQueue && destination.definition.ackSeconds >= unlimited)
-        for (const member of destination.dispatcher.members.all)
-          if (isSilent(member, nowMs)) yield silentConsumer(member, destination.address)
-      if (!(destination instanceof MessageStream)) continue
-      for (const reader of destination.readers) {
-        this.#countMissed(reader, destination.address)
-        if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, destination.address, reader.group)
+      if (hosted.isFull && !buffer) yield full(hosted)
+      if (queue && hasOverdue(queue.dispatcher)) yield* stalled(queue.dispatcher, address, undefined)
+      if (queue && queue.definition.ackSeconds >= unlimited)
+        for (const member of queue.dispatcher.members.all)
+          if (isSilent(member, nowMs)) yield silentConsumer(member, address)
+      for (const reader of stream?.readers ?? []) {
+        this.#countMissed(reader, address)
+        if (hasOverdue(reader.dispatcher)) yield* stalled(reader.dispatcher, address, reader.group)
       }
     }
     yield* this.#uncopiedParts(nowMs)
@@ -74,7 +69,7 @@ export class DestinationAlarms {
   *#uncopiedParts(nowMs: number): Generator<AlarmCause> {
     const { hosted, partitions } = this.#destinations
     const sources = [...hosted.values()]
-      .filter(({ destination }) => destination instanceof MessageStream && destination.isFetched)
+      .filter(({ stream }) => stream?.isFetched)
       .flatMap((one) => (partitions.returned.awaitedBy(one).length > 0 ? one.destination.address : []))
     for (const source of this.#uncopied.of(sources, nowMs))
       for (const node of partitions.returned.awaitedBy(hosted.get(source)!))
@@ -108,7 +103,9 @@ export class DestinationAlarms {
     for (const source of this.#withoutNode.of(missing, nowMs)) {
       const [host] = directory.nodesOf(source)
       const node = host ?? configured.get(source)!.node
-      const fate = this.#destinations.isExpected(source, configured.get(source)!) ? 'are kept for it' : 'are refused'
+      const fate = this.#destinations.creation.isExpected(source, configured.get(source)!)
+        ? 'are kept for it'
+        : 'are refused'
       const where = node === undefined ? 'has no node' : `is configured for node ${node}, which has not created it`
       yield {
         alarm: 'no-node',
@@ -123,10 +120,10 @@ export class DestinationAlarms {
   }
 }
 
-function full({ destination, usedUpShare, state }: HostedDestination): AlarmCause {
+function full({ destination, stream, shares: { usedUp }, state }: HostedDestination): AlarmCause {
   const { address: source, rejects } = destination
-  const remedies = destination instanceof MessageStream ? fullStreamRemedies : fullQueueRemedies
-  const remedy = rejects || usedUpShare === undefined ? remedies.ownLimit : `${usedUpShare}: ${remedies.share}`
+  const remedies = stream ? fullStreamRemedies : fullQueueRemedies
+  const remedy = rejects || usedUp === undefined ? remedies.ownLimit : `${usedUp}: ${remedies.share}`
   return {
     alarm: 'limit',
     reason: 'queue-full',

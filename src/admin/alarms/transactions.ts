@@ -1,6 +1,5 @@
 import { ownerText, tenantOfOwner, userOfOwner } from '../../base/quotas/quotas.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
-import { MessageStream } from '../../destinations/stream/stream.ts'
 import type { OpenTransaction } from '../../destinations/stream/transactions.ts'
 import { type AlarmCause, shortened } from './alarm.ts'
 
@@ -14,8 +13,7 @@ const longSeconds = 30
 export function* transactionAlarms({ hosted }: Destinations, wallMs: number): Generator<AlarmCause> {
   const named = new Set<string>()
   for (const { destination } of hosted.values()) {
-    if (!(destination instanceof MessageStream)) continue
-    for (const transaction of destination.transactions.open) {
+    for (const transaction of destination.transactions?.open ?? []) {
       const { owner, id, first, sinceMs } = transaction
       if (first === undefined || wallMs - sinceMs < longSeconds * 1000 || named.has(owner + id)) continue
       named.add(owner + id)

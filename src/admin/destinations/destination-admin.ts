@@ -121,10 +121,10 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
   async deletePartitions(name: string, isConfigured: boolean): Promise<void> {
     this.#refuseConfigured(name, isConfigured)
     refuseStalled(this.services.store)
-    const { partitions, directory, formerHosts } = this.services.destinations
+    const { partitions, directory, creation } = this.services.destinations
     const addresses = partitions.addressesOf(this.addressOf(name))
     partitions.delete(this.addressOf(name))
-    await new Promise<void>((resolve) => formerHosts.whenTried(resolve))
+    await new Promise<void>((resolve) => creation.votes.formerHosts.whenTried(resolve))
     await this.#until(
       () => addresses.every((one) => directory.nodesOf(one).length === 0),
       `${name} is deleted, but some nodes have not removed their partitions yet`,
@@ -160,8 +160,8 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
     // The node that has it moves it.
     if (nodes.length > 0 && named !== undefined && (this.kind === 'stream' || destinations.moves.reaches(named)))
       return nodes
-    const [former] = nodes.length === 0 ? destinations.formerHosts.of(this.addressOf(name)) : []
-    const last = former ?? named ?? nodes.at(-1) ?? destinations.creatorOf(this.addressOf(name))
+    const [former] = nodes.length === 0 ? destinations.creation.votes.formerHosts.of(this.addressOf(name)) : []
+    const last = former ?? named ?? nodes.at(-1) ?? destinations.creation.creatorOf(this.addressOf(name))
     return [...nodes.filter((node) => node !== last), last]
   }
 
@@ -240,7 +240,7 @@ export class DestinationAdmin<Kind extends Destination = Destination> {
       return messages
     })
     // So the next request can create it on any node.
-    await new Promise<void>((resolve) => destinations.formerHosts.whenTried(resolve))
+    await new Promise<void>((resolve) => destinations.creation.votes.formerHosts.whenTried(resolve))
     await this.#effective(undefined)
     return count
   }

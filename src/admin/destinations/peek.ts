@@ -7,7 +7,7 @@ import type { OpenMessage } from '../../destinations/dispatch/lane.ts'
 import type { LogEntry } from '../../destinations/log/tail.ts'
 import { publisherFactsIn } from '../../base/message/origin.ts'
 import type { Destination } from '../../destinations/destination.ts'
-import { WorkQueue } from '../../destinations/queue/work-queue.ts'
+import type { WorkQueue } from '../../destinations/queue/work-queue.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import { contentOf, expiryField } from '../messages/messages.ts'
 import { malformed } from '../http/problem.ts'
@@ -52,10 +52,10 @@ export class PeekedItems {
   readonly #deliveryOf: ReturnType<typeof deliveriesOf> | undefined
   #bytes = 0
 
-  constructor(clock: Clock, destination: Destination, query: PeekQuery) {
+  constructor(clock: Clock, { host }: Destination, query: PeekQuery) {
     this.#clock = clock
     this.#query = query
-    this.#deliveryOf = destination instanceof WorkQueue ? deliveriesOf(destination) : undefined
+    this.#deliveryOf = host.queue && deliveriesOf(host.queue)
   }
 
   get isFull(): boolean {

@@ -9,16 +9,16 @@ import { timeText } from '../../base/platform/host.ts'
 import type { PendingStream } from '../../destinations/creation/pending-streams.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { StreamReader } from '../../destinations/stream/reader.ts'
-import { MessageStream } from '../../destinations/stream/stream.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { ClientDefinition, Definition } from '../../destinations/definition.ts'
 import { declarationField, shownBinding } from './amqp.ts'
 
 export function summaryOf(hosted: HostedDestination, node: string): SourceSummary {
-  const { destination, state, life } = hosted
+  const { destination, stream, state, life } = hosted
   const { address, definition, messages, bytes } = destination
   const readers = [...destination.dispatchers]
   // Readers without a group are temporary. Counters that included them could decrease.
-  const permanent = destination instanceof MessageStream ? groupsOf(destination).map((one) => one.dispatcher) : readers
+  const permanent = stream ? groupsOf(stream).map((one) => one.dispatcher) : readers
   return {
     name: baseAddress(address).slice(address.indexOf('/') + 1),
     node,
@@ -49,16 +49,13 @@ function filtersOf(definition: Definition): Pick<SourceSummary, 'filter' | 'filt
 }
 
 export function detailsOf(hosted: HostedDestination, node: string): SourceDetails {
-  const { destination, state } = hosted
+  const { destination, stream, state } = hosted
   const members = [...destination.dispatchers].flatMap((dispatcher) => [...dispatcher.attached])
   return {
     ...summaryOf(hosted, node),
     createdAt: timeText(state.createdSeconds * 1000),
     storedBytes: destination.logs.reduce((bytes, log) => bytes + log.storedBytes, 0),
-    ...(destination instanceof MessageStream && {
-      firstOffset: destination.offsetOf('earliest'),
-      nextOffset: destination.log.end,
-    }),
+    ...(stream && { firstOffset: stream.offsetOf('earliest'), nextOffset: stream.log.end }),
     settings: settingsOf(state.definition as ClientDefinition),
     ...(hosted.bindings.size > 0 && { bindings: [...hosted.bindings].slice(0, maxBindings).map(shownBinding) }),
     clients: members.slice(0, maxConsumers).map(({ request, inFlight, window }) => ({
@@ -95,6 +92,10 @@ export function groupSummaryOf(stream: MessageStream, reader: StreamReader): Gro
   return { group, offset, lag, consumers: stream.membersOf(reader), inFlight, acknowledged, redelivered }
 }
 
+export function largestLag(stream: MessageStream): number {
+  return groupsOf(stream).reduce((most, group) => Math.max(most, groupSummaryOf(stream, group).lag), 0)
+}
+
 /** Undefined: it is the only one. */
 export function partitionOf({ partitions }: Destinations, address: string): number | undefined {
   return partitions.countOf(baseAddress(address)) > 1 ? partitionIndex(address) : undefined
@@ -117,10 +118,7 @@ export function withPartition<Summary extends SourceSummary>(
     bindingCount: _bindingCount,
     ...counts
   } = summaryOf(hosted, summary.node)
-  const lag =
-    destination instanceof MessageStream
-      ? groupsOf(destination).reduce((most, one) => Math.max(most, groupSummaryOf(destination, one).lag), 0)
-      : destination.messages
+  const lag = hosted.stream ? largestLag(hosted.stream) : destination.messages
   const partitionCount = all.partitions.countOf(baseAddress(destination.address))
   return { ...summary, partitionCount, partitions: [{ partition, ...counts, lag }] }
 }

@@ -1,9 +1,8 @@
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { MessageStream } from '../../destinations/stream/stream.ts'
 import type { HostedOutput } from '../../outputs/control.ts'
 import { processUsage } from '../../base/platform/process/process-stats.ts'
 import { type Commits, commitsBetween, commitsOf } from '../dashboard/live-sample.ts'
-import { groupsOf, groupSummaryOf } from '../destinations/stats.ts'
+import { largestLag } from '../destinations/stats.ts'
 import type { LoopDelays } from '../metrics/loop-delays.ts'
 import type { ScrapedNode } from '../metrics/scrape.ts'
 
@@ -99,20 +98,18 @@ export function destinationSubject(hosted: HostedDestination): HistorySubject {
   return { kinds: destinationKinds, identity: hosted, read: () => destinationValues(hosted) }
 }
 
-function destinationValues({ destination, life }: HostedDestination): number[] | undefined {
+function destinationValues({ destination, stream, life }: HostedDestination): number[] | undefined {
   // Two nodes have its messages during a move.
   if (!life.is('settled')) return undefined
-  let [acknowledged, redelivered, consumers, inFlight, lag] = [0, 0, 0, 0, 0]
+  let [acknowledged, redelivered, consumers, inFlight] = [0, 0, 0, 0]
   for (const dispatcher of destination.dispatchers) {
     acknowledged += dispatcher.acknowledged
     redelivered += dispatcher.redelivered
     consumers += dispatcher.members.all.length
     inFlight += dispatcher.inFlight
   }
-  if (destination instanceof MessageStream)
-    for (const group of groupsOf(destination)) lag = Math.max(lag, groupSummaryOf(destination, group).lag)
   const { received, messages, bytes } = destination
-  return [received, acknowledged, redelivered, messages, bytes, consumers, inFlight, lag]
+  return [received, acknowledged, redelivered, messages, bytes, consumers, inFlight, stream ? largestLag(stream) : 0]
 }
 
 export function outputSubject(output: HostedOutput): HistorySubject {

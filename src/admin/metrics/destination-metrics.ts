@@ -3,7 +3,7 @@ import { sum } from '../api/units.ts'
 import { baseAddress } from '../../destinations/address.ts'
 import type { Destinations } from '../../destinations/destinations.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { MessageStream } from '../../destinations/stream/stream.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
 import { groupsOf, groupSummaryOf, partitionOf, summaryOf } from '../destinations/stats.ts'
 import { isShortLived } from '../destinations/amqp.ts'
 import { type Metric, metricsFrom } from './metric.ts'
@@ -27,9 +27,7 @@ export function destinationStats(hosted: readonly HostedDestination[], all: Dest
     .sort((a, b) => b.destination.messages - a.destination.messages)
     // Only operators define partitions, and a sum needs them all.
     .filter(({ destination }, rank) => rank < maxLabels || partitionOf(all, destination.address) !== undefined)
-  const lags = largest.flatMap(({ destination }) =>
-    destination instanceof MessageStream ? lagsOf(destination, partitionOf(all, destination.address)) : [],
-  )
+  const lags = largest.flatMap(({ stream }) => (stream ? lagsOf(stream, partitionOf(all, stream.address)) : []))
   const groups = new Set([...new Set(lags.sort((a, b) => b[1] - a[1]).map(([group]) => group))].slice(0, maxLabels))
   return {
     destinations: largest.map((one) => [

@@ -104,7 +104,7 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
       return shareUsedUp(owner, `tenants.${tenant.name}.subscriptions`)
     const before = this.#exchanges.has(binding.exchange) ? [] : this.#filtersBefore(binding.exchange)
     // Other users may have bound the queue too.
-    const own = Math.min(this.#hosted.jointUse.bindingBytes, sessions.sessionQuota.of(owner))
+    const own = Math.min(this.#hosted.shares.jointUse.bindingBytes, sessions.sessionQuota.of(owner))
     return sessions.sessionMemory.refuseGrowth(
       owner,
       this.#hosted.isTemporary,
@@ -117,14 +117,13 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     const key = bindingKey(binding)
     if (this.#bindings.has(key)) return
     const { address, context } = this.#hosted.destination
-    const { parts, counts } = this.#context
     const tenant = this.#tenant()
     this.#bindings.set(key, { binding, tenant })
     if (!context.tables.bindings.has(`${address}/${key}`)) context.tables.bindings.set(`${address}/${key}`, binding)
     if (tenant) tenant.subscriptions++
-    counts.take(binding.owner, 1)
-    parts.sessions.sessionMemory.take(binding.owner, this.#hosted.isTemporary, sizeOf(binding), this.#hosted.holder)
-    this.#hosted.jointUse.bindingBytes += sizeOf(binding)
+    this.#context.counts.take(binding.owner, 1)
+    this.#hosted.shares.takeMemory(binding.owner, sizeOf(binding))
+    this.#hosted.shares.jointUse.bindingBytes += sizeOf(binding)
     this.#follow(binding, 1)
   }
 
@@ -133,13 +132,12 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     const { binding, tenant } = this.#bindings.get(key) ?? {}
     if (binding === undefined) return
     const { address, context } = this.#hosted.destination
-    const { parts, counts } = this.#context
     this.#bindings.delete(key)
     context.tables.bindings.delete(`${address}/${key}`)
     if (tenant) tenant.subscriptions--
-    counts.release(binding.owner, 1)
-    parts.sessions.sessionMemory.release(binding.owner, this.#hosted.isTemporary, sizeOf(binding), this.#hosted.holder)
-    this.#hosted.jointUse.bindingBytes -= sizeOf(binding)
+    this.#context.counts.release(binding.owner, 1)
+    this.#hosted.shares.releaseMemory(binding.owner, sizeOf(binding))
+    this.#hosted.shares.jointUse.bindingBytes -= sizeOf(binding)
     this.#follow(binding, -1)
   }
 
@@ -170,18 +168,11 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
   }
 
   #setFiltersBefore(bound: BoundExchange, filters: readonly string[]): void {
-    const { sessionMemory } = this.#context.parts.sessions
+    const { shares } = this.#hosted
     for (const filter of filters) this.#count(filter, true, 1)
     for (const filter of bound.filtersBefore) this.#count(filter, true, -1)
-    if (filters.length > 0)
-      sessionMemory.take(bound.owner, this.#hosted.isTemporary, filtersSize(filters), this.#hosted.holder)
-    if (bound.filtersBefore.length > 0)
-      sessionMemory.release(
-        bound.owner,
-        this.#hosted.isTemporary,
-        filtersSize(bound.filtersBefore),
-        this.#hosted.holder,
-      )
+    if (filters.length > 0) shares.takeMemory(bound.owner, filtersSize(filters))
+    if (bound.filtersBefore.length > 0) shares.releaseMemory(bound.owner, filtersSize(bound.filtersBefore))
     bound.filtersBefore = filters
   }
 

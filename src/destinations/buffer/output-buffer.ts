@@ -5,7 +5,7 @@ import type { Quotas } from '../../base/quotas/quotas.ts'
 import { noSuchDestination, outputOfAddress } from '../address.ts'
 import type { OutputBufferDefinition } from '../definition.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
-import type { FullQueues } from '../full-queues.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
 import { ArrivalTimes } from '../log/arrival-times.ts'
 import { type MessageLog, sizeOf } from '../log/message-log.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
@@ -13,17 +13,7 @@ import type { LogSegment } from '../log/segment.ts'
 import { BufferShares } from './shares.ts'
 import type { ShareStatus } from './share-status.ts'
 
-/** What a buffer needs from the node that has it. */
-export interface BufferHost {
-  readonly fullQueues: FullQueues
-  /** Whether the space for queues and streams is nearly used up. */
-  isSpaceShort(): boolean
-  /** What is left of the buffer's share of that space. */
-  spareBytes(): number
-  /** False: the buffer is deleted, retired, or a copy that is still arriving. */
-  takesMessages(): boolean
-  publishShare(status: ShareStatus, isValid: boolean): void
-}
+const maxRuns = 256
 
 /**
  * `$output/NAME`: the messages of one output, with their publishers. It has no consumers, and no topic.
@@ -39,9 +29,7 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
   readonly shares: BufferShares
   /** Applies the limits at the end of the turn. */
   readonly trim: () => void
-  sizeChanged = (): void => {}
   readonly #name: string
-  readonly #host: BufferHost
   /** What the nodes were told is left of the shares, by its JSON. */
   #announced: ReadonlyMap<string, ShareStatus> = new Map()
   #isDeleted = false
@@ -51,24 +39,25 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
   #dueMs = 0
 
   constructor(
-    address: string,
+    host: HostedDestination,
     definition: OutputBufferDefinition,
     context: DestinationContext & { readonly quotas: Quotas },
     sessions: readonly RecoveredSession[],
-    host: BufferHost,
   ) {
-    super(address, definition, context)
+    super(host, definition, context)
+    const { address } = host
+    const { directory, parts } = host.context
     this.#name = outputOfAddress(address)!
-    this.#host = host
     this.log = this.addLog(sessions)
     this.arrivals = new ArrivalTimes(address, this.log, context)
     this.shares = new BufferShares(this.log, context.quotas, () => this.#sharedBytes)
     this.shares.onLeftChanged = () => this.announceShares()
     this.shares.onFull = (user, isFull) => {
-      for (const filter of this.definition.filters) host.publishShare({ type: 'usedUp', address, filter, user }, isFull)
+      for (const filter of this.definition.filters)
+        directory.publishShare({ type: 'usedUp', address, filter, user }, isFull)
     }
     if (this.log.messages > 0)
-      host.fullQueues.awaitCount(address, {
+      parts.fullQueues.awaitCount(address, {
         filters: () => this.definition.filters,
         isUncounted: () => !this.#isDeleted && this.#refuses && this.shares.isUncounted,
       })
@@ -76,7 +65,7 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
     this.trim = context.tasks.create(() => {
       const reads = this.shares.update(this.#confirmed, this.#refuses)
       if (this.#removeOldest() || reads) this.trim()
-      this.sizeChanged()
+      host.checkFull()
       if (this.#confirmed !== confirmed) this.announceShares()
       confirmed = this.#confirmed
     })
@@ -89,7 +78,7 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
     return log.bytes - shares.excessBytes >= maxBytes && this.#refuses && log.seek(0) >= this.#confirmed
   }
 
-  get hasUnsent(): boolean {
+  override get hasUnsent(): boolean {
     return this.log.seek(this.#confirmed) < this.log.end
   }
 
@@ -102,8 +91,21 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
     return this.shares.isFullFor(message, this.#refuses)
   }
 
-  override countDropped(): void {
+  override refuse(message: Message): false {
     this.#newlyDropped++
+    return super.refuse(message)
+  }
+
+  /**
+   * Names the messages that it gets after a start. The store may be a backup, whose next offsets have been used for other messages,
+   * here or on another node.
+   */
+  override beginRun(id: string): void {
+    const { log } = this
+    const runs = (this.host.state.runs ?? []).filter(
+      ({ first }, at, all) => log.seek(first) < Math.min(all[at + 1]?.first ?? Infinity, log.end),
+    )
+    this.host.update({ runs: [...runs, { first: log.end, id }].slice(-maxRuns) })
   }
 
   append(message: Message): boolean {
@@ -143,19 +145,19 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
   }
 
   /** Tells all nodes what is left of the shares, so that they can refuse a large message before they acknowledge it. */
-  announceShares(): void {
+  override announceShares(): void {
     const { address, definition, shares } = this
-    const host = this.#host
-    const isChecked = this.#refuses && host.takesMessages()
-    if (isChecked) host.fullQueues.localShares.set(address, shares)
-    else host.fullQueues.localShares.delete(address)
+    const { directory, parts } = this.host.context
+    const isChecked = this.#refuses && this.host.takesMessages
+    if (isChecked) parts.fullQueues.localShares.set(address, shares)
+    else parts.fullQueues.localShares.delete(address)
     const statuses = (isChecked ? shares.left : []).flatMap((left) =>
       definition.filters.map((filter): ShareStatus => ({ type: 'left', address, filter, ...left })),
     )
     const before = this.#announced
     this.#announced = new Map(statuses.map((status) => [JSON.stringify(status), status]))
-    for (const [key, status] of this.#announced) if (!before.has(key)) host.publishShare(status, true)
-    for (const [key, status] of before) if (!this.#announced.has(key)) host.publishShare(status, false)
+    for (const [key, status] of this.#announced) if (!before.has(key)) directory.publishShare(status, true)
+    for (const [key, status] of before) if (!this.#announced.has(key)) directory.publishShare(status, false)
   }
 
   override delete(): void {
@@ -182,7 +184,9 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
   /** What the users divide. A copy that is still arriving has no limit. */
   get #sharedBytes(): number {
     const { maxBytes } = this.definition
-    return maxBytes === undefined ? Infinity : Math.min(maxBytes, this.log.bytes + Math.max(0, this.#host.spareBytes()))
+    const { space } = this.host.shares
+    if (maxBytes === undefined || space === undefined) return maxBytes ?? Infinity
+    return Math.min(maxBytes, this.log.bytes + Math.max(0, space.limit - space.used))
   }
 
   /** True: there is more to do. */
@@ -190,7 +194,7 @@ export class OutputBuffer extends Destination<OutputBufferDefinition> {
     const { log, arrivals } = this
     const { maxBytes = Infinity, keepSeconds = Infinity } = this.definition
     const confirmed = this.#confirmed
-    const keepMs = this.#host.isSpaceShort() ? 0 : keepSeconds * 1000
+    const keepMs = this.host.shares.isSpaceShort() ? 0 : keepSeconds * 1000
     const { nowMs } = arrivals
     let steps = 0
     for (let offset = log.seek(0); steps < stepsPerRun && offset < log.end; offset = log.seek(offset), steps++) {

@@ -233,7 +233,7 @@ class PartitionFeed {
     }
     if (nodes.length === 0 && create === undefined && !destinations.configured.has(address))
       return opened(noSuchDestination(address))
-    if (nodes.length === 0) this.#linkTo(destinations.creatorOf(address), this.request)
+    if (nodes.length === 0) this.#linkTo(destinations.creation.creatorOf(address), this.request)
     for (const node of nodes) {
       const { start, positions } = before === undefined ? this.request : before.#resumptionAt(node)
       this.#linkTo(node, { ...this.request, start, positions, create: undefined })

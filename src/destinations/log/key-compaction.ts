@@ -20,7 +20,7 @@ export const keyEntryBytes = 110
 const defaultTombstoneMs = 86_400_000
 
 interface CompactedDestination {
-  readonly shareOwner: string
+  readonly host: { readonly shareOwner: string }
   readonly definition: { readonly key: string; readonly kafka?: KafkaRules | undefined }
   readonly arrivals: ArrivalTimes | undefined
   readonly context: { readonly compactionKeys: Quota }
@@ -102,22 +102,22 @@ export class KeyCompaction {
   }
 
   #count(bytes: number): void {
-    const { shareOwner, context } = this.#destination
+    const { host, context } = this.#destination
     const before = this.#keyBytes
     this.#keyBytes += bytes
-    if (this.#keyBytes > 0) context.compactionKeys.take(shareOwner, this.#keyBytes)
+    if (this.#keyBytes > 0) context.compactionKeys.take(host.shareOwner, this.#keyBytes)
     if (before > 0) context.compactionKeys.release(this.#owner, before)
-    this.#owner = shareOwner
+    this.#owner = host.shareOwner
   }
 
   #replace({ offset, atMs, message }: LogEntry): void {
-    const { shareOwner, context, arrivals, definition } = this.#destination
+    const { host, context, arrivals, definition } = this.#destination
     const key = compactionKeyOf(message, this.#keyOf)
     if (key === undefined) return
     const earlier = this.#latest.get(key)
     if (earlier === undefined) {
       this.#forgetRemoved()
-      if (this.#latest.size >= maxKeys || context.compactionKeys.refuse(shareOwner, keyEntryBytes + key.length)) {
+      if (this.#latest.size >= maxKeys || context.compactionKeys.refuse(host.shareOwner, keyEntryBytes + key.length)) {
         this.#hasSkipped = true
         return
       }

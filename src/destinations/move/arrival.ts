@@ -12,7 +12,6 @@ import { Life } from '../life/life.ts'
 import { type LogOwner, MessageLog, sizeOf } from '../log/message-log.ts'
 import { offsetPageCodec } from '../log/offset-set.ts'
 import { ProducerSequences } from '../log/producer-sequences.ts'
-import { MessageStream } from '../stream/stream.ts'
 import { isHeldSession, type MoveAttempt } from '../tables.ts'
 import type { MoveStep } from './frames.ts'
 import { batchBytes, type MoveContext, repeatMs, sendStep } from './protocol.ts'
@@ -140,7 +139,7 @@ export class DestinationArrival implements LogOwner {
       if (!this.#state.tryAdvance('barrierPassed')) return
       const hosted = this.#parts?.hosted ?? this.#create(offer)
       const { trimmedTo, unusedMs } = offer.state
-      if (hosted.destination instanceof MessageStream) hosted.destination.trimmedTo = trimmedTo ?? 0
+      if (hosted.stream) hosted.stream.trimmedTo = trimmedTo ?? 0
       hosted.markUsed(unusedMs)
       hosted.advance('hold', { trimmedTo, unusedMs })
       this.#context.bindings.adopt(hosted, offer.bindings ?? [])
@@ -220,9 +219,7 @@ export class DestinationArrival implements LogOwner {
     for (const [key, row] of rows.producers ?? []) tables.producers.set(key, row)
     ProducerSequences.restore(tables.producers, rows.producers ?? [], () => destination.producers)
     destination.arrivals?.adopt(periods!)
-    if (destination instanceof MessageStream) {
-      for (const [key, row] of rows.offsets) destination.restoreReader(key, row)
-    } else for (const dispatcher of destination.dispatchers) dispatcher.restoreFailures()
+    destination.adoptProgress(rows.offsets)
     // The state is the last record: a crash before it discards the copy.
     destination.flush()
     this.#parts!.held.flush()

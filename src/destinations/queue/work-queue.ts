@@ -2,7 +2,7 @@ import type { Message } from '../../base/message/message.ts'
 import type { MessageLoss } from '../../sessions/losses.ts'
 import type { RecoveredSession } from '../../store/port.ts'
 import { type Attachment, type AttachRequest, type Consumer, Detached } from '../consumer.ts'
-import type { QueueDefinition, Strategy } from '../definition.ts'
+import { deadLettersRefused, type QueueDefinition, type Strategy } from '../definition.ts'
 import { Dispatcher } from '../dispatch/dispatcher.ts'
 import type { DiscardReason } from '../dispatch/failure.ts'
 import type { DispatchPolicy } from '../dispatch/policy.ts'
@@ -14,6 +14,8 @@ import { KeyCompaction } from '../log/key-compaction.ts'
 import type { LogOwner, MessageLog } from '../log/message-log.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
+import { Fullness } from '../full-queues.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
 import { keyOfSession } from '../tables.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
 import type { LogEntry } from '../log/tail.ts'
@@ -21,6 +23,7 @@ import { shortTail } from './backlog-memory.ts'
 import { QueueExpiry } from './expiry.ts'
 import { laneCount, laneOf, leastLanes, takesTurns } from './priority.ts'
 import { QueueLetters } from './letters.ts'
+import { RefusedLetters } from './refused-letters.ts'
 import { type Waiting, waitingIn } from './waiting.ts'
 
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
@@ -31,24 +34,26 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   readonly dispatcher: Dispatcher
   keyOf!: KeyOf
   turns: PriorityTurns | undefined = undefined
-  /** Called when `rejects` may have changed. */
-  sizeChanged = (): void => {}
+  /** See `deadLettersRefused`, which is too slow for each message. */
+  #deadLettersRefused = false
+  #refusedLetters: RefusedLetters | undefined = undefined
   #compaction: KeyCompaction | undefined = undefined
   readonly letters = new QueueLetters(this)
   readonly #expiry = new QueueExpiry(this)
   /** `Dispatcher.acknowledged` at the last tick. */
   #syncedAcks = 0
+  #knownPulls = 0
 
   constructor(
-    address: string,
+    host: HostedDestination,
     definition: QueueDefinition,
     context: DestinationContext,
     sessions: readonly RecoveredSession[],
   ) {
-    super(address, definition, context)
+    super(host, definition, context)
     this.dispatcher = new Dispatcher([], this, context)
     const hadPriorities = sessions.some(
-      (session) => Number(keyOfSession(session).slice(address.length).split('/')[2]) >= leastLanes(definition),
+      (session) => Number(keyOfSession(session).slice(this.address.length).split('/')[2]) >= leastLanes(definition),
     )
     this.#addLanes(hadPriorities ? laneCount(definition) : leastLanes(definition), sessions)
     this.configure(definition)
@@ -56,6 +61,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
 
   configure(definition: QueueDefinition): void {
     this.definition = definition
+    this.#deadLettersRefused = deadLettersRefused(definition)
     this.keyOf = keyFunction(definition.key)
     if (definition.priorities) this.#addLanes(laneCount(definition), [])
     this.turns = takesTurns(definition) ? (this.turns ?? new PriorityTurns(this.dispatcher.lanes)) : undefined
@@ -82,6 +88,31 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     if (this.definition.overflow !== 'reject' || !this.#exceedsLimits(1, 1)) return false
     const room = this.#roomOfConsumers()
     return room <= this.ready && this.#exceedsLimits(1 - room, 1)
+  }
+
+  override get fullness(): number {
+    if (this.#deadLettersRefused) return Fullness.deadLetters
+    return this.rejects ? Fullness.limit : super.fullness
+  }
+
+  /** A message from another queue or a delayed exchange has no publisher who could send it again, so it becomes a dead letter. */
+  override refuse(message: Message): false {
+    const { hasDeaths, isOfDelayedExchange, refusedBy } = message.origin
+    const isWanted = this.#deadLettersRefused
+    const isLetter = refusedBy.length > 0 ? isWanted || hasDeaths || isOfDelayedExchange : isWanted && this.host.isFull
+    if (!isLetter) return super.refuse(message)
+    this.context.queues.ledger.copies++
+    this.context.queues.ledger.delivered++
+    this.#refusedLetters ??= new RefusedLetters(this)
+    this.#refusedLetters.add(message)
+    return false
+  }
+
+  /** Whether a client has asked for a single message since the last call. */
+  wasPulled(): boolean {
+    const before = this.#knownPulls
+    this.#knownPulls = this.dispatcher.pulls.count
+    return this.#knownPulls !== before
   }
 
   append(message: Message): boolean {
@@ -219,7 +250,7 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
     // In the same commit as the letters, so that a start does not send them again.
     if (this.letters.hasPassedOn) super.flush()
     this.letters.hasPassedOn = false
-    this.sizeChanged()
+    this.host.checkFull()
   }
 
   /** Messages in flight do not count. The arguments are what would be added. */

@@ -2,7 +2,6 @@ import type { BrokerServices } from '../../peers/broker-services.ts'
 import { Message } from '../../base/message/message.ts'
 import { propertyName } from '../../base/message/added-properties.ts'
 import type { Attachment, AttachRequest, Consumer } from '../consumer.ts'
-import type { HostContext } from '../hosted-destination.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { DestinationState } from '../tables.ts'
 import { isLostInRestore } from './start.ts'
@@ -16,17 +15,16 @@ const restartProperty = Uint8Array.of(...propertyName('stream-restarted'), 0, 1,
 /** Continues the position of a reader, or tells it that the stream is not the one that it has read. */
 export function attachReader(
   parts: Pick<BrokerServices, 'clock' | 'host' | 'events'>,
-  { directory, knownReaders }: HostContext,
   stream: MessageStream,
-  state: DestinationState,
   consumer: Consumer,
   asked: AttachRequest,
 ): readonly [Attachment, number] {
   const { address, client, group, resets } = asked
-  const isWhole = directory.partsOf(address) <= 1
+  const { state, context } = stream.host
+  const isWhole = context.directory.partsOf(address) <= 1
   const key = stream.offsetKeyOf(asked)
   const known = stream.storedReader(key)
-  const hasLostOffset = isWhole && key !== undefined && !known && knownReaders.hasReadOther(key, state.id ?? '')
+  const hasLostOffset = isWhole && key !== undefined && !known && stream.host.hasLostOffset(key)
   const { request, isNew } = placeReader(asked, state, hasLostOffset, parts.clock.wall())
   const isRestarted = isNew && isWhole
   const isUntold = known !== undefined && known.offset === known.restartOffset && (group !== undefined || !resets)

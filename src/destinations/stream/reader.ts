@@ -143,7 +143,7 @@ export class StreamReader implements DispatchPolicy {
   }
 
   get copiesEnd(): number | undefined {
-    return this.#stream.copies?.end
+    return this.#stream.host.state.copies?.end
   }
 
   keyOf(message: Message): string {

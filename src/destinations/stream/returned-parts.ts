@@ -15,7 +15,7 @@ import { batchBytes } from '../move/protocol.ts'
 import { both, offsetRanges } from '../shapes.ts'
 import type { OffsetRange } from '../tables.ts'
 import { OwnKeys } from './own-keys.ts'
-import { MessageStream } from './stream.ts'
+import type { MessageStream } from './stream.ts'
 
 type CopyStep =
   | { readonly type: 'request'; readonly next: Readonly<Record<string, number>> }
@@ -36,8 +36,6 @@ const copyFrame = json(
   ),
 )
 type CopyFrame = ValueOf<typeof copyFrame>
-
-type HostedStream = HostedDestination & { readonly destination: MessageStream }
 
 interface Copying {
   requestAtMs: number
@@ -84,34 +82,29 @@ export class ReturnedParts {
 
   frame(node: string, reader: RecordReader): void {
     const frame = copyFrame.read(reader)
-    const hosted = this.#destinations.hosted.get(frame.address)
-    if (hosted === undefined || this.#destinations.partitions.isDeletedOn(node, frame.address)) return
-    if (frame.type === 'request') this.#answer(node, hosted, frame.next[hosted.state.id!] ?? 0)
-    else if (frame.type === 'moved') this.#removeMoved(hosted, frame)
-    else if (
-      frame.type === 'batch' &&
-      this.#takesCopies(hosted) &&
-      frame.from === (hosted.state.copies?.next[frame.id] ?? 0)
-    )
-      this.#receive(node, hosted, frame.id, reader)
+    const stream = this.#destinations.hosted.get(frame.address)?.stream
+    if (stream === undefined || this.#destinations.partitions.isDeletedOn(node, frame.address)) return
+    const { id, copies } = stream.host.state
+    if (frame.type === 'request') this.#answer(node, stream, frame.next[id!] ?? 0)
+    else if (frame.type === 'moved') this.#removeMoved(stream, frame)
+    else if (frame.type === 'batch' && this.#takesCopies(stream.host) && frame.from === (copies?.next[frame.id] ?? 0))
+      this.#receive(node, stream, frame.id, reader)
   }
 
-  #holdersOf({ destination: { address } }: HostedDestination): string[] {
+  #holdersOf({ address }: HostedDestination): string[] {
     const { directory, self } = this.#destinations
     const [first, ...others] = directory.nodesOf(address)
     return first === self ? others.filter((node) => directory.isRetiredOn(node, address)) : []
   }
 
   /** A move sends the state at its beginning, and relies on both nodes getting each message. */
-  #takesCopies(hosted: HostedDestination): hosted is HostedStream {
-    const { destination, life } = hosted
+  #takesCopies({ address, stream, life }: HostedDestination): boolean {
     const { moves, directory } = this.#destinations
-    if (!(destination instanceof MessageStream) || !life.allows('take-direct-message')) return false
-    if (destination.address === transactionsAddress) return false
-    return !moves.has(destination.address) && !directory.isCopied(destination.address)
+    if (!stream || !life.allows('take-direct-message') || address === transactionsAddress) return false
+    return !moves.has(address) && !directory.isCopied(address)
   }
 
-  #request(node: string, { destination: { address }, state }: HostedDestination, copying: Copying): void {
+  #request(node: string, { address, state }: HostedDestination, copying: Copying): void {
     copying.requestAtMs = this.#parts.clock.now() + repeatMs
     const { id = '', firstOffsets: [end] = [], gaps = [] } = state
     if (end !== undefined) this.#send(node, { type: 'moved', address, id, end, gaps })
@@ -119,23 +112,22 @@ export class ReturnedParts {
   }
 
   /** A backup from before a move has messages that the current part has too, or has removed by compaction. What is left is another part. */
-  #removeMoved(hosted: HostedDestination, { id, end, gaps }: Extract<CopyFrame, { type: 'moved' }>): void {
-    const { destination, state, life } = hosted
-    if (!(destination instanceof MessageStream) || !life.is('retired') || state.id !== id) return
-    const { log } = destination
+  #removeMoved(stream: MessageStream, { id, end, gaps }: Extract<CopyFrame, { type: 'moved' }>): void {
+    const { state, life } = stream.host
+    if (!life.is('retired') || state.id !== id) return
+    const { log } = stream
     const [lostFrom = end] = gaps.find(([, to]) => !log.gaps.some((own) => own[1] === to)) ?? []
     // After a gap that the operator chose too small, new messages have offsets that the current part has used too.
     const [newFrom = end] = (life.is('restored') && log.gaps.at(-1)) || []
-    destination.trim(Math.min(end, lostFrom, newFrom))
-    destination.flush()
-    if (log.messages > 0) hosted.update({ id: `${id}/${this.#destinations.self}/${log.end}` })
+    stream.trim(Math.min(end, lostFrom, newFrom))
+    stream.flush()
+    if (log.messages > 0) stream.host.update({ id: `${id}/${this.#destinations.self}/${log.end}` })
   }
 
-  #answer(node: string, { destination, state, life }: HostedDestination, from: number): void {
-    if (!(destination instanceof MessageStream) || !life.is('retired')) return
-    const { address, log } = destination
+  #answer(node: string, { address, log, host }: MessageStream, from: number): void {
+    if (!host.life.is('retired')) return
     const nowMs = this.#parts.clock.now()
-    this.#send(node, { type: 'batch', address, id: state.id!, from }, (writer) => {
+    this.#send(node, { type: 'batch', address, id: host.state.id!, from }, (writer) => {
       let [bytes, count] = [0, 0]
       const end = log.committed.stableEnd
       for (let offset = log.committed.seek(from, end); offset < end; offset = log.committed.seek(offset + 1, end)) {
@@ -148,8 +140,8 @@ export class ReturnedParts {
     })
   }
 
-  #receive(node: string, hosted: HostedStream, id: string, reader: RecordReader): void {
-    const stream = hosted.destination
+  #receive(node: string, stream: MessageStream, id: string, reader: RecordReader): void {
+    const hosted = stream.host
     const copying = this.#copying.get(hosted)
     if (copying === undefined) return
     if (reader.left === 0) {
@@ -159,18 +151,17 @@ export class ReturnedParts {
     }
     copying.complete.delete(node)
     const keys = (copying.keys = stream.definition.compact ? (copying.keys ?? new OwnKeys(stream)) : undefined)
-    if (hosted.isSpaceShort() || keys?.isFull) return
+    if (hosted.shares.isSpaceShort() || keys?.isFull) return
     if (keys?.catchUp() === false) return this.#request(node, hosted, copying)
-    this.#append(hosted, id, reader, keys)
+    this.#append(stream, id, reader, keys)
     stream.whenRecorded(() => this.#request(node, hosted, copying))
   }
 
-  #append(hosted: HostedStream, id: string, reader: RecordReader, keys: OwnKeys | undefined): void {
+  #append(stream: MessageStream, id: string, reader: RecordReader, keys: OwnKeys | undefined): void {
     const { store, topics, clock } = this.#parts
-    const stream = hosted.destination
     const body = new MessageReader()
     const batch: Message[] = []
-    const next = { ...hosted.state.copies?.next }
+    const next = { ...stream.host.state.copies?.next }
     while (reader.left > 0) {
       next[id] = reader.varint() + 1
       const message = body.overBody(reader.buffer, reader.at, reader.end).message(topics, -clock.now())
@@ -183,7 +174,7 @@ export class ReturnedParts {
     const bytes = batch.reduce((sum, message) => sum + sizeOf(message), stream.copied.bytes)
     store.atomically(() => {
       for (const message of batch) if (stream.append(message)) store.endMessage(message)
-      hosted.update({ copies: { next, end: stream.log.end, messages, bytes } })
+      stream.host.update({ copies: { next, end: stream.log.end, messages, bytes } })
     })
   }
 

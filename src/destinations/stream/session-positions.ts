@@ -5,7 +5,7 @@ import type { AttachRequest } from '../consumer.ts'
 import type { Destinations } from '../destinations.ts'
 import type { GroupStarts } from './group-starts.ts'
 import type { StreamReader } from './reader.ts'
-import { MessageStream } from './stream.ts'
+import type { MessageStream } from './stream.ts'
 
 type PositionParts = Pick<BrokerServices, 'cluster' | 'sessions'>
 
@@ -86,8 +86,8 @@ export class SessionPositions {
   }
 
   *#findOrphans(): Iterator<void> {
-    for (const { destination: stream } of this.#destinations.hosted.values()) {
-      if (stream instanceof MessageStream)
+    for (const { stream } of this.#destinations.hosted.values()) {
+      if (stream)
         for (const reader of stream.readers) {
           if (!this.#orphans.has(reader) && this.#isOrphan(reader))
             this.#orphans.set(reader, { stream, sinceMs: this.#destinations.clock.now() })
@@ -121,10 +121,9 @@ export class SessionPositions {
       this.#starts.setSession(`${base}/client/${session.clientId}`, creationId, undefined)
       // In a cluster it may be an older copy of a session that continues on another node.
       for (let index = 0; cluster.alone && index < Math.max(1, partitions.countOf(base)); index++) {
-        const stream = hosted.get(partitionAddress(base, index))?.destination
-        if (!(stream instanceof MessageStream)) continue
-        const reader = stream.storedReader(`${stream.address}/client/${session.clientId}`)
-        if (reader) stream.removeReader(reader)
+        const stream = hosted.get(partitionAddress(base, index))?.stream
+        const reader = stream?.storedReader(`${stream.address}/client/${session.clientId}`)
+        if (reader) stream!.removeReader(reader)
       }
     }
   }

@@ -11,6 +11,7 @@ import { ProducerSequences } from '../log/producer-sequences.ts'
 import { segmentBytes, segmentOffsets } from '../log/segment-content.ts'
 import { keyFunction, type KeyOf } from '../message-key.ts'
 import { Destination, type DestinationContext } from '../destination.ts'
+import type { HostedDestination } from '../hosted-destination.ts'
 import { storedUnusedMs } from '../unused-time.ts'
 import type { OffsetCommit, PartCopies, StoredOffset } from '../tables.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
@@ -20,6 +21,7 @@ import { anonymous, type Quota, type Quotas } from '../../base/quotas/quotas.ts'
 import { namedHolder } from '../../base/quotas/holder-uses.ts'
 import { partitionIndex } from '../address.ts'
 import { isKafkaTopic } from '../kafka-topic.ts'
+import { isTombstone } from '../../payloads/formats/kafka-record.ts'
 import { MiB } from '../../base/util/units.ts'
 import { sizeOfCommit } from './pending-offsets.ts'
 import { FetchPositions } from './fetch-positions.ts'
@@ -70,16 +72,10 @@ export class MessageStream extends Destination<StreamDefinition> {
   keyOf!: KeyOf
   /** Its index. Undefined: the stream has only one. */
   partition: number | undefined = undefined
-  /** Called when a stored offset is added or removed, but not when the stream is deleted. */
-  storedChanged = (_key: string, _isStored: boolean): void => {}
   /** For a compacted stream: retention or a user has deleted the messages before this offset. Later gaps come from compaction. */
-  trimmedTo = 0
-  saveTrimmed = (_offset: number): void => {}
-  /** Whether the disk or the share of its owner is nearly full. */
-  isSpaceShort = (): boolean => false
+  trimmedTo = this.host.state.trimmedTo ?? 0
   /** A Kafka client has read it since the start or move. */
   isFetched = false
-  copies: PartCopies | undefined = undefined
   /** Readers whose offset is stored, by the key of the row. */
   readonly #stored = new Map<string, StreamReader>()
   /** The end of its log when this node started, or last got a link to another one. */
@@ -94,17 +90,17 @@ export class MessageStream extends Destination<StreamDefinition> {
   #trimDueMs = 0
 
   constructor(
-    address: string,
+    host: HostedDestination,
     definition: StreamDefinition,
     context: StreamContext,
     sessions: readonly RecoveredSession[],
   ) {
-    super(address, definition, context)
+    super(host, definition, context)
     this.#context = context
     this.#offsets = context.quotas.unlisted(`the ${maxStoredOffsets} offsets of a stream`, () => maxStoredOffsets)
     this.log = this.addLog(sessions)
-    this.arrivals = new ArrivalTimes(address, this.log, context)
-    this.producers = new ProducerSequences(address, context)
+    this.arrivals = new ArrivalTimes(this.address, this.log, context)
+    this.producers = new ProducerSequences(this.address, context)
     this.transactions = new StreamTransactions(this, context)
     this.#maintain = context.tasks.create(() => {
       const isCompacting = this.#compaction?.step(this.arrivals.nowMs) === true
@@ -115,7 +111,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   /** A consumer is attached, or may come back to its stored offset. */
-  get isRead(): boolean {
+  override get isRead(): boolean {
     for (const { group, dispatcher } of this.readers)
       if (group === undefined || dispatcher.members.all.length > 0) return true
     return false
@@ -123,7 +119,7 @@ export class MessageStream extends Destination<StreamDefinition> {
 
   /** Raises its limits until all copies of earlier parts are gone, so that these displace no other message. */
   get copied(): Pick<PartCopies, 'messages' | 'bytes'> {
-    const { copies } = this
+    const { copies } = this.host.state
     return copies !== undefined && this.log.seek(0) < copies.end ? copies : nothingCopied
   }
 
@@ -148,6 +144,12 @@ export class MessageStream extends Destination<StreamDefinition> {
     this.#trimDueMs = 0
     if (this.#takesBursts && this.log.messages > 0) this.#fetches.awaitConsumers(this.context.clock.now())
     this.#maintain()
+  }
+
+  /** A full compacted stream takes tombstones, because they make space in it. */
+  takesAsTombstones(batch: readonly Message[]): boolean {
+    if (!this.definition.compact || !batch.every(isTombstone)) return false
+    return this.host.shares.admitsTombstones(batch.reduce((sum, message) => sum + sizeOf(message), 0))
   }
 
   linked(): void {
@@ -257,7 +259,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     if (key === undefined) return
     this.#stored.delete(key)
     this.setCommit(reader, undefined)
-    if (why !== Detached.deleted) this.storedChanged(key, false)
+    if (why !== Detached.deleted) this.host.context.knownReaders.record(key, undefined)
     if (why !== Detached.deleted && reader.group !== undefined) this.#context.groupStarts.end(this, reader.group)
     if (why !== Detached.deleted && reader.group === undefined)
       this.#context.groupStarts.setSession(key, reader.creationId, undefined)
@@ -278,6 +280,10 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.usedMs -= stored.unusedMs ?? 0
     this.setCommit(reader, commit)
     return reader
+  }
+
+  override adoptProgress(offsets: Iterable<readonly [string, StoredOffset]>): void {
+    for (const [key, stored] of offsets) this.restoreReader(key, stored)
   }
 
   addProperties(offset: number, atMs: number): AddedProperties {
@@ -304,7 +310,7 @@ export class MessageStream extends Destination<StreamDefinition> {
       else if (nowMs >= reader.usedMs + keepSeconds * 1000) this.removeReader(reader)
       if (reader.group !== undefined) reader.unusedMs = storedUnusedMs(nowMs - reader.usedMs, keepSeconds)
     }
-    this.saveTrimmed(this.trimmedTo)
+    this.#saveTrimmed()
     this.arrivals.check()
     this.producers.expire(nowMs)
     this.transactions.tick(nowMs, this.#compaction?.lastMarker?.offset ?? 0)
@@ -314,12 +320,16 @@ export class MessageStream extends Destination<StreamDefinition> {
   }
 
   override flush(): void {
-    this.saveTrimmed(this.trimmedTo)
+    this.#saveTrimmed()
     super.flush()
     for (const reader of this.#stored.values()) reader.save()
   }
 
   override delete(): void {
+    const { life, state, context } = this.host
+    // Newer rows may have replaced those of its readers.
+    if (life.allows('change-shared-rows'))
+      for (const { key } of this.readers) if (key !== undefined) context.knownReaders.record(key, state.id)
     for (const reader of this.readers) this.removeReader(reader, Detached.deleted)
     this.#compaction?.forgetKeys()
     this.trimmedTo = 0
@@ -338,7 +348,7 @@ export class MessageStream extends Destination<StreamDefinition> {
   /** From this offset on, messages may exceed `maxBytes` by `burstBytes`, because a live consumer still needs them. */
   #neededFrom(): number {
     // A consumer that is stuck must not stop the producers.
-    if (!this.#takesBursts || this.isSpaceShort()) return Infinity
+    if (!this.#takesBursts || this.host.shares.isSpaceShort()) return Infinity
     const { outputs } = this
     let lowest = this.#fetches.lowest(this.context.clock.now())
     // After a rebalance, a Kafka group returns to its committed offset.
@@ -346,6 +356,10 @@ export class MessageStream extends Destination<StreamDefinition> {
     for (const { offset, isPaused } of outputs.names.map((name) => outputs.of(name)))
       if (!isPaused) lowest = Math.min(lowest, offset)
     return lowest
+  }
+
+  #saveTrimmed(): void {
+    if (this.trimmedTo > (this.host.state.trimmedTo ?? 0)) this.host.save({ trimmedTo: this.trimmedTo })
   }
 
   #trimmed(end: number): void {
@@ -415,7 +429,7 @@ export class MessageStream extends Destination<StreamDefinition> {
     reader.key = key
     reader.owner = owner
     this.#stored.set(key, reader)
-    this.storedChanged(key, true)
+    this.host.context.knownReaders.record(key, this.host.state.id)
     this.#offsets.take(owner ?? this.address, 1)
     this.#context.sessionQuota.take(owner ?? this.address, offsetSize + key.length, this.#holderOf(key))
     return reader

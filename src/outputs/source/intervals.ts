@@ -7,7 +7,6 @@
 import { filtersOf } from '../../destinations/address.ts'
 import type { LateArrival } from '../../destinations/former-filters.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
-import { OutputBuffer } from '../../destinations/buffer/output-buffer.ts'
 import { topicMatches } from '../../base/message/topic.ts'
 import type { OutputRecord } from '../../payloads/expressions/record.ts'
 import type { OutputProgress } from './source.ts'
@@ -64,7 +63,7 @@ export function intervalOf(
   const { destination, state } = hosted
   const log = destination.logs[0]!
   // A stream is read from its oldest message.
-  const hasOlder = !isContinued && !(destination instanceof OutputBuffer) && log.messages > 0
+  const hasOlder = !isContinued && !hosted.buffer && log.messages > 0
   const oldest = hasOlder && log.read(log.seek(0), true)
   const fromMs = oldest ? destination.arrivals!.earliestMs(oldest.atMs) : Math.floor(nowMs)
   const { address } = destination
@@ -74,9 +73,8 @@ export function intervalOf(
 /** The first interval of an output. Its buffer may be from an earlier release, which has not recorded since when it takes messages. */
 export function firstIntervalOf(name: string, hosted: HostedDestination, nowMs: number, node: string): SourceInterval {
   const interval = intervalOf(hosted, false, nowMs, node)
-  const { destination } = hosted
-  if (!(destination instanceof OutputBuffer)) return interval
-  const { log, outputs } = destination
+  if (!hosted.buffer) return interval
+  const { log, outputs } = hosted.buffer
   if (outputs.of(name).sent > 0) return { ...interval, fromMs: 0 }
   const oldest = log.messages > 0 && log.read(log.seek(0), true)
   return oldest ? { ...interval, fromMs: oldest.atMs } : interval

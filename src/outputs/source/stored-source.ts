@@ -4,7 +4,7 @@ import { hashOf } from '../../base/util/hash.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import { endBeforeGaps } from '../../destinations/log/gaps.ts'
 import type { MessageLog } from '../../destinations/log/message-log.ts'
-import { OutputBuffer } from '../../destinations/buffer/output-buffer.ts'
+import type { OutputBuffer } from '../../destinations/buffer/output-buffer.ts'
 import type { PositionHolder } from '../../destinations/output/positions.ts'
 import { offsetOf } from '../../destinations/stream/start.ts'
 import type { MessageStream } from '../../destinations/stream/stream.ts'
@@ -85,7 +85,7 @@ export class StoredSource implements OutputSource, PositionHolder {
     this.output = outputOfInstance(name)
     this.partition = partitionIndex(hosted.destination.address)
     this.hosted = hosted
-    this.#stream = hosted.destination as OutputBuffer | MessageStream
+    this.#stream = hosted.buffer ?? hosted.stream!
     this.#log = this.#stream.log
     this.#idPrefix = hashOf(`${name} ${hosted.state.id}`).toString(36)
   }
@@ -106,7 +106,7 @@ export class StoredSource implements OutputSource, PositionHolder {
 
   /** The owners whose messages it refuses, because they have used up their share. */
   get fullOwners(): string[] {
-    return this.#stream instanceof OutputBuffer ? this.#stream.shares.fullOwners : []
+    return this.hosted.buffer?.shares.fullOwners ?? []
   }
 
   /** Only durable messages are read, so an offset never names two messages. A gap at the end must not look like waiting messages. */
@@ -158,7 +158,7 @@ export class StoredSource implements OutputSource, PositionHolder {
     // Messages that are gone must not be counted as dropped again.
     const offset = nextWanted(progress, Math.max(progress.offset, this.#log.seek(0)))
     this.#update({ generation, offset, atMs, sent, rejected, periods, rewind, isSending })
-    if (this.#stream instanceof OutputBuffer) this.#stream.trim()
+    this.hosted.buffer?.trim()
   }
 
   reject(rejections: readonly Rejection[], progress: OutputProgress): void {

@@ -20,6 +20,6 @@ test('a deletion in the table of early messages gets its own table, and is annou
     cluster.powerCycle('a')
     cluster.run(5000)
     expect([keys('early-messages'), keys('former-hosts')]).toEqual([[], [queue]])
-    expect(cluster.machine('b').broker.destinations.formerHosts.of(queue)).toEqual(['a'])
+    expect(cluster.machine('b').broker.destinations.creation.votes.formerHosts.of(queue)).toEqual(['a'])
   }
 })

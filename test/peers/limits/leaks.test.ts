@@ -144,7 +144,7 @@ test('the backlogs of forgotten queues stop growing, while a queue that is read 
     ({ destination }) => destination.messages,
   )
   expect([amqp.channel.acks.length, reader.deliveries.length]).toEqual([Math.min(...taken), 8000])
-  expect(forgotten.usedUpShare).toMatch(/memory.limitBytes for backlogs/)
+  expect(forgotten.shares.usedUp).toMatch(/memory.limitBytes for backlogs/)
   expect(forgotten.destination.messages).toBeLessThan(6000)
   amqp.channel.call(methods.queueDelete, { queue: 'pod-2' })
   server.advance(100)

@@ -101,7 +101,7 @@ test('a topic whose former partitions were just deleted by an operator is answer
   const { cluster, moved, create, leadersOf } = start(3)
   create('a', 't', 3)
   // The other nodes still count as the former hosts of their partitions.
-  for (const node of 'bc') cluster.machine(node).broker.destinations.formerHosts.end = () => {}
+  for (const node of 'bc') cluster.machine(node).broker.destinations.creation.votes.formerHosts.end = () => {}
   const { process, broker } = cluster.machine('a')
   process.enter(() => broker.destinations.partitions.delete('$stream/t'))
   cluster.run(500)

@@ -65,7 +65,7 @@ test('an alarm names a part that cannot be copied', () => {
   const { cluster, host, lost, hosted, values } = returning([{ value: 'old' }], [{ value: 'new' }])
   const alarms = new DestinationAlarms(cluster.machine(host).broker.destinations)
   const problems = () => [0, 3_600_000].flatMap((nowMs) => [...alarms.problems(nowMs, [])])
-  const shortage = vi.spyOn(hosted(), 'isSpaceShort').mockReturnValue(true)
+  const shortage = vi.spyOn(hosted().shares, 'isSpaceShort').mockReturnValue(true)
   cluster.run(15_000)
   expect([values(), problems()]).toMatchObject([['new'], [{ alarm: 'no-node', names: { source: stream, node: lost } }]])
   shortage.mockRestore()

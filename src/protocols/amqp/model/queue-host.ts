@@ -2,7 +2,6 @@ import type { Broker } from '../../../broker/broker.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
 import { type ClientDefinition, declarationOf, isExclusive, isTemporary } from '../../../destinations/definition.ts'
 import type { HostedDestination } from '../../../destinations/hosted-destination.ts'
-import { WorkQueue } from '../../../destinations/queue/work-queue.ts'
 import { MqttError } from '../../../base/message/reason.ts'
 import { clientIdOf } from '../../../sessions/client-key.ts'
 import { replicaUnreachable } from '../../../store/port.ts'
@@ -108,7 +107,7 @@ export class QueueHost {
       })
     }
     if (isTemporary(definition)) create(undefined)
-    else destinations.requestCreation(address, create)
+    else destinations.creation.request(address, create)
   }
 
   #overLimit(
@@ -144,11 +143,10 @@ export class QueueHost {
   }
 
   #purge(hosted: HostedDestination, subject: string, reply: Reply): void {
-    const { destination } = hosted
-    if (!(destination instanceof WorkQueue))
-      return reply(refused('notImplemented', `queue.purge is not supported by the stream ${subject}`))
-    destination.enforceLimits()
-    const counts = { messages: destination.purgeWaiting(), consumers: hosted.attachments.consumers }
+    const { queue } = hosted
+    if (!queue) return reply(refused('notImplemented', `queue.purge is not supported by the stream ${subject}`))
+    queue.enforceLimits()
+    const counts = { messages: queue.purgeWaiting(), consumers: hosted.attachments.consumers }
     hosted.checkFull()
     this.#whenChanged(hosted, () => reply({ counts }))
   }
@@ -185,8 +183,7 @@ function refused(name: QueueRefusal['name'], why: string): QueueReply {
   return { refusal: { name, why } }
 }
 
-function countsOf({ destination, attachments }: HostedDestination): QueueCounts {
-  const queue = destination instanceof WorkQueue ? destination : undefined
+function countsOf({ destination, queue, attachments }: HostedDestination): QueueCounts {
   queue?.enforceLimits()
   return { messages: queue?.ready ?? destination.messages, consumers: attachments.consumers }
 }

@@ -122,7 +122,7 @@ export class TopicChanges {
     const created = { ...success, configs: topicConfigs(topic, parts.limits, false) }
     const early = check()
     if (early || command.validatesOnly) return done(early ?? created)
-    destinations.requestCreation(base, (why) => {
+    destinations.creation.request(base, (why) => {
       const refusal = check()
       if (refusal) return done(refusal)
       if (why !== undefined) {

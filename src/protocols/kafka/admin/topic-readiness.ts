@@ -47,7 +47,7 @@ export class TopicReadiness {
   whenReady(request: ReadinessRequest, then: () => void): void {
     const { destinations } = this.#context.broker
     const publish = (): void => destinations.whenEffective(undefined, then)
-    destinations.formerHosts.whenTried(() => this.waitFor(() => this.#isPlaced(request), publish))
+    destinations.creation.votes.formerHosts.whenTried(() => this.waitFor(() => this.#isPlaced(request), publish))
   }
 
   /** Calls `then` when a condition on the destinations is true, or after `followMs`. */

@@ -1,6 +1,6 @@
 import type { Destinations } from '../../../destinations/destinations.ts'
 import type { StreamReader } from '../../../destinations/stream/reader.ts'
-import { MessageStream } from '../../../destinations/stream/stream.ts'
+import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import type { PendingOffset } from '../../../destinations/stream/pending-offsets.ts'
 import type { OffsetCommit } from '../../../destinations/tables.ts'
 import { logStartOf } from '../records/leader.ts'
@@ -12,9 +12,9 @@ const earliest = -2
 
 /** Undefined: this node does not have the partition, or may not change its positions now. */
 export function servedStream({ hosted, directory, self }: Destinations, address: string): MessageStream | undefined {
-  const { destination, life } = hosted.get(address) ?? {}
-  if (!(destination instanceof MessageStream) || !life?.allows('commit-offset')) return undefined
-  return !directory.isCopied(address) && directory.nodesOf(address)[0] === self ? destination : undefined
+  const { stream, life } = hosted.get(address) ?? {}
+  if (!life?.allows('commit-offset')) return undefined
+  return !directory.isCopied(address) && directory.nodesOf(address)[0] === self ? stream : undefined
 }
 
 export function committedOffset({ hosted }: Destinations, stream: MessageStream, reader: StreamReader): number {

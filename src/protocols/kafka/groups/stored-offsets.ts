@@ -1,7 +1,7 @@
 import type { Broker } from '../../../broker/broker.ts'
 import { topicPrefixOf } from '../../../destinations/address.ts'
 import type { Destinations } from '../../../destinations/destinations.ts'
-import { MessageStream } from '../../../destinations/stream/stream.ts'
+import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import type { StreamReader } from '../../../destinations/stream/reader.ts'
 import { type PendingOffset, sizeOfPending } from '../../../destinations/stream/pending-offsets.ts'
 import { MqttError } from '../../../base/message/reason.ts'
@@ -241,8 +241,8 @@ export class StoredOffsets {
 
   #list(tenant: string | undefined, name: string | undefined): OffsetResult {
     const rows: GroupPartition[] = []
-    for (const { destination: stream } of this.#destinations.hosted.values()) {
-      if (!(stream instanceof MessageStream) || tenantOf(stream) !== tenant) continue
+    for (const { stream } of this.#destinations.hosted.values()) {
+      if (!stream || tenantOf(stream) !== tenant) continue
       for (const reader of name === undefined ? stream.readers : [stream.group(name)])
         if (reader?.group !== undefined) rows.push([reader.group, stream.address])
     }
@@ -252,8 +252,8 @@ export class StoredOffsets {
 
   #keep(keys: ReadonlySet<string>): OffsetResult {
     for (const hosted of this.#destinations.hosted.values()) {
-      const stream = hosted.destination
-      if (!(stream instanceof MessageStream)) continue
+      const { stream } = hosted
+      if (!stream) continue
       const tenant = tenantOf(stream)
       for (const reader of stream.readers) {
         if (reader.group === undefined || !keys.has(groupKey(tenant, reader.group))) continue

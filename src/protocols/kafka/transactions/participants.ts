@@ -1,8 +1,8 @@
 import type { Broker } from '../../../broker/broker.ts'
-import { MessageStream } from '../../../destinations/stream/stream.ts'
+import type { MessageStream } from '../../../destinations/stream/stream.ts'
 import type { TransactionRef } from '../../../destinations/stream/transactions.ts'
 import { servedStream } from '../groups/group-positions.ts'
-import { type HostedStream, takesMqttTopics } from '../records/leader.ts'
+import { takesMqttTopics } from '../records/leader.ts'
 import { ErrorCode } from '../wire/errors.ts'
 import type { Answer, CallTo, ParticipantCall, TransactionName } from './calls.ts'
 import { answerWhenDurable } from './durable.ts'
@@ -84,33 +84,30 @@ export class Participants {
 
   #unfinished(): Map<string, Unfinished> {
     const all = new Map<string, Unfinished>()
-    const add = (hosted: HostedStream, name: TransactionName, abort: () => void): Unfinished => {
+    const add = (stream: MessageStream, name: TransactionName, abort: () => void): Unfinished => {
       const key = `${name.producerId} ${name.number} ${name.owner}`
       const found = all.get(key) ?? { name, aborts: [], holdsBackDevices: false }
       all.set(key, found)
-      found.aborts.push(() => this.#mayChange(hosted) && abort())
+      found.aborts.push(() => this.#mayChange(stream) && abort())
       return found
     }
-    for (const part of this.#broker.destinations.hosted.values()) {
-      if (!(part.destination instanceof MessageStream)) continue
-      const hosted = part as HostedStream
-      const stream = hosted.destination
+    for (const { stream } of this.#broker.destinations.hosted.values()) {
+      if (!stream) continue
       for (const { owner, id, producer, epoch, number, first } of stream.transactions.open) {
         const name = { owner, id, producerId: Number(producer), epoch, number }
-        const found = add(hosted, name, () => stream.transactions.end(refOf(name), 'fence'))
-        found.holdsBackDevices ||= first !== undefined && takesMqttTopics(hosted)
+        const found = add(stream, name, () => stream.transactions.end(refOf(name), 'fence'))
+        found.holdsBackDevices ||= first !== undefined && takesMqttTopics(stream.host)
       }
       for (const name of this.offsets?.pending(stream) ?? [])
-        add(hosted, name, () => this.offsets!.end(stream, name, false))
+        add(stream, name, () => this.offsets!.end(stream, name, false))
     }
     return all
   }
 
   /** Also true for a retired part, whose readers must reach its end. */
-  #mayChange(part: HostedStream): boolean {
+  #mayChange({ address, host }: MessageStream): boolean {
     const { hosted, directory } = this.#broker.destinations
-    const { address } = part.destination
-    return hosted.get(address) === part && part.life.allows('serve') && !directory.isCopied(address)
+    return hosted.get(address) === host && host.life.allows('serve') && !directory.isCopied(address)
   }
 }
 

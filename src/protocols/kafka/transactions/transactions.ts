@@ -86,7 +86,7 @@ export class KafkaTransactions {
   elect(then: () => void): void {
     const { destinations, parts } = this.#broker
     if (this.node !== undefined || !this.#isReady || parts.store.full) return then()
-    destinations.requestCreation(transactionsAddress, (why) => {
+    destinations.creation.request(transactionsAddress, (why) => {
       if (why === undefined && this.node === undefined) destinations.declare(transactionsAddress, streamDefaults, 'api')
       then()
     })
