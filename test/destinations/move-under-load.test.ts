@@ -1,7 +1,5 @@
 import { expect, test } from 'vitest'
 import type { Definition } from '../../src/destinations/definition.ts'
-import { DestinationArrival } from '../../src/destinations/move/arrival.ts'
-import { DestinationDeparture } from '../../src/destinations/move/departure.ts'
 import type { WorkQueue } from '../../src/destinations/queue/work-queue.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
 import { DestinationCluster, queue, stream } from './destination-cluster.ts'
@@ -112,25 +110,4 @@ test('a queue that is deleted during the copy leaves nothing on the new node', (
   process.enter(() => broker.destinations.delete(queue))
   cluster.run(6000)
   expect([cluster.hostsOf(queue), cluster.destination(queue).messages]).toEqual([['b'], 0])
-})
-
-test.for(['from', 'to'])('a move %s a node that does not copy first keeps all messages', (side, { onTestFinished }) => {
-  const begin = Reflect.get(DestinationArrival.prototype, 'begin')
-  const offer = Reflect.get(DestinationDeparture.prototype, 'offer')
-  onTestFinished(() => {
-    DestinationArrival.prototype.begin = begin
-    DestinationDeparture.prototype.offer = offer
-  })
-  if (side === 'to')
-    DestinationArrival.prototype.begin = function (step) {
-      begin.call(this, { ...step, copiesFirst: undefined })
-    }
-  else
-    DestinationDeparture.prototype.offer = function (isDrain) {
-      offer.call(this, isDrain, false)
-    }
-  const { cluster, publish, move, hasMoved } = filled(queue, 80)
-  let next = 80
-  for (move(); !hasMoved() && next < 200; cluster.run(100)) publish(`${next++}`)
-  expect([hasMoved(), cluster.destination(queue).messages]).toEqual([true, next])
 })

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import { root, run, temporary } from './program.ts'
 
-/** 0.6.0, which writes store format 11. */
-export const previousRelease = '69f5694a'
+/** 0.7.0, which writes store format 12. */
+export const previousRelease = '8148f6cd'
 
 /** A shallow clone or an archive does not have the commits of releases. */
 export function hasRelease(release: string): boolean {

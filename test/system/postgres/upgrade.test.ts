@@ -10,7 +10,7 @@ import { startPostgres } from './server.ts'
 type Ending = 'stop' | 'kill' | 'loss of the disk'
 
 // One test for both cases, because the build of the release takes seconds.
-test.skipIf(!hasRelease(previousRelease))('an upgrade from 0.6.0 with a replica loses nothing', async () => {
+test.skipIf(!hasRelease(previousRelease))('an upgrade from 0.7.0 with a replica loses nothing', async () => {
   const [{ url, port }, oldMain] = await Promise.all([startPostgres(), buildRelease(previousRelease)])
   await upgradeSingleBroker(url, oldMain)
   await upgradeCluster(port, oldMain)

@@ -1,4 +1,4 @@
-// AMQP queues in a cluster with one node of 0.6.0, which has one log for a quorum queue and other announcements for a full queue.
+// AMQP queues in a cluster with one node of the previous release.
 import amqplib, { type ConfirmChannel } from 'amqplib'
 import { expect, onTestFinished, test } from 'vitest'
 import { Cluster, type Node } from '../../support/cluster.ts'
@@ -13,9 +13,7 @@ test.skipIf(!hasRelease(previousRelease)).each([
   ['new', 'old'],
   ['old', 'new'],
 ])('confirmed messages survive a drain of the %s node to the %s one', { timeout: 200_000 }, async (...names) => {
-  const oldMain = await buildRelease(previousRelease)
-  const placeOf = (name: string) => ({ host: '127.0.0.1', commandPrefix: [], main: name === 'old' ? oldMain : main })
-  const cluster = await Cluster.start(names, placeOf, ['--listen', 'amqp://127.0.0.1:0'])
+  const cluster = await startCluster(names)
   const [from, to] = [cluster.node(names[0]), cluster.node(names[1])]
   const [near, far] = [await channelTo(from), await channelTo(to)]
   await near.assertQueue('jobs', { arguments: quorum })
@@ -57,6 +55,30 @@ test.skipIf(!hasRelease(previousRelease)).each([
     await expect.poll(() => received.toSorted(), patient).toEqual(texts.toSorted())
   }
 })
+
+test.skipIf(!hasRelease(previousRelease))(
+  'the old node accepts further routing keys while the new one is down',
+  { timeout: 200_000 },
+  async () => {
+    const cluster = await startCluster(['old', 'new'])
+    const old = cluster.node('old')
+    const channel = await channelTo(old)
+    await channel.assertQueue('copies')
+    await cluster.untilConsistent()
+    await cluster.node('new').kill()
+    const linked = async () => (await old.status()).nodes.filter(({ version }) => version > 0)
+    await expect.poll(linked, patient).toMatchObject([{ node: 'old' }])
+    channel.sendToQueue('missing', Buffer.from('copied'), { CC: ['copies'] })
+    await channel.waitForConfirms()
+    expect(await channel.get('copies')).toMatchObject({ content: Buffer.from('copied') })
+  },
+)
+
+async function startCluster(names: string[]): Promise<Cluster> {
+  const oldMain = await buildRelease(previousRelease)
+  const placeOf = (name: string) => ({ host: '127.0.0.1', commandPrefix: [], main: name === 'old' ? oldMain : main })
+  return Cluster.start(names, placeOf, ['--listen', 'amqp://127.0.0.1:0'])
+}
 
 async function channelTo({ program }: Node): Promise<ConfirmChannel> {
   const connection = await amqplib.connect(/amqp:\/\/127\.0\.0\.1:\d+/.exec(program.out.text)![0])

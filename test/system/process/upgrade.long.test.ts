@@ -9,14 +9,14 @@ import { Load } from '../../support/load.ts'
 import { main, temporary } from '../../support/program.ts'
 import { buildRelease, hasRelease, previousRelease } from '../../support/releases.ts'
 
-/** 0.5.0, which has wire version 4. */
-const tooOld = '85a0e54b'
+/** 0.6.0, which has wire version 5. */
+const tooOld = '69f5694a'
 const hasReleases = hasRelease(tooOld)
 
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
 
-test.skipIf(!hasReleases)('a rolling upgrade from 0.6.0 under load loses nothing', { timeout: 600_000 }, async () => {
+test.skipIf(!hasReleases)('a rolling upgrade from 0.7.0 under load loses nothing', { timeout: 600_000 }, async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
   const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
   const { nodes } = cluster
@@ -31,7 +31,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.6.0 under load loses nothing
   await progress()
   let expectCommand: (() => Promise<void>) | undefined
   for (const node of nodes) {
-    expect(formatOf(node)).toBe(11)
+    expect(formatOf(node)).toBe(12)
     await (node.name === 'b' ? node.kill() : node.stop())
     await load.untilAcknowledged(50)
     node.main = main
@@ -49,7 +49,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.6.0 under load loses nothing
   await expectCommand!()
 })
 
-/** Sends a command to a device on an upgraded node, and to one on a node of 0.6.0. @returns a check for the end of the upgrade */
+/** Sends a command to a device on an upgraded node, and to one on a node of 0.7.0. @returns a check for the end of the upgrade */
 async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<void>> {
   const received = new Set<string>()
   const subscribe = async ({ url }: Node, clientId: string): Promise<void> => {
@@ -64,6 +64,10 @@ async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<voi
   const request = { to: { devices: ['near', 'far'] }, topic: 'commands/%c', payload: 'off' }
   const path = `/v1/commands/${(await upgraded.ask<{ id: string }>('/v1/commands', 'POST', request)).id}`
   await expect.poll(() => upgraded.ask(path), patient).toMatchObject({ states: { acknowledged: 2 } })
+  // The old node accepts this field only if all nodes announce that they know it.
+  await expect.poll(() => old.ask('/v1/devices/near').catch(() => {}), patient).toBeDefined()
+  const { id } = await old.ask<{ id: string }>('/v1/commands', 'POST', { ...request, stopAfterFailures: 1 })
+  await expect.poll(() => old.ask(`/v1/commands/${id}`), patient).toMatchObject({ states: { acknowledged: 2 } })
   return async () => {
     for (const node of [upgraded, old])
       await expect.poll(() => node.ask(path), patient).toMatchObject({ states: { acknowledged: 2 } })
@@ -72,7 +76,7 @@ async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<voi
 }
 
 test.skipIf(!hasReleases)(
-  'outputs and dead letters know the publisher across 0.6.0 and this release',
+  'outputs and dead letters know the publisher across 0.7.0 and this release',
   { timeout: 300_000 },
   async () => {
     const old = await buildRelease(previousRelease)
@@ -127,7 +131,7 @@ async function expectPublishers(oldMain: string, leaving: string, staying: strin
   await to.stop()
 }
 
-test.skipIf(!hasReleases)('a node of 0.5.0 is refused, and joins with its data after its upgrade', async () => {
+test.skipIf(!hasReleases)('a node of 0.6.0 is refused, and joins with its data after its upgrade', async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
   const cluster = await Cluster.start(['a', 'b'], () => place, [], env)
   const [a, b] = [cluster.node('a'), cluster.node('b')]
@@ -147,7 +151,7 @@ test.skipIf(!hasReleases)('a node of 0.5.0 is refused, and joins with its data a
   const logOf = ({ program }: Node): string => program.out.text + program.err.text
   await expect.poll(() => logOf(a), patient).toContain(releaseRefusal('b'))
   // The old node refuses the link by itself, in its own words.
-  await expect.poll(() => logOf(b), patient).toContain('and b speaks versions 3 to 4')
+  await expect.poll(() => logOf(b), patient).toContain('and b speaks versions 4 to 5')
   expect((await a.status()).nodes.filter(({ version }) => version > 0)).toMatchObject([{ node: 'a' }])
 
   await upgrade(b)

@@ -173,7 +173,7 @@ export class Queues {
       const node = this.#nodeOf(address)
       const member = channel.members().find((one) => one.node === node)
       const isServed = node === channel.self || (member?.isReachable === true && member.hasFeature)
-      // A stand-in of 0.6.0 answers no requests, but gives its queues away.
+      // A draining node without an AMQP listener answers no requests, but gives its queues away.
       const isMoving = isServed || (member?.isReachable === true && cluster.nodes.isDraining(member.node))
       const again = (): void => {
         if (this.#repeats(startMs + (isMoving ? moveWaitMs : nodeWaitMs(store)), next)) return
