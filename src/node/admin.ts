@@ -12,22 +12,20 @@ import { RequestWaits } from '../admin/http/waits.ts'
 import { LoopDelays } from '../admin/metrics/loop-delays.ts'
 import type { MetricSources } from '../admin/metrics/scrape.ts'
 import type { LogLevels } from '../admin/log-levels.ts'
-import type { AccessInUse } from '../admin/routes/access.ts'
 import { healthRoutes } from '../admin/routes/health.ts'
 import { BusiestSampler } from '../admin/sessions/busiest.ts'
 import type { Refusals } from '../admin/api/stats.ts'
-import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import type { AdminConfig } from './config/admin.ts'
 import type { Config } from './config/config.ts'
 import type { Host, Log } from '../base/host.ts'
 import { hostPortText } from '../base/util/host-port.ts'
 import type { ClientListeners } from './listeners.ts'
 import { ListenError } from './listen-error.ts'
-import type { Outputs } from '../outputs/outputs.ts'
 import type { PendingConnections } from '../base/platform/net/pending-connections.ts'
 import { lazyModule } from '../base/platform/process/descriptors.ts'
 import { processUsage } from '../base/platform/process/process-stats.ts'
 import { version } from '../base/version.ts'
+import type { NodeAssembly } from './assembly.ts'
 import { NodeCallers } from './callers.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -42,15 +40,12 @@ interface AdministeredNode {
   readonly log: Log
   readonly logLevels: LogLevels | undefined
   readonly parts: NodeParts
-  readonly broker: FleetBroker
+  readonly assembly: NodeAssembly<ClientListeners>
   readonly otherNodes: OtherNodes
-  readonly outputs: Outputs
   readonly alarms: Alarms
-  readonly listeners: ClientListeners
   readonly pending: PendingConnections
   readonly connectionRates: ConnectionRates
   readonly configuration: ConfigurationControl | undefined
-  readonly accessInUse: () => AccessInUse
   /** Called when the node has left its cluster for good. */
   readonly leave: () => void
 }
@@ -69,9 +64,9 @@ export class NodeAdmin {
 
   constructor(node: AdministeredNode) {
     this.#node = node
-    this.callers = new NodeCallers(node.config, node.broker, node.parts, node.otherNodes.self)
+    this.callers = new NodeCallers(node.config, node.assembly, node.parts, node.otherNodes.self)
     this.#delays = new LoopDelays(node.host.clock)
-    this.#busiest = new BusiestSampler(node.broker)
+    this.#busiest = new BusiestSampler(node.assembly.broker)
     this.#waits = new RequestWaits(node.host.clock)
   }
 
@@ -132,9 +127,10 @@ export class NodeAdmin {
   }
 
   #options(): Omit<AdminOptions, keyof AdminConfig> {
-    const { broker, config, host, parts, pending, connectionRates, listeners, outputs, alarms } = this.#node
+    const { assembly, config, host, parts, pending, connectionRates, alarms } = this.#node
+    const { broker, listeners, outputs, access } = assembly
     const { sessions } = broker
-    const { data, cluster, access } = parts
+    const { data, cluster } = parts
     const control = cluster
       ? clusterControl({
           cluster: cluster.node,
@@ -195,7 +191,7 @@ export class NodeAdmin {
           configuration: this.#node.configuration,
           logLevels: this.#node.logLevels,
           dashboard,
-          access: this.#node.accessInUse,
+          access: () => assembly.accessInUse,
           name: nodes.self,
           copy: config.replica?.node,
         }),
@@ -206,12 +202,12 @@ export class NodeAdmin {
   }
 
   #measured(): MetricSources {
-    const { config, parts, listeners } = this.#node
+    const { config, parts, assembly } = this.#node
     const { cluster, storeStats, volumeBytes } = parts
     return {
       process: () => ({ ...processUsage(), ...this.#delays.read() }),
       certificates: () => [
-        ...listeners.certificateExpiries(),
+        ...assembly.listeners.certificateExpiries(),
         ...(cluster && config.cluster ? [['cluster', cluster.certificateExpiresMs()] as const] : []),
       ],
       store: storeStats,

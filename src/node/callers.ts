@@ -5,7 +5,7 @@ import { People } from '../admin/callers/people.ts'
 import { openTokens } from '../admin/callers/tokens.ts'
 import { DashboardLogIns } from '../admin/dashboard/log-ins.ts'
 import type { Scope } from '../admin/api/scopes.ts'
-import type { Broker } from '../broker/broker.ts'
+import type { NodeAssembly } from './assembly.ts'
 import type { Config } from './config/config.ts'
 import { firstUserGroup } from './config/first-user.ts'
 import type { NodeParts } from './parts.ts'
@@ -19,14 +19,14 @@ export class NodeCallers {
   /** Undefined: the node has no admin listener. It still stores the log-ins of the other nodes. */
   #callers: Callers | undefined
 
-  constructor(config: Config, broker: Broker, parts: NodeParts, node: string) {
+  constructor(config: Config, { broker, access }: NodeAssembly, parts: NodeParts, node: string) {
     const { host, replicatedTables } = broker.parts
     const people = new People({
       clock: host.clock,
       requests: broker.peers.authentication.requests,
       bans: broker.bans.index,
-      sources: () => parts.access.logIns,
-      replacedBy: (hash) => parts.access.replacedBy(hash),
+      sources: () => access.logIns,
+      replacedBy: (hash) => access.replacedBy(hash),
     })
     const logIns = new DashboardLogIns(host, replicatedTables, node)
     this.ways = { people, basic: new BasicLogIns(people, host), logIns }

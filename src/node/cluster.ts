@@ -1,4 +1,5 @@
 import type { OpenOptions } from '../store/replica/open.ts'
+import type { Broker } from '../broker/broker.ts'
 import { ClusterNode } from '../cluster/cluster.ts'
 import type { StandInRequest } from '../cluster/failover/failover.ts'
 import { Tunnels } from '../cluster/failover/tunnels.ts'
@@ -18,6 +19,8 @@ import { ListenError } from './listen-error.ts'
 export interface StandIn extends StandInRequest, Pick<OpenOptions, 'warmFiles' | 'makeRoom'> {
   /** The node that runs it. */
   readonly on: string
+  /** The broker of that node. */
+  readonly runner: Broker
   readonly clusterId: string
 }
 
@@ -32,8 +35,6 @@ export interface OpenCluster {
   certificateExpiresMs(): number
   /** The expiry of that certificate and of its authority. */
   expiries(): readonly Expiry[]
-  /** Connects to the other nodes. Resolves when their subscriptions are known, or none has answered for some seconds. */
-  start(): Promise<void>
   close(): Promise<void>
 }
 
@@ -100,10 +101,6 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     tunnels: store.replica && new Tunnels(node, host.clock),
     certificateExpiresMs: () => expiryOf(identity),
     expiries: () => expiries,
-    start() {
-      node.start()
-      return new Promise((resolve) => node.whenReady(resolve))
-    },
     async close() {
       stopRenewing()
       node.stop()
@@ -124,26 +121,17 @@ export function openIsolated(context: ClusterHost): OpenCluster | undefined {
   context.host.log.warn({ node: name.node }, `${why}: messages for other nodes wait here`)
   const net: Net = { dial: (_address, _opened, failed) => failed(new Error(why)) }
   const node = new ClusterNode({ ...context, node: name.node, clusterId, address: '', join: [], net, isIsolated: true })
-  return {
-    node,
-    clusterId,
-    address: '',
-    tunnels: undefined,
-    certificateExpiresMs: () => Infinity,
-    expiries: () => [],
-    start() {
-      node.start()
-      return new Promise((resolve) => node.whenReady(resolve))
-    },
-    close: () => Promise.resolve(node.stop()),
-  }
+  return withoutPort(node, clusterId, '')
 }
 
 function openStandIn({ settings }: ClusterConfig, context: ClusterHost, standIn: StandIn): OpenCluster {
-  const { clusterId, address } = standIn
   const node = new ClusterNode({ ...context, ...standIn, settings, standInOn: standIn.on })
   // Other stand-ins connect to this one.
   new Tunnels(node, context.host.clock)
+  return withoutPort(node, standIn.clusterId, standIn.address)
+}
+
+function withoutPort(node: ClusterNode, clusterId: string, address: string): OpenCluster {
   return {
     node,
     clusterId,
@@ -151,11 +139,6 @@ function openStandIn({ settings }: ClusterConfig, context: ClusterHost, standIn:
     tunnels: undefined,
     certificateExpiresMs: () => Infinity,
     expiries: () => [],
-    async start() {
-      node.start()
-      await new Promise<void>((resolve) => node.whenReady(resolve))
-      standIn.started(node)
-    },
     close: () => Promise.resolve(node.stop()),
   }
 }

@@ -1,15 +1,11 @@
-import { OldPasswords } from '../peers/access/login/old-passwords.ts'
-import type { LogComponent } from '../admin/api/log-level.ts'
-import { Collections } from '../coordination/collections/collections.ts'
 import { storedPeers } from '../cluster/tables.ts'
 import type { Config } from './config/config.ts'
 import { type CreateServer, loadProtocols } from './config/protocols.ts'
-import type { Host } from '../base/host.ts'
 import { TopicTable } from '../base/message/topic.ts'
-import { NodeAccess, type OpenHasher } from './access.ts'
+import type { OpenHasher } from './access.ts'
+import { type HostOf, type StoredParts, storedPartsOf } from './assembly.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 import { type OpenStore, openStore } from './store.ts'
-import { NodeStoredOutputs } from './stored-outputs.ts'
 import type { OpenTracing } from './tracing.ts'
 import { loadOutputs } from '../outputs/definition.ts'
 import { QueueEntryPages } from '../store/queue-entry-pages.ts'
@@ -20,27 +16,21 @@ import { lazyModule } from '../base/platform/process/descriptors.ts'
 const loadTracing = lazyModule(() => import('./tracing.ts'))
 const loadCluster = lazyModule(() => import('./cluster.ts'))
 
-/** The host with the log of a component. */
-export type HostOf = (component: LogComponent) => Host
-
-export interface NodeParts extends OpenStore {
+/** What a process loads and opens for a node. */
+export interface NodeParts extends OpenStore, StoredParts {
+  readonly hostOf: HostOf
   readonly topics: TopicTable
   readonly entryPages: QueueEntryPages
   readonly data: string | undefined
   readonly cluster: OpenCluster | undefined
-  /** A stand-in runs for a failed node, inside the process of another one. */
-  readonly role: 'node' | 'stand-in'
-  readonly access: NodeAccess
+  readonly standIn: StandIn | undefined
   readonly hasher: OpenHasher
-  readonly collections: Collections
-  readonly oldPasswords: OldPasswords
   readonly tracing: OpenTracing | undefined
-  readonly storedOutputs: NodeStoredOutputs
   /** The protocols besides MQTT that have a listener, by name. */
   readonly protocols: ReadonlyMap<string, CreateServer>
 }
 
-/** Opens the store, then the cluster port, then the log-ins. If one fails, closes the others again. */
+/** Loads modules, and opens the store and then the cluster port. After an error, nothing stays open. */
 export async function openParts(
   config: Config,
   hostOf: HostOf,
@@ -60,10 +50,8 @@ export async function openParts(
   let cluster: OpenCluster | undefined
   let tracing: OpenTracing | undefined
   try {
-    const collections = new Collections(store, hostOf('access').clock)
-    const storedOutputs = new NodeStoredOutputs(collections)
-    storedOutputs.configure(outputs, config.connectors)
-    await storedOutputs.applied()
+    const stored = storedPartsOf(config, hostOf('access'), store, outputs)
+    await stored.storedOutputs.applied()
     if (config.tracing) {
       // Tracing is loaded only when it is needed, like the cluster.
       const { openTracing } = await loadTracing()
@@ -77,31 +65,31 @@ export async function openParts(
       const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
       cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
     }
-    const oldPasswords = new OldPasswords(collections, store, hostOf('access').clock)
-    const access = new NodeAccess(config, hostOf('access'), hasher, data, collections.of('stored-users'), oldPasswords)
-    const role = standIn ? 'stand-in' : 'node'
-    const parts: NodeParts = {
+    const parts = {
       ...opened,
+      ...stored,
+      hostOf,
       topics,
       entryPages,
       data,
       cluster,
-      role,
-      access,
+      standIn,
       hasher,
-      collections,
-      oldPasswords,
       tracing,
-      storedOutputs,
       protocols,
     }
     return isMember ? { ...parts, recovered: { ...recovered, sessions: takenFrom(sessions) } } : parts
   } catch (error) {
-    await tracing?.close()
-    await cluster?.close()
-    await closeStore()
+    await closeParts({ tracing, cluster, closeStore })
     throw error
   }
+}
+
+/** For a node that could not be created. */
+export async function closeParts(parts: Pick<NodeParts, 'tracing' | 'cluster' | 'closeStore'>): Promise<void> {
+  await parts.tracing?.close()
+  await parts.cluster?.close()
+  await parts.closeStore()
 }
 
 /** Empties the list when it is read, because the node keeps its parts as long as it runs. */

@@ -157,7 +157,7 @@ export class Replication {
       let stop = (): void => {}
       const stopped = new Promise<void>((resolve) => (stop = resolve))
       const endTuning = tune?.()
-      const end = this.#runStandIn({ ...request, on: cluster.node, clusterId }, start, host, stopped)
+      const end = this.#runStandIn({ ...request, on: cluster.node, runner: broker, clusterId }, start, host, stopped)
         .catch((error: unknown) => (error as Error).message)
         .then((why) => {
           this.#ends.delete(end)
@@ -196,7 +196,7 @@ export class Replication {
     this.#config = { ...next, data, store, cluster, replica }
     // Listeners and their clients keep the class that they have.
     this.replicator.hasLocalClasses ||= hasLocalClasses(next)
-    for (const [node, running] of this.#running) await running.reload(this.#configOf(node))
+    for (const [node, running] of this.#running) await running.reload(standInConfig(this.#config, node))
   }
 
   /** The node begins to stop. If all nodes do so, none takes over another one. */
@@ -233,7 +233,7 @@ export class Replication {
 
   /** @returns why it has ended */
   async #runStandIn(standIn: StandIn, start: StartStandIn, { log }: Host, stopped: Promise<void>): Promise<string> {
-    const config = this.#configOf(standIn.node)
+    const config = standInConfig(this.#config, standIn.node)
     const { copies } = this.#warm!
     try {
       const warmFiles = await promiseOf(copies.lend(standIn.node))
@@ -252,20 +252,21 @@ export class Replication {
       copies.takeBack(standIn.node)
     }
   }
+}
 
-  #configOf(node: string): Config {
-    const { data, cluster, replica, store } = this.#config
-    return {
-      ...this.#config,
-      store: store && { ...store, cacheBytes: standInCacheBytes(store.cacheBytes) },
-      listeners: [],
-      admin: undefined,
-      audit: undefined,
-      tracing: undefined,
-      data: standInFolder(data, node),
-      cluster: { ...cluster!, node },
-      replica: { ...replica!, node, whenUnreachable: 'reject' },
-    }
+/** The configuration with which a node runs the stand-in for `node`. */
+export function standInConfig(config: Config, node: string): Config {
+  const { data, cluster, replica, store } = config
+  return {
+    ...config,
+    store: store && { ...store, cacheBytes: standInCacheBytes(store.cacheBytes) },
+    listeners: [],
+    admin: undefined,
+    audit: undefined,
+    tracing: undefined,
+    data: standInFolder(data, node),
+    cluster: { ...cluster!, node },
+    replica: { ...replica!, node, whenUnreachable: 'reject' },
   }
 }
 

@@ -1,4 +1,5 @@
 import type { FleetBroker } from '../fleet/fleet-broker.ts'
+import { gather } from '../coordination/port/node-calls.ts'
 import { bufferAddress, destinationKey } from '../destinations/address.ts'
 import type { StoredSource } from './source/stored-source.ts'
 import { OutputScheduler } from './scheduler.ts'
@@ -82,9 +83,9 @@ export class Outputs implements OutputControl {
   }
 
   /** Before `stop`: waits briefly for the answers to sent batches, so that the next start does not repeat them. */
-  async settle(): Promise<void> {
+  settle(then: () => void): void {
     this.#isStopping = true
-    await Promise.all([...this.#outputs.values()].map((output) => new Promise<void>((done) => output.settle(done))))
+    gather<LocalOutput, void>([...this.#outputs.values()], (output, done) => output.settle(done), then)
   }
 
   stop(): void {

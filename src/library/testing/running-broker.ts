@@ -1,18 +1,20 @@
 import type { Hooks } from '../../peers/connections/hooks.ts'
-import { FleetBroker } from '../../fleet/fleet-broker.ts'
+import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import { defaultLimits, type Limits } from '../../peers/limits/limits.ts'
 import type { Observer } from '../../peers/monitoring/observer.ts'
-import { alone } from '../../cluster/alone.ts'
 import type { Listener } from '../../node/config/listener.ts'
 import type { Disk, Log } from '../../base/host.ts'
 import { TopicTable } from '../../base/message/topic.ts'
+import { NodeAssembly, storedPartsOf } from '../../node/assembly.ts'
+import { type Config, loadConfig } from '../../node/config/config.ts'
+import { runSequence } from '../../node/sequence.ts'
+import { PasswordPool } from '../../base/platform/passwords/password-pool.ts'
 import { ClientListeners } from '../../node/listeners.ts'
 import { random } from '../../base/platform/host.ts'
 import { type ConnectionAdmission, PendingConnections } from '../../base/platform/net/pending-connections.ts'
 import { heapBytes } from '../../base/platform/process/process.ts'
 import { openDiskStore } from '../../store/disk-store.ts'
 import { QueueEntryPages } from '../../store/queue-entry-pages.ts'
-import { version } from '../../base/version.ts'
 import type { TestClock } from './clock.ts'
 import { type Faults, FaultyHandler } from './faults.ts'
 import { MiB } from '../../base/util/units.ts'
@@ -45,46 +47,59 @@ const unlimited: ConnectionAdmission = { open: () => undefined, identified() {},
 /** Time for clients to close their connections. */
 const graceMs = 500
 
-/** Starts a broker with the data on `disk`. It is built as in `startNode`, from the parts that a test needs. */
+/** Starts a broker with the data on `disk`. It has no alarms and no admin API. */
 export async function runBroker(options: RunningBrokerOptions): Promise<RunningBroker> {
-  const { disk, clock, faults, hooks, log, observer, ports } = options
+  const { disk, clock, faults, hooks, log, observer } = options
+  const config = configOf(options)
+  const { limits } = config
   const host = { clock, random, log }
   const topics = new TopicTable(random.below(0x1_0000_0000))
   const entryPages = new QueueEntryPages()
   const { store, recovered } = openDiskStore({ disk, clock, log, storeId, topics, entryPages, ...storeSizes })
-  // A client that must stay connected while time advances can have the keep alive 0.
-  const limits = { ...defaultLimits, sysSeconds: 0, ...options.limits }
-  const parts = { host, limits, store, topics, entryPages, cluster: alone, hooks, observer, version, heapBytes }
-  const growsWindow = options.limits.inflightMessages === undefined
-  const broker = new FleetBroker({
-    ...parts,
-    growsWindow,
-    // A test that reaches a limit must fail with its code, and not reconnect for ever.
-    temporaryRefusals: 'code',
-    createMqttHandler: (shared) => new FaultyHandler(shared, faults),
-  })
-  broker.restore(recovered)
   const report = (remote: string, refusal: Refusal): void => broker.parts.refusals.socket(remote, refusal)
   const pending = new PendingConnections({ clock, log, report, admission: unlimited, limits, maxSockets: Infinity })
-  const listeners = new ClientListeners({ broker, host, pending, config: { threads: 0, listeners: [] } })
+  const node: NodeAssembly<ClientListeners> = new NodeAssembly(config, {
+    ...storedPartsOf(config, host, store, []),
+    hostOf: () => host,
+    topics,
+    entryPages,
+    hooks,
+    observer,
+    heapBytes,
+    hasher: new PasswordPool({ threads: 1 }),
+    createMqttHandler: (shared) => new FaultyHandler(shared, faults),
+    listenersOf: (broker) => new ClientListeners({ broker, host, pending, config }),
+  })
+  const { broker, listeners } = node
+  broker.restore(recovered)
   const close = async (): Promise<void> => {
     const closing = listeners.close()
-    broker.drain()
-    await listeners.empty(graceMs)
-    listeners.disconnectAll()
-    await listeners.empty(graceMs)
-    broker.settle()
-    broker.stop()
+    await runSequence(node.drain(graceMs))
+    await runSequence(node.stop())
     await store.close()
     await closing
   }
   try {
-    await listeners.open([listenerAt('tcp', ports[0]), listenerAt('ws', ports[1])])
+    await runSequence(node.start())
+    await runSequence(node.finishStart())
   } catch (error) {
     await close()
     throw error
   }
   return { broker, urls: listeners.urls, close }
+}
+
+function configOf({ limits, ports }: RunningBrokerOptions): Config {
+  return {
+    ...loadConfig({ flags: {}, env: {}, readFile: () => '', adminByDefault: false }),
+    listeners: [listenerAt('tcp', ports[0]), listenerAt('ws', ports[1])],
+    threads: 0,
+    // A client that must stay connected while time advances can have the keep alive 0.
+    limits: { ...defaultLimits, sysSeconds: 0, ...limits },
+    growsWindow: limits.inflightMessages === undefined,
+    // A test that reaches a limit must fail with its code, and not reconnect for ever.
+    temporaryRefusals: 'code',
+  }
 }
 
 function listenerAt(transport: 'tcp' | 'ws', port: number): Listener {

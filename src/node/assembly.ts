@@ -1,0 +1,314 @@
+import type { Hooks } from '../peers/connections/hooks.ts'
+import { inSlices } from '../base/util/steps.ts'
+import type { AccessInUse } from '../admin/routes/access.ts'
+import { FleetBroker } from '../fleet/fleet-broker.ts'
+import { DurabilityRules } from '../sessions/durability.ts'
+import type { Observer } from '../peers/monitoring/observer.ts'
+import { type ReloadEffects, reloadEffects } from '../broker/reload-effects.ts'
+import { alone } from '../cluster/alone.ts'
+import type { LargeTableSync } from '../coordination/tables/large-tables.ts'
+import { logInMethodsOf } from './config/auth.ts'
+import type { Config } from './config/config.ts'
+import type { StandIn } from './cluster.ts'
+import { FileUsers } from './file-users.ts'
+import { addFirstUser } from './first-user.ts'
+import { policySetOf } from './policy-set.ts'
+import { SettingsComparison } from './settings-comparison.ts'
+import { NodeStoredAccess } from './stored-access.ts'
+import { userDirectoryOf } from './user-directory.ts'
+import { Outputs } from '../outputs/outputs.ts'
+import { version } from '../base/version.ts'
+
+import type { LogComponent } from '../admin/api/log-level.ts'
+import type { Host, MemoryGauge } from '../base/host.ts'
+import type { BrokerCoreOptions } from '../broker/options.ts'
+import type { ClusterNode } from '../cluster/cluster.ts'
+import { Collections } from '../coordination/collections/collections.ts'
+import type { LoadedOutput } from '../outputs/definition.ts'
+import { OldPasswords } from '../peers/access/login/old-passwords.ts'
+import type { Store } from '../store/port.ts'
+import type { RecalledStandIn } from '../store/replica/recall.ts'
+import { accessInUse, NodeAccess, type OpenHasher } from './access.ts'
+import type { CreateServer } from './config/protocols.ts'
+import type { ClientListeners } from './listeners.ts'
+import type { Sequence, Wait } from './sequence.ts'
+import { NodeStoredOutputs } from './stored-outputs.ts'
+
+/** The clock, the randomness and the log of a component. */
+export type HostOf = (component: LogComponent) => Host
+
+/** How clients reach a node. See `ClientListeners`. */
+export interface Listeners extends Pick<ClientListeners, 'inUse' | 'nextRules' | 'disconnectAll'> {
+  open(listeners: Config['listeners']): Wait
+  empty(maxMs: number): Wait
+  stopThreads(): Wait
+}
+
+/** See `Replication`. */
+export interface NodeReplica {
+  answerRecall(standIn: RecalledStandIn): void
+  refuseTakeovers(): void
+  stopStandIns(): Wait
+}
+
+export interface StoredParts {
+  readonly store: Store
+  readonly collections: Collections
+  readonly storedOutputs: NodeStoredOutputs
+}
+
+/** Everything that differs between a process, the test broker and a simulation. */
+export interface NodeHost<L extends Listeners>
+  extends
+    StoredParts,
+    Pick<BrokerCoreOptions, 'topics' | 'entryPages' | 'heapBytes' | 'connectionsRefused' | 'createMqttHandler'> {
+  readonly hostOf: HostOf
+  /** The data directory; undefined: there is none. */
+  readonly data?: string | undefined
+  readonly cluster?: { readonly node: ClusterNode; close(): Wait } | undefined
+  readonly replication?: NodeReplica | undefined
+  /** Only for a failed node that runs inside the process of another one. */
+  readonly standIn?: (Pick<StandIn, 'started' | 'runner'> & Pick<RecalledStandIn, 'end'>) | undefined
+  readonly hasher: OpenHasher
+  /** Undefined: memory is not limited. */
+  readonly memoryGauge?: MemoryGauge | undefined
+  /** The protocols besides MQTT that have a listener, by name. */
+  readonly protocols?: ReadonlyMap<string, CreateServer>
+  readonly listenersOf: (broker: FleetBroker) => L
+  readonly hooks: Hooks
+  readonly observer: Observer
+  /** Called before a weak password hash is replaced with this one. */
+  readonly rehashed?: (hash: string) => void
+}
+
+/** If the store has outputs, their code is loaded from now on. Wait for `storedOutputs.applied` before the assembly. */
+export function storedPartsOf(
+  config: Config,
+  { clock }: Host,
+  store: Store,
+  outputs: readonly LoadedOutput[],
+): StoredParts {
+  const collections = new Collections(store, clock)
+  const storedOutputs = new NodeStoredOutputs(collections)
+  storedOutputs.configure(outputs, config.connectors)
+  return { store, collections, storedOutputs }
+}
+
+/**
+ * A broker with the users, permissions, limits and outputs of a configuration, and the order of its start and stop.
+ *
+ *   constructor ─▶ broker.restore ─▶ start ─▶ finishStart ─▶ (drain) ─▶ stop ─▶ the host closes the store
+ */
+export class NodeAssembly<L extends Listeners = Listeners> {
+  readonly broker: FleetBroker
+  readonly listeners: L
+  readonly outputs: Outputs
+  readonly access: NodeAccess
+  /** The users and rules that can be changed while the node runs. */
+  readonly stored: NodeStoredAccess
+  readonly fileUsers: FileUsers
+  /** Undefined without a cluster, and for a stand-in, which has the configuration of the node that runs it. */
+  readonly comparison: SettingsComparison | undefined
+  /** Undefined without a cluster. */
+  readonly sync: LargeTableSync | undefined
+  accessInUse: AccessInUse
+  readonly #config: Config
+  readonly #host: NodeHost<L>
+
+  /** @throws AuditError, ClusterIdentityError */
+  constructor(config: Config, host: NodeHost<L>) {
+    const { hostOf, hooks, store, collections, hasher, standIn, memoryGauge: gauge } = host
+    const cluster = host.cluster?.node
+    const accessHost = hostOf('access')
+    const { clock } = accessHost
+    this.#config = config
+    this.#host = host
+    const oldPasswords = new OldPasswords(collections, store, clock)
+    const access = (this.access = new NodeAccess(
+      config,
+      accessHost,
+      hasher,
+      host.data,
+      collections.of('stored-users'),
+      oldPasswords,
+    ))
+    const stored = (this.stored = new NodeStoredAccess(this, { collections, hasher, oldPasswords }, config, accessHost))
+    const policySet = policySetOf(config, hooks, stored.view)
+    this.accessInUse = accessInUse(config, policySet.policies, stored)
+    const broker = (this.broker = new FleetBroker({
+      ...host,
+      ...reloadableOf(config),
+      host: hostOf('broker'),
+      version,
+      memory: gauge && config.memory && { ...config.memory, gauge },
+      cluster: cluster ?? alone,
+      access: access.access,
+      policySet,
+    }))
+    this.outputs = new Outputs(broker)
+    this.comparison = cluster && !standIn ? new SettingsComparison(cluster.channel, hooks, clock) : undefined
+    this.comparison?.use(config)
+    host.storedOutputs.start(this.outputs, broker.parts.cluster.channel)
+    this.sync = cluster && collections.share(cluster, clock)
+    if (standIn) broker.devices.disable()
+    else if (cluster) broker.devices.share()
+    if (cluster) broker.commands.share()
+    broker.devices.useUsers(userDirectoryOf(config, broker.parts, oldPasswords))
+    collections.isCurrent = this.sync === undefined
+    broker.parts.accounts.node = cluster?.node ?? ''
+    this.fileUsers = new FileUsers(broker.parts, clock, hooks, standIn ? 'stand-in' : cluster ? 'member' : 'single')
+    this.#followLogIns()
+    this.fileUsers.configure(config)
+    for (const [name, createServer] of host.protocols ?? []) broker.protocols.set(name, createServer(broker))
+    standIn?.runner.serveFor(broker)
+    this.listeners = host.listenersOf(broker)
+  }
+
+  #followLogIns(): void {
+    const { access, broker, fileUsers } = this
+    const { remoteKeys } = access
+    this.stored.oldPasswords.onReview = (judge) => broker.reviewLogIns(judge)()
+    fileUsers.database = () => access.logIns?.chain.directories.find(({ source }) => source === 'sql')
+    access.onRehash = (user, hash) => {
+      fileUsers.rehashed(user, hash)
+      this.#host.rehashed?.(hash)
+    }
+    remoteKeys.onRemoved = () =>
+      broker.reviewLogIns((one) => (one.source !== 'jwt' || remoteKeys.has(one.signedWith) ? one : undefined))()
+  }
+
+  /** Joins the cluster and opens the listeners. @throws ConfigError, ListenError; call `stop` then */
+  *start(): Sequence {
+    const { cluster, standIn, replication, store, collections } = this.#host
+    const { clock, log } = this.broker.parts.host
+    if (standIn)
+      replication!.answerRecall({ clock, store, settleOutputs: (done) => this.outputs.settle(done), end: standIn.end })
+    else this.fileUsers.check(this.#config)
+    if (cluster) {
+      cluster.node.start()
+      yield (done) => cluster.node.whenReady(done)
+      if (standIn) return standIn.started(cluster.node)
+    }
+    yield* this.#catchUp()
+    yield addFirstUser(this.#config, this.stored, collections, log)
+    yield this.listeners.open(this.#config.listeners)
+  }
+
+  /** Call it when nothing can fail any more, so that a start that fails deletes nobody. */
+  *finishStart(): Sequence {
+    // A stand-in accepts no clients, so its start has not waited for this.
+    if (this.#host.standIn) yield* this.#catchUp()
+    this.fileUsers.start()
+    this.broker.revocation.start()
+  }
+
+  /** Clients, wills and stored messages must not be judged by the users, rules and bans that this node had before its start. */
+  *#catchUp(): Sequence {
+    const { sync, broker } = this
+    const { log } = broker.parts.host
+    if (sync)
+      yield (done) =>
+        sync.whenCaughtUp((isComplete) => {
+          if (!isComplete)
+            log.warn({}, 'a node does not send its users, rules and bans; clients are accepted without them')
+          done()
+        })
+    this.stored.configure(this.#config)
+    this.stored.settle()
+    this.#host.collections.isCurrent = true
+    yield this.#host.storedOutputs.applied()
+    // A command may have been cancelled or acknowledged meanwhile.
+    if (broker.commands.hasOpen) yield (done) => broker.commands.whenCaughtUp(done)
+  }
+
+  /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
+  redefine(next: Config, afterSettings?: () => void): void {
+    const { broker } = this
+    const { oldPasswords } = this.stored
+    const changeLogIns = this.access.prepareReload(next)
+    const policySet = policySetOf(next, this.#host.hooks, this.stored.view)
+    try {
+      // Before the log-ins: clients of removed tenants are disconnected, too.
+      broker.reload({ ...reloadableOf(next), memoryLimitBytes: next.memory?.limitBytes })
+      afterSettings?.()
+      this.comparison?.use({ ...next, listeners: this.listeners.inUse })
+    } finally {
+      // A failure of another setting must not leave a revoked client connected.
+      const judge = changeLogIns()
+      const disconnect = broker.reviewLogIns((one, authName) => oldPasswords.watch(judge(one, authName)))
+      this.stored.configure(next)
+      this.fileUsers.configure(next)
+      broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))
+      broker.replacePermissions(policySet)
+      this.accessInUse = accessInUse(next, policySet.policies, this.stored)
+      disconnect()
+    }
+  }
+
+  /** What a reload of this configuration would do to clients. */
+  effectsOf(next: Config, stored = this.stored.view): Promise<ReloadEffects> {
+    this.fileUsers.check(next)
+    const { auth, listenerAuth, tenants } = next
+    const policySet = policySetOf(next, this.#host.hooks, stored)
+    const judge = this.access.judge(next, stored.users)
+    const methodsOf = (name: string | undefined) => {
+      const own = name === undefined ? auth : listenerAuth?.get(name)
+      return own && logInMethodsOf(own)
+    }
+    const access = { methodsOf, listeners: this.listeners.nextRules(next), judge, policySet, tenants }
+    return inSlices(reloadEffects(this.broker.parts, access), this.broker.parts.clock)
+  }
+
+  /** Disconnects all clients in order. Waits for at most `graceMs` until they are gone, and for the answers to outputs. */
+  *drain(graceMs: number): Sequence {
+    this.#host.replication?.refuseTakeovers()
+    this.broker.drain()
+    const emptied = this.listeners.empty(graceMs)
+    yield (done) => this.outputs.settle(done)
+    yield emptied
+  }
+
+  /** The listeners must accept no more connections. */
+  *stop(): Sequence {
+    const { cluster, replication, storedOutputs } = this.#host
+    const { broker, listeners } = this
+    storedOutputs.stop()
+    this.comparison?.stop()
+    broker.devices.drain()
+    listeners.disconnectAll()
+    // The store must also record which sessions have lost their connection.
+    yield listeners.empty(1000)
+    broker.settle()
+    yield replication?.stopStandIns()
+    this.sync?.stop()
+    broker.devices.stop()
+    broker.commands.stop()
+    this.fileUsers.stop()
+    this.stored.oldPasswords.stop()
+    broker.revocation.stop()
+    yield cluster?.close()
+    broker.stop()
+    yield listeners.stopThreads()
+    yield this.access.close()
+  }
+}
+
+/** The settings of a broker that a reload replaces. */
+function reloadableOf(config: Config) {
+  const { durability, overflow, limits, rates, tenants, deadLetters, presence, reconnectLoops, destinations } = config
+  const durabilityPolicy = { durability, rules: new DurabilityRules(config.durabilityByTopic), overflow }
+  return {
+    limits,
+    growsWindow: config.growsWindow,
+    durabilityPolicy,
+    rates,
+    tenants,
+    deadLetters,
+    presence,
+    devices: config.devices,
+    temporaryRefusals: config.temporaryRefusals,
+    reconnectLoops,
+    destinations,
+    formats: config.formats,
+  }
+}
