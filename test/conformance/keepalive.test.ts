@@ -1,9 +1,9 @@
 // @run first
-import { expect, test } from 'vitest'
+import { beforeEach, expect, test, vi } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { advanceClock, join } from './kit.ts'
+import { advanceClock, join, stopClock } from './kit.ts'
 import {
   bytes,
   clausesLogged,
@@ -19,6 +19,8 @@ import {
 } from './wire.ts'
 
 // Sections 3.1.2.10, 3.2.2.3.14 and 3.12: keep alive and PINGREQ.
+
+beforeEach(stopClock)
 
 async function enter(broker: TestBroker, version: Version, keepAliveSeconds: number, transport: Transport = 'tcp') {
   const client = await RawClient.open(broker, version, transport)
@@ -60,6 +62,7 @@ for (const transport of transports) {
 }
 
 covers(['5:MQTT-3.1.2-22', '3.1.1:MQTT-3.1.2-24'], 'applies the shortest keep alive in real time', async () => {
+  vi.restoreAllMocks()
   const broker = await startBroker()
   const clients = await Promise.all(
     versions.flatMap((version) =>

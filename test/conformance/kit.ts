@@ -108,8 +108,7 @@ export async function acknowledge(client: RawClient, packet: Received): Promise<
 
 /** Waits until the broker has processed all packets of this client, and discards the answers. */
 export async function settle(client: RawClient): Promise<void> {
-  client.bytes('c0 00')
-  while ((await client.next()).cmd !== 'pingresp');
+  await client.remaining()
 }
 
 /** Publishes payloads to `t` one by one, each after the complete acknowledgement of the previous one. */
@@ -132,14 +131,22 @@ export async function publishEach(
 const hostNow = performance.now.bind(performance)
 let aheadMs = 0
 
+function replaceClock(now: () => number): void {
+  const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() + aheadMs)
+  onTestFinished(() => {
+    aheadMs = 0
+    spy.mockRestore()
+  })
+}
+
+/** Until the test ends, only `advanceClock` moves the clock of the broker. So nothing expires because the machine is slow. */
+export function stopClock(): void {
+  const stoppedMs = Math.ceil(hostNow())
+  replaceClock(() => stoppedMs)
+}
+
 /** Advances the clock of the broker, which reads the time only from its host. */
 export function advanceClock(seconds: number): void {
-  if (aheadMs === 0) {
-    const spy = vi.spyOn(performance, 'now').mockImplementation(() => hostNow() + aheadMs)
-    onTestFinished(() => {
-      aheadMs = 0
-      spy.mockRestore()
-    })
-  }
+  if (!vi.isMockFunction(Reflect.get(performance, 'now'))) replaceClock(hostNow)
   aheadMs += seconds * 1000
 }

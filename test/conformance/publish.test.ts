@@ -1,4 +1,4 @@
-import { expect } from 'vitest'
+import { beforeEach, expect } from 'vitest'
 import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { startBroker } from '../support/broker.ts'
@@ -15,8 +15,11 @@ import {
   publishes,
   settle,
   publishText,
+  stopClock,
 } from './kit.ts'
 import { block, hex, packet, text, u16, type Version, versions } from './wire.ts'
+
+beforeEach(stopClock)
 
 /** A PUBLISH for either version; that of MQTT 5 has an empty property block. */
 const publish =

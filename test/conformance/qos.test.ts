@@ -1,4 +1,4 @@
-import { expect } from 'vitest'
+import { beforeEach, expect } from 'vitest'
 import { Message } from '../../src/base/message/message.ts'
 import { Reason } from '../../src/base/message/reason.ts'
 import { Topic } from '../../src/base/message/topic.ts'
@@ -20,9 +20,12 @@ import {
   publishes,
   settle,
   publishText,
+  stopClock,
 } from './kit.ts'
 import { block, hex, packet, text, transports, u16, type Version, versions } from './wire.ts'
 import { outboxContext } from '../sessions/outbox-context.ts'
+
+beforeEach(stopClock)
 
 const idOf = (received: Received) => received.messageId as number
 
@@ -335,8 +338,10 @@ covers(
           const { sub, pub } = await pair(broker, version)
           await publishEach(pub, [['a', qos]])
           const messageId = idOf(await sub.expect('publish'))
-          for (const cmd of answers) sub.send({ cmd, messageId })
-          if (answers.length > 1) await sub.expect('pubrel')
+          for (const [at, cmd] of answers.entries()) {
+            if (at > 0) await sub.expect('pubrel')
+            sub.send({ cmd, messageId })
+          }
           await sub.expectDisconnect(0x82)
           const { fields, message } = broker.log.findLast(({ level }) => level === 'warn')!
           expect([fields.clause, message], what).toEqual(['MQTT-4.13.1-1', expect.stringContaining(`id ${messageId}`)])

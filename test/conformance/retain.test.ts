@@ -28,9 +28,7 @@ async function publishSteps(pub: RawClient, steps: readonly string[]): Promise<v
 async function retainedFor(broker: TestBroker, version: 3 | 4 | 5, filter = '#'): Promise<string[]> {
   const late = await join(broker, 'late', version)
   expect(await late.subscribe(filter, 2)).toBe(2)
-  late.bytes('c0 00')
-  const heard: string[] = []
-  for (let next = await late.next(); next.cmd !== 'pingresp'; next = await late.next()) heard.push(publishText(next))
+  const heard = (await late.remaining()).map(publishText)
   await late.drop()
   return heard
 }

@@ -1,9 +1,9 @@
-import { expect, test } from 'vitest'
+import { beforeEach, expect, test } from 'vitest'
 import type { Limits } from '../../src/peers/limits/limits.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { advanceClock, receiveTexts, join, settle } from './kit.ts'
+import { advanceClock, receiveTexts, join, settle, stopClock } from './kit.ts'
 import {
   block,
   bytes,
@@ -21,6 +21,8 @@ import {
 } from './wire.ts'
 
 // Sections 4.1, 3.1.2.4, 3.1.2.11.2 and 3.1.4: sessions, their expiry and takeover.
+
+beforeEach(stopClock)
 
 const never = 0xffff_ffff
 
@@ -174,8 +176,7 @@ for (const version of versions) {
       const away = (await enter(broker, version)).client
       await away.subscribe('#', 2)
       away.publish('mine', 'kept', { qos: 2, messageId: 7, retain: true })
-      await away.expect('publish')
-      await away.expect('pubrec')
+      expect((await away.remaining()).map(({ cmd }) => cmd).sort()).toEqual(['publish', 'pubrec'])
       await leave(away)
       publisher.publish('a', 'x', { qos: 1, messageId: 1 })
       await publisher.expect('puback')
@@ -394,10 +395,14 @@ covers(
     expect(last).toMatch(/^127\.0\.0\.1:/)
     // All but one of the twenty clients are disconnected.
     let left = 0
-    for (const { client } of clients) {
-      client.bytes('c0 00')
-      const { cmd } = await client.expect('disconnect').catch(() => ({ cmd: 'pingresp' as const }))
-      if (cmd === 'pingresp') left++
+    for (const { client, code } of clients) {
+      // A takeover refuses a client whose CONNACK still waits for the disk.
+      const answer = code === 0 ? await client.bytes('c0 00').next() : undefined
+      if (answer?.cmd === 'pingresp') left++
+      else {
+        if (answer) expect(answer).toMatchObject({ cmd: 'disconnect', reasonCode: 0x8e })
+        await client.expectClosed()
+      }
     }
     expect(left).toBe(1)
   },
@@ -459,8 +464,8 @@ covers(['5:MQTT-3.2.0-1', '3.1.1:MQTT-3.2.0-1'], 'sends CONNACK before the queue
       )
       await back.expect('connack')
       expect(await receiveTexts(back, 20)).toHaveLength(20)
-      await back.expect('suback')
-      await back.expect('pingresp')
+      // Only SUBACK waits for the disk.
+      expect([(await back.next()).cmd, (await back.next()).cmd].sort()).toEqual(['pingresp', 'suback'])
       await leave(back)
       await leave((await enter(broker, version, { clean: true, expirySeconds: 0 })).client)
     }

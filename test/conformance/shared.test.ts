@@ -29,10 +29,7 @@ async function group(broker: TestBroker, ...names: string[]): Promise<RawClient[
 
 /** Waits until all messages have arrived, and acknowledges them. @returns the PUBLISH packets */
 async function drain(client: RawClient): Promise<string[]> {
-  client.bytes('c0 00')
-  const heard: Received[] = []
-  for (let next = await client.next(); next.cmd !== 'pingresp'; next = await client.next())
-    if (next.cmd === 'publish') heard.push(next)
+  const heard = (await client.remaining()).filter(({ cmd }) => cmd === 'publish')
   for (const received of heard) await acknowledge(client, received)
   await client.expectQuiet()
   return heard.map(publishText)

@@ -463,13 +463,8 @@ covers(
 covers(['5:MQTT-3.8.3-3'], "no local: does not return a client's own messages", async () => {
   const broker = await startBroker()
   const other = await join(broker, 'other')
-  const heard = async (client: RawClient) => {
-    client.bytes('c0 00')
-    const ids: number[][] = []
-    for (let next = await client.next(); next.cmd !== 'pingresp'; next = await client.next())
-      if (next.cmd === 'publish') ids.push(idsOf(next))
-    return ids
-  }
+  const heard = async (client: RawClient) =>
+    (await client.remaining()).filter(({ cmd }) => cmd === 'publish').map(idsOf)
   type FilterRequest = readonly [filter: string, qos: 0 | 1 | 2, nl: boolean, id: number]
   await eachRow<[FilterRequest[], own: number[][], others: number[][]]>(
     [

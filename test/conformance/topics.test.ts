@@ -7,11 +7,7 @@ import { only5, packet, transports, versions } from './wire.ts'
 
 /** The topics of all messages that the client has received so far. */
 async function heard(client: RawClient): Promise<string[]> {
-  client.bytes('c0 00')
-  const topics: string[] = []
-  for (let next = await client.next(); next.cmd !== 'pingresp'; next = await client.next())
-    if (next.cmd === 'publish') topics.push(String(next.topic))
-  return topics
+  return (await client.remaining()).filter(({ cmd }) => cmd === 'publish').map(({ topic }) => String(topic))
 }
 
 // "é" as one and as two characters, and a leading zero width no-break space: three different topics, forwarded unchanged.

@@ -1,10 +1,10 @@
 // @run first
-import { expect } from 'vitest'
+import { beforeEach, expect, vi } from 'vitest'
 import { Denied, type Hooks } from '../../src/peers/connections/hooks.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { RawClient, type Transport } from '../support/raw.ts'
 import { covers } from './covering.ts'
-import { advanceClock, join, publishText } from './kit.ts'
+import { advanceClock, join, publishText, stopClock } from './kit.ts'
 import {
   answer,
   block,
@@ -25,6 +25,8 @@ import {
 } from './wire.ts'
 
 // Sections 3.1.2.5 to 3.1.2.7, 3.1.3.2 to 3.1.3.4 and 3.14.4: wills.
+
+beforeEach(stopClock)
 
 interface WillFields {
   readonly version?: Version
@@ -339,6 +341,8 @@ covers(['5:MQTT-3.1.2-8'], 'DISCONNECT 0x04 keeps the delay, unless it ends the 
 // ── wills that are refused ────────────────────────────────────────────────────────────────────────────────────────
 
 covers(['5:MQTT-3.1.2-8', '3.1.1:MQTT-3.1.2-8'], 'the will of a refused client is not published', async () => {
+  // The delay after a failed log-in needs a clock that runs.
+  vi.restoreAllMocks()
   const { broker, expectNoWill, observerClient } = await start({
     authenticate: ({ username, id }) => {
       if (username === 'never') return new Promise(() => {})

@@ -1,3 +1,6 @@
+/** The descriptions of the waits that have not ended. setup.ts adds them to the error of a test that times out. */
+export const openWaits = new Set<() => string>()
+
 /** A condition variable: tests wait for events instead of sleeping. */
 export class Condition {
   readonly #waiting = new Set<() => void>()
@@ -7,23 +10,20 @@ export class Condition {
   }
 
   /**
-   * Resolves when `done` returns true. Checks now and at each notification. Rejects after 120 s; `state` gives the
-   * message.
+   * Resolves when `done` returns true. Checks now and at each notification. Only the timeout of the test limits the wait.
+   * @param state says what is missing
    */
   async until(done: () => boolean, state: () => string): Promise<void> {
     if (done()) return
-    await new Promise<void>((resolve, reject) => {
+    openWaits.add(state)
+    await new Promise<void>((resolve) => {
       const wake = (): void => {
         if (!done()) return
-        clearTimeout(timer)
         this.#waiting.delete(wake)
         resolve()
       }
-      const timer = setTimeout(() => {
-        this.#waiting.delete(wake)
-        reject(new Error(`waited 120 s for: ${state()}`))
-      }, 120_000)
       this.#waiting.add(wake)
     })
+    openWaits.delete(state)
   }
 }

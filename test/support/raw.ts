@@ -1,7 +1,9 @@
 import { createConnection } from 'node:net'
 import mqttPacket, { type IConnectPacket, type Packet } from 'mqtt-packet'
 import { WebSocket } from 'ws'
+import type { Store } from '../../src/store/port.ts'
 import type { TestBroker } from './broker.ts'
+import { Condition } from './condition.ts'
 
 export type Transport = 'tcp' | 'ws'
 
@@ -22,19 +24,22 @@ export class RawClient {
   readonly packets: Received[] = []
   closed = false
   readonly #version: 3 | 4 | 5
-  readonly #waiting: (() => void)[] = []
+  readonly #changed = new Condition()
+  /** Only with TEST_STORE=disk, and if the broker runs in this process. */
+  readonly #store: Store | undefined
   #pipe!: Pipe
   /** The bytes of an incomplete packet, and how many more it needs. */
   #rest: Buffer[] = []
   #missingBytes = 0
 
-  private constructor(version: 3 | 4 | 5) {
+  private constructor({ node }: Partial<TestBroker>, version: 3 | 4 | 5) {
+    this.#store = process.env.TEST_STORE === 'disk' ? node?.broker.parts.store : undefined
     this.#version = version
   }
 
   /** Opens a connection without sending CONNECT. */
   static async open(broker: TestBroker, version: 3 | 4 | 5 = 5, transport: Transport = 'tcp'): Promise<RawClient> {
-    const client = new RawClient(version)
+    const client = new RawClient(broker, version)
     if (transport === 'tcp') {
       const socket = createConnection({ port: broker.port, host: '127.0.0.1', noDelay: true })
       socket.on('data', (chunk: Buffer) => client.#data(chunk))
@@ -117,10 +122,23 @@ export class RawClient {
     await this.expectClosed()
   }
 
-  /** Expects that the next packet answers a PINGREQ: the broker has nothing else to send. */
+  /** Returns and removes all packets that the broker has to send, which are those before the answer to a PINGREQ. */
+  async remaining(): Promise<Received[]> {
+    const packets = await this.#ping()
+    const store = this.#store
+    if (!store) return packets
+    // PINGRESP overtakes the packets that wait for the disk. The end of one sync can cause a record that needs another.
+    for (let syncs = 0; syncs < 2; syncs++) {
+      await new Promise<void>((resolve) => store.whenDurable(store.sync(), resolve))
+      packets.push(...(await this.#ping()))
+    }
+    return packets
+  }
+
+  /** Expects that the broker answers, and has nothing else to send. */
   async expectQuiet(): Promise<void> {
-    this.bytes('c0 00')
-    await this.expect('pingresp')
+    const [packet] = await this.remaining()
+    if (packet) throw new Error(`expected pingresp, got ${describe(packet)}`)
   }
 
   /** Subscribes to one filter and returns the granted QoS or reason code. */
@@ -157,29 +175,26 @@ export class RawClient {
     await this.#until(() => this.closed, 'the end of the connection')
   }
 
-  async #until(done: () => boolean, what: string): Promise<void> {
-    const deadline = Date.now() + 10_000
-    while (!done()) {
-      const left = deadline - Date.now()
-      if (left <= 0)
-        throw new Error(`waited 10 s for ${what}; have ${this.packets.map(describe).join(', ') || 'nothing'}`)
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, left)
-        this.#waiting.push(() => {
-          clearTimeout(timer)
-          resolve()
-        })
-      })
-    }
+  /** @returns the packets before PINGRESP */
+  async #ping(): Promise<Received[]> {
+    this.bytes('c0 00')
+    const end = (): number => this.packets.findIndex(({ cmd }) => cmd === 'pingresp')
+    await this.#until(() => end() >= 0 || this.closed, 'a pingresp')
+    if (end() < 0) throw new Error(`the connection closed; a pingresp was expected; have ${this.#unread()}`)
+    return this.packets.splice(0, end() + 1).slice(0, -1)
   }
 
-  #wake(): void {
-    for (const wake of this.#waiting.splice(0)) wake()
+  #unread(): string {
+    return this.packets.map(describe).join(', ') || 'nothing'
+  }
+
+  #until(done: () => boolean, what: string): Promise<void> {
+    return this.#changed.until(done, () => `${what}; have ${this.#unread()}`)
   }
 
   #close(): void {
     this.closed = true
-    this.#wake()
+    this.#changed.notifyAll()
   }
 
   #data(chunk: Buffer): void {
@@ -195,7 +210,7 @@ export class RawClient {
       bytes = bytes.subarray(length)
     }
     this.#rest = [bytes]
-    this.#wake()
+    this.#changed.notifyAll()
   }
 }
 
