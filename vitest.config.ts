@@ -6,6 +6,7 @@ import { modulesIn } from './test/support/imports.ts'
 import { LeftOutReporter } from './test/support/left-out.ts'
 import { size } from './test/support/size.ts'
 import { hasMark, kindOf, shortKinds, suiteNames, suiteOf, suites, tagSizes } from './test/support/suites.ts'
+import { pollTimeoutMs, testTimeoutMs } from './test/support/timeouts.ts'
 
 const selectedSuites = (process.env.TEST_SUITE ?? 'core').split(',')
 for (const name of selectedSuites)
@@ -79,10 +80,11 @@ class LongestFirst extends BaseSequencer {
 
 export default defineConfig({
   test: {
-    // These only end tests that hang. Shared machines can be several times slower than usual.
-    testTimeout: 300_000,
-    hookTimeout: 300_000,
-    expect: { poll: { timeout: 30_000 } },
+    testTimeout: testTimeoutMs,
+    hookTimeout: testTimeoutMs,
+    expect: { poll: { timeout: pollTimeoutMs } },
+    slowTestThreshold: 10_000,
+    setupFiles: ['test/support/setup.ts'],
     tags,
     ...(process.env.npm_lifecycle_event === 'test' && {
       reporters: ['default', new LeftOutReporter({ skippedTags, mediumFiles, fullFiles, otherSuites })],

@@ -1,6 +1,7 @@
 // npm run soak -- --minutes N [--workers N] [FILTER …]: runs new seeds of all simulations. A filter is a part of the path of a test file.
 // Each simulation, which is a call of `searchSeeds`, gets the same time. Prints each failing seed with the command that replays it, and
 // at the end the time and the number of seeds of each simulation. The exit code is 1 after a failure, and 2 for wrong arguments.
+// Each file with properties of fast-check also runs with a new seed in each round.
 import { spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
@@ -34,17 +35,21 @@ function readArguments() {
   return { minutes, workers: Math.min(workers, 256), files }
 }
 
-/** The test files that call `searchSeeds`, with the number of calls. The variants of a call in a loop share its time. */
+/**
+ * The test files that call `searchSeeds`, with the number of calls. The variants of a call in a loop share its time. A file that uses
+ * fast-check has an entry without searches.
+ */
 function simulationFiles() {
   return readdirSync(join(root, 'test'), { recursive: true })
     .filter((name) => name.endsWith('.test.ts'))
     .sort()
     .map((name) => `test/${name.replaceAll('\\', '/')}`)
-    .map((file) => ({
-      file,
-      searches: readFileSync(join(root, file), 'utf8').match(/^\s*searchSeeds\(/gm)?.length ?? 0,
-    }))
-    .filter(({ searches }) => searches > 0)
+    .flatMap((file) => {
+      const text = readFileSync(join(root, file), 'utf8')
+      const searches = text.match(/^\s*searchSeeds\(/gm)?.length ?? 0
+      const hasProperties = /^import .* from 'fast-check'/m.test(text)
+      return [...(searches > 0 ? [{ file, searches }] : []), ...(hasProperties ? [{ file, searches: 0 }] : [])]
+    })
 }
 
 const running = new Set()
@@ -59,13 +64,11 @@ function kill(child) {
   }
 }
 
-/** Runs each search of a file for `ms`, from a random seed on. */
-async function runTurn({ file, searches }, ms, results) {
-  // The ordinary tests use the seeds below a million.
-  const seed = randomInt(1_000_000, 2_000_000_000)
-  const child = spawn(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', file, '-t', ': soak$'], {
+/** Resolves with the exit code and the end of the output. */
+async function runVitest(args, env, ms) {
+  const child = spawn(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', ...args], {
     cwd: root,
-    env: { ...process.env, TEST_SEED: String(seed), TEST_SOAK: JSON.stringify({ ms: ms * searches, results }) },
+    env: { ...process.env, ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
   })
@@ -73,10 +76,30 @@ async function runTurn({ file, searches }, ms, results) {
   for (const stream of [child.stdout, child.stderr])
     stream.on('data', (chunk) => (output = (output + chunk).slice(-4000)))
   running.add(child)
-  const timer = setTimeout(() => kill(child), ms * searches + graceMs)
+  const timer = setTimeout(() => kill(child), ms + graceMs)
   const [code] = await once(child, 'close')
   clearTimeout(timer)
   running.delete(child)
+  return { code, output }
+}
+
+/** The ordinary tests use the seeds below a million. */
+const newSeed = () => randomInt(1_000_000, 2_000_000_000)
+
+/** Runs the tests of a file once, with a random seed for fast-check. */
+async function runProperties({ file }) {
+  const [title, seed, startMs] = ['properties', newSeed(), performance.now()]
+  const { code, output } = await runVitest([file], { TEST_SEED: String(seed), TEST_SIZE: 'medium' }, 0)
+  if (isInterrupted) return { seeds: [], failures: [] }
+  const failures = code === 0 ? [] : [{ title, seed, failure: output }]
+  return { seeds: [{ title, tookMs: performance.now() - startMs }], failures }
+}
+
+/** Runs each search of a file for `ms`, from a random seed on. */
+async function runSearches({ file, searches }, ms, results) {
+  const seed = newSeed()
+  const env = { TEST_SEED: String(seed), TEST_SOAK: JSON.stringify({ ms: ms * searches, results }) }
+  const { code, output } = await runVitest([file, '-t', ': soak$'], env, ms * searches)
   const lines = existsSync(results) ? readFileSync(results, 'utf8').split('\n').slice(0, -1) : []
   rmSync(results, { force: true })
   const records = lines.map((line) => JSON.parse(line))
@@ -120,7 +143,8 @@ async function soak({ minutes, workers, files }) {
   async function work(worker) {
     for (const { file, ms } of turns) {
       if (isInterrupted) return
-      const { seeds, failures } = await runTurn(file, ms, join(folder, `${worker}.jsonl`))
+      const run = file.searches > 0 ? runSearches : runProperties
+      const { seeds, failures } = await run(file, ms, join(folder, `${worker}.jsonl`))
       for (const { title, tookMs } of seeds) {
         const total = totalOf(file, title)
         total.ms += tookMs

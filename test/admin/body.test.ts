@@ -29,7 +29,7 @@ test.each([1, -1, 1.5, 1e300, 2 ** 40, 'a', null, {}, [], [1, 2], ['a'], ['a', '
   },
 )
 
-test('each route refuses invalid bodies with a short answer', { tags: ['slow'], timeout: 60_000 }, async () => {
+test('each route refuses invalid bodies with a short answer', async () => {
   const { ask, operations, command } = await operatedNode()
   const deep = '['.repeat(20_000) + ']'.repeat(20_000)
   const keys = Object.fromEntries(Array.from({ length: 5000 }, (_, i) => [`k${i}`, 0]))
@@ -61,7 +61,7 @@ test.each([
   ['correlation data', { properties: { correlationData: 'a'.repeat(8_000_001) } }],
   ['a time', { expiresAt: `2030-01-01T00:00:00.${'0'.repeat(8_000_000)}` }],
   ['user properties', { properties: { userProperties: new Array(100_000).fill(['', '']) } }],
-])('refuses a message with too much of: %s', { tags: ['slow'] }, async (_, fields) => {
+])('refuses a message with too much of: %s', async (_, fields) => {
   const { ask } = await operatedNode()
   expect((await ask('PUT', '/v1/retained/message?topic=a', { payload: '', ...fields })).status).toBe(400)
 })

@@ -169,7 +169,7 @@ test('covers all nodes of a cluster, also those without an admin listener', asyn
     ['on-a', 'a'],
     ['on-b', 'b'],
   ]
-  await expect.poll(listed, { timeout: 20_000 }).toEqual(both)
+  await expect.poll(listed).toEqual(both)
   expect(await a!.kick('on-b')).toMatchObject({ client: 'on-b', node: 'b' })
 })
 

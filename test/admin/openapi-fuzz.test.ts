@@ -89,7 +89,7 @@ const rounds = bySize(5, 40)
 describe('each operation of the OpenAPI document', () => {
   test.each(bySize([1], [1, 2]))(
     'answers random requests as the document says, and the broker keeps working (seed %i)',
-    { tags: ['slow'], timeout: 120_000 },
+    { tags: ['slow'] },
     async (seed) => {
       const data = temporaryFolder()
       const admin = { host: '127.0.0.1', port: 0, chosen: true, tokenFile: undefined }

@@ -72,7 +72,7 @@ test('backups contain all acknowledged messages, while the broker writes checkpo
     await publisher.publishAsync('kept', String(acknowledged), { qos: 1 })
     for (const name of readdirSync(join(data, 'log'))) if (name.endsWith('.seg')) segments.add(name)
   }
-  await expect.poll(() => filesBelow(data, 'log').length, { timeout: 30_000 }).toBeLessThan(segments.size)
+  await expect.poll(() => filesBelow(data, 'log').length).toBeLessThan(segments.size)
   for (const [before, backup] of backups) {
     const numbers = await restoredQueue(await backup)
     expect(numbers.length).toBeGreaterThanOrEqual(before)

@@ -2,8 +2,9 @@ import { expect } from 'vitest'
 import type { TestBroker } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import type { godwit } from './godwit.ts'
+import { pollTimeoutMs } from '../support/timeouts.ts'
 
-export const patient = { timeout: 30_000 }
+export const patient = { timeout: pollTimeoutMs }
 
 /** Runs command lines, checks their exit code, and returns what they print. */
 export function shell(run: (args: readonly string[]) => ReturnType<typeof godwit>) {

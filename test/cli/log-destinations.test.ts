@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { temporaryFolder } from '../support/broker.ts'
 import { started } from './started.ts'
+import { pollTimeoutMs } from '../support/timeouts.ts'
 
 const reloaded = 'the configuration was reloaded'
 
@@ -35,7 +36,7 @@ test('syslog gets each line with its priority', { tags: ['full'] }, async () => 
   command.signal('SIGHUP')
   await vi.waitFor(
     () => expect(readFileSync(join(folder, 'logger.out'), 'utf8')).toMatch(/^<30>{"level":"info"/),
-    10_000,
+    pollTimeoutMs,
   )
   await command.err.until('nothing is sent to syslog')
 })

@@ -27,7 +27,7 @@ test('--faults shows all four states, and Ctrl-C leaves nothing', { tags: ['slow
   const node = await nodeWithLogIns('devices: { groups: { simulate: { silentAfter: 1s } } }')
   const command = new Godwit(simulate(node, '--json'))
   const simulated = ['simulate-1 active', 'simulate-2 silent', 'simulate-3 refused', 'simulate-4 never-seen']
-  await expect.poll(() => statesAt(node), { timeout: 30_000 }).toEqual(['filed-2 never-seen', ...simulated])
+  await expect.poll(() => statesAt(node)).toEqual(['filed-2 never-seen', ...simulated])
   command.signal('SIGINT')
   expect([await command.code, JSON.parse(command.out.text)]).toMatchObject([130, { failures: 0 }])
   expect([await statesAt(node), node.broker.node.broker.retained.size]).toEqual([['filed-2 never-seen'], 0])

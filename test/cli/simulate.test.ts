@@ -34,7 +34,7 @@ test.each([
 ])('Ctrl-C with %s leaves %i retained messages', async (flags, left) => {
   const { port, node } = await startBroker()
   const command = new Godwit(simulate(port, `-n 2 ${flags}`))
-  await expect.poll(() => node.broker.retained.size, { timeout: 20_000 }).toBe(4)
+  await expect.poll(() => node.broker.retained.size).toBe(4)
   command.signal('SIGINT')
   expect([await command.code, node.broker.retained.size, command.listening]).toEqual([130, left, 0])
 })

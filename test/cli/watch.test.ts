@@ -8,7 +8,7 @@ test('watch shows published messages, until Ctrl-C or --count', async () => {
   const watch = start(['watch', '--interval', '0.1', '--json'])
   await watch.out.until('"publishedPerSecond":0,')
   await godwit(`pub -p ${port} -t a -m x -q 1`.split(' '))
-  await expect.poll(() => watch.out.text, { timeout: 20_000 }).toMatch(/"publishedPerSecond":(?!0,)/)
+  await expect.poll(() => watch.out.text).toMatch(/"publishedPerSecond":(?!0,)/)
   watch.signal('SIGINT')
   expect(await watch.code).toBe(130)
   const args = ['watch', '--interval', '0.1', '-C', '2']

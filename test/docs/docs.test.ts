@@ -22,7 +22,7 @@ const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf
   .filter((name) => /\.tsx?$/.test(name))
   .map((name) => textOf(join('src', name)))
 
-test('the generated reference pages are up to date', { tags: ['slow'] }, async () => {
+test('the generated reference pages are up to date', async () => {
   const check = await run(process.execPath, ['scripts/docs.mjs', '--check'], { cwd: root })
   expect(check).toEqual({ code: 0, out: '', err: '' })
 })

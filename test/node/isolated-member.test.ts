@@ -6,10 +6,11 @@ import { clusterTables } from '../../src/cluster/tables.ts'
 import { initCluster } from '../../src/base/platform/identity/cluster-directory.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { nodeOf } from './kit.ts'
+import { pollTimeoutMs } from '../support/timeouts.ts'
 
 const base = `listeners: [{ url: 'tcp://127.0.0.1:0' }]\ndurability: os`
 const reader = { clientId: 'reader', clean: false, properties: { sessionExpiryInterval: 3600 } }
-const patience = { timeout: 20_000 }
+const patience = { timeout: pollTimeoutMs }
 
 /** Node `a` has a persistent subscriber, of which `b` knows. */
 async function pair() {
@@ -30,7 +31,7 @@ async function pair() {
 
 test.each(['store', 'certificate'])(
   'a member without its cluster options keeps messages for the others: name in the %s',
-  { tags: ['slow'], timeout: 60_000 },
+  { tags: ['slow'] },
   async (source) => {
     const { a, b, joined, unjoined } = await pair()
     const rows = clusterTables(b.node.broker.parts.store).node
@@ -60,4 +61,4 @@ test('it is standalone after it has evicted the others', async () => {
   cluster.evict('a')
   await node.close()
   expect((await unjoined()).node.broker.parts.cluster.alone).toBe(true)
-}, 60_000)
+})

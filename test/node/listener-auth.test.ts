@@ -4,6 +4,7 @@ import { godwit } from '../cli/godwit.ts'
 import { errorText, load } from './config/given.ts'
 import { AuthFiles } from '../support/auth.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
+import { pollTimeoutMs } from '../support/timeouts.ts'
 
 const url = "url: 'tcp://127.0.0.1:0'"
 const strict = `{ ${url}, name: strict, auth: { mosquitto: { password_file: pw, acl_file: acl } } }`
@@ -88,7 +89,7 @@ async function leaveSession({ connect, node }: Node): Promise<void> {
   const ann = await connect(0, { ...as('ann', 'secret'), ...kept })
   await ann.subscribe('#', 1)
   await ann.send({ cmd: 'disconnect' }).expectClosed()
-  await vi.waitFor(() => expect(node.clients).toBe(0))
+  await vi.waitFor(() => expect(node.clients).toBe(0), pollTimeoutMs)
 }
 
 /** The open listener would deliver all that was queued, so this shows the rules of the offline session. */
@@ -132,8 +133,8 @@ test.for(['fsync', 'os'])(
     const first = await start('a')
     const second = await start('b', `join: ['${first.node.cluster!.address}']`)
     await leaveSession(first)
-    await vi.waitFor(() => first.node.api.call('POST', '/v1/cluster/drain', {}), 20_000)
-    await vi.waitFor(() => expect(first.node.broker.sessions.get('kept')).toBeUndefined(), 20_000)
+    await vi.waitFor(() => first.node.api.call('POST', '/v1/cluster/drain', {}), pollTimeoutMs)
+    await vi.waitFor(() => expect(first.node.broker.sessions.get('kept')).toBeUndefined(), pollTimeoutMs)
     await expectStrictQueue(second)
   },
 )

@@ -13,6 +13,7 @@ import { makeCertificates } from '../support/certificates.ts'
 import { connectPacket } from '../support/raw.ts'
 import { mayPublish, nodeOf, openAt } from './kit.ts'
 import { raiseLimit } from '../../src/base/message/remedies.ts'
+import { pollTimeoutMs } from '../support/timeouts.ts'
 
 const url = "url: 'tcp://127.0.0.1:0'"
 
@@ -67,7 +68,7 @@ test('maxConnections of a listener and of the broker close further connections',
     ['listeners.maxConnections', 'maxConnections'].map((key) => ({ remedy: raiseLimit(key) })),
   )
   first.send({ cmd: 'disconnect' })
-  await vi.waitFor(() => connect(0), 10_000)
+  await vi.waitFor(() => connect(0), pollTimeoutMs)
   await reload(text.replace('maxConnections: 1', 'maxConnections: 2').replace(/2$/, '3'))
   await connect(0)
 })

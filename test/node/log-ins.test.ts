@@ -166,7 +166,7 @@ test('SCRAM works for users with a verifier in the users file', () => {
 test('replaces a weak hash in the file', async () => {
   expect(await enter(credentialsOf('old', 'secret'))).toBe('old of users')
   const isWeak = () => parseUsers(readTextFile(join(folder, 'users.yaml'), true), []).get('old')!.password!.weak
-  await expect.poll(isWeak, { timeout: 10_000 }).toBe(false)
+  await expect.poll(isWeak).toBe(false)
   expect(await enter(credentialsOf('old', 'secret'))).toBe('old of users')
 })
 

@@ -15,7 +15,6 @@ import { temporaryFolder } from '../support/broker.ts'
 import { receiver } from '../support/http-outputs.ts'
 import { eventually, outputNode } from '../support/stored-outputs.ts'
 
-const long = { timeout: 120_000 }
 const [hostName, otherName] = rankedNodes(['a', 'b'], bufferAddress('out')) as [string, string]
 const first = { connector: 'first', filter: 't/#', body: 'text' }
 const second = { connector: 'second', filter: 'u/#', body: 'text' }
@@ -56,7 +55,7 @@ test.each([
   ['replaced', ['kept', 'after']],
 ])(
   'a node from a backup gets what waits for an output that was %s later',
-  { ...long, tags: ['slow'] },
+  { tags: ['slow'] },
   async (change, expected) => {
     const { other, startHost, restore, bodies } = await twoNodes()
     const host = await startHost()
@@ -82,25 +81,21 @@ test.each([
 test.each([
   ['changed', ['new', 'old']],
   ['replaced', ['new']],
-])(
-  'an evicted node returns with the buffer of an output that was %s',
-  { ...long, tags: ['slow'] },
-  async (change, expected) => {
-    const { other, startHost, bodies } = await twoNodes()
-    const { directory } = other.node.broker.destinations
-    await eventually(() => other.node.broker.destinations.outputNodes.reachable([hostName])).toEqual([])
-    ;(other.node.broker.parts.cluster as ClusterNode).evict(hostName)
-    await eventually(() => directory.nodesOf(bufferAddress('out'))).toEqual([otherName])
-    if (change === 'replaced') await other.stored.remove('out')
-    await other.stored[change === 'changed' ? 'update' : 'create']('out', second)
-    await startHost()
-    other.publish('u/a', 'new')
-    await eventually(() => directory.nodesOf(bufferAddress('out'))).toHaveLength(1)
-    await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', lagMessages: 0 })
-    await eventually(bodies).toContain('new')
-    expect([...new Set(bodies())].sort()).toEqual(expected)
-  },
-)
+])('an evicted node returns with the buffer of an output that was %s', { tags: ['slow'] }, async (change, expected) => {
+  const { other, startHost, bodies } = await twoNodes()
+  const { directory } = other.node.broker.destinations
+  await eventually(() => other.node.broker.destinations.outputNodes.reachable([hostName])).toEqual([])
+  ;(other.node.broker.parts.cluster as ClusterNode).evict(hostName)
+  await eventually(() => directory.nodesOf(bufferAddress('out'))).toEqual([otherName])
+  if (change === 'replaced') await other.stored.remove('out')
+  await other.stored[change === 'changed' ? 'update' : 'create']('out', second)
+  await startHost()
+  other.publish('u/a', 'new')
+  await eventually(() => directory.nodesOf(bufferAddress('out'))).toHaveLength(1)
+  await eventually(() => other.outputs.get('out')).toMatchObject({ state: 'running', lagMessages: 0 })
+  await eventually(bodies).toContain('new')
+  expect([...new Set(bodies())].sort()).toEqual(expected)
+})
 
 test('a buffer gives way to that of another node only when both apply the same outputs', () => {
   const directory = new Directory(noChannel, () => noChannel, {} as FullQueues)

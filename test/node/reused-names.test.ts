@@ -158,7 +158,7 @@ test('a user whose weak hash the node has replaced continues after an empty file
   const site = await nodeOf(files, yaml)
   await (await site.connect(0, lamp)).disconnect()
   const read = (): string => readFileSync(join(files.folder, 'users.yaml'), 'utf8')
-  await expect.poll(read, { timeout: 20_000 }).toMatch(/argon2/)
+  await expect.poll(read).toMatch(/argon2/)
   for (const text of ['', read()]) {
     files.write('users.yaml', text)
     await site.reload()

@@ -17,5 +17,5 @@ test('a checkpoint follows when the log has grown by a twelfth of the heap limit
   const table = store.table('bridge-filters', textCodec)
   for (let row = 0; row < 30; row++) table.set(String(row), 'x'.repeat(50_000))
   await new Promise<void>((resolve) => store.whenDurable(store.sync(), resolve))
-  await expect.poll(() => storeStats!().replayBytes, { timeout: 10_000 }).toBeLessThan(2 ** 20)
+  await expect.poll(() => storeStats!().replayBytes).toBeLessThan(2 ** 20)
 })

@@ -276,41 +276,37 @@ test('the commands and defs create, change and remove outputs', { tags: ['full']
   expect(await ok('defs', 'export')).not.toContain('storedOutputs')
 })
 
-test(
-  'in a cluster, one creation wins, misses no message, and needs all nodes',
-  { tags: ['slow'], timeout: 120_000 },
-  async () => {
-    const { url, connectors, bodies } = await webhook()
-    const directory = join(temporaryFolder(), 'identity')
-    await initCluster(directory)
-    const start = (node: string, seed?: string) =>
-      outputNode({ connectors, cluster: { directory, node, listen: '127.0.0.1:0', ...(seed && { join: [seed] }) } })
-    const a = await start('a')
-    const [b, c] = [await start('b', a.node.cluster!.address), await start('c', a.node.cluster!.address)]
-    const nodes = [a, b, c]
-    for (const { node } of nodes)
-      await eventually(() => node.broker.destinations.outputNodes.reachable(['a', 'b', 'c'])).toHaveLength(3)
-    await c.reload({ connectors: {} })
-    await expect(a.stored.create('out', definition)).rejects.toThrow('is missing on node c')
-    await c.reload({ connectors: { hook: { to: `${url}/other` } } })
-    await expect(a.stored.create('out', definition)).rejects.toThrow('differs')
-    await c.reload()
-    const sent: string[] = []
-    const expectDelivery = async (topic: string): Promise<void> => {
-      for (const { publish } of nodes) publish(topic, sent[sent.push(`m${sent.length}`) - 1]!)
-      await eventually(() => bodies().sort()).toEqual(sent)
-      await eventually(() => a.outputs.get('out')).toMatchObject({ lagMessages: 0, dropped: 0 })
-    }
-    const attempts = nodes.map(({ stored }) => stored.create('out', definition))
-    await Promise.any(attempts)
-    await expectDelivery('t/a')
-    expect((await Promise.allSettled(attempts)).filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
-    await b.stored.update('out', { ...definition, filter: 'u/#' })
-    await expectDelivery('u/a')
-    expect(await c.stored.remove('out')).toEqual({ unsent: 0 })
-    await a.stored.create('out', definition)
-    await expectDelivery('t/a')
-    await c.node.close()
-    await expect(a.stored.update('out', definition)).rejects.toThrow('node c')
-  },
-)
+test('in a cluster, one creation wins, misses no message, and needs all nodes', { tags: ['slow'] }, async () => {
+  const { url, connectors, bodies } = await webhook()
+  const directory = join(temporaryFolder(), 'identity')
+  await initCluster(directory)
+  const start = (node: string, seed?: string) =>
+    outputNode({ connectors, cluster: { directory, node, listen: '127.0.0.1:0', ...(seed && { join: [seed] }) } })
+  const a = await start('a')
+  const [b, c] = [await start('b', a.node.cluster!.address), await start('c', a.node.cluster!.address)]
+  const nodes = [a, b, c]
+  for (const { node } of nodes)
+    await eventually(() => node.broker.destinations.outputNodes.reachable(['a', 'b', 'c'])).toHaveLength(3)
+  await c.reload({ connectors: {} })
+  await expect(a.stored.create('out', definition)).rejects.toThrow('is missing on node c')
+  await c.reload({ connectors: { hook: { to: `${url}/other` } } })
+  await expect(a.stored.create('out', definition)).rejects.toThrow('differs')
+  await c.reload()
+  const sent: string[] = []
+  const expectDelivery = async (topic: string): Promise<void> => {
+    for (const { publish } of nodes) publish(topic, sent[sent.push(`m${sent.length}`) - 1]!)
+    await eventually(() => bodies().sort()).toEqual(sent)
+    await eventually(() => a.outputs.get('out')).toMatchObject({ lagMessages: 0, dropped: 0 })
+  }
+  const attempts = nodes.map(({ stored }) => stored.create('out', definition))
+  await Promise.any(attempts)
+  await expectDelivery('t/a')
+  expect((await Promise.allSettled(attempts)).filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
+  await b.stored.update('out', { ...definition, filter: 'u/#' })
+  await expectDelivery('u/a')
+  expect(await c.stored.remove('out')).toEqual({ unsent: 0 })
+  await a.stored.create('out', definition)
+  await expectDelivery('t/a')
+  await c.node.close()
+  await expect(a.stored.update('out', definition)).rejects.toThrow('node c')
+})

@@ -8,6 +8,7 @@ import { AuthFiles } from '../support/auth.ts'
 import { main, Program, readListeners, temporary } from '../support/program.ts'
 import { connectPacket } from '../support/raw.ts'
 import { as, logInAt, nodeOf } from './kit.ts'
+import { pollTimeoutMs } from '../support/timeouts.ts'
 
 const bytesOf = (packet: Partial<IConnectPacket>): Buffer =>
   mqttPacket.generate(connectPacket(5, { clientId: '', ...packet }), { protocolVersion: 5 })
@@ -78,6 +79,6 @@ describe.each(['auto', 'node'])('engine %s', (engine) => {
     const { port } = await readListeners(new Program('sh', ['-c', line, process.execPath, main], { cwd: folder, env }))
     for (let count = 0; count < 80; count++) await hold(port, packet)
     const logIn = async (): Promise<number> => (await logInAt(port, as('ann', 'pw')))[1]
-    expect(await (kind === 'stalled' ? vi.waitFor(logIn, 10_000) : logIn())).toBe(0)
+    expect(await (kind === 'stalled' ? vi.waitFor(logIn, pollTimeoutMs) : logIn())).toBe(0)
   })
 })

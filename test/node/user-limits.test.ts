@@ -45,7 +45,7 @@ test('nothing is published for a disabled user', async () => {
   await eve.publish('$delayed/2/later', 'x', { qos: 1, messageId: 1 }).expect('puback')
   await reload()
   await eve.expectDisconnect(0x87)
-  await expect.poll(() => node.broker.parts.delayed.size, { timeout: 10_000 }).toBe(0)
+  await expect.poll(() => node.broker.parts.delayed.size).toBe(0)
   await watcher.expectQuiet()
 })
 

@@ -167,7 +167,7 @@ test('a match in steps agrees with the library', () => {
           one,
         ).toBe(pattern.test(one))
     }),
-    { numRuns: 300, seed: 42 },
+    { numRuns: 300 },
   )
 })
 

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { describeLeftOut } from '../support/left-out.ts'
 import { root, run, temporary } from '../support/program.ts'
-import { hasMark, kindOf, suiteNames, suiteOf, tagSizes, wholeNodes } from '../support/suites.ts'
+import { hasMark, kindOf, listTests, suiteNames, suiteOf, tagSizes, wholeNodes } from '../support/suites.ts'
 
 // Each test must run before a release. The scripts run with a fake npm, which prints its calls and starts no test.
 
@@ -58,7 +58,7 @@ test('a release runs each suite with each tag, and each script of tests, before 
   }
   const called = new Set(['test:release', ...calls.map(({ script }) => script)])
   // `test:changed` has no tests of its own, and .ci/run is the gate of `test:plugins`.
-  expect(textOf('.ci/run')).toContain(`step nice -n 3 ${scripts['test:plugins']} `)
+  expect(textOf('.ci/run')).toContain(` ${scripts['test:plugins']} `)
   const others = Object.keys(scripts).filter((name) => /^test:(?!changed$|plugins$)/.test(name) && !called.has(name))
   for (const name of others) expect(suiteNames, name).toContain(suiteOfScript(name))
 })
@@ -103,15 +103,6 @@ test('the workflow runs all parts before its other jobs', async () => {
   expect(Object.keys(jobs).filter((name) => jobs[name]!.needs === undefined)).toEqual(['test'])
 })
 
-test('.ci/run runs each suite except platforms, with the slow tests', () => {
-  const text = textOf('.ci/run').replace(/^\s*(#|echo).*/gm, '')
-  expect(tagSizes.slow).toContain(/^export TEST_SIZE=(\w+)/m.exec(text)![1])
-  const gated = [...text.matchAll(/(?:TEST_SUITE=(\S+) .*)?step .*npm (?:run )?(test\S*)/g)].flatMap(
-    ([, listed, script]) => listed?.split(',') ?? suiteOfScript(script!) ?? 'core',
-  )
-  expect(gated.sort()).toEqual(suiteNames.filter((name) => name !== 'platforms').sort())
-})
-
 const testFiles = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.test.ts'))
   .map((name) => `test/${name}`)
@@ -127,12 +118,14 @@ async function listed(size: string, suites: string, ...filters: string[]): Promi
 
 test('the size of .ci/run leaves out only the files with the tag full', async () => {
   const size = /^export TEST_SIZE=(\w+)/m.exec(textOf('.ci/run'))![1]!
+  expect(tagSizes.slow).toContain(size)
   expect(await listed(size, suiteNames.join())).toEqual(testFiles.filter((file) => !hasMark(file, 'full')))
 })
 
-test('npm test runs unit tests, all clauses of the standard and the smoke tests', async () => {
+test('npm test runs unit tests, all clauses of the standard, the smoke tests and the lists', async () => {
   const files = await listed('short', 'core')
-  expect(new Set(files.map(kindOf))).toEqual(new Set(['unit', 'conformance', 'smoke']))
+  expect(new Set(files.map(kindOf))).toEqual(new Set(['unit', 'conformance', 'smoke', 'lists']))
+  expect(files).toEqual(expect.arrayContaining(listTests))
   expect(files).toEqual(expect.arrayContaining(testFiles.filter((file) => file.startsWith('test/conformance/'))))
 })
 

@@ -30,6 +30,6 @@ test('after each change, cached and new topics find the values of a naive map, o
         expect([[...index.keys()], index.get(key)]).toEqual([[...model.keys()], model.get(key)?.value])
       }
     }),
-    { numRuns: 150, seed: 1 },
+    { numRuns: 150 },
   )
 })

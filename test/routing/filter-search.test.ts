@@ -35,7 +35,7 @@ test('finds the same filters as a linear search', () => {
       all.forEach(toggle)
       search(name)
     }),
-    { numRuns: 300, seed: 1 },
+    { numRuns: 300 },
   )
 })
 

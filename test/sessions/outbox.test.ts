@@ -233,7 +233,7 @@ describe('an outbox', () => {
         }),
         run,
       ),
-      { numRuns: 1000, seed: 1 },
+      { numRuns: 1000 },
     )
   })
 

@@ -87,7 +87,7 @@ describe('a timing wheel', () => {
   })
 
   test('behaves like a list', () => {
-    fc.assert(fc.property(fc.nat(300_000), fc.array(step, { maxLength: 80 }), run), { numRuns: 2000, seed: 1 })
+    fc.assert(fc.property(fc.nat(300_000), fc.array(step, { maxLength: 80 }), run), { numRuns: 2000 })
   })
 })
 

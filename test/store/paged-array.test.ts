@@ -34,7 +34,7 @@ describe('PagedArray', () => {
           Array.from(map.values(), ({ at }) => at).sort(),
         )
       }),
-      { seed: 1, numRuns: 300 },
+      { numRuns: 300 },
     )
   })
 })

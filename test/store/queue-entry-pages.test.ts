@@ -44,7 +44,7 @@ describe('QueueEntryPages', () => {
         }
         for (const one of held) check(one, one.mark)
       }),
-      { seed: 1, numRuns: 60 },
+      { numRuns: 60 },
     )
   })
 

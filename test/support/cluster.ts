@@ -4,6 +4,7 @@ import type { ClusterStatus, Verified } from '../../src/admin/api/cluster.ts'
 import { readToken, tokenFileOf } from '../../src/base/platform/files/admin-files.ts'
 import { initCluster } from '../../src/base/platform/identity/cluster-directory.ts'
 import { freePort, main, Program, readListeners, temporary } from './program.ts'
+import { pollTimeoutMs } from './timeouts.ts'
 
 /** Where a node runs; by default on the loopback address of this machine. */
 export interface NodeLocation {
@@ -16,8 +17,6 @@ export interface NodeLocation {
 
 const here: NodeLocation = { host: '127.0.0.1', commandPrefix: [] }
 const pollMs = 50
-/** When two nodes lose their link but a third one reaches both, they give up only after about 20 s. */
-const mostTries = 1000
 /** Queues must hold the whole load of an offline session; an overflow would not be a fault of the cluster. */
 const largeQueueEnv = { GODWIT_LIMITS_QUEUE_MESSAGES: '1000000' }
 
@@ -98,10 +97,11 @@ export class Cluster {
 
 /** Repeats the request until the answer satisfies `done` or the test times out. */
 async function poll<T>(ask: () => Promise<T>, done: (answer: T) => boolean, otherwise: string): Promise<void> {
-  for (let tries = 0; ; tries++) {
+  const endMs = performance.now() + pollTimeoutMs
+  for (;;) {
     const answer = await ask()
     if (done(answer)) return
-    if (tries === mostTries) throw new Error(`${otherwise}: ${JSON.stringify(answer)}`)
+    if (performance.now() > endMs) throw new Error(`${otherwise}: ${JSON.stringify(answer)}`)
     await new Promise((resolve) => setTimeout(resolve, pollMs))
   }
 }

@@ -12,6 +12,6 @@ export async function brokerWithOutput(settings: object) {
   return {
     publish: (topic: string, text: string) =>
       node.broker.inject({ topic, payload: Buffer.from(text), qos: 1, retain: false }),
-    shows: (fields: object) => expect.poll(() => admin.outputs.get('out'), { timeout: 60_000 }).toMatchObject(fields),
+    shows: (fields: object) => expect.poll(() => admin.outputs.get('out')).toMatchObject(fields),
   }
 }

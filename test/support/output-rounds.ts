@@ -268,7 +268,7 @@ class LoadedBroker {
         return true
       }
     }
-    await expect.poll(poll, { timeout: 120_000, interval: 50, message: what }).toBe(true)
+    await expect.poll(poll, { interval: 50, message: what }).toBe(true)
     if (failure) throw failure.error
     return now
   }

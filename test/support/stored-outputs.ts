@@ -4,7 +4,7 @@ import { silentLog } from '../../src/admin/api/log-level.ts'
 import { startNode } from '../../src/node/node.ts'
 import { AuthFiles } from './auth.ts'
 
-export const eventually = <T>(read: () => T) => expect.poll(read, { timeout: 30_000, interval: 20 })
+export const eventually = <T>(read: () => T) => expect.poll(read, { interval: 20 })
 
 /** A node in this process. Its data is in the folder of `files`. */
 export async function outputNode(settings: object, files = new AuthFiles()) {

@@ -36,11 +36,28 @@ export const wholeNodes = [
   'test/sim/process.ts',
 ]
 
+/** The tests that list all routes, commands, metrics, bundles or pages. A change in any folder can outdate them. */
+export const listTests = [
+  'test/admin/api/releases.test.ts',
+  'test/admin/body.test.ts',
+  'test/admin/contract.test.ts',
+  'test/admin/people/access.test.ts',
+  'test/admin/read-scope.test.ts',
+  'test/cli/program.test.ts',
+  'test/docs/docs.test.ts',
+  'test/repo/architecture.test.ts',
+  'test/repo/bench.test.ts',
+  'test/repo/deploy.test.ts',
+  'test/repo/sbom.test.ts',
+  'test/system/process/loading.test.ts',
+]
+
 let usersOfNodes: Map<string, number> | undefined
 
 /** Outside the folders that have a kind of their own, a test is a unit test unless it or one of its helpers imports a whole node. */
 export function kindOf(file: string): string {
   if (file === 'test/system/smoke.test.ts') return 'smoke'
+  if (listTests.includes(file)) return 'lists'
   const folder = /^test\/(conformance|docs|repo|sim|system)\//.exec(file)?.[1]
   if (folder !== undefined) return folder
   usersOfNodes ??= dependentsOf(wholeNodes, importersAmong(modulesIn('test')))
@@ -48,4 +65,4 @@ export function kindOf(file: string): string {
 }
 
 /** The kinds of tests that run in the size `short`. */
-export const shortKinds = ['unit', 'conformance', 'smoke']
+export const shortKinds = ['unit', 'conformance', 'smoke', 'lists']

@@ -9,8 +9,9 @@ import { type Definition, queueDefaults, streamDefaults } from '../../../src/des
 import { temporaryFolder, type TestBroker, type TestBrokerOptions } from '../../support/broker.ts'
 import { RawClient } from '../../support/raw.ts'
 import { type AdminNode, adminNode } from '../node.ts'
+import { pollTimeoutMs } from '../../support/timeouts.ts'
 
-export const patient = { timeout: 60_000, interval: 20 }
+export const patient = { timeout: pollTimeoutMs, interval: 20 }
 export const persistent = { clean: false, properties: { sessionExpiryInterval: 86_400 } }
 
 /** Returns a function that moves the clocks of all brokers forward, until the test ends. */

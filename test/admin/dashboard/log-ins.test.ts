@@ -24,7 +24,7 @@ test('the link of godwit dashboard logs in once, and logging out ends the event 
   while (!(await events.next()).done);
   expect((await ask('GET')).status).toBe(401)
 
-  await expect.poll(() => readFileSync(file, 'utf8'), { timeout: 10_000 }).toContain('dashboard log-in')
+  await expect.poll(() => readFileSync(file, 'utf8')).toContain('dashboard log-in')
   const logs = readFileSync(file, 'utf8') + JSON.stringify(broker.log)
   for (const secret of [code, cookie.split('=')[1]!]) expect(logs).not.toContain(secret)
 })

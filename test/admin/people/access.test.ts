@@ -56,7 +56,7 @@ test('without admin.groups, or without log-ins of clients, no password is checke
   }
 })
 
-test('each way to log in opens the routes of its scope and no others', { tags: ['slow'] }, async () => {
+test('each way to log in opens the routes of its scope and no others', async () => {
   const byScope = Object.fromEntries(tokenScopes.map((scope) => [scope, scope]))
   const files = staff(Object.fromEntries(tokenScopes.map((scope) => [scope, { groups: [scope] }])))
   const { node, url, cookie } = await peopleNode(files, { groups: byScope, proxy })

@@ -74,4 +74,4 @@ test('without -V, sub connects again after a DISCONNECT, as with MQTT 3.1.1', as
   const sub = new Godwit(`sub -p ${port} -t a -C 1`.split(' '))
   expect([await sub.code, sub.out.text]).toEqual([0, 'again\n'])
   expect(sub.err.text).toContain('administrative action (0x98)')
-}, 20_000)
+})

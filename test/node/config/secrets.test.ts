@@ -70,7 +70,7 @@ describe('an error shows no secret', () => {
     expect(errors.filter((text) => text !== 'no error').length).toBeGreaterThan(3)
   })
 
-  test('at any key or variable', { tags: ['slow'], timeout: 60_000 }, () => {
+  test('at any key or variable', { tags: ['slow'] }, () => {
     // The keys of these maps are names.
     const others = keys.filter(({ schema }) => typeof schema.additionalProperties !== 'object')
     // In the smaller sizes, each key gets three of the texts and one of the structures.

@@ -15,7 +15,7 @@ export function partsOf(file: object) {
   return { outputs, destinations }
 }
 
-export const eventually = <T>(read: () => T) => expect.poll(read, { timeout: 60_000, interval: 10 })
+export const eventually = <T>(read: () => T) => expect.poll(read, { interval: 10 })
 
 /** A broker on disk, with the bridge `b` if there are settings. */
 export async function startSite(bridge?: object, options: TestBrokerOptions = {}) {

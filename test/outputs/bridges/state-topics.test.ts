@@ -47,7 +47,7 @@ test.each<[string, (b: object) => object, object]>([
   await eventually(() => states(second)).toEqual(expected)
 })
 
-test('in a cluster, the state stays until no node has the bridge', { timeout: 120_000 }, async () => {
+test('in a cluster, the state stays until no node has the bridge', async () => {
   const directory = join(temporaryFolder(), 'identity')
   await initCluster(directory)
   const bridges = { b: { url: urlOf(await outputNode({})), out: 't', stateTopic: 's' } }

@@ -26,7 +26,7 @@ async function start(settings: object, data = temporaryFolder(), streams = {}) {
     data,
     admin,
     publish: (topic: string, payload: unknown) => send(publisher, `t/${topic}`, {}, JSON.stringify(payload)),
-    shows: (fields: object) => expect.poll(() => admin.outputs.get('o'), { timeout: 240_000 }).toMatchObject(fields),
+    shows: (fields: object) => expect.poll(() => admin.outputs.get('o')).toMatchObject(fields),
   }
 }
 

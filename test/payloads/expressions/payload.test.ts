@@ -114,6 +114,6 @@ test('the reader agrees with JSON.parse, also on damaged texts', () => {
         expect(attempt(() => (reader.read(), goal === 'value' ? reader.value : JSON.parse(reader.json)))).toBe(expected)
       }
     }),
-    { numRuns: 500, seed: 42 },
+    { numRuns: 500 },
   )
 })

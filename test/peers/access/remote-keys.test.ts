@@ -94,7 +94,7 @@ test.each([
   expect(warnings).toEqual([{ host: new URL(provider.url).host, why: expect.stringContaining(why) as string, kept: 1 }])
   Object.assign(provider, { status: 200, body: jwks('b') })
   pass(10)
-  await expect.poll(() => keys.keys.map(({ kid }) => kid), { timeout: 10_000 }).toEqual(['b'])
+  await expect.poll(() => keys.keys.map(({ kid }) => kid)).toEqual(['b'])
 })
 
 test('a reload keeps the keys during an outage, and a removed key disconnects its clients', async () => {

@@ -8,7 +8,7 @@ import { AuthFiles } from '../../support/auth.ts'
 import { startBroker, type TestBrokerOptions } from '../../support/broker.ts'
 import { amqpOf, AmqpTestClient, type OpenOptions, type StreamOptions, tableOf } from './support/client.ts'
 
-const often = { interval: 1, timeout: 10_000 }
+const often = { interval: 1 }
 const settings = `
 auth: { users: users.yaml }
 tenants: { shop: { connections: 1, virtualHost: /shop } }

@@ -24,7 +24,7 @@ async function outcomeOf(channel: TestChannel, awaited: Method): Promise<string 
     channel.received.some(({ method }) => method === awaited)
       ? 'ok'
       : (channel.closing ?? channel.client.closing)?.replyCode
-  await expect.poll(outcome, { interval: 1, timeout: 10_000 }).toBeDefined()
+  await expect.poll(outcome, { interval: 1 }).toBeDefined()
   return outcome()
 }
 

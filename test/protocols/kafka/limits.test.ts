@@ -11,6 +11,7 @@ import { ErrorCode } from '../../../src/protocols/kafka/wire/errors.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from './support/client.ts'
 import { encodeBatch, fetched, produced, produceRequest } from './support/record-batches.ts'
+import { pollTimeoutMs } from '../../support/timeouts.ts'
 
 const batch = (length: number): Buffer => encodeBatch(Array.from({ length }, () => ({ value: '' })))
 const rate = { messages: { perSecond: 10, burst: 10 } }
@@ -249,7 +250,7 @@ test.each(['answer', 'close'])('batches that wait for a hook use the share of th
   await vi.waitFor(() => {
     cluster.run(100)
     expect(answers).toHaveLength(3)
-  })
+  }, pollTimeoutMs)
 })
 
 test('a fetch waits for its least size while its user has memory for that', () => {

@@ -15,7 +15,7 @@ import { blockingHasher } from '../../../src/base/platform/passwords/password-wo
 import { kafkaOf, KafkaTestClient, type Request } from './support/client.ts'
 
 const { none, saslAuthenticationFailed: failed, topicAuthorizationFailed: denied } = ErrorCode
-const often = { interval: 1, timeout: 10_000 }
+const often = { interval: 1 }
 const settings = `
 auth: { users: users.yaml, scram: true }
 streams: { read: {}, write: {}, secret: {} }

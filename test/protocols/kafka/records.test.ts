@@ -21,6 +21,7 @@ import {
 } from './support/record-batches.ts'
 import { deleteRecords } from '../../../src/protocols/kafka/records/delete-records.ts'
 import { createTopics } from '../../../src/protocols/kafka/admin/apis.ts'
+import { pollTimeoutMs } from '../../support/timeouts.ts'
 
 function start(...settings: Parameters<typeof DestinationBroker.stream>) {
   const server = DestinationBroker.stream(...settings)
@@ -250,7 +251,7 @@ describe('Produce', () => {
         server.runTurns()
         expect(calls.map(({ response }) => response?.topics[0]!.partitions[0]!.baseOffset)).toEqual([0, -1, 3])
       },
-      { interval: 1, timeout: 10_000 },
+      { interval: 1, timeout: pollTimeoutMs },
     )
   })
 

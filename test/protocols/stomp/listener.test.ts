@@ -9,7 +9,7 @@ import { Authority } from '../../support/authority.ts'
 import { startBroker } from '../../support/broker.ts'
 import { type Headers, stompOf, StompTestClient } from './support/client.ts'
 
-const often = { interval: 1, timeout: 10_000 }
+const often = { interval: 1 }
 
 test.each([
   ['auto', 0],

@@ -56,7 +56,7 @@ describe('fields of a record', () => {
           expect(read(reader, one)).toStrictEqual(one.kind === 'text' ? one.value : asPlain(one))
         expect(reader.left).toBe(0)
       }),
-      { numRuns: 500, seed: 1 },
+      { numRuns: 500 },
     )
   })
 
@@ -74,7 +74,7 @@ describe('fields of a record', () => {
         }
         expect(reader.at).toBeLessThanOrEqual(bytes.length)
       }),
-      { numRuns: 500, seed: 1 },
+      { numRuns: 500 },
     )
   })
 

@@ -53,7 +53,7 @@ describe('PackedSubscriptions', () => {
           expect([...subscriptions.keys()].sort()).toEqual([...map.keys()].sort())
         }
       }),
-      { seed: 1, numRuns: 300 },
+      { numRuns: 300 },
     )
   })
 })

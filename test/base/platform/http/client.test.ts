@@ -183,4 +183,4 @@ test('fails if the server switches to another protocol', async () => {
   const upgrade = { connection: 'upgrade', upgrade: 'websocket' }
   const url = await serve(answering((_, response) => response.writeHead(101, upgrade).end()))
   await expect(clientOf(url).post('{}')).rejects.toThrow('HTTP 101')
-}, 5000)
+})

@@ -3,6 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { startBroker, temporaryFolder } from '../../../support/broker.ts'
 import { InProcessBroker } from '../../../support/in-process-broker.ts'
 import { payloads, send, withId } from '../producer.ts'
+import { pollTimeoutMs } from '../../../support/timeouts.ts'
 
 function setUp(options: ConstructorParameters<typeof InProcessBroker>[0] = {}, version: 4 | 5 = 5) {
   const server = new InProcessBroker(options)
@@ -121,6 +122,6 @@ test('mqtt.js: permissions, a restart, a retained message and a duplicate', asyn
   await client.publishAsync('t/once', 'duplicate', { qos: 1, ...withId('1') })
   await expect(client.publishAsync('$tx/3/$commit', '', { qos: 1 })).rejects.toMatchObject({ code: 0x83 })
   await client.publishAsync('$tx/1/$commit', '2', { qos: 2 })
-  await vi.waitFor(() => expect(received).toEqual(['t/a a', 't/b b']), 10_000)
+  await vi.waitFor(() => expect(received).toEqual(['t/a a', 't/b b']), pollTimeoutMs)
   expect(node.broker.retained.get('t/b')?.payloadLength).toBe(1)
 })

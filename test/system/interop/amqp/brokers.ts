@@ -34,10 +34,12 @@ export async function startRabbitmqWithTools(): Promise<{ port: number; tools: s
     HOME: folder,
     ERL_EPMD_ADDRESS: '127.0.0.1',
     ERL_EPMD_PORT: String(epmdPort),
-    // Erlang would start epmd as a daemon that outlives the test.
-    ERL_FLAGS: '-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}',
-    // One scheduler without busy waiting leaves the CPU to other tests.
-    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none',
+    ERL_FLAGS: [
+      // Erlang would start epmd as a daemon that outlives the test.
+      '-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}',
+      // One scheduler without busy waiting leaves the CPU to other tests. This also applies to tools such as `rabbitmqctl`.
+      '+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none',
+    ].join(' '),
     // Makes the script replace itself with the server.
     RUNNING_UNDER_SYSTEMD: 'true',
     RABBITMQ_NODENAME: 'test@localhost',

@@ -1,0 +1,14 @@
+// Vitest runs this before each test file.
+import fc from 'fast-check'
+import { afterEach } from 'vitest'
+import { openWaits } from './condition.ts'
+import { givenSeed } from './size.ts'
+
+// A test must give the same result in each run. `npm run soak` tries other seeds.
+fc.configureGlobal({ seed: givenSeed ?? 1 })
+
+afterEach(({ signal }) => {
+  const missing = signal.aborted ? [...openWaits].map((state) => state()) : []
+  openWaits.clear()
+  if (missing.length > 0) throw new Error(`the test still waited for ${missing.join('\nand for ')}`)
+})
