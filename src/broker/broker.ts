@@ -26,7 +26,7 @@ import type { BrokerSide, ForwardedMessage } from '../coordination/port/cluster-
 import { ClientBans } from './connect/client-bans.ts'
 import { Revocation } from './connect/revocation.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
-import type { ClientObserver } from './client-observer.ts'
+import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
 import type { Feature } from './feature.ts'
 import { readStats } from '../peers/statistics/stats.ts'
 import type { BrokerCoreOptions, BrokerSettings } from './options.ts'
@@ -100,7 +100,10 @@ export class Broker implements BrokerSide {
   #isStopped = false
 
   /** @param observe creates the observer, before the fields of the broker are set */
-  constructor(options: BrokerCoreOptions, observe?: (parts: BrokerServices, broker: Broker) => ClientObserver) {
+  constructor(
+    options: BrokerCoreOptions,
+    observe?: (parts: BrokerServices, broker: Broker) => ClientObserver & Feature,
+  ) {
     this.#options = options
     const parts = (this.parts = createParts(options, this.#sessionEffects(options), this, (all) =>
       observe?.(all, this),
@@ -112,7 +115,6 @@ export class Broker implements BrokerSide {
     this.retained = parts.retained
     this.tenants = parts.tenants
     this.ledger = parts.ledger
-    sessions.abandoned.hasRunFor = (durationMs, pastMs) => parts.clientObserver?.hasRunFor(durationMs, pastMs) ?? true
     this.rates = new TrafficRates(parts)
     const bans = (this.bans = new ClientBans(parts, (peer) => isMqttClient(peer) && wills.review(peer.session!)))
     bans.loops.settings = options.reconnectLoops ?? defaultReconnectLoops
@@ -199,6 +201,7 @@ export class Broker implements BrokerSide {
         isInternalSession(session)
           ? undefined
           : this.parts.permissions.renewedOrNone(session, before, this.parts.host.log),
+      hasRunFor: (durationMs, pastMs) => this.parts.clientObserver?.hasRunFor(durationMs, pastMs) ?? true,
       joinTenant: (key) => this.tenants.join(key),
       leaveTenant: (tenant) => this.tenants.leave(tenant),
     }

@@ -14,6 +14,7 @@ import { Fullness, FullQueues } from '../destinations/full-queues.ts'
 import { BridgeMesh } from './publish/deduplication/bridge-mesh.ts'
 import { PublisherOrigins } from '../peers/access/authorization/publisher-origins.ts'
 import { StoredSessions } from '../sessions/stored/stored-sessions.ts'
+import { Voters } from '../coordination/quorum/voters.ts'
 import { ReplicatedTables } from '../coordination/tables/tables.ts'
 import { RetainedStore } from '../retain/retained.ts'
 import { Ledger } from '../sessions/ledger.ts'
@@ -49,7 +50,8 @@ import type { BrokerServices } from '../peers/broker-services.ts'
 import type { Broker } from './broker.ts'
 import type { RouterParts } from './publish/message-router.ts'
 import { Formats } from '../payloads/formats/formats.ts'
-import type { ClientObserver } from './client-observer.ts'
+import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
+import type { Feature } from './feature.ts'
 import { Refusals } from '../peers/monitoring/refusals.ts'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
@@ -57,6 +59,7 @@ type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 /** All shared parts. Each handler gets this object, and declares the members that it uses. */
 export interface BrokerParts extends BrokerServices, Omit<RouterParts, keyof BrokerServices> {
   readonly access: Access
+  readonly clientObserver: (ClientObserver & Feature) | undefined
   readonly connectionShares: ConnectionShares
   readonly delayed: DelayedMessages
   readonly delayedRoutes: DelayedRoutes
@@ -79,7 +82,7 @@ export function createParts(
   options: BrokerCoreOptions,
   effects: SessionEffects,
   later: Pick<Broker, 'publishing' | 'destinations' | 'admission'>,
-  observe: (parts: BrokerServices) => ClientObserver | undefined,
+  observe: (parts: BrokerServices) => BrokerParts['clientObserver'],
 ): BrokerParts {
   const { host, store, cluster, hooks, observer } = options
   const { clock, log, random } = host
@@ -139,12 +142,12 @@ export function createParts(
     clock,
     wheel,
     memoryLimitBytes: () => memory.limitBytes,
+    retainedBytes: () => retained.bytes,
+    onReleased: (bytes) => memory.countGarbage(bytes),
+    verifiesUsers: () => requiresLogIn(access) || hooks.authenticate !== undefined,
     isClustered: !cluster.alone,
   })
-  sessions.messageMemory.onReleased = (bytes) => memory.countGarbage(bytes)
-  sessions.quotas.verifiesUsers = () => requiresLogIn(access) || hooks.authenticate !== undefined
   retained.share(sessions.quotas, limits, tree.hashKey)
-  sessions.queueQuotas.usedByOthers = () => sessions.sessionQuota.used + retained.bytes
   const activity = new TopicActivity(clock)
   if (options.memory) activity.fitInto(options.memory.limitBytes)
   retained.onCleared = (name) => activity.forget(name)
@@ -221,6 +224,7 @@ export function createParts(
     tenants,
     collections,
     replicatedTables: new ReplicatedTables(store, cluster, clock),
+    voters: new Voters(cluster, store),
     accounts: new Accounts(collections),
     pastBans: new PastBans(collections, clock),
     ledger,

@@ -26,7 +26,6 @@ import { RemoteAckCounter } from '../coordination/port/cluster-port.ts'
 import { type ConsumerRegistry, grantedQos } from '../destinations/consumers/consumer-registry.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
 import { remedies, raiseLimit } from '../base/message/remedies.ts'
-import type { Observed } from './client-observer.ts'
 
 type SubscribeParts = Pick<
   BrokerServices,
@@ -46,8 +45,8 @@ type SubscribeParts = Pick<
   | 'hookRunner'
   | 'memory'
   | 'warnings'
-> &
-  Observed
+  | 'clientObserver'
+>
 
 /** One filter of a SUBSCRIBE, until its reason code is known. */
 interface RequestedFilter extends FilterToCheck {

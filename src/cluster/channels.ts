@@ -11,6 +11,13 @@ import { FrameType } from './transport/wire.ts'
 
 const confirmMs = 5000
 
+interface OpenKind {
+  /** The last of `all`. */
+  readonly listener: ChannelListener
+  readonly all: readonly ChannelListener[]
+  readonly capable: Set<NodeId>
+}
+
 /**
  * Frames and table keys of features whose content is opaque to the cluster.
  *
@@ -23,7 +30,7 @@ export class Channels implements ClusterModule {
   readonly #gossip: Gossip
   readonly #nodes: KnownNodes
   readonly #forwarding: Forwarding
-  readonly #open = new Map<number, { readonly listener: ChannelListener; readonly capable: Set<NodeId> }>()
+  readonly #open = new Map<number, OpenKind>()
 
   constructor(peers: Links, gossip: Gossip, nodes: KnownNodes, forwarding: Forwarding) {
     this.#peers = peers
@@ -35,8 +42,8 @@ export class Channels implements ClusterModule {
   /** Call it before the cluster is restored. */
   open(kind: ChannelKind, listener: ChannelListener): Channel {
     const prefix = channelKey(kind, '')
-    const capable = new Set<NodeId>()
-    this.#open.set(kind, { listener, capable })
+    const { all = [], capable = new Set<NodeId>() } = this.#open.get(kind) ?? {}
+    this.#open.set(kind, { listener, all: [...all, listener], capable })
     this.#gossip.own.set(prefix, 1)
     return {
       self: this.#peers.self,
@@ -63,7 +70,7 @@ export class Channels implements ClusterModule {
 
   tableChanged(node: NodeId, key: string, value: number): void {
     const channel = this.#open.get(channelKindOf(key))
-    if (key.length > 2) channel?.listener.announced?.(node, key.slice(2), value)
+    if (key.length > 2) for (const listener of channel?.all ?? []) listener.announced?.(node, key.slice(2), value)
     else if (value === 0) channel?.capable.delete(node)
     else channel?.capable.add(node)
   }

@@ -5,7 +5,7 @@ import {
   type Drainable,
   type SessionDecision,
   type Forwarded,
-  type RepeatedBy,
+  type Handling,
   type SessionRequest,
   RemoteAckCounter,
 } from '../coordination/port/cluster-port.ts'
@@ -187,7 +187,7 @@ export class ClusterNode implements Cluster {
       broker: () => this.broker,
     })
     const { links, membership, nodes, persistedTables } = this
-    const voters = () => this.broker.destinations.voters.all()
+    const voters = () => this.broker.parts.voters.all()
     this.leases = new Leases({ clock, peers: links, membership, nodes, voters, replica: store.replica })
     const { absent } = this.#tableChanges
     const joins = options.join.length > 0
@@ -356,8 +356,8 @@ export class ClusterNode implements Cluster {
     return wait
   }
 
-  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded {
-    const forwarded = this.forwarding.forward(message, durability, local, repeatedBy)
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, handling: Handling): Forwarded {
+    const forwarded = this.forwarding.forward(message, durability, local, handling)
     if (message.stamp !== undefined)
       this.retained.replicate(message, (node) => this.forwarding.wasSentTo(node, message))
     return forwarded

@@ -29,6 +29,7 @@ export interface DestinationParts
       | 'tenants'
       | 'memory'
       | 'replicatedTables'
+      | 'voters'
       | 'publisherOrigins'
     > {
   readonly formats: Formats

@@ -10,7 +10,6 @@ import { ClientLimits } from './creation/client-limits.ts'
 import { Creation } from './creation/creation.ts'
 import { EarlyMessages } from './creation/early-messages.ts'
 import { PendingStreams } from './creation/pending-streams.ts'
-import type { StreamVotes } from './creation/stream-votes.ts'
 import { DeclaredQueues } from './declared-queues.ts'
 import { declarationOf, type Definition, type Definitions, isTemporary } from './definition.ts'
 import { FormerFilters } from './former-filters.ts'
@@ -62,7 +61,6 @@ export class Destinations {
   readonly declared: DeclaredQueues
   readonly moves: Moves
   readonly pending: PendingStreams
-  readonly voters: StreamVotes['voters']
   readonly earlyMessages: EarlyMessages
   readonly formerFilters: FormerFilters
   readonly bindings: Bindings
@@ -113,7 +111,6 @@ export class Destinations {
     this.directory.onChange((address) => parts.absentDestinations.changed(address))
     this.#outranked = new OutrankedParts(this, channel)
     const { votes } = (this.creation = new Creation(parts, this, channel))
-    this.voters = votes.voters
     this.restored = new RestoredDestinations(parts, channel, this.directory, votes.ranges)
     const { cluster, store } = parts
     this.formerFilters = new FormerFilters(channel, parts)

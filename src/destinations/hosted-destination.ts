@@ -257,7 +257,7 @@ export class HostedDestination extends InternalSubscriber {
     else if (!filtersOf(this.address, this.state.definition).includes(filter)) this.#unsubscribe(filter)
   }
 
-  override deliver(message: Message): boolean {
+  override deliver(message: Message, _delivery?: unknown, _retain?: boolean, skipsFullQueues = false): boolean {
     const { address } = this
     const { earlyMessages } = this.context
     const { refusedBy } = message.origin
@@ -272,7 +272,7 @@ export class HostedDestination extends InternalSubscriber {
     // Other messages were accepted by the node of their publisher, or cannot be refused.
     if (
       this.isFull || this.destination.isFullFor(message)
-        ? message.qos === 0 || message.skipsFullQueues || this.#dropsAsTemporary(message) || this.#dropsMatch(message)
+        ? message.qos === 0 || skipsFullQueues || this.#dropsAsTemporary(message) || this.#dropsMatch(message)
         : message.qos === 0 && store.full
     )
       return this.destination.refuse(message)

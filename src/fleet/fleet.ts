@@ -3,12 +3,13 @@ import { MqttError, Reason } from '../base/message/reason.ts'
 import type { Topic } from '../base/message/topic.ts'
 import type { Steps } from '../base/util/steps.ts'
 import type { Broker } from '../broker/broker.ts'
-import type { ClientObserver } from '../broker/client-observer.ts'
+import type { Feature } from '../broker/feature.ts'
 import type { BrokerSettings } from '../broker/options.ts'
 import { isForDestination, isReserved } from '../broker/publish/admission/address.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
 import { type Client, isMqttClient } from '../peers/connections/mqtt-client.ts'
 import type { Peer } from '../peers/connections/peer.ts'
+import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
 import type { RefusalReport } from '../peers/monitoring/events.ts'
 import type { Recovered } from '../store/port.ts'
 import { Commands } from './commands/commands.ts'
@@ -25,7 +26,7 @@ export interface FleetSettings {
 }
 
 /** Builds the parts of the fleet, and gives them the events of the broker. */
-export class Fleet implements ClientObserver {
+export class Fleet implements ClientObserver, Feature {
   readonly births: SparkplugBirths
   readonly devices: Devices
   readonly commands: Commands

@@ -4,6 +4,7 @@ import type { OutputTurn } from '../mqtt/output-turn.ts'
 import type { Pace } from '../base/util/pace.ts'
 import type { TopicTable } from '../base/message/topic.ts'
 import type { StoredSessions } from '../sessions/stored/stored-sessions.ts'
+import type { Voters } from '../coordination/quorum/voters.ts'
 import type { ReplicatedTables } from '../coordination/tables/tables.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import type { SubscriptionTree } from '../routing/tree.ts'
@@ -28,6 +29,7 @@ import type { ClientIdentities } from './access/authorization/identities.ts'
 import type { LimitWarnings } from './limits/limit-warnings.ts'
 import type { Limits } from './limits/limits.ts'
 import type { MemoryGuard } from './limits/memory.ts'
+import type { ClientObserver } from './monitoring/client-observer.ts'
 import type { Observer } from './monitoring/observer.ts'
 import type { Throttle } from './limits/rates/throttle.ts'
 import type { Tenants } from './limits/tenants.ts'
@@ -47,6 +49,7 @@ export interface BrokerServices {
   readonly cluster: Cluster
   readonly hooks: Hooks
   readonly observer: Observer
+  readonly clientObserver: ClientObserver | undefined
   readonly limits: Limits & Pick<DurabilityPolicy, 'overflow'>
   readonly durabilityPolicy: DurabilityPolicy
   readonly formats: Formats
@@ -59,6 +62,7 @@ export interface BrokerServices {
   readonly tenants: Tenants
   readonly collections: Collections
   readonly replicatedTables: ReplicatedTables
+  readonly voters: Voters
   readonly publisherOrigins: PublisherOrigins
   readonly ledger: Ledger
   readonly events: EventLog

@@ -92,7 +92,6 @@ export function withProperties(message: Message, properties: Uint8Array | undefi
   const { topic, qos, retain, source, payloadStart, payloadEnd, expiresAtMs, publisher } = message
   const copy = new Message(topic, qos, retain, source, payloadStart, payloadEnd, properties, expiresAtMs, publisher)
   copy.origin = message.origin
-  copy.skipsFullQueues = message.skipsFullQueues
   return copy
 }
 

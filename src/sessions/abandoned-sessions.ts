@@ -1,5 +1,6 @@
 import { type Quota, tenantOfOwner } from '../base/quotas/quotas.ts'
 import type { Overflow } from './outbox-context.ts'
+import type { SessionEffects } from './session-context.ts'
 import type { Session } from './session.ts'
 import type { TimingWheel } from './wheel.ts'
 
@@ -25,6 +26,7 @@ export interface Demand {
 
 interface AbandonedParts {
   readonly limits: { readonly overflow: Overflow; readonly abandonedSeconds: number }
+  readonly effects: Pick<SessionEffects, 'hasRunFor'>
   readonly wheel: TimingWheel
   /** Monotonic seconds. */
   readonly seconds: number
@@ -43,8 +45,6 @@ const everybody = ''
 export class AbandonedSessions {
   /** Sessions that are on their way to another node, and must not end here meanwhile. */
   readonly moving = new WeakSet<Session>()
-  /** Whether the broker has been running for more than `durationMs` of the last `pastMs`. */
-  hasRunFor = (_durationMs: number, _pastMs: number): boolean => true
   readonly #parts: AbandonedParts
   /** The result of the last search, the oldest last. Undefined: it is out of date. */
   #found: Session[] | undefined = undefined
@@ -111,7 +111,9 @@ export class AbandonedSessions {
     const { abandonedSeconds } = this.#parts.limits
     const offlineSeconds = this.#parts.seconds - session.sinceSeconds
     // No client could return while the broker was down.
-    return offlineSeconds > abandonedSeconds && this.hasRunFor(abandonedSeconds * 1000, offlineSeconds * 1000)
+    return (
+      offlineSeconds > abandonedSeconds && this.#parts.effects.hasRunFor(abandonedSeconds * 1000, offlineSeconds * 1000)
+    )
   }
 }
 

@@ -11,8 +11,11 @@ export interface LocalSubscriber extends Subscriber, LosingSubscriber {
   readonly subscriptions: { readonly size: number; keys(): Iterable<string> }
   readonly tenant?: Tenant | undefined
   readonly outbox?: Outbox | undefined
-  /** @returns true when the copy was added to the store's record, which the caller must then complete */
-  deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean
+  /**
+   * @param skipsFullQueues nobody could be told of a refusal, so a full queue drops the message
+   * @returns true when the copy was added to the store's record, which the caller must then complete
+   */
+  deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean, skipsFullQueues?: boolean): boolean
   /** Whether its queue is full and the overflow policy is to refuse the publish. @param isPersistent as `Message.persistent` */
   rejectsOverflow(qos: number, isPersistent: boolean): boolean
   /** Reads the memory that `deliver` will need. The result keeps V8 from removing the reads as dead code. */
@@ -30,7 +33,12 @@ export abstract class InternalSubscriber implements LocalSubscriber {
     readonly persistent: boolean,
   ) {}
 
-  abstract deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean
+  abstract deliver(
+    message: Message,
+    delivery: Delivery<LocalSubscriber>,
+    retain: boolean,
+    skipsFullQueues?: boolean,
+  ): boolean
 
   mayReceive(): boolean {
     return true

@@ -58,7 +58,7 @@ class Totals<Key> {
 export class MessageMemory {
   bytes = 0
   /** Told of each buffer that has lost its last holder. */
-  onReleased: ((bytes: number) => void) | undefined = undefined
+  readonly #onReleased: ((bytes: number) => void) | undefined
   readonly limitBytes: () => number
   readonly #ofOwners = new Totals<string>()
   readonly #ofLines = new Totals<string>()
@@ -69,7 +69,8 @@ export class MessageMemory {
   /** The account that `wake` is calling. */
   #woken: MemoryAccount | undefined = undefined
 
-  constructor(limitBytes: () => number) {
+  constructor(limitBytes: () => number, onReleased?: (bytes: number) => void) {
+    this.#onReleased = onReleased
     this.limitBytes = limitBytes
   }
 
@@ -111,7 +112,7 @@ export class MessageMemory {
   release(buffer: HeldBuffer): void {
     if (--buffer.holders > 0) return
     this.count(buffer.line, -buffer.bytes)
-    this.onReleased?.(buffer.bytes)
+    this.#onReleased?.(buffer.bytes)
   }
 
   /** Not during a delivery, because those that wait send at once. */

@@ -76,8 +76,6 @@ export class QueueQuotas {
   readonly disk: Quota
   /** The memory of the queues of clean sessions and of temporary queues, which may use it also when the total is full. */
   readonly cleanReserve: Quota
-  /** The memory that sessions and retained messages use. */
-  usedByOthers: () => number = () => 0
   readonly #cleanShares = new Map<string, QueueShares>()
   readonly #persistentShares = new Map<string, QueueShares>()
   readonly #memoryLimitBytes: () => number
@@ -88,6 +86,8 @@ export class QueueQuotas {
     readonly limits: QueueTotals,
     readonly store: Pick<Store, 'full' | 'spareBytes'>,
     memoryLimitBytes: () => number,
+    /** The memory that sessions and retained messages use. */
+    public usedByOthers: () => number,
   ) {
     this.#memoryLimitBytes = memoryLimitBytes
     this.size = quotas.create('limits.queueBytesTotal', () => limits.queueBytesTotal)

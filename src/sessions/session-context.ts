@@ -32,6 +32,8 @@ export interface SessionLimits extends OutboxLimits, QueueTotals {
 
 /** What the sessions need from the broker. */
 export interface SessionEffects {
+  /** Whether the broker has been running for more than `durationMs` of the last `pastMs`. */
+  hasRunFor(durationMs: number, pastMs: number): boolean
   /** A client with the same client id has connected to another node. */
   takenOver(connection: Connection<Session>, node: string): void
   publishWill(session: Session, will: WillPacket): void

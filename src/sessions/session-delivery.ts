@@ -117,9 +117,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * a session that is not persistent.
    * @returns true when the copy was added to the store's record, which the caller must then complete with `store.message`
    */
-  deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean): boolean {
+  deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean, skipsFullQueues?: boolean): boolean {
     if (this.deliveryFilter !== undefined && !this.deliveryFilter(message, delivery)) return false
-    return this.deliverUnfiltered(message, delivery, retain, true, true)
+    return this.deliverUnfiltered(message, delivery, retain, true, true, skipsFullQueues)
   }
 
   /**
@@ -133,6 +133,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     retain: boolean,
     isLimited = true,
     isNew = false,
+    skipsFullQueues?: boolean,
   ): boolean {
     if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
     const { ledger } = this.context
@@ -142,7 +143,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     // A hook may have delayed the message [MQTT-3.3.2-5].
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
       return this.#drop('expired', message)
-    if (message.qos > 0 && delivery.qos > 0) return this.#deliverToOutbox(message, delivery, retain, isLimited, isNew)
+    if (message.qos > 0 && delivery.qos > 0)
+      return this.#deliverToOutbox(message, delivery, retain, isLimited, isNew, skipsFullQueues)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
     if (connection.sender.congested && !this.#fitsDespiteCongestion(connection, message))
@@ -165,6 +167,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     retain: boolean,
     isLimited: boolean,
     isNew: boolean,
+    skipsFullQueues?: boolean,
   ): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
     const connection = this.#connected()
@@ -173,7 +176,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
     let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
     const waits = seq === PushResult.waits
-    if (waits) seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited)
+    if (waits) seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited, skipsFullQueues)
     // The entry has the lsn of the next record, so that record must be open before a listener can change a table.
     if (seq > PushResult.kept) {
       const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
@@ -199,11 +202,12 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     delivery: Delivery<LocalSubscriber>,
     retain: boolean,
     isLimited: boolean,
+    skipsFullQueues = false,
   ): number {
     const lacksRoom = isLimited && outbox.lacksRoomFor(qos, message.persistent)
     const isHeld =
       (lacksRoom || (isLimited && outbox.isLongFor(qos, message.persistent))) && this.#holdPublisher(message)
-    const full = lacksRoom && !isHeld && !this.#exceeds(outbox, message)
+    const full = lacksRoom && !isHeld && (skipsFullQueues || !this.#exceeds(outbox, message))
     this.adaptWindow(outbox)
     if (lacksRoom && outbox.isOutOfPacketIds) this.#adaptiveWindow?.shortenSilence()
     const expiry = outbox.nextExpiry
@@ -220,8 +224,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * Whether a message is queued although the queue is full. With `reject`, the publisher was told that it has arrived: by another node,
    * or before the message moved to this session.
    */
-  #exceeds(outbox: Outbox, { persistent, skipsFullQueues }: Message): boolean {
-    if (this.context.limits.overflow !== 'reject' || skipsFullQueues) return false
+  #exceeds(outbox: Outbox, { persistent }: Message): boolean {
+    if (this.context.limits.overflow !== 'reject') return false
     return (persistent && outbox.keepUntilAcked) || !outbox.isMemoryOverrun
   }
 

@@ -29,7 +29,12 @@ export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' 
   /** Shared with the store, so that queue entries that it has read are not in memory twice. */
   readonly entryPages?: QueueEntryPages | undefined
   /** The memory limit of the process; Infinity: it is not known. */
-  readonly memoryLimitBytes?: () => number
+  readonly memoryLimitBytes: () => number
+  readonly retainedBytes: () => number
+  /** The buffer of a large message has lost its last holder. */
+  readonly onReleased: (bytes: number) => void
+  /** False: all clients are anonymous. */
+  readonly verifiesUsers: () => boolean
   readonly isClustered?: boolean
 }
 
@@ -93,9 +98,10 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.slab = slab
     this.store = store
     this.limits = limits
-    this.quotas = new Quotas(limits)
+    this.quotas = new Quotas(limits, options.verifiesUsers)
     this.sessionMemory = new ReservedQuota(this.quotas, 'limits.sessionBytes', () => limits.sessionBytes)
-    this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes ?? (() => Infinity))
+    const usedByOthers = (): number => this.sessionQuota.used + options.retainedBytes()
+    this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes, usedByOthers)
     this.charges = new SessionCharges(this, options.isClustered === true)
     const { memory, size, disk } = this.queueQuotas
     this.#countSessionsIn(this.sessionQuota, ({ keptBytes }) => keptBytes)
@@ -108,7 +114,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.seconds = Math.floor(clock.now() / 1000)
     this.scheduler = new QueueScheduler(clock, wheel, store)
     this.wheel = wheel
-    this.messageMemory = new MessageMemory(() => (options.memoryLimitBytes?.() ?? Infinity) / 8)
+    this.messageMemory = new MessageMemory(() => options.memoryLimitBytes() / 8, options.onReleased)
     this.backpressure = new Backpressure(wheel, this.now)
     this.effects = effects
     this.conditions = new StoredConditions(store)

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { LimitAlarms } from '../../src/admin/alarms/limits.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import { Message } from '../../src/base/message/message.ts'
@@ -90,7 +90,8 @@ test.for([
 
 test('a user that fills its share on both sides of a partition leaves room for others', () => {
   const cluster = new TestCluster(['a', 'b'], { limits: { ...limits, sharePercent: 90 } })
-  for (const node of ['a', 'b']) cluster.machine(node).broker.parts.sessions.quotas.verifiesUsers = () => true
+  for (const node of ['a', 'b'])
+    vi.spyOn(cluster.machine(node).broker.sessions.quotas, 'verifiesUsers').mockReturnValue(true)
   cluster.partition(['a'], ['b'])
   for (const node of ['a', 'b']) retain(cluster, node, 'eve', node)
   cluster.heal()
@@ -106,7 +107,7 @@ test.each([
   ['topics without a message', '$tenant/north/', () => undefined],
 ])('deletions of %s do not displace a tombstone', (_, prefix, ownerAt) => {
   const store = new RetainedStore({ messages: 20, bytes: Infinity }, 5)
-  store.share(new Quotas(limits), { ...limits, retainedBytes: Infinity }, [1, 2])
+  store.share(new Quotas(limits, () => true), { ...limits, retainedBytes: Infinity }, [1, 2])
   const remove = (name: string, owner: string | undefined, ms: number): void => {
     if (owner !== undefined) store.set(retainedMessage(name, undefined, { ...noOrigin, retainedOwner: owner }))
     store.clear({ name }, { ms, count: 0, node: 'a' })

@@ -66,7 +66,7 @@ test('after any changes, the quota tells the bytes of the messages that each own
   fc.assert(
     fc.property(fc.array(change, { minLength: 10 }), (changes) => {
       const store = new RetainedStore({ messages: Infinity, bytes: Infinity })
-      const quotas = new Quotas({ sharePercent: 90 })
+      const quotas = new Quotas({ sharePercent: 90 }, () => true)
       store.share(quotas, { retainedMessages: Infinity, retainedBytes: Infinity }, [1, 2])
       const topics = new TopicTable()
       const users = new Map<string, string[]>()

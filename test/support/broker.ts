@@ -13,9 +13,14 @@ import type { Listener, TlsSettings } from '../../src/node/config/listener.ts'
 import { defaultStore } from '../../src/node/config/store.ts'
 import type { Log, PasswordHasher } from '../../src/base/host.ts'
 import type { OpenHasher } from '../../src/node/access.ts'
-import { type RunningNode, startNode } from '../../src/node/node.ts'
+import type { RunningNode } from '../../src/node/node.ts'
 import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
 import { root } from './program.ts'
+
+// test/broker/without-fleet.test.ts sets the variable.
+const { startNode } = await (process.env['TEST_NODE'] === 'core'
+  ? import('./core-node.ts')
+  : import('../../src/node/node.ts'))
 
 export interface LogLine {
   readonly level: 'debug' | 'info' | 'warn' | 'error'

@@ -10,10 +10,6 @@ import type { Publisher } from './publisher.ts'
  */
 export const overheadBytes = 120
 
-// The bits of `Message.#flags`, which share a field for the same reason as `RareFields`.
-const ownCopyBit = 1
-const skipsFullQueuesBit = 2
-
 class RareFields {
   stamp: Stamp | undefined = undefined
   firstNode: string | undefined = undefined
@@ -40,7 +36,7 @@ export class Message {
   persistent = false
   /** Fields that only a cluster, an output or a retained message needs. One more field in each message would make a single broker 1 % slower. */
   #rare: RareFields | undefined = undefined
-  #flags = 0
+  #isOwnCopy = false
 
   // Without `declare`, each field would first be set to undefined. Two need that: V8 would allocate a number for `expiresAtMs`, and
   // discard optimized code at the first message without a `publisher`.
@@ -127,18 +123,6 @@ export class Message {
     return this
   }
 
-  /**
-   * Nobody could be told of a refusal, as for a will, so a full queue or stream drops the message. The fact ends with the routing of
-   * the message: a copy that a queue has accepted is as safe as any other when it moves. It is neither stored nor forwarded.
-   */
-  get skipsFullQueues(): boolean {
-    return (this.#flags & skipsFullQueuesBit) !== 0
-  }
-
-  set skipsFullQueues(skips: boolean) {
-    this.#flags = skips ? this.#flags | skipsFullQueuesBit : this.#flags & ~skipsFullQueuesBit
-  }
-
   get payloadLength(): number {
     return this.payloadEnd - this.payloadStart
   }
@@ -159,7 +143,7 @@ export class Message {
   get isPlain(): boolean {
     const hasMore =
       this.retain || this.properties !== undefined || this.expiresAtMs !== Infinity || this.#rare !== undefined
-    return !hasMore && (this.#flags & ownCopyBit) === 0 && this.payloadLength <= maxSlabPayloadBytes
+    return !hasMore && !this.#isOwnCopy && this.payloadLength <= maxSlabPayloadBytes
   }
 
   /** The payload as a view, which must not be changed. */
@@ -174,8 +158,8 @@ export class Message {
    * of its own
    */
   keep(slab?: Slab): this {
-    if ((this.#flags & ownCopyBit) === 0) {
-      this.#flags |= ownCopyBit
+    if (!this.#isOwnCopy) {
+      this.#isOwnCopy = true
       this.frameStart = -1
       if (slab) slab.store(this)
       else copyPayload(this)
@@ -185,7 +169,7 @@ export class Message {
 
   /** Declares that `source` never changes and contains little else, so that `keep` need not copy it. */
   markKept(): void {
-    this.#flags |= ownCopyBit
+    this.#isOwnCopy = true
   }
 
   /** Remaining lifetime in whole seconds, at least 0 [MQTT-3.3.2-6]; -1: never expires. */

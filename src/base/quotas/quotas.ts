@@ -69,11 +69,12 @@ const reservePart = 1 / 4
 /** The quotas of a node. */
 export class Quotas {
   /** False: all clients are anonymous, so they have nobody to leave space for. */
-  verifiesUsers: () => boolean = () => true
+  readonly verifiesUsers: () => boolean
   readonly #all: Quota[] = []
   readonly #limits: { readonly sharePercent: number }
 
-  constructor(limits: { readonly sharePercent: number }) {
+  constructor(limits: { readonly sharePercent: number }, verifiesUsers: () => boolean) {
+    this.verifiesUsers = verifiesUsers
     this.#limits = limits
   }
 

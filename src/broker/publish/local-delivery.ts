@@ -48,6 +48,7 @@ export class LocalDelivery {
     message: Message,
     deliveries: readonly Delivery<LocalSubscriber>[],
     forwarded: ForwardedMessage | undefined,
+    skipsFullQueues: boolean,
   ): Outcome {
     // QoS 0 messages are not queued, so the queues are not read.
     const prefetches = deliveries.length >= prefetchMinimum && message.qos > 0
@@ -62,27 +63,33 @@ export class LocalDelivery {
         delivery = delivery.own
       }
       if (awaited === undefined || awaited === awaitsQos0(delivery.subscriber))
-        outcome |= this.toRecipient(message, delivery, forwarded)
+        outcome |= this.toRecipient(message, delivery, forwarded, skipsFullQueues)
     }
     return outcome
   }
 
   /** Delivers to one member of each shared subscription. */
-  toGroups(message: Message, groups: Match<LocalSubscriber>['groups']): Outcome {
+  toGroups(message: Message, groups: Match<LocalSubscriber>['groups'], skipsFullQueues: boolean): Outcome {
     let outcome = 0
     for (let i = 0; i < groups.length; i++) {
       const member = groups[i]!.pick(message.topic)
-      outcome |= member === undefined ? matched | unserved : this.toRecipient(message, member, undefined)
+      outcome |=
+        member === undefined ? matched | unserved : this.toRecipient(message, member, undefined, skipsFullQueues)
     }
     return outcome
   }
 
   /** Delivers one copy. The recipient counts it in `Ledger.copies`, unless it filters it out. */
-  toRecipient(message: Message, delivery: Delivery<LocalSubscriber>, forwarded: ForwardedMessage | undefined): Outcome {
+  toRecipient(
+    message: Message,
+    delivery: Delivery<LocalSubscriber>,
+    forwarded: ForwardedMessage | undefined,
+    skipsFullQueues: boolean,
+  ): Outcome {
     const { subscriber } = delivery
     const { retain } = message
     if (retain && message.origin.isRetainOnly && !this.#parts.mesh.isForBridge(delivery)) return matched
-    if (!subscriber.deliver(message, delivery, retain && delivery.retainAsPublished)) return matched
+    if (!subscriber.deliver(message, delivery, retain && delivery.retainAsPublished, skipsFullQueues)) return matched
     if (forwarded !== undefined && subscriber instanceof InternalSubscriber) return matched | recorded | entered
     return matched | recorded
   }
@@ -93,10 +100,11 @@ export class LocalDelivery {
     delivery: Delivery<LocalSubscriber>,
     durability: Durability,
     forwarded?: ForwardedMessage,
+    skipsFullQueues = false,
   ): Lsn {
     const { ledger, store } = this.#parts
     const copiesBefore = ledger.copies
-    const outcome = this.toRecipient(message, delivery, forwarded)
+    const outcome = this.toRecipient(message, delivery, forwarded, skipsFullQueues)
     this.countCopies(message, copiesBefore)
     if (outcome & entered) forwarded?.enters()
     return outcome & recorded ? store.endMessage(message, recordDurability(message, durability)) : 0

@@ -1,5 +1,5 @@
 import type { BrokerServices } from '../../peers/broker-services.ts'
-import type { ForwardedMessage, RepeatedBy, RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
+import type { ForwardedMessage, Handling, RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import type { PeerSession } from '../../peers/connections/peer.ts'
 import { isDestinationKey, partitionPrefix } from '../../destinations/address.ts'
 import type { FurtherCopy } from '../../destinations/bindings/further-copies.ts'
@@ -15,18 +15,20 @@ import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-s
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import type { Session } from '../../sessions/session.ts'
 import { type Durability, type Lsn, recordDurability } from '../../store/port.ts'
+import { handlings } from './admission/ingresses.ts'
 import { type CapacityParts, withoutFullGroups } from './capacity.ts'
 import type { BridgeMesh } from './deduplication/bridge-mesh.ts'
 import { type LocalDelivery, Outcome } from './local-delivery.ts'
 import { PartitionCopies } from './partition-copies.ts'
 import type { Publisher } from '../../base/message/publisher.ts'
-import type { Observed } from '../client-observer.ts'
 
 export interface RouterParts
   extends
     CapacityParts,
-    Observed,
-    Pick<BrokerServices, 'now' | 'durabilityPolicy' | 'topics' | 'ledger' | 'packetTrace' | 'activity'> {
+    Pick<
+      BrokerServices,
+      'now' | 'durabilityPolicy' | 'topics' | 'ledger' | 'packetTrace' | 'activity' | 'clientObserver'
+    > {
   readonly deadLetters: DeadLetters
   readonly mesh: BridgeMesh
 }
@@ -85,11 +87,11 @@ export class MessageRouter {
   inject(
     message: Message,
     durability: Durability,
-    repeatedBy: 'nobody' | 'record' = 'nobody',
+    handling: Handling = handlings.unrepeated,
     publisher?: PeerSession,
     packetId = 0,
   ): Lsn {
-    const lsn = this.route(message, publisher, packetId, durability, repeatedBy)
+    const lsn = this.route(message, publisher, packetId, durability, handling)
     assert(typeof lsn === 'number', 'only a publisher that repeats its message waits for other nodes')
     return lsn
   }
@@ -100,7 +102,7 @@ export class MessageRouter {
     publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
-    repeatedBy: RepeatedBy,
+    handling: Handling,
   ): AwaitedStorage {
     const { mesh, packetTrace, partitionRoutes, furtherCopies } = this.#parts
 
@@ -112,7 +114,7 @@ export class MessageRouter {
       if (typeof admitted === 'string') {
         meshKey = admitted
         // A repetition of the message will be dropped, so its copies for other nodes must be stored here.
-        repeatedBy = 'record'
+        handling = { ...handling, repeatedBy: 'record' }
       } else message = admitted
     }
     const endTrace = packetTrace.active ? this.#beginTrace(message, message.publisher) : undefined
@@ -120,16 +122,15 @@ export class MessageRouter {
     // Copy and partition, and then run the other stages.
     const copies = furtherCopies.of(message)
     let awaited: AwaitedStorage
-    if (copies.length > 0) awaited = this.#routeWithCopies(message, publisher, packetId, durability, repeatedBy, copies)
+    if (copies.length > 0) awaited = this.#routeWithCopies(message, publisher, packetId, durability, handling, copies)
     else {
       const targets = partitionRoutes.any ? partitionRoutes.targetsOf(message) : undefined
       awaited =
         targets === undefined
-          ? this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, 0)
-          : this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, 0, targets)
+          ? this.#routeByTopic(message, publisher, packetId, durability, handling, 0)
+          : this.#routeWithPartitions(message, publisher, packetId, durability, handling, 0, targets)
     }
 
-    message.skipsFullQueues = false
     endTrace?.()
     if (meshKey !== undefined) mesh.remember(meshKey)
     return awaited
@@ -141,7 +142,7 @@ export class MessageRouter {
     publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
-    repeatedBy: RepeatedBy,
+    handling: Handling,
     outcome: Outcome,
   ): AwaitedStorage {
     const parts = this.#parts
@@ -179,15 +180,16 @@ export class MessageRouter {
       publisherOrigins.setOriginForDestination(message)
     if (clustered) {
       if (match.groups.length > 0) match = withoutFullGroups(parts, match, message, durability)
-      if (parts.absentDestinations.keepPublished(message, repeatedBy === 'publisher')) outcome |= matched | recorded
+      if (parts.absentDestinations.keepPublished(message, handling.repeatedBy === 'publisher'))
+        outcome |= matched | recorded
     }
-    outcome |= delivery.toSubscriptions(message, match.deliveries, undefined)
-    if (match.groups.length > 0) outcome |= delivery.toGroups(message, match.groups)
+    outcome |= delivery.toSubscriptions(message, match.deliveries, undefined, handling.skipsFullQueues)
+    if (match.groups.length > 0) outcome |= delivery.toGroups(message, match.groups, handling.skipsFullQueues)
 
     // Forward.
     let wait: RemoteAckCounter | undefined
     if (clustered) {
-      const sent = parts.cluster.forward(message, durability, match, repeatedBy)
+      const sent = parts.cluster.forward(message, durability, match, handling)
       if (sent.nodes > 0) outcome |= matched
       if (sent.recorded) outcome |= recorded
       ledger.copiesElsewhere += sent.nodes
@@ -227,7 +229,7 @@ export class MessageRouter {
     publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
-    repeatedBy: RepeatedBy,
+    handling: Handling,
     copies: readonly FurtherCopy[],
   ): AwaitedStorage {
     const { furtherCopies, partitionRoutes, publisherOrigins, store } = this.#parts
@@ -238,15 +240,13 @@ export class MessageRouter {
     furtherCopies.exclude(message, copies)
     return store.atomically(() => {
       const own = partitionRoutes.targetsOf(message) ?? []
-      let awaited = this.#routeWithPartitions(message, publisher, packetId, durability, repeatedBy, outcome, own)
+      let awaited = this.#routeWithPartitions(message, publisher, packetId, durability, handling, outcome, own)
       for (const { message: copy, addresses } of copies) {
         const targets = partitionRoutes.targetsOf(copy)?.filter(({ base }) => addresses.includes(base)) ?? []
         copy.origin = { ...copy.origin, ...facts }
-        copy.skipsFullQueues = message.skipsFullQueues
         // A receipt waits for one counter, so the copies after it are stored here.
-        const by = typeof awaited === 'number' ? repeatedBy : 'nobody'
+        const by: Handling = typeof awaited === 'number' ? handling : { ...handling, repeatedBy: 'nobody' }
         awaited = both(awaited, this.#routeWithPartitions(copy, undefined, 0, durability, by, further, targets))
-        copy.skipsFullQueues = false
       }
       return awaited
     })
@@ -258,15 +258,15 @@ export class MessageRouter {
     publisher: PeerSession | undefined,
     packetId: number,
     durability: Durability,
-    repeatedBy: RepeatedBy,
+    handling: Handling,
     outcome: Outcome,
     targets: readonly PartitionTarget[],
   ): AwaitedStorage {
-    if (targets.length === 0) return this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, outcome)
+    if (targets.length === 0) return this.#routeByTopic(message, publisher, packetId, durability, handling, outcome)
     this.#partitionCopies.addToOrigin(message, targets)
     return this.#parts.store.atomically(() => {
-      const awaited = this.#routeByTopic(message, publisher, packetId, durability, repeatedBy, outcome | matched)
-      return this.#partitionCopies.route(message, targets, durability, repeatedBy, awaited)
+      const awaited = this.#routeByTopic(message, publisher, packetId, durability, handling, outcome | matched)
+      return this.#partitionCopies.route(message, targets, durability, handling, awaited)
     })
   }
 
@@ -317,12 +317,12 @@ export class MessageRouter {
     let outcome = 0
     if (plain) {
       if (absentDestinations.keepForwarded(message, awaited)) outcome |= recorded | entered
-      outcome |= this.#delivery.toSubscriptions(message, match.deliveries, forwarded)
+      outcome |= this.#delivery.toSubscriptions(message, match.deliveries, forwarded, false)
     }
     for (const name of groups) {
       const member = this.#memberOf(name, match, message.topic)
       if (member === undefined) onUnserved(name)
-      else outcome |= this.#delivery.toRecipient(message, member, forwarded)
+      else outcome |= this.#delivery.toRecipient(message, member, forwarded, false)
     }
 
     // Record.
@@ -470,7 +470,8 @@ export class MessageRouter {
     if (!next && (name === undefined || !cluster.forwarding.move(message, durability, name))) return false
     // The new recipient counts the copy again.
     ledger.copies--
-    if (next && this.#delivery.toRecipient(message, next, undefined) & recorded) store.endMessage(message, durability)
+    if (next && this.#delivery.toRecipient(message, next, undefined, false) & recorded)
+      store.endMessage(message, durability)
     return true
   }
 }

@@ -1,4 +1,4 @@
-import type { ForwardedMessage, RemoteAckCounter, RepeatedBy } from '../../coordination/port/cluster-port.ts'
+import type { ForwardedMessage, RemoteAckCounter, Handling } from '../../coordination/port/cluster-port.ts'
 import { destinationKey } from '../../destinations/address.ts'
 import { unwrap, wrap } from '../../destinations/partitions/envelope.ts'
 import type { PartitionTarget } from '../../destinations/partitions/routes.ts'
@@ -35,18 +35,20 @@ export class PartitionCopies {
     message: Message,
     targets: readonly PartitionTarget[],
     durability: Durability,
-    repeatedBy: RepeatedBy,
+    handling: Handling,
     awaited: AwaitedStorage,
   ): AwaitedStorage {
     const { cluster, store, tree, ledger, absentDestinations } = this.#parts
     let wait: RemoteAckCounter | undefined = typeof awaited === 'number' ? undefined : awaited
     let lsn = typeof awaited === 'number' ? awaited : 0
+    const { repeatedBy, skipsFullQueues } = handling
     const mayBeRefused = repeatedBy === 'publisher'
     for (const target of targets) {
       const { address, topic } = target
       const local = this.#subscriptionOf(address, topic)
       if (cluster.alone) {
-        if (local !== undefined) lsn = Math.max(lsn, this.#delivery.inOwnRecord(message, local, durability))
+        if (local !== undefined)
+          lsn = Math.max(lsn, this.#delivery.inOwnRecord(message, local, durability, undefined, skipsFullQueues))
         continue
       }
       const copy = wrap(message, target)
@@ -58,14 +60,11 @@ export class PartitionCopies {
       }
       if (local !== undefined) {
         const own = unwrap(copy, this.#parts.topics)
-        own.skipsFullQueues = message.skipsFullQueues
-        lsn = Math.max(lsn, this.#delivery.inOwnRecord(own, local, durability))
-        own.skipsFullQueues = false
+        lsn = Math.max(lsn, this.#delivery.inOwnRecord(own, local, durability, undefined, skipsFullQueues))
       }
-      copy.skipsFullQueues = message.skipsFullQueues
       // A receipt waits for one counter, so further copies are stored here.
-      const sent = cluster.forward(copy, durability, tree.match(topic), wait === undefined ? repeatedBy : 'nobody')
-      copy.skipsFullQueues = false
+      const by: Handling = wait === undefined ? handling : { ...handling, repeatedBy: 'nobody' }
+      const sent = cluster.forward(copy, durability, tree.match(topic), by)
       ledger.copiesElsewhere += sent.nodes
       wait ??= sent.wait
       if (sent.recorded) lsn = Math.max(lsn, store.endMessage(copy, durability))

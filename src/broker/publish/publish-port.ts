@@ -22,7 +22,7 @@ import { MovableKind } from '../../coordination/port/transfer/movable.ts'
 import { MovableDeadLetters, MovableDelayed } from './movable-messages.ts'
 import { StateTransfer } from '../../coordination/port/transfer/state-transfer.ts'
 import type { StoredPublisher } from '../../peers/access/authorization/stored-publisher.ts'
-import { type Ingress, ingresses } from './admission/ingresses.ts'
+import { handlings, type Ingress, ingresses, type IngressRules } from './admission/ingresses.ts'
 import { SharedBacklogs } from './shared-backlogs/shared-backlogs.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import { noCapacity, remedies } from '../../base/message/remedies.ts'
@@ -140,29 +140,26 @@ export class PublishPort {
     if (address instanceof MqttError) return address
     const missing = sent.origin.routingKeys.length > 1 ? undefined : admission.missingDestination(address)
     if (missing !== undefined) return missing
-    const message =
-      ingress === 'dead-letter' || ingress === 'tx-check' || ingress === 'output' ? sent : withoutBrokerProperties(sent)
+    const rules: IngressRules = ingresses[ingress]
+    const { clientObserver, fullQueues } = this.#parts
+    const message = rules.keepsBrokerProperties ? sent : withoutBrokerProperties(sent)
     const durability = router.durabilityOf(address.topic)
-    if (ingress === 'delayed' || ingress === 'will') this.#parts.clientObserver?.late(message)
-    if (address.kind === 'delayed' && ingress !== 'will') this.#parts.clientObserver?.withheld(undefined, address.topic)
-    if (address.kind === 'delayed')
-      return this.delayed.submit(message, options?.publisher, durability, ingress === 'will')
-    assert(address.kind === 'plain', 'only peers have transactions')
-    if (ingresses[ingress].whenFull === 'skip') {
-      message.skipsFullQueues = true
-      return router.inject(message, durability)
+    if (rules.isLate) clientObserver?.late(message)
+    if (address.kind === 'delayed') {
+      if (!rules.isLate) clientObserver?.withheld(undefined, address.topic)
+      return this.delayed.submit(message, options?.publisher, durability, rules.whenFull === 'skip')
     }
-    // All overdue messages arrive at the start, and they can wait.
-    if (ingress === 'delayed' && this.#parts.fullQueues.isUncounted(message.topic.name))
+    assert(address.kind === 'plain', 'only peers have transactions')
+    if (rules.whenFull === 'skip') return router.inject(message, durability, handlings.skipping)
+    if (rules.awaitsShares && fullQueues.isUncounted(message.topic.name))
       return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
     const why = this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares)
     if (why !== undefined) {
-      if (ingress !== 'delayed') this.#parts.clientObserver?.withheld(undefined, message.topic)
+      if (!rules.isLate) clientObserver?.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')
     }
-    const isRemoved = ingress === 'delayed' || ingress === 'output' || ingress === 'dead-letter-exchange'
-    const isOnce = isRemoved || (ingress === 'bridge' && message.qos === 2)
-    return router.inject(message, durability, isOnce ? 'record' : 'nobody')
+    const isOnce = rules.onceFromQos !== undefined && message.qos >= rules.onceFromQos
+    return router.inject(message, durability, isOnce ? handlings.once : handlings.unrepeated)
   }
 
   /** Whether the message has an id by which a repetition is recognized. */
@@ -236,7 +233,7 @@ export class PublishPort {
     session.published++
     const { router, receipts } = this
     const copiesBefore = ledger.copies + ledger.copiesElsewhere
-    const awaited = router.route(message, session, id, durability, 'publisher')
+    const awaited = router.route(message, session, id, durability, acknowledged)
     // Only a receipt tells whether there were recipients.
     const isSuccess = message.qos === 0 || ledger.copies + ledger.copiesElsewhere > copiesBefore
     const reason = isSuccess ? Reason.success : Reason.noMatchingSubscribers
@@ -249,6 +246,8 @@ function checkOrigin(from: Peer, { publisher, topic }: Message): void {
   assert(from.topicPrefix?.covers(topic) !== false, 'a peer publishes in its tenant')
 }
 
+// V8 compiles local constants into the code, but reads exported ones each time.
+const { acknowledged } = handlings
 const retaining = publishActions(true, false)
 
 function mayPublish(session: PeerSession, { topic, retain }: Message): boolean {

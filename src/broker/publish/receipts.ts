@@ -12,9 +12,11 @@ import type { QoS } from '../../base/message/topic.ts'
 import type { AckSender } from '../../peers/connections/ack-gate.ts'
 import type { RemoteAckCounter } from '../../coordination/port/cluster-port.ts'
 import { remedies } from '../../base/message/remedies.ts'
-import type { Observed } from '../client-observer.ts'
 
-type ReceiptParts = Pick<BrokerServices, 'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory'> & Observed
+type ReceiptParts = Pick<
+  BrokerServices,
+  'refusals' | 'ledger' | 'audit' | 'gate' | 'store' | 'memory' | 'clientObserver'
+>
 
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {

@@ -2,7 +2,7 @@ import {
   type BrokerSide,
   type Forwarded,
   RemoteAckCounter,
-  type RepeatedBy,
+  type Handling,
 } from '../../coordination/port/cluster-port.ts'
 import { isDestinationKey } from '../../destinations/address.ts'
 import type { Clock } from '../../base/host.ts'
@@ -295,7 +295,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Sends a message that was published here to the nodes with subscribers. See `Cluster.forward`. */
-  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded {
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, handling: Handling): Forwarded {
     const forwarded = this.#forwarded
     forwarded.nodes = 0
     forwarded.recorded = false
@@ -312,13 +312,13 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       if (choice !== undefined) selected.delete(subscriber)
       if (message.qos === 0 && delivery.hasAwaiting) this.#split(delivery, message, code, choice?.groups)
       else if (choice === undefined)
-        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, isPersistent), repeatedBy)
+        this.#enqueue(subscriber, message, StreamDeliveryOptions.plain(code, isPersistent), handling)
       else {
         const options = new StreamDeliveryOptions(code, true, choice.groups, isPersistent || choice.persistent)
-        this.#enqueue(subscriber, message, options, repeatedBy)
+        this.#enqueue(subscriber, message, options, handling)
       }
     }
-    if (selected.size > 0) this.#forwardToGroups(message, code, repeatedBy)
+    if (selected.size > 0) this.#forwardToGroups(message, code, handling)
     return forwarded
   }
 
@@ -334,9 +334,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 
   /** Sends the message to selected nodes that have no other subscribers. */
-  #forwardToGroups(message: Message, durabilityCode: number, repeatedBy: RepeatedBy): void {
+  #forwardToGroups(message: Message, durabilityCode: number, handling: Handling): void {
     for (const [queue, { groups, persistent }] of this.#groupsByNode)
-      this.#enqueue(queue, message, new StreamDeliveryOptions(durabilityCode, false, groups, persistent), repeatedBy)
+      this.#enqueue(queue, message, new StreamDeliveryOptions(durabilityCode, false, groups, persistent), handling)
     this.#groupsByNode.clear()
   }
 
@@ -375,8 +375,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     return true
   }
 
-  #enqueue(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, repeatedBy: RepeatedBy): void {
+  #enqueue(queue: NodeQueue, message: Message, options: StreamDeliveryOptions, handling: Handling): void {
     const forwarded = this.#forwarded
+    const { repeatedBy, skipsFullQueues } = handling
     if (queue.isEvicted) return
     if (message.qos === 0) {
       forwarded.nodes++
@@ -385,7 +386,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     // Sessions that end with their connection do not exist any more when the node returns.
     if (!queue.reachable && !options.persistent) return queue.lose('offline', message)
     // Wills and events have not passed `refusal`.
-    if (message.skipsFullQueues && queue.isFullFor(message)) return queue.lose('queue-full', message)
+    if (skipsFullQueues && queue.isFullFor(message)) return queue.lose('queue-full', message)
     forwarded.nodes++
     const awaitsNode =
       repeatedBy === 'publisher' &&

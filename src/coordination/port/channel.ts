@@ -95,6 +95,7 @@ export interface ChannelListener {
   announced?(node: string, key: string, value: number): void
 }
 
+/** If a kind is opened again, the earlier listeners get only the announcements. */
 export type OpenChannel = (kind: ChannelKind, listener: ChannelListener) => Channel
 
 /** For a node without a cluster. */

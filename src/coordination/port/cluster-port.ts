@@ -70,6 +70,13 @@ export interface Forwarded {
  */
 export type RepeatedBy = 'publisher' | 'nobody' | 'record'
 
+/** What the producer of a message needs of its routing. It is neither stored nor forwarded. */
+export interface Handling {
+  readonly repeatedBy: RepeatedBy
+  /** Nobody could be told of a refusal, as for a will, so a full queue or stream drops the message. */
+  readonly skipsFullQueues: boolean
+}
+
 /** A message that another node has forwarded. */
 export interface ForwardedMessage {
   readonly message: Message
@@ -135,8 +142,8 @@ export interface BrokerSide {
   readonly retained: RetainedStore
   readonly publishing: { readonly router: LocalRouter }
   readonly backlog: DestinationBacklog
-  readonly destinations: { readonly voters: { all(): readonly ChannelMember[] } }
   readonly parts: {
+    readonly voters: { all(): readonly ChannelMember[] }
     readonly collections: { readonly isCurrent: boolean }
     readonly memory: { readonly step: number }
     readonly deadLetters: { addOrphan(filter: string, message: Message, detail: string): void }
@@ -235,7 +242,7 @@ export interface Cluster {
    * Forwards a message that was published here to the nodes with matching subscriptions.
    * @param local the matching subscriptions of this node
    */
-  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, repeatedBy: RepeatedBy): Forwarded
+  forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, handling: Handling): Forwarded
   /** Whether this node may not have the current subscriptions of another one. If not, `missedBy` returns undefined. */
   isOutOfReach(node: string): boolean
   /** For a node that is not reachable, and is not known to have all these filters: whether no messages of a topic are stored for it. */

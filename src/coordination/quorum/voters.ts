@@ -1,4 +1,6 @@
-import type { Channel, ChannelMember } from '../port/channel.ts'
+import { type Channel, ChannelKind, type ChannelMember, type OpenChannel } from '../port/channel.ts'
+import type { Store } from '../../store/port.ts'
+import { numberCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { reachOf } from './majority.ts'
 
@@ -14,9 +16,17 @@ export class Voters {
   readonly #rows: Table<number>
   readonly #others = new Set<string>()
 
-  constructor(channel: Channel, rows: Table<number>) {
-    this.#channel = channel
-    this.#rows = rows
+  constructor(cluster: { readonly channel: OpenChannel }, store: Pick<Store, 'table'>) {
+    // `StreamVotes` opens the same channel later, and holds the vote that admits a node.
+    this.#channel = cluster.channel(ChannelKind.creation, {
+      frame() {},
+      announced: (node, key, value) => {
+        if (key !== voterKey) return
+        if (value === 0) this.#others.delete(node)
+        else this.#others.add(node)
+      },
+    })
+    this.#rows = store.table('stream-voter', numberCodec)
   }
 
   get isAdmitted(): boolean {
@@ -32,11 +42,6 @@ export class Voters {
   admit(): void {
     this.#rows.set(voterKey, 1)
     this.#channel.announce(voterKey, 1)
-  }
-
-  announced(node: string, isVoter: boolean): void {
-    if (isVoter) this.#others.add(node)
-    else this.#others.delete(node)
   }
 
   /** The voters, which may include this node. Until the first one is admitted, all nodes count. @param takesPart selects nodes */

@@ -2,9 +2,8 @@ import type { BrokerServices } from '../../peers/broker-services.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { type CallListener, NodeCalls } from '../../coordination/port/node-calls.ts'
 import { writing } from '../../coordination/port/wire/fields.ts'
-import { Voters } from '../../coordination/quorum/voters.ts'
 import { whyFull } from '../../store/port.ts'
-import { jsonCodec, numberCodec } from '../../store/tables/codecs.ts'
+import { jsonCodec } from '../../store/tables/codecs.ts'
 import type { Table } from '../../store/tables/table.ts'
 import { recordAnnouncement } from '../remote/announcements.ts'
 import type { Directory } from '../remote/directory.ts'
@@ -36,7 +35,10 @@ interface Ballot {
   why: string
 }
 
-export type VoteParts = Pick<BrokerServices, 'cluster' | 'store' | 'clock' | 'wheel' | 'host' | 'replicatedTables'>
+export type VoteParts = Pick<
+  BrokerServices,
+  'cluster' | 'store' | 'clock' | 'wheel' | 'host' | 'replicatedTables' | 'voters'
+>
 
 /** The address in the vote by which a node becomes a voter. */
 const admission = 'admission'
@@ -47,7 +49,6 @@ const ballotMs = 5000
 /** Decides whether this node may create a destination. */
 export class StreamVotes {
   readonly channel: Channel
-  readonly voters: Voters
   readonly ranges: StreamRanges
   readonly formerHosts: FormerHosts
   /** Another node has announced or withdrawn a filter of a pending destination. */
@@ -77,7 +78,6 @@ export class StreamVotes {
     this.#calls = new NodeCalls(ChannelKind.creation, parts, listener)
     this.channel = this.#calls.channel
     this.formerHosts = new FormerHosts(parts)
-    this.voters = new Voters(this.channel, store.table('stream-voter', numberCodec))
     this.#creators = store.table('stream-creators', jsonCodec<readonly string[]>())
     this.ranges = new StreamRanges(parts.replicatedTables)
   }
@@ -85,7 +85,7 @@ export class StreamVotes {
   /** Call it after the cluster was restored, and before the first link. */
   restore(): void {
     if (this.#parts.cluster.alone) return
-    this.voters.restore()
+    this.#parts.voters.restore()
     this.formerHosts.restore()
   }
 
@@ -107,7 +107,7 @@ export class StreamVotes {
 
   /** Whether this node reaches enough nodes to create a stream without the setting `node`. */
   reachesMajority(): boolean {
-    return this.voters.whyNoMajority(this.#reached(), 'creation') === undefined
+    return this.#parts.voters.whyNoMajority(this.#reached(), 'creation') === undefined
   }
 
   /** Why this node cannot begin a vote now. @param isNamed the configuration names this node for the stream */
@@ -116,7 +116,7 @@ export class StreamVotes {
     if (this.#parts.cluster.alone) return undefined
     if (!isNamed && !channel.knowsAll()) return 'it may be on a node that has been down since this one joined'
     const reached = this.#reached()
-    if (isNamed && !this.voters.isAdmitted && reached.length === 1 && channel.unansweredSeeds() > 0)
+    if (isNamed && !this.#parts.voters.isAdmitted && reached.length === 1 && channel.unansweredSeeds() > 0)
       return 'this node has not joined the cluster yet'
     // Of two claims, the one of the first name stays.
     const rival = this.#claimants(address).find((node) => node < channel.self || !reached.includes(node))
@@ -142,8 +142,8 @@ export class StreamVotes {
     const { alone, ready } = this.#parts.cluster
     this.formerHosts.tick(nowMs, ready)
     if (alone || !ready) return
-    if (!this.voters.isAdmitted && !this.has(admission))
-      this.request(admission, false, (why) => why === undefined && this.voters.admit())
+    if (!this.#parts.voters.isAdmitted && !this.has(admission))
+      this.request(admission, false, (why) => why === undefined && this.#parts.voters.admit())
     for (const address of this.#creators.keys())
       if (this.#directory.nodesOf(address).length > 0) this.#creators.delete(address)
     for (const [address, ballot] of [...this.#ballots]) {
@@ -208,7 +208,7 @@ export class StreamVotes {
     const absent = creators.find((node) => this.#parts.cluster.isMember(node) && !reached.includes(node))
     if (absent !== undefined) return `node ${absent} is not reachable, and may have created it`
     if (isNamed && !creators.includes(anyMajority)) return undefined
-    return this.voters.whyNoMajority(reached, address === admission ? 'admission' : 'creation')
+    return this.#parts.voters.whyNoMajority(reached, address === admission ? 'admission' : 'creation')
   }
 
   #reached(): string[] {
@@ -222,8 +222,7 @@ export class StreamVotes {
 
   #announced(node: string, key: string, value: number): void {
     const fact = factOfKey(key)
-    if (fact.type === 'voter') this.voters.announced(node, value !== 0)
-    else if (fact.type === 'pending') this.onPending(node, fact.address, fact.filter, value !== 0)
-    else recordAnnouncement(this.#claims, fact.address, node, value)
+    if (fact.type === 'pending') this.onPending(node, fact.address, fact.filter, value !== 0)
+    else if (fact.type === 'claim') recordAnnouncement(this.#claims, fact.address, node, value)
   }
 }

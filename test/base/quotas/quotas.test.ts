@@ -5,8 +5,7 @@ const [ann, bob, eve] = ['ann', 'bob', 'eve'].map((user) => ownerOf(undefined, u
 const [northAnn, northBob] = [ownerOf('north', 'ann'), ownerOf('north', 'bob')]
 
 function quotaOf(limit: number, sharePercent = 90, verifiesUsers = true): Quota {
-  const quotas = new Quotas({ sharePercent })
-  quotas.verifiesUsers = () => verifiesUsers
+  const quotas = new Quotas({ sharePercent }, () => verifiesUsers)
   return quotas.create('limits.things', () => limit)
 }
 

@@ -6,11 +6,10 @@ import { InProcessBroker } from '../../support/in-process-broker.ts'
 import type { Broker } from '../../../src/broker/broker.ts'
 import { finish } from '../../../src/base/util/steps.ts'
 
-function submitWills(broker: Broker, count: number): Message[] {
+function submitWills(broker: Broker, count: number): void {
   const topic = broker.parts.topics.named('t/a')
   const wills = Array.from({ length: count }, () => new Message(topic, 1, false, Buffer.from('gone')).keep())
   for (const will of wills) expect(broker.publishing.submit('will', will)).toBeTypeOf('number')
-  return wills
 }
 
 const stored = ({ destinations }: Broker): number =>
@@ -24,9 +23,8 @@ test.each([
   const server = new InProcessBroker({ destinations: new Map([[queue, definition]]) })
   finish(server.broker.parts.stored.restore([]))
   if (hasBridge) server.client('bridge', { properties: { userProperties: { 'producer-offset': '1' } } }).subscribe('#')
-  const wills = submitWills(server.broker, 5)
+  submitWills(server.broker, 5)
   expect(stored(server.broker)).toBe(2)
-  if (!hasBridge) expect(wills.map(({ skipsFullQueues }) => skipsFullQueues)).not.toContain(true)
 })
 
 test('a full partition drops a will in a cluster', () => {

@@ -244,7 +244,7 @@ export class Node implements Peers {
       persistenceChanged: (session) => own.persistence(session),
       sessionBarrier: () => undefined,
       subscribeBarrier: () => this.#barrier(),
-      forward: (message, durability, local, repeatedBy) => forwarding.forward(message, durability, local, repeatedBy),
+      forward: (message, durability, local, handling) => forwarding.forward(message, durability, local, handling),
     }
     this.broker = new FleetBroker({
       host: { clock, random: this.network.random.fork(3), log: silent },

@@ -24,7 +24,7 @@ test.for([undefined, 'north'])(
   'the margin and the reserve of a user cost the others nothing (tenant: %s)',
   (tenant) => {
     const [ann, bob] = [ownerOf(tenant, 'ann'), ownerOf(tenant, 'bob')]
-    const quota = new ReservedQuota(new Quotas({ sharePercent: 90 }), 'total', () => 10_000)
+    const quota = new ReservedQuota(new Quotas({ sharePercent: 90 }, () => true), 'total', () => 10_000)
     const fill = (owner: string, usesReserve: boolean, refuse: () => string | undefined): number => {
       let count = 0
       for (; refuse() === undefined; count++) quota.take(owner, usesReserve, 1)

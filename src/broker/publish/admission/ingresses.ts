@@ -1,10 +1,11 @@
 import { MqttError } from '../../../base/message/reason.ts'
 import { retainedEndTopic } from '../../../base/message/retained-end.ts'
-import type { Topic, TopicTable } from '../../../base/message/topic.ts'
+import type { QoS, Topic, TopicTable } from '../../../base/message/topic.ts'
+import type { Handling } from '../../../coordination/port/cluster-port.ts'
 import { type Address, invalidTopic, parseAddress, reservedTopic } from './address.ts'
 
-/** How the steps of `Admission` apply to the messages of one ingress. */
-interface IngressRules {
+/** How `Admission` and `PublishPort.submit` treat the messages of one ingress. */
+export interface IngressRules {
   /** The addresses that it can have. */
   readonly kinds: readonly Address['kind'][]
   /**
@@ -12,20 +13,35 @@ interface IngressRules {
    * told, so the other recipients get it.
    */
   readonly whenFull: 'refuse' | 'skip'
+  /** The broker has set its properties, so those that only the broker may set are not removed. */
+  readonly keepsBrokerProperties?: true
+  /** It was sent earlier, and has waited in the broker. */
+  readonly isLate?: true
+  /** All overdue messages arrive at the start, and can wait until the shares of full buffers are counted. */
+  readonly awaitsShares?: true
+  /** From this QoS on, its producer stores its progress with the message, so other nodes must not get it twice. */
+  readonly onceFromQos?: QoS
 }
+
+export const handlings = {
+  acknowledged: { repeatedBy: 'publisher', skipsFullQueues: false },
+  once: { repeatedBy: 'record', skipsFullQueues: false },
+  unrepeated: { repeatedBy: 'nobody', skipsFullQueues: false },
+  skipping: { repeatedBy: 'nobody', skipsFullQueues: true },
+} as const satisfies Record<string, Handling>
 
 /** The ways by which a message enters the broker. test/broker/publish/admission/ingresses.test.ts needs a row for each. */
 export const ingresses = {
   publish: { kinds: ['plain', 'delayed', 'half', 'commit', 'abort'], whenFull: 'refuse' },
-  will: { kinds: ['plain', 'delayed'], whenFull: 'skip' },
+  will: { kinds: ['plain', 'delayed'], whenFull: 'skip', isLate: true },
   /** A delayed message is due. */
-  delayed: { kinds: ['plain'], whenFull: 'refuse' },
+  delayed: { kinds: ['plain'], whenFull: 'refuse', isLate: true, awaitsShares: true, onceFromQos: 0 },
   commit: { kinds: ['plain'], whenFull: 'refuse' },
-  'tx-check': { kinds: ['plain'], whenFull: 'skip' },
+  'tx-check': { kinds: ['plain'], whenFull: 'skip', keepsBrokerProperties: true },
   // These come from the broker or its operator, so only the permissions of their recipients are checked.
-  'dead-letter': { kinds: ['plain'], whenFull: 'skip' },
+  'dead-letter': { kinds: ['plain'], whenFull: 'skip', keepsBrokerProperties: true },
   /** A queue gives up a message. The client that has declared the queue needed the permission. */
-  'dead-letter-exchange': { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
+  'dead-letter-exchange': { kinds: ['plain', 'delayed'], whenFull: 'refuse', onceFromQos: 0 },
   presence: { kinds: ['plain'], whenFull: 'skip' },
   /** The retained copy of a Sparkplug birth. */
   certificate: { kinds: ['plain'], whenFull: 'skip' },
@@ -36,9 +52,9 @@ export const ingresses = {
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */
   replay: { kinds: ['plain'], whenFull: 'refuse' },
   /** An output to a topic. */
-  output: { kinds: ['plain'], whenFull: 'refuse' },
+  output: { kinds: ['plain'], whenFull: 'refuse', keepsBrokerProperties: true, onceFromQos: 0 },
   /** An incoming message of a bridge, or its state. */
-  bridge: { kinds: ['plain'], whenFull: 'refuse' },
+  bridge: { kinds: ['plain'], whenFull: 'refuse', onceFromQos: 2 },
 } as const satisfies Record<string, IngressRules>
 
 export type Ingress = keyof typeof ingresses

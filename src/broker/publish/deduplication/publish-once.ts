@@ -11,6 +11,7 @@ import { RemoteAckCounter } from '../../../coordination/port/cluster-port.ts'
 import type { PublishSteps } from '../publish-port.ts'
 import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { remedies, noCapacity } from '../../../base/message/remedies.ts'
+import { handlings } from '../admission/ingresses.ts'
 
 type PublishOnceParts = Pick<
   BrokerServices,
@@ -99,7 +100,7 @@ export class PublishOnce {
   }
 
   #route(from: Peer, message: Message, id: number): Lsn {
-    return this.#steps.router.inject(message, this.#durability, 'record', from.session, id)
+    return this.#steps.router.inject(message, this.#durability, handlings.once, from.session, id)
   }
 
   /** Counts the message as published, or refuses it. */

@@ -36,14 +36,23 @@ import {
 } from './transaction.ts'
 import { assert } from '../../../base/message/reason.ts'
 import { datedText } from '../older-formats/stored-messages.ts'
-import type { Observed } from '../../client-observer.ts'
+import { handlings } from '../admission/ingresses.ts'
 
 export type TransactionalParts = Pick<
   BrokerServices,
-  'clock' | 'observer' | 'limits' | 'sessions' | 'stored' | 'topics' | 'tenants' | 'wheel' | 'gate' | 'publisherOrigins'
+  | 'clock'
+  | 'observer'
+  | 'limits'
+  | 'sessions'
+  | 'stored'
+  | 'topics'
+  | 'tenants'
+  | 'wheel'
+  | 'gate'
+  | 'publisherOrigins'
+  | 'clientObserver'
 > &
-  CommitCapacityParts &
-  Observed
+  CommitCapacityParts
 
 interface TransactionContext extends TransactionalParts, StoredContext {
   readonly deduplication: Deduplication
@@ -371,7 +380,7 @@ export class LocalTransactions {
       const sent = this.#sentBy(message, transaction.current, annotation).keep()
       this.#context.clientObserver?.late(sent)
       observer.published?.(sent, clientIdOf(transaction.current.client))
-      return steps.router.inject(sent, store.highestDurability, 'record')
+      return steps.router.inject(sent, store.highestDurability, handlings.once)
     }
     const key = deduplication.keyOf(message, transaction, scopeOf)
     if (key === undefined) publish()

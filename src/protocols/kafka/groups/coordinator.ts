@@ -65,7 +65,7 @@ export class Coordinator {
       announced: (node, key, value) =>
         (key.startsWith('$stream/') ? this.#copied : this.#placement).announced(node, key, value),
     })
-    this.#barriers = new Barriers(this.#calls, context.broker.destinations.voters, clock)
+    this.#barriers = new Barriers(this.#calls, context.broker.parts.voters, clock)
     this.#copied = new CopiedStreams(context.broker, this.#calls.channel)
     this.#offsets = new StoredOffsets(context.broker, this.#copied, (key) => this.#nodeOf(key))
     this.pendingOffsets = new PendingOffsets(this.#copied)

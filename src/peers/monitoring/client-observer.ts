@@ -1,13 +1,12 @@
-import type { Message } from '../base/message/message.ts'
-import type { Reason } from '../base/message/reason.ts'
-import type { Topic } from '../base/message/topic.ts'
-import type { Client } from '../peers/connections/mqtt-client.ts'
-import type { Peer } from '../peers/connections/peer.ts'
-import type { RefusalReport } from '../peers/monitoring/events.ts'
-import type { Feature } from './feature.ts'
+import type { Message } from '../../base/message/message.ts'
+import type { Reason } from '../../base/message/reason.ts'
+import type { Topic } from '../../base/message/topic.ts'
+import type { Client } from '../connections/mqtt-client.ts'
+import type { Peer } from '../connections/peer.ts'
+import type { RefusalReport } from './events.ts'
 
 /** All that the broker tells and asks the layer above it, which is the fleet. A broker also works without an observer. */
-export interface ClientObserver extends Feature {
+export interface ClientObserver {
   /** Whether to call `published` and `acknowledged`. Each PUBLISH and PUBACK reads it. */
   readonly readsMessages: boolean
   /** Clients may not publish the certificates of Sparkplug. */
@@ -40,8 +39,4 @@ export interface ClientObserver extends Feature {
 
   /** Whether the broker has been running for more than `durationMs` of the last `pastMs`. */
   hasRunFor(durationMs: number, pastMs: number): boolean
-}
-
-export interface Observed {
-  readonly clientObserver: ClientObserver | undefined
 }
