@@ -48,6 +48,7 @@ export const listTests = [
   'test/repo/architecture.test.ts',
   'test/repo/bench.test.ts',
   'test/repo/deploy.test.ts',
+  'test/repo/package.test.ts',
   'test/repo/sbom.test.ts',
   'test/system/process/loading.test.ts',
 ]
