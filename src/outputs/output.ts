@@ -44,6 +44,11 @@ export class LocalOutput implements HostedOutput {
     return this.#running !== undefined
   }
 
+  /** Undefined: it does not run. */
+  get reader(): OutputReader | undefined {
+    return this.#running?.reader
+  }
+
   get end(): number {
     return this.source.end
   }
@@ -194,7 +199,7 @@ export class LocalOutput implements HostedOutput {
     if (this.#definition === undefined) return 'removed'
     if (this.source.isPaused) return 'paused'
     if (this.#stoppedBy !== undefined) return 'blocked'
-    const reader = this.#running?.reader
+    const { reader } = this
     const failure = reader?.attempts.failure
     if (failure !== undefined) return failure.type === 'blocked' ? 'blocked' : 'retrying'
     if (reader?.isOpen !== true) return 'connecting'

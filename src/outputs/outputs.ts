@@ -15,14 +15,14 @@ import type { OutputState } from './states.ts'
 /** The outputs and bridges of a node. */
 export class Outputs implements OutputControl {
   configured: ReadonlyMap<string, SharedOutput> = new Map()
+  readonly scheduler: OutputScheduler
   readonly #broker: FleetBroker
-  readonly #scheduler: OutputScheduler
   readonly #outputs = new Map<string, LocalOutput>()
   #isStopping = false
 
   constructor(broker: FleetBroker) {
     this.#broker = broker
-    this.#scheduler = new OutputScheduler(broker, {
+    this.scheduler = new OutputScheduler(broker, {
       start: (source) => this.#isStopping || this.#outputOf(source).start(),
       stop: ({ name }) => this.#outputs.get(name)?.stop(),
     })
@@ -30,7 +30,7 @@ export class Outputs implements OutputControl {
 
   /** An output has one for each partition of its stream. */
   get instances(): ReadonlyMap<string, LocalOutput> {
-    const scheduler = this.#scheduler
+    const { scheduler } = this
     const here = scheduler.names.filter(
       (name) =>
         this.#outputs.get(name)?.isRunning === true || scheduler.nodeOf(name) === this.#broker.destinations.self,
@@ -59,9 +59,9 @@ export class Outputs implements OutputControl {
       bridged ? [[destinationKey(bufferAddress(name)), bridged] as const] : [],
     )
     this.#broker.parts.mesh.configure(new Map(bridges))
-    this.#scheduler.stateTopics.configure(definitions)
+    this.scheduler.stateTopics.configure(definitions)
     // This stops those that are removed, or have another stream now.
-    this.#scheduler.configure(definitions)
+    this.scheduler.configure(definitions)
     for (const [name, output] of this.#outputs) output.configure(this.configured.get(outputOfInstance(name)))
   }
 
@@ -71,11 +71,11 @@ export class Outputs implements OutputControl {
   }
 
   addressOf(name: string): string {
-    return this.#scheduler.addressOf(name)
+    return this.scheduler.addressOf(name)
   }
 
   stateOf(name: string): Pick<OutputState, 'get'> {
-    return this.#scheduler.stateOf(name)
+    return this.scheduler.stateOf(name)
   }
 
   previewSink(name: string): Promise<Sink> {
@@ -89,7 +89,7 @@ export class Outputs implements OutputControl {
   }
 
   stop(): void {
-    this.#scheduler.stop()
+    this.scheduler.stop()
   }
 
   #withShared(definition: LoadedOutput): SharedOutput {
@@ -100,7 +100,7 @@ export class Outputs implements OutputControl {
 
   #outputOf(source: StoredSource): LocalOutput {
     const { name } = source
-    const scheduler = this.#scheduler
+    const { scheduler } = this
     const output =
       this.#outputs.get(name) ?? new LocalOutput(source, this.configured.get(source.output), this.#broker, scheduler)
     this.#outputs.set(name, output)

@@ -4,7 +4,7 @@ import { Collections } from '../../src/coordination/collections/collections.ts'
 import { TimingWheel } from '../../src/sessions/wheel.ts'
 import { MemoryStore } from '../../src/store/memory-store.ts'
 import { bucketCount } from '../../src/base/util/bucket-map.ts'
-import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
+import { TestCluster } from '../cluster/support/test-cluster.ts'
 
 function start() {
   const time = { nowMs: 0, day: 0 }
@@ -62,9 +62,7 @@ test('a device is forgotten after half a year, also if another node sends its ro
 })
 
 test('all nodes know a device, also after they were killed', () => {
-  const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) =>
-    void parts.collections.share(cluster, process)
-  const cluster = new TestCluster(['a', 'b'], { logIns: true, withBroker })
+  const cluster = new TestCluster(['a', 'b'], { logIns: true })
   cluster.run(3000)
   cluster.client('a', 'plug', { username: 'mqtt', password: 'right' }).disconnect()
   cluster.run(2000)

@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 
@@ -8,7 +7,7 @@ const persistent = { clean: false, expirySeconds: 10_000 }
 /** A broker on which `lamp` is offline, and has a full queue with the message `first`. */
 function setUp(overflow: Overflow, others: readonly string[]) {
   const cluster = new TestCluster(['a'], {
-    keeping: { durability: 'fsync', rules: new DurabilityRules([]), overflow },
+    keeping: { durability: 'fsync', overflow },
     limits: { queueMessages: 1 },
     withBroker: ({ parts }) => (parts.deadLetters.policy = { filters: ['#'], messages: 100, seconds: 3600 }),
   })

@@ -51,7 +51,7 @@ describe('an output gets once what has waited on another node', () => {
     for (const change of changes) {
       const definitions = [bufferDefinition('out', { node: 'a', ...change })]
       for (const machine of cluster.machines.values())
-        machine.process.enter(() => outputs.buffers(machine).configure(definitions))
+        machine.process.enter(() => outputs.configure(machine, definitions))
       cluster.run(3000)
       cluster.heal()
       cluster.run(10_000)

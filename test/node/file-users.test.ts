@@ -1,10 +1,11 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { missingUsersAlarms } from '../../src/admin/alarms/missing-users.ts'
-import { FileUsers } from '../../src/node/file-users.ts'
+import type { FileUsers } from '../../src/node/file-users.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { listOf } from '../fleet/devices/kit.ts'
 import { AuthFiles, quickHash } from '../support/auth.ts'
 import { as, mayPublish, nodeOf, passwordLine } from './kit.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 let files: AuthFiles
 beforeEach(() => void (files = new AuthFiles()))
@@ -105,16 +106,11 @@ describe('the members of a cluster', () => {
     }
     const cluster = new TestCluster(['a', 'b'], {
       joinsAll: true,
-      withBroker({ parts }, { cluster: node, process }) {
-        parts.collections.share(node, process)
-        parts.accounts.node = node.node
-        members.set(node.node, new FileUsers(parts, process, hooks, 'member'))
-      },
+      hooks,
+      configOf: () => configOf(both),
+      withBroker: (broker, { name }) => void members.set(name, assemblyOf(broker).fileUsers),
     })
-    for (const member of members.values()) {
-      member.configure(configOf(both))
-      member.start()
-    }
+    cluster.until(() => cluster.machine('a').ready && cluster.machine('b').ready)
     const reload = (users: string, ...nodes: string[]): void => {
       for (const node of nodes) members.get(node)!.configure(configOf(users))
       cluster.run(1000)

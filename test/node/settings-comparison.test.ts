@@ -2,8 +2,9 @@ import { expect, test } from 'vitest'
 import { settingsAlarms } from '../../src/admin/alarms/settings.ts'
 import { finish } from '../../src/base/util/steps.ts'
 import type { Hooks } from '../../src/peers/connections/hooks.ts'
-import { SettingsExchange } from '../../src/cluster/settings-exchange.ts'
+import type { SettingsExchange } from '../../src/cluster/settings-exchange.ts'
 import { comparedSettings } from '../../src/node/compared-settings.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { load } from './config/given.ts'
 import { tokenKey } from '../support/auth.ts'
@@ -42,16 +43,13 @@ function settingsOf(config: object, hooks: Hooks = {}) {
   return finish(comparedSettings(load({ file: JSON.stringify(config), files }), hooks))
 }
 
-/** Nodes of which only those in `comparing` have the feature. */
-function clusterOf(nodes: readonly string[], comparing = nodes) {
+function clusterOf(nodes: readonly string[]) {
   const exchanges = new Map<string, SettingsExchange>()
   const sent: Buffer[] = []
   const cluster = new TestCluster(nodes, {
     stores: 'memory',
     crosses: (_from, _to, bytes) => void sent.push(Buffer.from(bytes)),
-    withBroker: ({ parts }, { name }) => {
-      if (comparing.includes(name)) exchanges.set(name, new SettingsExchange(parts.cluster.channel))
-    },
+    withBroker: (broker, { name }) => void exchanges.set(name, assemblyOf(broker).comparison!.exchange),
   })
   return {
     cluster,
@@ -132,8 +130,8 @@ test('a release without the list of devices is no difference', () => {
   expect([alarms('a'), alarms('old')]).toEqual([[], []])
 })
 
-test('all nodes name the open one until it is corrected, and a node that does not compare is no difference', () => {
-  const { cluster, use, alarms } = clusterOf(['a', 'b', 'c', 'old'], ['a', 'b', 'c'])
+test('all nodes name the open one until it is corrected', () => {
+  const { cluster, use, alarms } = clusterOf(['a', 'b', 'c'])
   const hooks = { authenticate: () => true }
   for (const node of ['a', 'b', 'c']) use(node, {}, hooks)
   const texts = () => ['a', 'b', 'c'].flatMap((node) => alarms(node).map(({ text }) => text))

@@ -3,7 +3,6 @@ import { streamDefaults } from '../../src/destinations/definition.ts'
 import { Message } from '../../src/base/message/message.ts'
 import { noOrigin } from '../../src/base/message/origin.ts'
 import type { BufferDefinition } from '../../src/outputs/definition.ts'
-import { DurabilityRules } from '../../src/sessions/durability.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../sim/outputs.ts'
 import { acknowledged } from '../store/golden/make-state.ts'
@@ -37,7 +36,7 @@ function setUp(
     figures: (node = 'a') => outputs.buffers(cluster.machine(node)).stored('out')!.figures(),
     send: (node: string, texts: string[]) => cluster.publish(cluster.client(node, 'sensor'), 't/a', texts),
     configure: (node: string, definitions: BufferDefinition[]) =>
-      cluster.machine(node).process.enter(() => outputs.buffers(cluster.machine(node)).configure(definitions)),
+      cluster.machine(node).process.enter(() => outputs.configure(cluster.machine(node), definitions)),
     /** Packs messages into segments early. */
     pack: (node: string) => Object.assign(hosted(node)!.destination.tailLimit, { offsets: 3 }),
     drain: (node: string) => {
@@ -84,7 +83,7 @@ describe('a buffer', () => {
   })
 
   test('stores messages of the class memory', () => {
-    const keeping = { durability: 'memory', rules: new DurabilityRules([]), overflow: 'reject' } as const
+    const keeping = { durability: 'memory', overflow: 'reject' } as const
     const { cluster, table, send } = setUp('ab', { node: 'a' }, { keeping })
     table.isUp = false
     for (const node of 'ab') send(node, [node])
@@ -364,7 +363,7 @@ describe('in a cluster, an output', () => {
     const { cluster, table, runners } = setUp('ab', { filters }, { limits: { sysSeconds: 1 } })
     cluster.run(3000)
     expect(table.rows).toMatchObject([
-      { text: expect.stringContaining('test') as unknown, node: runners()[0], client: '' },
+      { text: expect.stringContaining('godwit version') as unknown, node: runners()[0], client: '' },
     ])
   })
 })

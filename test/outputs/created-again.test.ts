@@ -23,7 +23,7 @@ function deletedWithoutC(by: 'reload' | 'command') {
     const definitions = host === undefined ? [] : [bufferDefinition('out', { node: host })]
     outputs.definitionsOf = () => definitions
     for (const machine of [...nodes].map((node) => cluster.machine(node)))
-      machine.process.enter(() => outputs.buffers(machine).configure(definitions))
+      machine.process.enter(() => outputs.configure(machine, definitions))
     cluster.run(runMs)
   }
   cluster.until(() => outputs.reader(cluster.machine('a'), 'out') !== undefined)

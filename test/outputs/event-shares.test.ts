@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { loadConfig } from '../../src/node/config/config.ts'
 import { defaultDeadLetterPolicy } from '../../src/destinations/dead-letters.ts'
 import { loadOutputs } from '../../src/outputs/definition.ts'
-import { Outputs } from '../../src/outputs/outputs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 // The paused output `archive` on node a reads what the broker publishes about eve and ann.
 
@@ -15,7 +15,7 @@ async function start(filter: string, others: object = {}) {
   )
   const cluster = new TestCluster(['a', 'b'], { logIns: true, presence: true, limits: { sharePercent: 50 } })
   const nodes = [...cluster.machines.values()].map(({ broker, process }) => {
-    const outputs = new Outputs(broker)
+    const outputs = assemblyOf(broker).outputs
     broker.parts.deadLetters.policy = defaultDeadLetterPolicy
     process.enter(() => outputs.configure(definitions))
     return outputs

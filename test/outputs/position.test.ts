@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { Message } from '../../src/base/message/message.ts'
 import type { LoadedOutput } from '../../src/outputs/definition.ts'
-import { Outputs } from '../../src/outputs/outputs.ts'
+import type { Outputs } from '../../src/outputs/outputs.ts'
 import type { OutputStats } from '../../src/outputs/control.ts'
 import { RecordError } from '../../src/payloads/expressions/record.ts'
 import type { Position, SendResult, Sink } from '../../src/outputs/sink.ts'
@@ -12,6 +12,7 @@ import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { bufferDefinition } from '../sim/outputs.ts'
 import { SimulationRandom } from '../sim/random.ts'
 import { searchSeeds } from '../support/search.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 // A story is a list of steps. Messages are numbered from 0, and the result is what each database has in the end.
 //
@@ -76,7 +77,7 @@ class Story {
       joinsAll: true,
       destinations: new Map([stream('q', '+/a', 'a'), stream('r', '+/a'), stream('s', '+/a'), stream('u', 'u/#')]),
       withBroker: (broker, machine) => {
-        this.#outputs.set(machine.name, new Outputs(broker))
+        this.#outputs.set(machine.name, assemblyOf(broker).outputs)
         this.#configure(machine)
       },
       logged: ({ message }) => message.includes('the target') && this.warnings.push(message),

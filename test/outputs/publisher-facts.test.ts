@@ -15,12 +15,12 @@ import {
 } from '../../src/base/message/origin.ts'
 import { loadOutputs } from '../../src/outputs/definition.ts'
 import { messageJson } from '../../src/outputs/message-json.ts'
-import { Outputs } from '../../src/outputs/outputs.ts'
 import { RecordReader, RecordWriter } from '../../src/store/records/codec.ts'
 import type { SessionOptions, TestClient } from '../cluster/support/client.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { recordOf } from '../support/http-outputs.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 // A new fact needs a value in `first` and in `other`, and the option of a connection that gives it.
 const first: PublisherFacts = { client: 'pump', user: 'ann' }
@@ -44,7 +44,9 @@ function outputsWith(settings: object) {
 /** The facts that an output on node b gets with the messages that `publish` sends to node a. */
 async function factsAtOutput(publish: (cluster: TestCluster) => void): Promise<unknown[]> {
   const definitions = await loadOutputs(outputsWith({ payload: allFacts, node: 'b' }))
-  const cluster = new TestCluster(['a', 'b'], { withBroker: (broker) => new Outputs(broker).configure(definitions) })
+  const cluster = new TestCluster(['a', 'b'], {
+    withBroker: (broker) => assemblyOf(broker).outputs.configure(definitions),
+  })
   cluster.run(10_000)
   const subscriber = cluster.persistentSubscriber('b', 'subscriber', 'out')
   publish(cluster)

@@ -4,12 +4,13 @@ import { OutputAdmin } from '../../src/admin/outputs/output-admin.ts'
 import { loadConfig } from '../../src/node/config/config.ts'
 import { streamDefaults } from '../../src/destinations/definition.ts'
 import { loadOutputs } from '../../src/outputs/definition.ts'
-import { Outputs } from '../../src/outputs/outputs.ts'
+import type { Outputs } from '../../src/outputs/outputs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 import { received, send } from '../broker/publish/admission/site.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { bySize } from '../support/size.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 // Outputs to a topic in a whole broker.
 
@@ -85,7 +86,7 @@ async function startCluster(entries: object) {
   const definitions = await loadOutputs(configOf(entries).outputs)
   const cluster = new TestCluster(['a', 'b'])
   const nodes = [...cluster.machines.values()].map(({ broker, process }) => {
-    const outputs = new Outputs(broker)
+    const outputs = assemblyOf(broker).outputs
     process.enter(() => outputs.configure(definitions))
     return outputs
   })
@@ -166,7 +167,7 @@ test.for([
         broker.destinations.configure(
           new Map([['$stream/s', { ...streamDefaults, filter: 'in/#', partitions: hasPartitions ? 2 : undefined }]]),
         )
-        nodes.set(broker, new Outputs(broker)).get(broker)!.configure(definitions)
+        nodes.set(broker, assemblyOf(broker).outputs).get(broker)!.configure(definitions)
       },
     })
     cluster.run(10_000)
@@ -216,7 +217,7 @@ test('a new output does not inherit the pause of a removed one with its name', a
   const definitions = await loadOutputs(configOf({ o: to('in', "'out'") }).outputs)
   let outputs: Outputs
   const cluster = new TestCluster(['a'], {
-    withBroker: (broker) => (outputs = new Outputs(broker)).configure(definitions),
+    withBroker: (broker) => (outputs = assemblyOf(broker).outputs).configure(definitions),
   })
   cluster.run(6000)
   const states = [

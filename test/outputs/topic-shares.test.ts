@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { loadConfig } from '../../src/node/config/config.ts'
 import { loadOutputs } from '../../src/outputs/definition.ts'
-import { Outputs } from '../../src/outputs/outputs.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 // The output `convert` publishes for all users, and a share of eve behind it is used up.
 
@@ -13,7 +13,7 @@ async function start(entries: object) {
   )
   const cluster = new TestCluster(['a', 'b'], { logIns: true, limits: { sharePercent: 50 } })
   const nodes = [...cluster.machines.values()].map(({ broker, process }) => {
-    const outputs = new Outputs(broker)
+    const outputs = assemblyOf(broker).outputs
     process.enter(() => outputs.configure(definitions))
     return outputs
   })

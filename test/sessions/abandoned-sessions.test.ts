@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import type { Limits } from '../../src/peers/limits/limits.ts'
-import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { SessionOptions } from '../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
 import { machinesOf, startAll } from '../store/golden/whole-state.ts'
@@ -14,7 +13,7 @@ const periodMs = 20_000
 const abandonedSeconds = (7 * periodMs) / 1000
 const endless = { clean: false, version: 4 } as const
 const names = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${prefix}${at}`)
-const rejecting = { durability: 'fsync', rules: new DurabilityRules([]), overflow: 'reject' } as const
+const rejecting = { durability: 'fsync', overflow: 'reject' } as const
 
 function setUp(limits: Partial<Limits>, options: TestClusterOptions = {}) {
   const cluster = new TestCluster(['a'], {

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { parseFilter } from '../../src/base/message/topic.ts'
-import { DurabilityRules } from '../../src/sessions/durability.ts'
 import type { Overflow } from '../../src/sessions/outbox-context.ts'
 import { entryBytes, longQueueMessages } from '../../src/sessions/queue-limits.ts'
 import { TestCluster, type TestClusterOptions } from '../cluster/support/test-cluster.ts'
@@ -12,8 +11,8 @@ const numbers = (count: number, from = 0): string[] => Array.from({ length: coun
 
 /** Topics below `fast` have the class `memory`. */
 function keeping(overflow: Overflow): NonNullable<TestClusterOptions['keeping']> {
-  const rules = new DurabilityRules([{ filter: parseFilter('fast/#').filter, durability: 'memory' }])
-  return { durability: 'fsync', rules, overflow }
+  const durabilityByTopic = [{ filter: parseFilter('fast/#').filter, durability: 'memory' }] as const
+  return { durability: 'fsync', durabilityByTopic, overflow }
 }
 
 function setUp(options: TestClusterOptions = {}, nodes = ['a']) {

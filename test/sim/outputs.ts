@@ -1,13 +1,13 @@
 import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
-import { Tasks } from '../../src/base/util/tasks.ts'
-import { OutputScheduler } from '../../src/outputs/scheduler.ts'
-import type { BufferDefinition } from '../../src/outputs/definition.ts'
-import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
-import { OutputReader } from '../../src/outputs/reader/reader.ts'
+import type { OutputScheduler } from '../../src/outputs/scheduler.ts'
+import type { BufferDefinition, LoadedOutput } from '../../src/outputs/definition.ts'
+import type { OutputReader } from '../../src/outputs/reader/reader.ts'
 import { type OutputRecord, RecordError } from '../../src/payloads/expressions/record.ts'
 import type { Origin } from '../../src/base/message/origin.ts'
 import type { Position, Sink } from '../../src/outputs/sink.ts'
+import type { StoredSource } from '../../src/outputs/source/stored-source.ts'
 import type { Machine } from '../cluster/support/machine.ts'
+import { assemblyOf } from '../cluster/support/node.ts'
 
 export function bufferDefinition(name: string, changes: Partial<BufferDefinition> = {}): BufferDefinition {
   const limits = { maxBytes: 2 ** 30, overflow: 'reject', keepSeconds: 3600 } as const
@@ -84,10 +84,9 @@ function rowOf(record: OutputRecord, node: string): Row {
 
 /** The outputs of all nodes of a simulated cluster. Pass `attach` as its option `withBroker`. */
 export class SimulatedOutputs {
-  /** The configuration of a node at its next start. Undefined: it does not use outputs, like a stand-in. */
-  definitionsOf: (node: string) => readonly BufferDefinition[] | undefined
+  /** The configuration of a node at its next start. */
+  definitionsOf: (node: string) => readonly BufferDefinition[]
   readonly #tables = new Map<string, SimulatedTable>()
-  readonly #nodes = new Map<FleetBroker, { buffers: OutputScheduler; readers: Map<string, OutputReader> }>()
 
   constructor(definitions: readonly BufferDefinition[]) {
     this.definitionsOf = () => definitions
@@ -99,42 +98,32 @@ export class SimulatedOutputs {
   }
 
   buffers({ broker }: Machine): OutputScheduler {
-    return this.#nodes.get(broker)!.buffers
+    return assemblyOf(broker).outputs.scheduler
   }
 
   /** Undefined: the output does not run there. */
   reader({ broker, isUp }: Machine, name: string): OutputReader | undefined {
-    return isUp ? this.#nodes.get(broker)?.readers.get(name) : undefined
+    return isUp ? assemblyOf(broker).outputs.instances.get(name)?.reader : undefined
   }
 
-  /** As `Outputs.settle`. */
-  readonly settle = (broker: FleetBroker, done: () => void): void => {
-    const { readers } = this.#nodes.get(broker)!
-    let left = readers.size
-    if (left === 0) done()
-    for (const reader of readers.values()) reader.use(undefined, () => --left === 0 && done())
+  /** Gives each output its table as the target. */
+  load(definitions: readonly BufferDefinition[], machine: Machine): LoadedOutput[] {
+    return definitions.map((definition) => ({
+      kind: 'table',
+      to: 'table',
+      when: undefined,
+      batch: 500,
+      fingerprint: '',
+      ...definition,
+      createSink: ({ buffer }) => this.table((buffer as StoredSource).name).sink(machine),
+    }))
   }
 
-  readonly attach = (broker: FleetBroker, machine: Machine): void => {
-    const definitions = this.definitionsOf(machine.name)
-    if (definitions === undefined) return
-    const { host } = broker.parts
-    const tasks = new Tasks(host.clock)
-    const readers = new Map<string, OutputReader>()
-    const buffers = new OutputScheduler(broker, {
-      start: (source) => {
-        const reader = new OutputReader({ host, tasks, source, memory: new ConversionMemory() })
-        readers.set(source.name, reader)
-        source.onReadable = reader.wake
-        source.isBusy = () => reader.isBusy
-        reader.use({ sink: this.table(source.name).sink(machine), when: undefined, batch: 500 })
-      },
-      stop: ({ name }) => {
-        readers.get(name)!.stop()
-        readers.delete(name)
-      },
-    })
-    buffers.configure(definitions)
-    this.#nodes.set(broker, { buffers, readers })
+  /** As a reload does it. */
+  configure(machine: Machine, definitions: readonly BufferDefinition[], broker: FleetBroker = machine.broker): void {
+    assemblyOf(broker).outputs.configure(this.load(definitions, machine))
   }
+
+  readonly attach = (broker: FleetBroker, machine: Machine): void =>
+    this.configure(machine, this.definitionsOf(machine.name), broker)
 }

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { queueDefaults, streamDefaults } from '../../src/destinations/definition.ts'
-import { DurabilityRules } from '../../src/sessions/durability.ts'
 import { deferredSyncSeconds, type Durability } from '../../src/store/port.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
 
@@ -11,7 +10,7 @@ const promptMs = 20
 /** A broker with `$stream/s` for `s/#` and `$queue/q` for `q/#`. */
 function setUp(durability: Durability, nodes = ['a']) {
   const cluster = new TestCluster(nodes, {
-    keeping: { durability, rules: new DurabilityRules([]), overflow: 'drop-newest' },
+    keeping: { durability, overflow: 'drop-newest' },
   })
   const machine = cluster.machine('a')
   machine.process.enter(() => {

@@ -8,11 +8,11 @@ import { Outcome } from '../../../src/destinations/consumer.ts'
 import type { QueueDefinition } from '../../../src/destinations/definition.ts'
 import { compileExpression } from '../../../src/payloads/expressions/expression.ts'
 import { Message } from '../../../src/base/message/message.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { attach, contents, declared, keptLetters, queueOf, send } from '../../destinations/queue/declared.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 const MiB = 2 ** 20
 const dueMs = 6000
@@ -106,7 +106,7 @@ const createSink = await topicKind
 
 function withOutput(broker: FleetBroker): void {
   const output = { kind: 'topic', to: '', when: undefined, batch: 500, fingerprint: '', createSink } as const
-  new Outputs(broker).configure([{ ...bufferDefinition('copy', { node: 'a' }), ...output }])
+  assemblyOf(broker).outputs.configure([{ ...bufferDefinition('copy', { node: 'a' }), ...output }])
 }
 
 const paths: Record<string, Path> = {

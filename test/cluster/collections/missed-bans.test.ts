@@ -1,15 +1,13 @@
 import { expect, test } from 'vitest'
 import { banKey, type BanTarget } from '../../../src/peers/access/bans/bans.ts'
-import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { TestCluster } from '../support/test-cluster.ts'
 import { coveringPairs } from '../../support/selection.ts'
 
 const targets: BanTarget[] = [{ user: 'eve' }, { client: 'eve' }, { address: '192.0.2.0/24' }]
 const all = (name: string) => [`${name} delayed`, `${name} delayed will`, `${name} half`]
 
 function siteOf() {
-  const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) =>
-    void parts.collections.share(cluster, process)
-  const cluster = new TestCluster(['a', 'b'], { joinsAll: true, withBroker, limits: { transactionSeconds: 3600 } })
+  const cluster = new TestCluster(['a', 'b'], { joinsAll: true, limits: { transactionSeconds: 3600 } })
   const watcher = cluster.client('a', 'watcher')
   cluster.subscribe(watcher, 'door')
   const connect = (node: string, id: string, more = {}, username = id) =>

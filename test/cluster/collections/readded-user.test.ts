@@ -12,10 +12,8 @@ const chain = {
   }),
 } as unknown as Chain
 
-const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) => {
-  parts.collections.share(cluster, process)
+const withBroker: TestClusterOptions['withBroker'] = ({ parts }) => {
   parts.access.logIns = { chain, scram: undefined, separate: false }
-  parts.accounts.node = cluster.node
 }
 
 test.each([

@@ -14,8 +14,7 @@ const chain = {
 
 /** `ann` has a session on `b` with a subscription and a queued message. */
 function siteOf() {
-  const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) => {
-    parts.collections.share(cluster, process)
+  const withBroker: TestClusterOptions['withBroker'] = ({ parts }) => {
     parts.access.logIns = { chain, scram: undefined, separate: false }
   }
   const cluster = new TestCluster(['a', 'b'], { joinsAll: true, withBroker, settings: { absentOwner: 'fresh' } })

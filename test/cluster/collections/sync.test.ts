@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import type { LargeTableSync } from '../../../src/coordination/tables/large-tables.ts'
 import { searchSeeds } from '../../support/search.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
+import { assemblyOf } from '../support/node.ts'
 
 const names = ['a', 'b', 'c']
 const yearMs = 365 * 86_400_000
@@ -12,8 +13,8 @@ class CollectionCluster {
   bytes = 0
 
   constructor(nodes = names, seed = 1, options: TestClusterOptions = {}) {
-    const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { name, cluster, process }) => {
-      this.syncs.set(name, parts.collections.share(cluster, process))
+    const withBroker: TestClusterOptions['withBroker'] = (broker, { name }) => {
+      this.syncs.set(name, assemblyOf(broker).sync!)
     }
     const crosses = (_from: string, _to: string, { length }: Uint8Array) => void (this.bytes += length)
     this.cluster = new TestCluster(nodes, { joinsAll: true, withBroker, crosses, ...options }, seed)

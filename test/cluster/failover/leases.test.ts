@@ -54,7 +54,7 @@ function withBacklog<Cluster extends TestCluster>(create: (outputs: SimulatedOut
       const b = cluster.machine('b')
       cluster.until(() => b.cluster.membership.state('a') === 'dead')
       b.process.enter(() => b.cluster.evict('a'))
-      b.process.enter(() => outputs.buffers(b).configure([{ ...definition, node: 'b' }]))
+      b.process.enter(() => outputs.configure(b, [{ ...definition, node: 'b' }]))
       cluster.until(() => b.broker.destinations.hosted.has('$output/out'))
       fill('b', 5)
       cluster.until(() => senders.includes('b'))

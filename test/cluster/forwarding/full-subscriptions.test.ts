@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest'
-import { DurabilityRules } from '../../../src/sessions/durability.ts'
 import type { TestClient } from '../support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../support/test-cluster.ts'
 
@@ -8,7 +7,7 @@ const persistent = { clean: false, expirySeconds: 10_000 }
 const numbers = (count: number, from = 0): string[] => Array.from({ length: count }, (_, at) => String(from + at))
 
 function setUp(nodes = ['a', 'b'], options: TestClusterOptions = {}) {
-  const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow: 'reject' } as const
+  const keeping = { durability: 'fsync', overflow: 'reject' } as const
   const cluster = new TestCluster(nodes, { keeping, limits: { queueMessages: limit }, ...options })
   return {
     cluster,
@@ -160,7 +159,7 @@ test.each([1, 2] as const)('a full member on the node of the publisher is passed
 test.each(['reject', 'drop-oldest', 'drop-newest'] as const)(
   'a connected member on another node gets what a full one cannot take, and other groups are not affected: %s',
   (overflow) => {
-    const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
+    const keeping = { durability: 'fsync', overflow } as const
     const { cluster, offline, send, receive } = setUp(undefined, { keeping })
     // So the full queue stays full.
     cluster.machine('a').broker.publishing.sharedBacklogs.stop()
@@ -212,7 +211,7 @@ test.each([
 test.each(['drop-oldest', 'drop-newest'] as const)(
   'a node whose offline members would drop messages is selected last, and refuses nothing: %s',
   (overflow) => {
-    const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow } as const
+    const keeping = { durability: 'fsync', overflow } as const
     const { cluster, offline, send, receive } = setUp(['a', 'b', 'c'], { keeping })
     // So the full queue stays full.
     cluster.machine('b').broker.publishing.sharedBacklogs.stop()

@@ -1,9 +1,4 @@
-import type { Chain, LogIn } from '../../../src/peers/access/login/chain.ts'
-import type { Credentials, Identity } from '../../../src/peers/access/identity.ts'
-import { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
-import type { Cluster } from '../../../src/coordination/port/cluster-port.ts'
-import { simulatedLimits } from '../../support/limits.ts'
-import { alone } from '../../../src/cluster/alone.ts'
+import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { ClusterNode, defaultClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
 import type { Log, ByteStream, StreamEvents } from '../../../src/base/host.ts'
@@ -11,29 +6,24 @@ import { TopicTable } from '../../../src/base/message/topic.ts'
 import { openDiskStore } from '../../../src/store/disk-store.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import type { Recovered, Store } from '../../../src/store/port.ts'
+import { blockingHasher } from '../../../src/base/platform/passwords/password-work.ts'
+import { type Listeners, NodeAssembly, type NodeHost, storedPartsOf } from '../../../src/node/assembly.ts'
+import type { Config } from '../../../src/node/config/config.ts'
+import type { Sequence } from '../../../src/node/sequence.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { Process } from '../../sim/process.ts'
+import { assemblies, configOf, SimulatedListeners, simulateSequence, skipPasswords } from './node.ts'
 import { PeerStream } from './peer.ts'
 import type { TestCluster, LogLine } from './test-cluster.ts'
 
 const handshakeMs = 5000
 
-/** A log-in without promises, because the simulation does not wait for them. */
-/** User names with "@" belong to a tenant. */
-function identityOf(user: string): Identity {
-  const [, tenant] = user.split('@')
-  return { user, source: 'users', ...(tenant !== undefined && { tenant }) }
+const hasher = { ...blockingHasher, close: () => Promise.resolve() }
+
+type MachineParts = Pick<NodeHost<Listeners>, 'store' | 'replication' | 'standIn'> & {
+  topics: TopicTable
+  cluster?: ClusterNode | undefined
 }
-
-const everybody = {
-  authenticate: ({ username: user }: Credentials) => ({
-    then: (answer: (logIn: LogIn) => void) =>
-      answer(user === undefined ? { denied: 'nobody', by: undefined } : { identity: identityOf(user) }),
-  }),
-} as unknown as Chain
-
-const unlimited = { connections: Infinity, sessions: Infinity, subscriptions: Infinity, rates: {} }
-const tenants = { named: new Map(), others: { ...unlimited, retained: { messages: Infinity, bytes: Infinity } } }
 
 /** A node of the cluster, with its disk and clock. */
 export class Machine {
@@ -66,6 +56,11 @@ export class Machine {
     return this.#disk
   }
 
+  get config(): Config {
+    const { options } = this.testCluster
+    return options.configOf?.(this.name) ?? configOf(options)
+  }
+
   start(): void {
     const { options } = this.testCluster
     const topics = new TopicTable()
@@ -88,53 +83,49 @@ export class Machine {
       clientAddress: `${this.name}.example:1883`,
       ...(options.creditBytes !== undefined && { limits: { creditBytes: options.creditBytes } }),
     })
-    this.broker = this.createBroker(this.cluster, store, topics)
-    this.broker.restore(recovered)
+    const node = this.assemble(this.config, { cluster: this.cluster, store, topics })
+    this.broker = node.broker
     this.isUp = true
     this.ready = false
-    this.cluster.start()
-    this.cluster.whenReady(() => (this.ready = true))
+    simulateSequence(this.startNode(node, recovered, () => (this.ready = true)))
   }
 
   /** Starts the broker without a cluster. */
   startAlone(): void {
     const topics = new TopicTable()
     const { store, recovered } = this.#open(topics)
-    this.broker = this.createBroker(alone, store, topics)
-    this.broker.restore(recovered)
+    const node = this.assemble(this.config, { store, topics })
+    this.broker = node.broker
+    simulateSequence(this.startNode(node, recovered))
   }
 
-  protected createBroker(cluster: Cluster, store: Store, topics: TopicTable, clock = this.process): FleetBroker {
-    const { options, random } = this.testCluster
-    const broker = new FleetBroker({
-      store,
-      topics,
-      cluster,
-      host: { clock, random: random.fork(2000 + this.testCluster.starts), log: this.logger() },
-      limits: { ...simulatedLimits, ...options.limits },
-      ...(options.keeping && { durabilityPolicy: options.keeping }),
-      ...(options.logIns && {
-        access: {
-          logIns: { chain: everybody, scram: undefined, separate: false, takesOver: options.takesOver === true },
-          audit: undefined,
-        },
-        tenants,
-      }),
-      destinations: options.destinations,
-      presence: options.presence,
-      formats: options.formats,
-      hooks: {},
+  /** @param clock a stand-in has its own */
+  protected assemble(config: Config, { cluster, ...parts }: MachineParts, clock = this.process): NodeAssembly {
+    const { options, random, starts } = this.testCluster
+    const host = { clock, random: random.fork(2000 + starts), log: this.logger() }
+    const node = new NodeAssembly<Listeners>(config, {
+      ...parts,
+      ...storedPartsOf(config, host, parts.store, options.loadOutputs?.(config, this) ?? []),
+      hostOf: () => host,
+      cluster: cluster && { node: cluster, close: () => cluster.stop() },
+      listenersOf: (broker) => new SimulatedListeners(broker),
+      hasher,
+      hooks: options.hooks ?? {},
       observer: {},
-      version: 'test',
       heapBytes: () => 0,
     })
-    // A stand-in has a clock of its own, and no clients.
-    if (clock === this.process) options.withBroker?.(broker, this)
-    else {
-      this.broker.serveFor(broker)
-      options.withStandIn?.(broker)
-    }
-    return broker
+    assemblies.set(node.broker, node)
+    skipPasswords(node, options.logIns === true)
+    if (parts.standIn) options.withStandIn?.(node.broker, this)
+    else options.withBroker?.(node.broker, this)
+    return node
+  }
+
+  protected *startNode(node: NodeAssembly, recovered: Recovered, ready?: () => void): Sequence {
+    node.broker.restore(recovered)
+    yield* node.start()
+    ready?.()
+    yield* node.finishStart()
   }
 
   crash(how: 'kill' | 'power'): void {

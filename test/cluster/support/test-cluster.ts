@@ -1,6 +1,8 @@
 import { expect } from 'vitest'
 import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
-import type { BrokerCoreOptions } from '../../../src/broker/options.ts'
+import type { Config } from '../../../src/node/config/config.ts'
+import type { LoadedOutput } from '../../../src/outputs/definition.ts'
+import type { Hooks } from '../../../src/peers/connections/hooks.ts'
 import type { Limits } from '../../../src/peers/limits/limits.ts'
 import type { ClusterNode, ClusterSettings } from '../../../src/cluster/cluster.ts'
 import type { NodeId } from '../../../src/cluster/transport/peers.ts'
@@ -14,15 +16,18 @@ import { Machine } from './machine.ts'
 
 // Clusters in one thread. Only clock, network and disks are simulated.
 
-type DurabilityPolicy = NonNullable<BrokerCoreOptions['durabilityPolicy']>
-
 export interface TestClusterOptions {
+  /** The configuration of a node at each start. It replaces the options that describe one, such as `limits`. */
+  readonly configOf?: (node: NodeId) => Config
+  /** Gives the outputs of that configuration their simulated targets. */
+  readonly loadOutputs?: (config: Config, machine: Machine) => LoadedOutput[]
+  readonly hooks?: Hooks
   readonly stores?: 'disk' | 'memory'
   /** For a store that a real broker has written. */
   readonly storeId?: number
   readonly settings?: Partial<ClusterSettings>
   readonly limits?: Partial<Limits>
-  readonly keeping?: DurabilityPolicy
+  readonly keeping?: Partial<Pick<Config, 'durability' | 'durabilityByTopic' | 'overflow'>>
   /** Whether clients must log in. All log-ins succeed. */
   readonly logIns?: boolean
   /** As `auth.sameClientId: takeover`. */
@@ -36,9 +41,9 @@ export interface TestClusterOptions {
   readonly creditBytes?: number
   readonly keeps?: StoreSizes & { readonly reserveBytes?: number }
   /** The queues and streams in the configuration of each node. */
-  readonly destinations?: BrokerCoreOptions['destinations']
+  readonly destinations?: Config['destinations']
   readonly presence?: boolean
-  readonly formats?: BrokerCoreOptions['formats']
+  readonly formats?: Config['formats']
   /** Maximum difference of the wall clocks. */
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */
@@ -46,7 +51,7 @@ export interface TestClusterOptions {
   /** Called for each new broker, before its state is restored. */
   readonly withBroker?: (broker: FleetBroker, machine: Machine) => void
   /** As `withBroker`, for the broker of a stand-in. */
-  readonly withStandIn?: (broker: FleetBroker) => void
+  readonly withStandIn?: (broker: FleetBroker, runner: Machine) => void
   /** Called for all data between nodes. */
   readonly crosses?: (from: NodeId, to: NodeId, bytes: Uint8Array) => void
   /** Called for each log message of the nodes. */

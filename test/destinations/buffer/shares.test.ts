@@ -1,11 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { BufferDefinition } from '../../../src/outputs/definition.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Outputs } from '../../../src/outputs/outputs.ts'
 import type { Sink } from '../../../src/outputs/sink.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { bufferDefinition, SimulatedOutputs } from '../../sim/outputs.ts'
 import { acknowledged } from '../../store/golden/make-state.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 const refused = 0x97
 /** With its topic, a message has 1,000 bytes. */
@@ -47,7 +48,7 @@ function setUp(changes: Partial<BufferDefinition> = {}, options: TestClusterOpti
     moveTo: (node: string): void => {
       definition = { ...definition, node }
       for (const machine of cluster.machines.values())
-        machine.process.enter(() => outputs.buffers(machine).configure([definition]))
+        machine.process.enter(() => outputs.configure(machine, [definition]))
       cluster.until(() => runs(node))
     },
   }
@@ -217,7 +218,7 @@ test('the output names the user whose share is used up, and the reason of a refu
   const buffer = bufferDefinition('out', { maxBytes: 10_000, filters: ['$tenant/north/t/#'] })
   let outputs!: Outputs
   const withBroker = (broker: FleetBroker): void => {
-    outputs = new Outputs(broker)
+    outputs = assemblyOf(broker).outputs
     outputs.configure([
       { ...buffer, kind: '', to: '', when: undefined, batch: 1, fingerprint: '', createSink: () => sink },
     ])

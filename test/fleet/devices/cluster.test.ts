@@ -5,11 +5,9 @@ import { TestCluster, type TestClusterOptions } from '../../cluster/support/test
 import { listOf, statesOf } from './kit.ts'
 
 /** Devices are silent after a minute. */
-function start(nodes: string[], options: TestClusterOptions = {}, withoutList: string[] = []) {
-  const withBroker: TestClusterOptions['withBroker'] = ({ devices }, { name }) => {
+function start(nodes: string[], options: TestClusterOptions = {}) {
+  const withBroker: TestClusterOptions['withBroker'] = ({ devices }) => {
     devices.configure({ ...defaultDeviceSettings, silentAfterMs: 60_000 })
-    if (withoutList.includes(name)) devices.disable()
-    else devices.share()
   }
   const cluster = new TestCluster(nodes, { logIns: true, joinsAll: true, withBroker, ...options })
   cluster.run(3000)
@@ -100,15 +98,6 @@ test('a removal and attributes reach a node that was cut off', () => {
   cluster.run(20_000)
   expect([states('a'), states('b')]).toEqual([{ lamp: 'active' }, { lamp: 'active' }])
   for (const node of ['a', 'b']) expect([...lampOn(node)!.attributes.keys()]).toEqual(['a', 'b'])
-})
-
-test('a node without the list stays linked, and no events are published, because its clients would seem silent', () => {
-  const { cluster, connect, watch, states } = start(['a', 'b'], {}, ['b'])
-  const events = watch('b')
-  const flaps = cluster.flaps('a', 'b')
-  connect('a', 'lamp').publish('t', 'x', 0)
-  cluster.run(75_000)
-  expect([states('a'), events(), cluster.flaps('a', 'b')]).toEqual([{ lamp: 'silent+' }, [], flaps])
 })
 
 test('a row causes no sync of its own, unless its confirmation is awaited', () => {

@@ -5,7 +5,7 @@ import { sparkplugFormat } from '../../../src/payloads/formats/formats.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeRule } from '../../../src/outputs/bridge-topics.ts'
 import type { LoadedOutput } from '../../../src/outputs/definition.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Outputs } from '../../../src/outputs/outputs.ts'
 import { SparkplugBirths } from '../../../src/fleet/sparkplug/births.ts'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { Machine } from '../../cluster/support/machine.ts'
@@ -15,6 +15,7 @@ import { bridgeSettings, rule, SimulatedRemote } from '../../outputs/bridges/sim
 import { bufferDefinition } from '../../sim/outputs.ts'
 import type { Process } from '../../sim/process.ts'
 import { Deployment } from '../../sim/replica/deployment.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 // A step is `KIND SEQ [=NAME] [@TIME] [FLAGS]`, without spaces.
 //
@@ -279,7 +280,7 @@ function withBridge(nodes: string[]) {
       new Bridge(settings, context, (...dial) => remote.dialFrom(context.host.clock as Process)(...dial)),
   }
   const withBroker = (broker: FleetBroker, { name }: Machine): void => {
-    outputs.set(name, new Outputs(broker))
+    outputs.set(name, assemblyOf(broker).outputs)
     outputs.get(name)!.configure([definition])
   }
   const world = nodes.length === 1 ? alone({ withBroker }) : new TestCluster([], { formats, withBroker })

@@ -2,18 +2,21 @@ import { describe, expect, test } from 'vitest'
 import type { Broker } from '../../../src/broker/broker.ts'
 import { FrameType } from '../../../src/cluster/transport/wire.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Outputs } from '../../../src/outputs/outputs.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
 import type { Process } from '../../sim/process.ts'
 import { variants } from './reconnects.ts'
 import { both, SimulatedPair } from './simulated-pair.ts'
 import { bridgeSettings, SimulatedRemote } from './simulated-remote.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 describe('a bridge on a node that is still copying the retained messages', () => {
   function setUp(isMoved: boolean) {
     const outputs = new Map<Broker, Outputs>()
-    const cluster = new TestCluster(['a'], { withBroker: (broker) => void outputs.set(broker, new Outputs(broker)) })
+    const cluster = new TestCluster(['a'], {
+      withBroker: (broker) => void outputs.set(broker, assemblyOf(broker).outputs),
+    })
     const remote = new SimulatedRemote(cluster)
     const runOn = (node: string): void => {
       for (const [broker, own] of outputs) {

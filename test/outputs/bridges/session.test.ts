@@ -4,7 +4,7 @@ import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeSettings } from '../../../src/outputs/bridges/settings.ts'
 import type { LoadedOutput } from '../../../src/outputs/definition.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Outputs } from '../../../src/outputs/outputs.ts'
 import { OutputStates } from '../../../src/outputs/states.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
@@ -15,6 +15,7 @@ import { searchSeeds } from '../../support/search.ts'
 import { numbers } from './kit.ts'
 import { bridgeSettings as settings, rule, SimulatedRemote } from './simulated-remote.ts'
 import { everyNth } from '../../support/selection.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 /** The bridge begins on node b. Its clients are on node a, which never fails. */
 function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = {}) {
@@ -33,7 +34,7 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
       ),
   })
   const withBroker = (broker: FleetBroker, { name }: Machine): void => {
-    outputs.set(name, new Outputs(broker))
+    outputs.set(name, assemblyOf(broker).outputs)
     outputs.get(name)!.configure([definition()])
   }
   const names = ['a', 'b', 'c']

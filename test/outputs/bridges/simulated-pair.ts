@@ -4,13 +4,14 @@ import type { StreamEvents } from '../../../src/base/host.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeSettings, DialUrl } from '../../../src/outputs/bridges/settings.ts'
 import type { BufferDefinition } from '../../../src/outputs/definition.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Outputs } from '../../../src/outputs/outputs.ts'
 import type { TestClient } from '../../cluster/support/client.ts'
 import { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { OrderedChannel } from '../../sim/ordered-channel.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
 import { bridgeSettings, rule } from './simulated-remote.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 export type Side = 'here' | 'there' | 'spare' | 'last'
 
@@ -42,7 +43,7 @@ export class SimulatedPair {
     const settings = { ...bridgeSettings, ...changes }
     const withBroker = (broker: FleetBroker, { name }: Machine): void => {
       if (name !== 'here') return
-      this.#outputs = new Outputs(broker)
+      this.#outputs = assemblyOf(broker).outputs
       this.#outputs.configure([
         {
           ...bufferDefinition('cloud', buffer),

@@ -4,13 +4,14 @@ import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { DialUrl } from '../../../src/outputs/bridges/settings.ts'
-import { Outputs } from '../../../src/outputs/outputs.ts'
+import type { Outputs } from '../../../src/outputs/outputs.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { OrderedChannel } from '../../sim/ordered-channel.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
 import type { Process } from '../../sim/process.ts'
 import { numbers } from './kit.ts'
 import { bridgeSettings, rule } from './simulated-remote.ts'
+import { assemblyOf } from '../../cluster/support/node.ts'
 
 /** A bridge whose uplink takes all bytes at once, and passes them on at a rate. The remote broker disconnects at the payload `bad`. */
 function setUp(qos: 0 | 1 | 2, bytesPerSecond: number, reasonCode?: number) {
@@ -62,7 +63,7 @@ function setUp(qos: 0 | 1 | 2, bytesPerSecond: number, reasonCode?: number) {
   let outputs: Outputs
   const settings = { ...bridgeSettings, cleanStart: true, out: [{ ...rule('out/#'), qos }], in: [] }
   const withBroker = (broker: FleetBroker): void => {
-    outputs = new Outputs(broker)
+    outputs = assemblyOf(broker).outputs
     outputs.configure([
       {
         ...bufferDefinition('cloud', { filters: ['out/#'] }),

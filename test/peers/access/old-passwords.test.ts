@@ -10,7 +10,7 @@ import { Collections } from '../../../src/coordination/collections/collections.t
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { finish } from '../../../src/base/util/steps.ts'
 import { passwordLine } from '../../node/kit.ts'
-import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 
 const hashOf = (password: string): string => passwordLine('', password).slice(1, -1)
@@ -103,9 +103,7 @@ test.each<[Record<string, string>, string]>([
 })
 
 test('a first use reaches all nodes, survives their crash, and does not end the next old password', () => {
-  const withBroker: TestClusterOptions['withBroker'] = ({ parts }, { cluster, process }) =>
-    void parts.collections.share(cluster, process)
-  const cluster = new TestCluster(['a', 'b'], { withBroker })
+  const cluster = new TestCluster(['a', 'b'])
   const on = (node: string): OldPasswords => {
     const { collections, store, clock } = cluster.machine(node).broker.parts
     return new OldPasswords(collections, store, clock)

@@ -1,5 +1,5 @@
 import type { ClusterSettings } from '../../../src/cluster/cluster.ts'
-import { DurabilityRules, type DurabilityRule } from '../../../src/sessions/durability.ts'
+import type { DurabilityRule } from '../../../src/sessions/durability.ts'
 import { isLater } from '../../../src/cluster/handover/epochs.ts'
 import { unpackGrant } from '../../../src/routing/delivery.ts'
 import { defaultClusterSettings } from '../../../src/cluster/cluster.ts'
@@ -99,7 +99,7 @@ export class ClusterSimulation {
       {
         ...options,
         settings: all,
-        keeping: { durability: 'fsync', rules: new DurabilityRules(classes), overflow: 'drop-newest' },
+        keeping: { durability: 'fsync', durabilityByTopic: classes, overflow: 'drop-newest' },
         crosses: (from, to, bytes) => cluster && this.#crosses(`${from}▶${to}`, bytes, false),
         logged: ({ level, message, fields }, machine) => this.#logged(level, message, fields, machine),
       },

@@ -10,12 +10,6 @@ export interface Outcome extends Progress {
   readonly isCut: boolean
 }
 
-/** Connects the tables of devices and commands with those of the other nodes, as src/node/node.ts does. */
-export function shareTables(broker: FleetBroker): void {
-  broker.devices.share()
-  broker.commands.share()
-}
-
 /** Stores a command as the admin API does. The sender has its answer only after `whenConfirmed`. */
 export function accept(
   { commands }: FleetBroker,

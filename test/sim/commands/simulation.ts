@@ -8,7 +8,7 @@ import { ClusterFaults } from '../drain/faults.ts'
 import { SimulationRandom } from '../random.ts'
 import { CommandChecker, type SentCommand } from './checker.ts'
 import { type DeviceEnvironment, type DeviceProfile, SimulatedDevice } from './device.ts'
-import { accept, outcomesOf, shareTables } from './kit.ts'
+import { accept, outcomesOf } from './kit.ts'
 
 /** The filters of several clients match each topic, so a command that is routed reaches a wrong client. */
 const profiles = {
@@ -201,7 +201,6 @@ export class CommandSimulation implements DeviceEnvironment {
 /** The directory of users makes the newcomer a device before its first connection. */
 function prepare(broker: FleetBroker): void {
   const users = new Map([[profiles.newcomer.user as string, {}]])
-  shareTables(broker)
   broker.devices.useUsers({
     size: users.size,
     get: (user) => users.get(user),

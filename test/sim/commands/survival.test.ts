@@ -4,9 +4,9 @@ import type { TestClient } from '../../cluster/support/client.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { listOf } from '../../fleet/devices/kit.ts'
 import { Deployment } from '../replica/deployment.ts'
-import { accept, outcomesOf, shareTables } from './kit.ts'
+import { accept, outcomesOf } from './kit.ts'
 
-const options: TestClusterOptions = { logIns: true, joinsAll: true, withBroker: shareTables }
+const options: TestClusterOptions = { logIns: true, joinsAll: true }
 
 /** Connects a device with a clean session, and gives it time to get its commands. */
 function wake(cluster: TestCluster, node: string, id: string): TestClient {
@@ -83,11 +83,7 @@ test('a node that was cut off sends the commands that it has missed in their ord
 })
 
 test('a command that only the replica of a lost node has reaches its device through another node', () => {
-  const withStandIn: TestClusterOptions['withStandIn'] = ({ devices, commands }) => (
-    devices.disable(),
-    commands.share()
-  )
-  const site = new Deployment(['a', 'b', 'c'], { ...options, withStandIn, destinations: new Map() })
+  const site = new Deployment(['a', 'b', 'c'], { ...options, destinations: new Map() })
   for (const machine of site.machines.values()) machine.start()
   site.until(() => site.ready.length === 3)
   site.run(4000)
@@ -114,24 +110,4 @@ test('a node that is restored from a backup learns the outcomes since then, and 
   restore()
   restart(cluster, 'a', 'kill')
   expect([lamp.texts, wake(cluster, 'a', 'lamp').texts, states('a')]).toEqual([['off'], [], { lamp: 'acknowledged' }])
-})
-
-test('a node without the channel stays linked, and its device gets the command after the upgrade', () => {
-  let oldNode = 'b'
-  const withBroker: TestClusterOptions['withBroker'] = (broker, { name }) =>
-    name === oldNode ? broker.devices.disable() : shareTables(broker)
-  const cluster = new TestCluster(['a', 'b'], { ...options, withBroker })
-  wake(cluster, 'a', 'lamp').disconnect()
-  const [lamp, door] = [wake(cluster, 'b', 'lamp'), wake(cluster, 'a', 'door')]
-  const flaps = cluster.flaps('a', 'b')
-  const states = send(cluster, 'a')
-  cluster.publish(door, 'devices/lamp/set', ['message'])
-  cluster.run(2000)
-  expect([lamp.texts, door.texts, cluster.flaps('a', 'b')]).toEqual([['message'], ['off'], flaps])
-  expect(states('a')).toEqual({ door: 'acknowledged', lamp: 'waiting' })
-
-  oldNode = ''
-  restart(cluster, 'b', 'kill')
-  expect(wake(cluster, 'b', 'lamp').texts).toEqual(['off'])
-  expect(states('a')).toEqual({ door: 'acknowledged', lamp: 'acknowledged' })
 })

@@ -9,7 +9,7 @@ import type { Device, DeviceName } from '../../../src/fleet/devices/device.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { listOf } from '../../fleet/devices/kit.ts'
-import { accept, outcomesOf, shareTables } from '../commands/kit.ts'
+import { accept, outcomesOf } from '../commands/kit.ts'
 import { SimulationRandom } from '../random.ts'
 import { ClientIds, commandTopic, drawFleet, RealClient, type Spelling } from './fleet.ts'
 
@@ -56,7 +56,6 @@ export class IdentitySimulation {
       stores: 'memory',
       withBroker(broker) {
         broker.devices.configure({ ...defaultDeviceSettings, silentAfterMs })
-        shareTables(broker)
       },
     }
     const cluster = (this.#cluster = new TestCluster(scenario.nodes, options, seed))

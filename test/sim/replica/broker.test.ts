@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { Collections } from '../../../src/coordination/collections/collections.ts'
 import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
-import { DurabilityRules } from '../../../src/sessions/durability.ts'
 import { copiedFolders } from '../../../src/store/replica/watched-disk.ts'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'
@@ -236,7 +235,7 @@ describe('without the database', () => {
   })
 
   test('the class fsync waits only for the disk', () => {
-    const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow: 'reject' } as const
+    const keeping = { durability: 'fsync', overflow: 'reject' } as const
     const { site, database } = loaded(undefined, new Deployment(['a'], { keeping }))
     const client = site.client('a', 'p')
     database.cut.add('a')

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { queueDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/store/replica/replicator.ts'
 import { WatchedDisk } from '../../../src/store/replica/watched-disk.ts'
@@ -23,8 +22,8 @@ export class Deployment extends TestCluster {
   settings: ReplicaSettings = { whenUnreachable: 'reject', timeoutSeconds: 2 }
   /** How long a process is blocked while its stand-in reads the store. */
   standInReadMs = 0
-  /** Undefined: stand-ins do not answer a recall, as in release 0.6. */
-  settleOutputs: ((standIn: FleetBroker, done: () => void) => void) | undefined = (_standIn, done) => done()
+  /** False: the outputs of a stand-in never finish when they are recalled. */
+  settlesOutputs = true
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {

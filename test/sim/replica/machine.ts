@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict'
-import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
-import { alone } from '../../../src/cluster/alone.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { Failover, type StandInRequest } from '../../../src/cluster/failover/failover.ts'
 import { mutedWhen } from '../../../src/cluster/failover/muted-net.ts'
@@ -17,6 +15,11 @@ import { answerRecall } from '../../../src/store/replica/recall.ts'
 import type { Replicator } from '../../../src/store/replica/replicator.ts'
 import { WarmCopies } from '../../../src/store/replica/warm-copies.ts'
 import { openDiskStore } from '../../../src/store/disk-store.ts'
+import { gather } from '../../../src/coordination/port/node-calls.ts'
+import type { Listeners, NodeAssembly, NodeHost, NodeReplica } from '../../../src/node/assembly.ts'
+import { standInConfig } from '../../../src/node/replication.ts'
+import type { Sequence } from '../../../src/node/sequence.ts'
+import { assemblyOf, simulateSequence } from '../../cluster/support/node.ts'
 import { Machine } from '../../cluster/support/machine.ts'
 import { Process } from '../process.ts'
 import type { Deployment } from './deployment.ts'
@@ -47,8 +50,9 @@ export class ReplicatedMachine extends Machine {
   isRunning = false
   /** Why its processes have ended by themselves. */
   readonly exits: string[] = []
-  /** With the parts of those that have opened their store. */
-  readonly #standIns = new Map<Process, Pick<ReplicatedMachine, 'broker' | 'cluster' | 'replicator'> | undefined>()
+  /** Those that have opened their store have a function that stops them in order. */
+  readonly #standIns = new Map<Process, ((done: () => void) => void) | undefined>()
+  #stopTakeovers = (): void => {}
   #failover: Failover | undefined = undefined
 
   /** @param node the name of its copy */
@@ -83,12 +87,14 @@ export class ReplicatedMachine extends Machine {
     }))
     this.#open(instance, (replicator) => {
       replicator.disk.freeBytes = () => warm.makeRoom()
-      const { broker, store, cluster, tunnels } = this.#serve(instance, replicator, () => (this.ready = true))
+      const { broker, store, cluster, tunnels, start } = this.#assemble(instance, replicator)
       Object.assign(this, { broker, store, cluster, replicator, isUp: true })
       const database = deployment.database.connect(this.name, process)
       const startStandIn = (request: StandInRequest) => this.#startStandIn(request)
       const parts = { host, address, database, replicator, startStandIn, tunnels: tunnels! }
-      cluster?.whenReady(() => {
+      start(() => {
+        this.ready = true
+        if (!cluster) return
         const memory = { spareBytes: () => this.memory.spareBytes, isExhausted: () => this.memory.isExhausted }
         const store = { disk: replicator.disk, sizes: deployment.options.keeps }
         this.room = new TakeoverRoom({ ...store, cluster, clock: process, memory, sharedBytes: () => 0 })
@@ -98,7 +104,8 @@ export class ReplicatedMachine extends Machine {
           room: this.room,
           successorOf: (failed) => successorOf(cluster, failed),
         })
-        new Successors({ cluster, clock: process, room: this.room, warm })
+        const successors = new Successors({ cluster, clock: process, room: this.room, warm })
+        this.#stopTakeovers = () => [this.room, successors].forEach((part) => part.stop())
       })
     })
   }
@@ -118,17 +125,24 @@ export class ReplicatedMachine extends Machine {
   /** Stops in order. */
   stop(): void {
     this.ready = false
-    this.#failover?.stop()
-    for (const [process, parts] of [...this.#standIns, [this.process, this] as const]) {
-      if (parts === undefined || process.isOver) continue
-      parts.broker.stop()
-      parts.cluster.stop()
-      this.deployment.run(100)
-      let isStopped = false
-      parts.replicator.stop(() => (isStopped = true))
-      this.deployment.until(() => isStopped || process.isOver)
-    }
+    const { process } = this
+    simulateSequence(this.#drainAndStop())
+    this.deployment.until(() => process.isOver)
+  }
+
+  *#drainAndStop(): Sequence {
+    const node = assemblyOf(this.broker)
+    yield* node.drain(5000)
+    yield* node.stop()
+    yield* this.#closeStore(this.process, this.replicator)
+    yield (done) => this.process.endOfTurn(done)
     this.deployment.crash(this.name)
+  }
+
+  /** `Store.close` needs promises, so the store gets time for its last sync instead. */
+  *#closeStore(process: Process, replicator: Replicator): Sequence {
+    yield (done) => this.deployment.time.after(100, () => process.enter(done))
+    yield (done) => replicator.stop(done)
   }
 
   /** Suspends the process with its stand-ins. @returns a function that continues it */
@@ -140,6 +154,7 @@ export class ReplicatedMachine extends Machine {
 
   override crash(how: 'kill' | 'power'): void {
     for (const process of this.#standIns.keys()) process.kill()
+    this.#standIns.clear()
     this.isRunning = this.ready = false
     super.crash(how)
   }
@@ -153,37 +168,43 @@ export class ReplicatedMachine extends Machine {
     const process = new Process(this.deployment.time, 0)
     const host = this.#host(process)
     const folder = new Folder(standInDisk(this.disk, request.node, process), 1)
-    let cluster: ClusterNode | undefined
-    let release = (then: () => void) => then()
-    let broker: FleetBroker | undefined
-    const failed = (fault: Error) =>
-      process.endOfTurn(() => {
-        cluster?.stop()
-        broker?.stop()
-        release(() => {
-          process.kill()
-          this.warm.takeBack(request.node)
-          request.ended(fault.message)
-        })
-      })
-    let isStopped = false
+    const whenEnded: (() => void)[] = []
+    let node: NodeAssembly | undefined
+    let closeStore: Sequence | undefined
+    let state: 'running' | 'stopping' | 'ending' = 'running'
+    const ended = (why: string) => {
+      process.kill()
+      this.#standIns.delete(process)
+      this.warm.takeBack(request.node)
+      request.ended(why)
+      for (const done of whenEnded) done()
+    }
+    function* end(why: string): Sequence {
+      if (state === 'ending') return
+      state = 'ending'
+      yield (done) => process.endOfTurn(done)
+      if (node) yield* node.stop()
+      if (closeStore) yield* closeStore
+      ended(why)
+    }
+    const failed = (fault: Error) => simulateSequence(end(fault.message))
     // As in the broker, a start is not interrupted, and the last frames are sent before the end.
     const stop = () => {
-      isStopped = true
-      if (cluster) this.deployment.time.after(20, () => failed(new Error('it was stopped')))
+      if (state === 'running') state = 'stopping'
+      if (node) this.deployment.time.after(20, () => failed(new Error('it was stopped')))
     }
     const serve = (instance: Instance, replicator: Replicator) => {
-      release = (then) => (instance.warmFiles!.isDamaged ? replicator.stop(then) : then())
+      closeStore = this.#closeStore(process, replicator)
       try {
-        const served = this.#serve(instance, replicator, () => request.started(cluster!))
-        cluster = served.cluster
-        broker = served.broker
-        this.#standIns.set(process, { broker, cluster: cluster!, replicator })
-        const settleOutputs = this.deployment.settleOutputs?.bind(undefined, broker)
-        const parts = { node: request.node, clock: process, database: this.#connect(process), replicator }
-        if (settleOutputs) answerRecall({ ...parts, store: served.store, settleOutputs, end: stop })
+        const { broker, start } = this.#assemble(instance, replicator, { ...request, runner: this.broker, end: stop })
+        node = assemblyOf(broker)
+        start()
+        this.#standIns.set(process, (done) => {
+          whenEnded.push(done)
+          stop()
+        })
         this.#block([this.process, process], this.deployment.standInReadMs)
-        if (isStopped) stop()
+        if (state === 'stopping') stop()
       } catch (error) {
         failed(expected(error as Error))
       }
@@ -229,7 +250,7 @@ export class ReplicatedMachine extends Machine {
     )
   }
 
-  #serve(instance: Instance, replica: Replicator, ready: () => void) {
+  #assemble(instance: Instance, replica: Replicator, standIn?: NodeHost<Listeners>['standIn']) {
     const { host, folder } = instance
     if (replica.restore && !this.hasDamagedFiles)
       checkRestored(folder.disk, this.deployment.database, instance.node, replica.branch)
@@ -242,16 +263,34 @@ export class ReplicatedMachine extends Machine {
     const parts = { ...instance, store, recovered, topics, clusterId: 'city', standInOn: instance.standIn }
     const cluster = this.join.length > 0 ? new ClusterNode(parts) : undefined
     const tunnels = cluster && new Tunnels(cluster, host.clock)
-    const broker = this.createBroker(cluster ?? alone, store, topics, host.clock)
-    const serve = () => {
-      replica.serve()
-      ready()
+    const config = standIn ? standInConfig(this.config, instance.node) : this.config
+    const replication = this.#replicationOf(instance, replica)
+    const node = this.assemble(config, { cluster, store, topics, replication, standIn }, host.clock)
+    const start = (ready?: () => void) =>
+      simulateSequence(
+        this.startNode(node, recovered, () => {
+          replica.serve()
+          ready?.()
+        }),
+      )
+    return { broker: node.broker, store, cluster, tunnels, start }
+  }
+
+  #replicationOf({ node, host, standIn }: Instance, replicator: Replicator): NodeReplica {
+    let stopAnswering = (): void => {}
+    return {
+      answerRecall: (parts) => {
+        const settleOutputs = this.deployment.settlesOutputs ? parts.settleOutputs : () => {}
+        stopAnswering = answerRecall({ ...parts, settleOutputs, node, replicator, database: this.#connect(host.clock) })
+      },
+      refuseTakeovers: () => this.#failover?.stop(),
+      stopStandIns: () => {
+        if (standIn !== undefined) return stopAnswering()
+        this.#stopTakeovers()
+        const stops = [...this.#standIns.values()].filter((stop) => stop !== undefined)
+        return (done) => gather(stops, (stop, stopped: (result: void) => void) => stop(stopped), done)
+      },
     }
-    broker.restore(recovered)
-    cluster?.start()
-    if (cluster) cluster.whenReady(serve)
-    else serve()
-    return { broker, store, cluster, tunnels }
   }
 }
 

@@ -8,7 +8,6 @@ import { produce } from '../../../src/protocols/kafka/tables/produce.ts'
 import { ErrorCode } from '../../../src/protocols/kafka/wire/errors.ts'
 import { Reason } from '../../../src/base/message/reason.ts'
 import { parseFilter } from '../../../src/base/message/topic.ts'
-import { DurabilityRules } from '../../../src/sessions/durability.ts'
 import type { SessionOptions, TestClient } from '../../cluster/support/client.ts'
 import type { TestClusterOptions } from '../../cluster/support/test-cluster.ts'
 import { kafkaOf, KafkaTestClient } from '../../protocols/kafka/support/client.ts'
@@ -136,8 +135,10 @@ describe('during an outage', () => {
   })
 
   test('a publisher that needs only the disk is not queued behind a disconnected one', () => {
-    const rules = new DurabilityRules([{ filter: parseFilter('local').filter, durability: 'fsync' }])
-    const { site, cut } = started(['a'], { keeping: { durability: 'replicated', rules, overflow: 'reject' } })
+    const durabilityByTopic = [{ filter: parseFilter('local').filter, durability: 'fsync' }] as const
+    const { site, cut } = started(['a'], {
+      keeping: { durability: 'replicated', durabilityByTopic, overflow: 'reject' },
+    })
     site.persistentSubscriber('a', 'reader', 'local', 1)
     const [first, second] = [site.client('a', 'first'), site.client('a', 'second')]
     cut.add('a')

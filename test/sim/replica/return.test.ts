@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import { leaseMs } from '../../../src/store/replica/replicator.ts'
+import type { Machine } from '../../cluster/support/machine.ts'
 import { bufferDefinition, SimulatedOutputs } from '../outputs.ts'
 import { Deployment } from './deployment.ts'
 
@@ -10,12 +11,11 @@ function takenOver(seed = 1, end = (site: Deployment) => site.machine('c').stop(
   const webhook = outputs.table('out')
   const standIns: FleetBroker[] = []
   const row = () => site.database.rows.get('c')!
-  const withStandIn = (broker: FleetBroker) => {
+  const withStandIn = (broker: FleetBroker, runner: Machine) => {
     standIns.push(broker)
-    outputs.attach(broker, site.machine(row().standIn!))
+    outputs.attach(broker, runner)
   }
   const site: Deployment = new Deployment(['a', 'b', 'c'], { withBroker: outputs.attach, withStandIn }, seed).begin()
-  site.settleOutputs = outputs.settle
   webhook.storesPosition = false
   end(site)
   site.until(() => standIns[0]?.parts.cluster.ready === true)
@@ -72,12 +72,11 @@ test('after an early claim, the returning node waits for the rest of the first l
 })
 
 test.for([
-  ['is of release 0.6', 500, undefined],
-  ['does not settle its outputs', 3500, () => {}],
-  ['is paused', 1200, () => {}],
-] as const)('a stand-in that %s is fenced within %i ms, and keeps its lease', ([state, withinMs, settleOutputs]) => {
+  ['does not settle its outputs', 3500],
+  ['is paused', 1200],
+] as const)('a stand-in that %s is fenced within %i ms, and keeps its lease', ([state, withinMs]) => {
   const { site, row, awaitBatch } = takenOver(1, (one) => {
-    one.settleOutputs = settleOutputs
+    one.settlesOutputs = false
     one.machine('c').stop()
   })
   awaitBatch(5000)

@@ -4,14 +4,13 @@ import { copyAdvice } from '../../../src/admin/cluster/copy-advice.ts'
 import { AbsentCopies } from '../../../src/cluster/failover/absent-copies.ts'
 import { bytesOf } from '../../../src/store/replica/database.ts'
 import { WatchedDisk } from '../../../src/store/replica/watched-disk.ts'
-import { DurabilityRules } from '../../../src/sessions/durability.ts'
 import { MiB } from '../../../src/base/util/units.ts'
 import { Deployment } from './deployment.ts'
 import { ReplicatedMachine } from './machine.ts'
 
 /** Node a has a session whose queue fills several log files. */
 function filled(nodes: readonly string[]) {
-  const keeping = { durability: 'fsync', rules: new DurabilityRules([]), overflow: 'reject' } as const
+  const keeping = { durability: 'fsync', overflow: 'reject' } as const
   const site = new Deployment(nodes, { keeping })
   site.devices.length = 0
   site.begin()

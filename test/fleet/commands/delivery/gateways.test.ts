@@ -4,7 +4,7 @@ import type { CommandDraft } from '../../../../src/fleet/commands/command.ts'
 import { DeviceTopic } from '../../../../src/fleet/devices/gateways/device-topic.ts'
 import { defaultDeviceSettings } from '../../../../src/fleet/devices/settings.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
-import { accept, shareTables } from '../../../sim/commands/kit.ts'
+import { accept } from '../../../sim/commands/kit.ts'
 import { listOf } from '../../devices/kit.ts'
 import { shown } from '../stored/kit.ts'
 import type { InProcessClient } from '../../../support/in-process-broker.ts'
@@ -180,7 +180,6 @@ test('a command outlasts a restart of all nodes, and follows its gateway to anot
     joinsAll: true,
     withBroker(broker) {
       broker.devices.configure({ ...defaultDeviceSettings, topics: [new DeviceTopic('z/%d')] })
-      shareTables(broker)
     },
   })
   const onA = () => cluster.machine('a').broker

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { isRemaining } from '../../../../src/fleet/commands/outcomes.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
-import { accept, shareTables } from '../../../sim/commands/kit.ts'
+import { accept } from '../../../sim/commands/kit.ts'
 import { listOf } from '../../devices/kit.ts'
 import { InProcessBroker } from '../../../support/in-process-broker.ts'
 import { acknowledge, kept, payloadsOf, Plant } from './kit.ts'
@@ -133,7 +133,7 @@ test.each([
 })
 
 test('a message is delivered although a table changes while it supersedes a command', () => {
-  const cluster = new TestCluster(['a'], { logIns: true, joinsAll: true, withBroker: shareTables })
+  const cluster = new TestCluster(['a'], { logIns: true, joinsAll: true })
   cluster.run(3000)
   const { broker } = cluster.machine('a')
   const connect = (id: string) => cluster.client('a', id, { username: id, clean: false, version: 4 })

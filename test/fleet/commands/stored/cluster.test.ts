@@ -7,12 +7,8 @@ import { fleet, send, shown, sleeping } from './kit.ts'
 
 const pump = sleeping('pump')
 
-/** @param older nodes without commands */
-function start(nodes: string[], older: string[] = []) {
-  const cluster = new TestCluster(nodes, {
-    joinsAll: true,
-    withBroker: ({ commands }, { name }) => void (older.includes(name) || commands.share()),
-  })
+function start(nodes: string[]) {
+  const cluster = new TestCluster(nodes, { joinsAll: true })
   cluster.run(3000)
   const on = (node: string) => cluster.machine(node).broker
   const everywhere = (command: Command) => nodes.map((node) => shown(on(node), command).join(', '))
@@ -84,17 +80,6 @@ test('a forgotten command does not return from a node that was away', () => {
   cluster.run(5000)
   expect([everywhere(command), opened.mock.calls.length, on('b').commands.hasOpen]).toEqual([['', ''], 0, false])
   expect(on('b').parts.store.table('commands', textCodec).size).toBe(1)
-})
-
-test('a node of an earlier release delays neither a start nor the events', () => {
-  const { cluster, on } = start(['a', 'b'], ['a'])
-  const watcher = cluster.client('a', 'watcher')
-  cluster.subscribe(watcher, '$events/command/#')
-  const caughtUp = vi.fn<() => void>()
-  on('b').commands.whenCaughtUp(caughtUp)
-  send(on('b'), [pump], { expiresSeconds: 1 })
-  cluster.run(3000)
-  expect([caughtUp.mock.calls.length, watcher.received.length]).toEqual([1, 1])
 })
 
 test('the failures of all nodes stop a command, and the stop and its handling outlast a restart', () => {

@@ -38,7 +38,6 @@ function run(seed: number): void {
       joinsAll: true,
       withBroker({ devices }) {
         devices.configure({ ...defaultDeviceSettings, topics: [new DeviceTopic('z/%d', undefined, silentAfterMs)] })
-        devices.share()
       },
     },
     seed,
