@@ -107,10 +107,8 @@ test.each([
   cluster.run(10_000)
   cluster.restart('b')
   const { collections } = cluster.machine('b').broker.parts
-  collections.isCurrent = false
-  cluster.run(10_000)
+  cluster.until(() => collections.isCurrent)
   expect(watcher.texts).toEqual([])
-  collections.isCurrent = true
-  cluster.run(2000)
+  cluster.run(12_000)
   expect(watcher.texts.toSorted()).toEqual(texts)
 })

@@ -59,7 +59,7 @@ test.for(['t', '$share/workers/t'])(
     publisher.publish('t', 'before')
     cluster.run(500)
     cluster.machine('c').start()
-    cluster.until(() => cluster.node('c').nodes.reachable().length === 2)
+    cluster.until(() => ['a', 'c'].every((node) => cluster.node(node).nodes.reachable().length === 2))
     const client = cluster.dial('a', 'device', persistent)
     cluster.run(150)
     publisher.publish('t', 'after')

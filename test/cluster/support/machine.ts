@@ -56,9 +56,9 @@ export class Machine {
     return this.#disk
   }
 
-  get config(): Config {
+  protected configFor(store: Store): Config {
     const { options } = this.testCluster
-    return options.configOf?.(this.name) ?? configOf(options)
+    return options.configOf?.(this.name) ?? configOf(options, store.highestDurability)
   }
 
   start(): void {
@@ -83,7 +83,7 @@ export class Machine {
       clientAddress: `${this.name}.example:1883`,
       ...(options.creditBytes !== undefined && { limits: { creditBytes: options.creditBytes } }),
     })
-    const node = this.assemble(this.config, { cluster: this.cluster, store, topics })
+    const node = this.assemble(this.configFor(store), { cluster: this.cluster, store, topics })
     this.broker = node.broker
     this.isUp = true
     this.ready = false
@@ -94,7 +94,7 @@ export class Machine {
   startAlone(): void {
     const topics = new TopicTable()
     const { store, recovered } = this.#open(topics)
-    const node = this.assemble(this.config, { store, topics })
+    const node = this.assemble(this.configFor(store), { store, topics })
     this.broker = node.broker
     simulateSequence(this.startNode(node, recovered))
   }

@@ -33,10 +33,11 @@ const unlimited = { connections: Infinity, sessions: Infinity, subscriptions: In
 const tenants = { named: new Map(), others: { ...unlimited, retained: { messages: Infinity, bytes: Infinity } } }
 
 /** The configuration that the options of a test stand for. */
-export function configOf(options: TestClusterOptions): Config {
+export function configOf(options: TestClusterOptions, durability: Config['durability']): Config {
   const { logIns, takesOver, keeping, limits, destinations, presence, formats } = options
   return {
     ...(logIns ? { ...(takesOver ? withTakeover : withLogIn), tenants } : withoutLogIn),
+    durability,
     ...keeping,
     limits: { ...simulatedLimits, ...limits },
     growsWindow: false,

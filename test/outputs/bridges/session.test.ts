@@ -5,7 +5,6 @@ import { Bridge } from '../../../src/outputs/bridges/bridge.ts'
 import type { BridgeSettings } from '../../../src/outputs/bridges/settings.ts'
 import type { LoadedOutput } from '../../../src/outputs/definition.ts'
 import type { Outputs } from '../../../src/outputs/outputs.ts'
-import { OutputStates } from '../../../src/outputs/states.ts'
 import type { Machine } from '../../cluster/support/machine.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { bufferDefinition } from '../../sim/outputs.ts'
@@ -42,10 +41,8 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
   const options = { withBroker, joinsAll: true, networkConditions }
   const cluster = hasReplica ? new Deployment(names, options, seed) : new TestCluster([], options, seed)
   const remote = new SimulatedRemote(cluster)
-  if (cluster instanceof Deployment) {
-    for (const machine of cluster.machines.values()) keepStatesInStandIns(machine)
-    cluster.begin()
-  } else
+  if (cluster instanceof Deployment) cluster.begin()
+  else
     for (const name of names)
       cluster.add(
         name,
@@ -63,17 +60,6 @@ function setUp(seed = 1, hasReplica = false, changes: Partial<BridgeSettings> = 
     for (const name of names) cluster.machine(name).process.enter(() => outputs.get(name)!.configure([definition()]))
   }
   return { cluster, remote, session, subscriber, publisher, runner, reload }
-}
-
-/** The stand-ins of the simulation run no outputs. */
-function keepStatesInStandIns(machine: Machine): void {
-  const own = machine as unknown as { createBroker: (...parts: unknown[]) => FleetBroker }
-  const create = own.createBroker.bind(machine)
-  own.createBroker = (...parts) => {
-    const broker = create(...parts)
-    if (broker.parts.host.clock !== machine.process) new OutputStates(broker.parts)
-    return broker
-  }
 }
 
 type Site = ReturnType<typeof setUp>

@@ -129,13 +129,18 @@ describe('a start', () => {
     const { site, a } = loaded()
     const before = new Collections(a.store, a.process)
     const names = ['stored-users', 'stored-rules', 'bans'] as const
-    for (const [at, name] of names.entries()) before.of(name).set('key', { at })
+    const rows = [
+      { at: 0 },
+      { effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['t'] },
+      { at: 2 },
+    ]
+    for (const [at, name] of names.entries()) before.of(name).set('key', rows[at]!)
     let isConfirmed = false
     before.whenConfirmed(() => (isConfirmed = true))
     site.until(() => isConfirmed)
     site.destroy('a')
     const after = new Collections(site.boot('a').store, a.process)
-    expect(names.map((name) => after.of(name).get('key'))).toEqual([{ at: 0 }, { at: 1 }, { at: 2 }])
+    expect(names.map((name) => after.of(name).get('key'))).toEqual(rows)
   })
 
   test('fences the owner within a second, which returns only after its replacement has stopped', () => {

@@ -3,6 +3,7 @@ import { queueDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/store/replica/replicator.ts'
 import { WatchedDisk } from '../../../src/store/replica/watched-disk.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import type { DrawnConfiguration } from './configurations.ts'
 import { SimulatedDatabase } from './database.ts'
 import { Device } from './device.ts'
 import { ReplicatedMachine } from './machine.ts'
@@ -24,6 +25,7 @@ export class Deployment extends TestCluster {
   standInReadMs = 0
   /** False: the outputs of a stand-in never finish when they are recalled. */
   settlesOutputs = true
+  logInOf: DrawnConfiguration['logInOf'] = () => undefined
   print: ((line: string) => void) | undefined = undefined
 
   constructor(names: readonly string[], options: TestClusterOptions = {}, seed = 1) {
@@ -111,9 +113,9 @@ export class Deployment extends TestCluster {
   }
 
   #problem(): string | undefined {
-    for (const { id, isConnected, inFlight, received } of this.devices) {
+    for (const { id, isConnected, inFlight, received, commands } of this.devices) {
       if (!isConnected || inFlight.size > 0) return `${id} gets no answer`
-      const missing = this.accepted.find((text) => !received.has(text))
+      const missing = [...this.accepted, ...commands].find((text) => !received.has(text))
       if (missing !== undefined) return `${missing} is lost for ${id}`
     }
     return undefined

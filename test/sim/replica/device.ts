@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import mqttPacket, { type IPublishPacket, type Packet } from 'mqtt-packet'
+import { defaultListenerRules } from '../../../src/mqtt/listener-rules.ts'
 import { OrderedChannel } from '../ordered-channel.ts'
 import type { ReplicatedMachine } from './machine.ts'
 
@@ -13,6 +14,10 @@ export class Device {
   readonly received = new Set<string>()
   /** The PUBLISH or PUBREL that waits for an answer, by packet id. */
   readonly inFlight = new Map<number, Packet>()
+  /** The commands for it that a node has confirmed. */
+  readonly commands: string[] = []
+  /** Such as `$delayed/5/`. */
+  topicPrefix = ''
   isSubscribed = false
   #link: { readonly isOpen: () => boolean; readonly send: (packet: Packet) => void; close(): void } | undefined
   #isAccepted = false
@@ -50,14 +55,17 @@ export class Device {
       process.endOfTurn(written)
       toDevice(() => parser.parse(copy))
     }
-    const events = broker.accept({ remote: this.id, write, pause() {}, end, destroy: end })
+    const logIn = deployment.logInOf(this.id)
+    const listener = { ...defaultListenerRules, authName: logIn?.authName }
+    const events = broker.accept({ remote: this.id, write, pause() {}, end, destroy: end }, undefined, listener)
     const link = (this.#link = {
       isOpen: () => machine.process === process,
       send: (packet: Packet) => toBroker(() => events.data(mqttPacket.generate(packet, version))),
       close: () => toBroker(() => events.closed()),
     })
     const properties = { sessionExpiryInterval: 100_000 }
-    link.send({ cmd: 'connect', clientId: this.id, clean: false, keepalive: 0, properties, ...version })
+    const user = logIn && { username: logIn.username }
+    link.send({ cmd: 'connect', clientId: this.id, clean: false, keepalive: 0, properties, ...user, ...version })
   }
 
   drop(): void {
@@ -70,7 +78,15 @@ export class Device {
     if (!this.isConnected || this.inFlight.size >= maxInFlight) return
     const messageId = ++this.#published
     const payload = `${this.id}-${messageId}`.padEnd(bytes)
-    this.#begin({ cmd: 'publish', topic: `t/${this.id}`, messageId, qos, payload, dup: false, retain: false })
+    this.#begin({
+      cmd: 'publish',
+      topic: `${this.topicPrefix}t/${this.id}`,
+      messageId,
+      qos,
+      payload,
+      dup: false,
+      retain: false,
+    })
   }
 
   #begin(packet: Packet): void {

@@ -263,7 +263,8 @@ export class ReplicatedMachine extends Machine {
     const parts = { ...instance, store, recovered, topics, clusterId: 'city', standInOn: instance.standIn }
     const cluster = this.join.length > 0 ? new ClusterNode(parts) : undefined
     const tunnels = cluster && new Tunnels(cluster, host.clock)
-    const config = standIn ? standInConfig(this.config, instance.node) : this.config
+    const own = this.configFor(store)
+    const config = standIn ? standInConfig(own, instance.node) : own
     const replication = this.#replicationOf(instance, replica)
     const node = this.assemble(config, { cluster, store, topics, replication, standIn }, host.clock)
     const start = (ready?: () => void) =>

@@ -1,26 +1,38 @@
 import assert from 'node:assert/strict'
-import { type Definition, streamDefaults } from '../../../src/destinations/definition.ts'
 import type { ReplicaSettings } from '../../../src/store/replica/replicator.ts'
+import { Reason } from '../../../src/base/message/reason.ts'
 import type { TestClusterOptions } from '../../cluster/support/test-cluster.ts'
+import { listOf } from '../../fleet/devices/kit.ts'
+import { accept } from '../commands/kit.ts'
+import { SimulatedOutputs } from '../outputs.ts'
+import { SimulationRandom } from '../random.ts'
+import { drawConfiguration, type RiskyDraw } from './configurations.ts'
 import { killDuringOutage, mayLoseDatabase, mayLoseDisk, mayStart } from './continuing.ts'
-import { Deployment, queue } from './deployment.ts'
+import { Deployment } from './deployment.ts'
 import { OffsetChecker } from './offset-checker.ts'
-import { deliverTo, mqttReader, type Reader } from './stream-readers.ts'
+import { deliverTo, mqttReader, outputReader, type Reader } from './stream-readers.ts'
 
-/** Runs load with random faults. @returns the number of acknowledged messages @throws when a guarantee is broken */
+/** Runs load with a random configuration and random faults. @returns the number of acknowledged messages @throws when a guarantee is broken */
 export function simulate(
   seed: number,
   nodes: readonly string[],
   print?: (line: string) => void,
   whenUnreachable: ReplicaSettings['whenUnreachable'] = 'reject',
+  riskyDraws?: readonly RiskyDraw[],
 ): number {
+  const drawn = drawConfiguration(new SimulationRandom(seed).fork(6), nodes, riskyDraws)
+  const outputs = new SimulatedOutputs([])
+  for (const node of nodes) print?.(`${node}: ${drawn.configOf(node).file!.text}`)
   const options: TestClusterOptions = {
     networkConditions: { latencyMs: [0.5, 3], syncMs: [0.5, seed % 2 === 0 ? 2 : 10], spikeProbability: 0.01 },
-    destinations: new Map<string, Definition>([queue, ['$stream/s', { ...streamDefaults, filter: 't/#' }]]),
+    configOf: drawn.configOf,
+    loadOutputs: (config, machine) => outputs.load(config.outputs ?? [], machine),
     logged: ({ message, fields }, { name }) => deployment.print?.(`${name}: ${message} ${JSON.stringify(fields)}`),
   }
   const deployment: Deployment = new Deployment(nodes, options, seed)
   deployment.settings = { ...deployment.settings, whenUnreachable }
+  deployment.logInOf = drawn.logInOf
+  if (drawn.hasJobs) deployment.devices[2]!.topicPrefix = '$delayed/5/'
   const { random, database, time } = deployment.begin()
   deployment.print = print && ((line) => print(`${Math.floor(time.now())} ${line}`))
   const checker = new OffsetChecker()
@@ -30,6 +42,7 @@ export function simulate(
     deployment.reconnect(0.6)
     reader.poll()
     deployment.load(random.below(8))
+    if (random.chance(0.15)) sendCommand(deployment, `command-${step}`)
     act(deployment, random.pick(nodes))
     const pauseMs = random.below(random.pick([5, 30, 100, 600, 600, 8000]))
     deployment.run(pauseMs / 2)
@@ -43,6 +56,8 @@ export function simulate(
   for (const node of nodes) deployment.destroy(node)
   settle(deployment)
   checkStream(deployment, checker, reader)
+  if (drawn.hasOutput) deliverTo([outputReader(outputs.table('out'), checker, 'out')], deployment, deployment.accepted)
+  checkRules(deployment, drawn.hasRules)
   for (const node of nodes) {
     deployment.checkSize(node)
     assert.doesNotMatch(JSON.stringify(deployment.machine(node).log), /malformed/)
@@ -54,6 +69,25 @@ export function simulate(
 /** The reader that has followed the stream, and one that begins now, get all messages with the same offsets. */
 function checkStream(deployment: Deployment, checker: OffsetChecker, follower: Reader): void {
   deliverTo([follower, mqttReader(deployment, checker, 's', 'a new reader')], deployment, deployment.accepted)
+}
+
+function checkRules(deployment: Deployment, hasRules: boolean): void {
+  const client = deployment.client(deployment.ready[0]!.name, 'visitor', deployment.logInOf('visitor'))
+  deployment.publish(client, 'forbidden', ['text'])
+  assert.equal(client.acked[0]!.reason === Reason.notAuthorized, hasRules, 'the rules are not in effect')
+}
+
+/** Each command has its own topic, so none supersedes another. Device z reads a queue, and gets none. */
+function sendCommand(deployment: Deployment, text: string): void {
+  const { random, ready } = deployment
+  if (ready.length === 0) return
+  const { broker, store, name } = random.pick(ready)
+  const device = random.pick(deployment.devices.slice(0, 2))
+  const listed = listOf(broker).filter(({ id }) => id === device.id)
+  if (listed.length === 0 || store.full) return
+  deployment.print?.(`* ${text} for ${device.id} on ${name}`)
+  accept(broker, listed, text, { topic: `t/${text}` })
+  broker.commands.whenConfirmed(() => device.commands.push(text))
 }
 
 function act(deployment: Deployment, name: string): void {

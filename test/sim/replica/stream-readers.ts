@@ -40,7 +40,7 @@ export function mqttReader(site: Deployment, checker: OffsetChecker, stream: str
     if (site.ready.length === 0) return
     const machine = site.random.pick(site.ready)
     const { process } = machine
-    const client = site.dial(machine.name, name)
+    const client = site.dial(machine.name, name, site.logInOf(name))
     client.onPacket = (packet) => {
       if (packet.cmd === 'connack' && packet.reasonCode === 0)
         client.subscribe(`$stream/${stream}`, 1, { 'stream-offset': String(next) })

@@ -10,6 +10,7 @@ function setUp() {
 
 test('a transaction belongs to its user, and publishes in its tenant', () => {
   const cluster = new TestCluster(['a', 'b'], { logIns: true })
+  cluster.until(() => cluster.machine('a').ready)
   const subscriber = cluster.client('b', 'subscriber', { username: 'bob@north' })
   cluster.subscribe(subscriber, '#')
   const first = cluster.client('a', 'first', { username: 'ann@north' })
