@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { beforeEach, describe, expect, test } from 'vitest'
 import { missingUsersAlarms } from '../../src/admin/alarms/missing-users.ts'
 import type { FileUsers } from '../../src/node/file-users.ts'
 import { TestCluster } from '../cluster/support/test-cluster.ts'
@@ -56,11 +56,9 @@ permissions:
     await apply(first)
     if (first === 'reload') await client.expectDisconnect(0x87)
     expect(await site.codeOf(0, lamp)).toBe(0x86)
-    await vi.waitFor(() =>
-      expect(listOf(site.node.broker).find(({ id }) => id === 'panel')!.lastRefusal?.remedy).toMatch(
-        /^restore the file/,
-      ),
-    )
+    await expect
+      .poll(() => listOf(site.node.broker).find(({ id }) => id === 'panel')?.lastRefusal?.remedy)
+      .toMatch(/^restore the file/)
     const ann = await site.connect(0, as('ann', 'x'))
     for (const topic of ['inbox', 'log/1']) expect(await mayPublish(ann, topic)).toBe(true)
     write('ann', 'lamp')

@@ -2,7 +2,7 @@ import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { Peer } from '../../peers/connections/peer.ts'
 import type { HostedDestination } from '../../destinations/hosted-destination.ts'
 import type { BatchSequence, SequenceRefusal } from '../../destinations/log/producer-sequences.ts'
-import { MessageStream } from '../../destinations/stream/stream.ts'
+import type { MessageStream } from '../../destinations/stream/stream.ts'
 import type { TransactionRefusal } from '../../destinations/stream/transactions.ts'
 import type { Message } from '../../base/message/message.ts'
 import { assert, MqttError, type Refusal } from '../../base/message/reason.ts'
@@ -86,8 +86,8 @@ export class PublishBatch {
       messages.reduce((sum, { contentBytes }) => sum + contentBytes, 0),
     )
     const hosted = target()
-    if (!(hosted?.destination instanceof MessageStream)) return { refusal: 'not-here' }
-    const stream = hosted.destination
+    if (hosted?.stream === undefined) return { refusal: 'not-here' }
+    const { stream } = hosted
     const known =
       sequence &&
       (stream.transactions.check(owner, sequence) ?? stream.producers.check(owner, sequence, messages.length))
