@@ -24,10 +24,11 @@ import {
   standInFolder,
   StandInFolders,
 } from '../base/platform/files/replicated-folder.ts'
-import { type Copy, type LogBranch, DivergedError, ReplicaError } from '../store/replica/database.ts'
-import { openReplica } from '../store/replica/open.ts'
+import { type LogBranch, DivergedError, ReplicaError } from '../store/replica/database.ts'
+import { includesStop } from '../store/replica/history.ts'
+import { type OpenOptions, openReplica } from '../store/replica/open.ts'
 import { PostgresDatabase } from '../store/replica/postgres.ts'
-import { call, promiseOf } from '../store/replica/procedure.ts'
+import { promiseOf } from '../store/replica/procedure.ts'
 import { answerRecall, type RecalledStandIn } from '../store/replica/recall.ts'
 import type { Replicator } from '../store/replica/replicator.ts'
 import { sealedListName } from '../store/replica/sealed-files.ts'
@@ -116,8 +117,8 @@ export class Replication {
         finalCommit: standIn?.finalCommit,
         warmFiles: standIn?.warmFiles,
         makeRoom: standIn?.makeRoom ?? ((bytes: number) => warm?.copies.makeRoom(bytes)),
+        checkCopy: cluster && !standIn ? handoverCheckOf(config) : undefined,
       }
-      if (cluster && !standIn) await checkSameReplica(config, database)
       const replicator = await promiseOf(openReplica(options))
       return new Replication(replicator, database, folder, config, warm)
     } catch (error) {
@@ -227,7 +228,8 @@ export class Replication {
   #recordHandover(): void {
     const cluster = this.#cluster
     if (cluster === undefined || cluster.membership.hasLeft || [...cluster.nodes.all()].length === 0) return
-    const handedOver = { addressHash: addressHashOf(this.#config), branch: this.replicator.branch }
+    const { branch, finalCommit: commit } = this.replicator
+    const handedOver = { addressHash: addressHashOf(this.#config), branch, commit }
     attempt(() => writeHandedOver(this.#config.data, handedOver))
   }
 
@@ -276,18 +278,16 @@ function openWarmCopies({ data, replica, store: sizes }: Config, disk: Disk, hos
   return { database, copies: new WarmCopies({ host, database, folders, disk, sizes, isEnabled: replica!.warmCopies }) }
 }
 
-/** A new address leads to the same replica if that knows of the last stop. @throws ReplicaError, DataFolderError */
-async function checkSameReplica(config: Config, database: PostgresDatabase): Promise<void> {
+/** A stand-in may have continued the store, so the replica must know of the last stop. */
+function handoverCheckOf(config: Config): OpenOptions['checkCopy'] {
   const handedOver = readHandedOver(config.data)
-  if (handedOver === undefined || handedOver.addressHash === addressHashOf(config)) return
-  const reading = call<Copy | undefined>((done) => database.read(config.replica!.node, done))
-  const copy = await promiseOf(reading).catch((error: unknown) => {
-    throw new ReplicaError(`the replica cannot be used: ${(error as Error).message}`, { cause: error })
-  })
-  const history = copy?.history ?? []
-  const at = history.findIndex(({ id }) => id === handedOver.branch)
-  const knowsStop = at >= 0 && (history[at]!.isClosed === true || at < history.length - 1)
-  if (!knowsStop) throw otherReplicaError(config.data)
+  if (handedOver === undefined) return undefined
+  const { addressHash, branch, commit } = handedOver
+  // Even the right database does not know of a stop during its outage.
+  if (commit === undefined && addressHash === addressHashOf(config)) return undefined
+  return (copy) => {
+    if (copy === undefined || !includesStop(copy, branch, commit)) throw otherReplicaError(config.data)
+  }
 }
 
 function addressHashOf({ replica }: Config): number {

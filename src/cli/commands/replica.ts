@@ -1,7 +1,7 @@
 import { Command } from 'commander'
 import { api } from '../../admin/api/index.ts'
 import { adminCommand, callAdmin, type AdminFlags } from '../support/admin/client.ts'
-import { anyOf, ConfigOption } from '../support/config-option.ts'
+import { anyOf, ConfigOption, locatingOption } from '../support/config-option.ts'
 import { commandGroup, type CommonFlags } from '../support/flags.ts'
 import { type Io, note } from '../support/io.ts'
 import { statusCommand } from './replica/status.ts'
@@ -14,6 +14,7 @@ export function replicaCommand(io: Io): Command {
     .addCommand(verifyCommand(io))
     .addCommand(rebuildCommand(io))
     .addCommand(removeCommand(io))
+    .addCommand(forgetCommand(io))
 }
 
 /** A command that connects to the database itself, and needs no running broker. */
@@ -52,6 +53,20 @@ function rebuildCommand(io: Io): Command {
         `rebuilding the copy of ${escapeControls(copy)}; it is complete when godwit replica status shows replicating`,
       )
     })
+}
+
+const forgetHelp = `
+A stopped node of a cluster starts only with the replica in which other nodes have stored its new messages. Use this
+command only if that database is lost, because it gives up those messages.`
+
+function forgetCommand(io: Io): Command {
+  return new Command('forget')
+    .description('let a stopped node start although its replica is lost')
+    .addOption(locatingOption())
+    .option('--data <directory>', 'data directory of the node (default: that of the configuration)')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', forgetHelp)
+    .action(async (flags: CommonFlags) => (await import('./replica/forget.ts')).forget(flags, io))
 }
 
 function removeCommand(io: Io): Command {

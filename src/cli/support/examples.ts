@@ -142,6 +142,7 @@ godwit replica verify -c godwit.yaml
 godwit replica verify -c godwit.yaml --node b --json
 godwit replica rebuild
 godwit replica rebuild --node b
+godwit replica forget --data ./b
 godwit replica rm -c godwit.yaml
 godwit replica rm -c godwit.yaml --node b --yes
 godwit restore ./backups/20260131T020000.000Z --data ./restored

@@ -53,6 +53,24 @@ export function relationOf(copy: Copy, directory: DirectoryState): CopyRelation 
   return copy.folder === directory.folder ? 'newer' : 'replaced'
 }
 
+/**
+ * Whether the copy is from after the stop of a process. A node stops after its stand-ins, so a database that passes this for
+ * all nodes has all that stand-ins have accepted.
+ * @param commit the last one of the process; undefined: it is not known
+ */
+export function includesStop(
+  { history = [], holder, commit: lastCommit }: Pick<Copy, 'history' | 'holder' | 'commit'>,
+  branch: string,
+  commit = Infinity,
+): boolean {
+  const at = history.findIndex(({ id }) => id === branch)
+  // Many failed starts push the branch out of the history.
+  if (at < 0) return history.length === maxBranches && lastCommit >= commit
+  if (at < history.length - 1 || history[at]!.isClosed === true) return true
+  // A restore sets the numbers back, so a higher one of the same process may be older.
+  return holder === branch ? lastCommit === commit : lastCommit >= commit
+}
+
 interface Fork {
   /** The index of the last branch of the directory that the copy also has; -1: there is none. */
   readonly common: number

@@ -12,6 +12,7 @@ import {
   isLeased,
   ReplicaError,
 } from './database.ts'
+import { isHeldByStart, yieldToStandIn } from './failed-start.ts'
 import { type CopyRelation, type DirectoryState, historyOf, relationOf, sharedLogEnd, withBranch } from './history.ts'
 import { filesToKeep, filesToReuse, noSpaceError } from './old-store.ts'
 import { call, pause, type Procedure } from './procedure.ts'
@@ -42,6 +43,8 @@ export interface OpenOptions extends ReplicaContext, Pick<Claim, 'standIn' | 'ad
   readonly folder: ReplicatedFolder
   /** For a stand-in: the files that the folder has already. */
   readonly warmFiles?: RestoredFiles | undefined
+  /** Throws if the start must not use this copy. With it, no start succeeds without the database. */
+  readonly checkCopy?: ((copy: Copy | undefined) => void) | undefined
   /** See `WarmCopies.makeRoom`. */
   readonly makeRoom?: ((bytes: number) => void) | undefined
 }
@@ -84,6 +87,7 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
   const continueFolder = (): readonly LogBranch[] => begin(own, historyOf(own.folder, folder.history), disk.logEnd)
   const files = options.warmFiles ?? new RestoredFiles(folder.disk)
   let isPrepared = false
+  let mayYield = standIn === undefined && address !== ''
   /** The holder of the copy when it was compared with the store that it replaces. */
   let comparedHolder: string | undefined
   for (;;) {
@@ -91,10 +95,16 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     try {
       found = yield* ask<Copy | undefined>(options, (done) => database.read(node, done))
     } catch (error) {
-      if (failsOver || !folder.marker || disk.files.size === 0) throw error
+      if (failsOver || options.checkCopy || !folder.marker || disk.files.size === 0) throw error
       return new Replicator(options, disk, { ...own, history: continueFolder() }, undefined)
     }
+    options.checkCopy?.(found)
     const restores = mustRestore(options, disk, found, own.holder)
+    if (mayYield && !database.showsConnection && found && found.holder !== own.holder && isHeldByStart(found)) {
+      mayYield = false
+      yield* yieldToStandIn({ host, database, ask: (start) => ask(options, start) }, found)
+      continue
+    }
     if (restores && (!isPrepared || found!.storeId !== folder.storeId)) {
       isPrepared = true
       comparedHolder = folder.marker ? found!.holder : undefined

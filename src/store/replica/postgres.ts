@@ -63,6 +63,10 @@ export class PostgresDatabase implements ReplicaDatabase {
   #cleanAtMs = -Infinity
   /** The session of the last claim or commit. */
   #writerSession: PostgresSession | undefined = undefined
+  /** The holder for which that session has written. */
+  #writerHolder: string | undefined = undefined
+  /** Before the first write, it shows whether there is a pooler. */
+  #newestSession: PostgresSession | undefined = undefined
 
   /** Connects at the first call. @throws ReplicaError when the URL is malformed */
   constructor(settings: PostgresSettings, host: Host) {
@@ -80,7 +84,7 @@ export class PostgresDatabase implements ReplicaDatabase {
   }
 
   get showsConnection(): boolean {
-    return this.#writerSession?.isDirect === true
+    return (this.#writerSession ?? this.#newestSession)?.isDirect === true
   }
 
   list(done: Done<readonly CopyState[]>): void {
@@ -163,8 +167,10 @@ export class PostgresDatabase implements ReplicaDatabase {
 
   #write<T>(holder: string, work: (session: PostgresSession) => Promise<T>): Promise<T> {
     return this.#writer.run(async (session) => {
-      if (session !== this.#writerSession && session.isDirect) await session.client.query(sql.showConnection, [holder])
+      const isShown = session === this.#writerSession && holder === this.#writerHolder
+      if (!isShown && session.isDirect) await session.client.query(sql.showConnection, [holder])
       this.#writerSession = session
+      this.#writerHolder = holder
       return work(session)
     })
   }
@@ -184,6 +190,7 @@ export class PostgresDatabase implements ReplicaDatabase {
 
   /** Creates what the schema lacks. */
   async #prepare(session: PostgresSession, name: string): Promise<void> {
+    this.#newestSession = session
     const inspect = async (): Promise<Record<string, boolean>> =>
       (await session.client.query<Record<string, boolean>>(sql.inspectSchema, [name])).rows[0]!
     if ((await inspect()).hasHeads) return

@@ -102,6 +102,8 @@ export class Replicator implements StoreReplica {
   readonly isStandIn: boolean
   /** Some messages have a class that is acknowledged from the local disk. */
   hasLocalClasses = false
+  /** After `stop`: the number of the last commit. Undefined: the database has not confirmed a current copy. */
+  finalCommit: number | undefined = undefined
   readonly #context: ReplicaContext
   readonly #owner: CopyOwner
   readonly #history: readonly LogBranch[]
@@ -236,6 +238,7 @@ export class Replicator implements StoreReplica {
       this.#endLagging()
       this.#recordAcknowledged()
       this.#snapshots.close()
+      if (!error && this.#ownership === 'held' && this.#isCurrent) this.finalCommit = this.#lastCommit
       if (this.#stopped) this.#stopped()
       else store.failed(error!)
     })

@@ -1,10 +1,54 @@
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { listening } from '../../../src/base/platform/net/sockets.ts'
+import { godwit, Program, temporary } from '../../support/program.ts'
+import type { Broker } from './broker.ts'
 import { startNodes } from './nodes.ts'
-import { startPostgres } from './server.ts'
+import { binaries, startPostgres } from './server.ts'
+
+async function stop({ program }: Broker): Promise<void> {
+  program.signal('SIGTERM')
+  expect(await program.code).toBe(0)
+}
+
+test('nodes that were stopped one by one accept only a dump from after their stop, which loses nothing', async () => {
+  const { port, url, query } = await startPostgres()
+  const brokers = (await startNodes([port])).map(({ broker }) => broker)
+  const [a, b, c] = brokers as [Broker, Broker, Broker]
+  const cwd = temporary()
+  const tool = async (name: string, file: string, ...args: string[]) =>
+    expect(await new Program(join(binaries, name), [...args, '--file', file, url], { cwd }).code).toBe(0)
+  const dump = (file: string) => tool('pg_dump', file, '--schema', 'godwit', '--no-owner')
+  const restore = async (file: string) => {
+    await query('drop schema godwit cascade')
+    await tool('psql', file, '--single-transaction', '--set', 'ON_ERROR_STOP=1')
+  }
+  const client = (broker: Broker, ...args: string[]) =>
+    godwit([...args, '-h', '127.0.0.1', '-p', String(broker.port), '-q', '1', '-t', 'x']).ended()
+  const session = ['sub', '-i', 'device', '--disable-clean-session']
+  expect((await client(c, ...session, '-E')).code).toBe(0)
+
+  await dump('before')
+  await stop(c)
+  await expect.poll(() => a.program.err.text + b.program.err.text, { timeout: 60_000 }).toContain('has taken over')
+  await dump('between')
+  expect((await client(b, 'pub', '-m', 'kept')).code).toBe(0)
+  await Promise.all([a, b].map(stop))
+  await dump('after')
+  for (const [file, broker] of [
+    ['before', c],
+    ['between', a],
+  ] as const) {
+    await restore(file)
+    await expect(broker.start()).rejects.toThrow()
+    expect((await broker.program.ended()).err).toContain('replica has changed')
+  }
+  await restore('after')
+  await Promise.all(brokers.map((broker) => broker.start()))
+  expect((await client(c, ...session, '-C', '1')).out).toBe('kept\n')
+})
 
 test('a stopped node leaves its stand-in alone if its replica has changed or its port is used', async () => {
   const { port, url, query } = await startPostgres()
@@ -15,17 +59,13 @@ test('a stopped node leaves its stand-in alone if its replica has changed or its
     writeFileSync(file, JSON.stringify({ ...config, ...changes }))
     return broker.start()
   }
-  const stop = async () => {
-    broker.program.signal('SIGTERM')
-    expect(await broker.program.code).toBe(0)
-  }
   const copy = () => query(`select epoch::int, stand_in is null as own from godwit.replica_copies where node = 'a'`)
   const other = createServer()
   await listening(other, { host: '127.0.0.1', port: 0 })
   onTestFinished(() => void other.close())
   const usedPort = (other.address() as AddressInfo).port
 
-  await stop()
+  await stop(broker)
   await expect.poll(copy, { timeout: 60_000 }).toEqual([{ epoch: 2, own: false }])
   for (const [changes, text] of [
     [{ replica: undefined }, 'replica has changed'],
@@ -40,7 +80,9 @@ test('a stopped node leaves its stand-in alone if its replica has changed or its
   // Another address of the same database is no change.
   await startWith({ replica: { url } })
   expect(await copy()).toEqual([{ epoch: 3, own: true }])
-  await stop()
-  rmSync(join(broker.data, 'handed-over'))
+  await stop(broker)
+  expect((await broker.command('replica', 'forget')).err).toContain('--yes')
+  expect((await broker.command('replica', 'forget', '--yes')).code).toBe(0)
+  expect((await broker.command('replica', 'forget', '--yes')).code).toBe(4)
   await startWith({ replica: undefined })
 })

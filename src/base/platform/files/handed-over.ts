@@ -5,34 +5,41 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseJson } from '../../util/attempt.ts'
 import { DataFolderError } from './data-folder.ts'
-import { ifPresent } from './file-system.ts'
+import { ifPresent, sync } from './file-system.ts'
+import { shellWord } from './remedy.ts'
 
 export interface HandedOver {
   /** A hash of the replica's address, which can contain a password. */
   readonly addressHash: number
   /** `StoreReplica.branch` of the process that has stopped. */
   readonly branch: string
+  /** `Replicator.finalCommit`. Undefined: the database has not confirmed the stop, or release 0.7.0 has stopped. */
+  readonly commit?: number | undefined
 }
 
-const fileName = 'handed-over'
+const fileName = 'replica-handover'
+/** Release 0.7.0 wrote the second one. Its manual told operators to delete that file, which must not turn off the check. */
+export const handedOverNames = [fileName, 'handed-over']
 
 export function readHandedOver(data: string): HandedOver | undefined {
-  return parseJson(ifPresent(() => readFileSync(join(data, fileName), 'utf8')) ?? '') as HandedOver | undefined
+  const [text = ''] = handedOverNames.flatMap((name) => ifPresent(() => readFileSync(join(data, name), 'utf8')) ?? [])
+  return parseJson(text) as HandedOver | undefined
 }
 
 export function writeHandedOver(data: string, handedOver: HandedOver): void {
   writeFileSync(join(data, fileName), JSON.stringify(handedOver), { mode: 0o600, flush: true })
+  sync(data)
 }
 
 export function removeHandedOver(data: string): void {
-  rmSync(join(data, fileName), { force: true })
+  for (const name of handedOverNames) rmSync(join(data, name), { force: true })
 }
 
 export function otherReplicaError(data: string): DataFolderError {
   return new DataFolderError(
     'unusable',
-    'replica has changed since this node stopped, and another node may have stored messages for it in the previous replica. ' +
-      'Start it with the previous setting, and drain it before the change. ' +
-      `If all nodes were stopped together, or that replica is lost, delete ${join(data, fileName)} instead`,
+    'the replica has changed since this node stopped, and may lack messages that another node has accepted for it. ' +
+      'Start it with the previous database, or with a dump from after the stop of the last node. ' +
+      `If both are lost, give up these messages with godwit replica forget --data ${shellWord(data)}`,
   )
 }

@@ -32,7 +32,7 @@ export function rootWarning(directory: string): string | undefined {
   return `this broker runs as root, so user ${uid} cannot use the files that it adds to the store. Before that user starts it again, run ${repair}`
 }
 
-function shellWord(text: string): string {
+export function shellWord(text: string): string {
   return /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }
 

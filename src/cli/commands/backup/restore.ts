@@ -4,6 +4,7 @@ import { join, resolve, sep } from 'node:path'
 import { identityOf } from '../../../base/platform/files/data-folder.ts'
 import { stateEntries } from '../../../base/platform/files/data-snapshot.ts'
 import { createFolder, namesIn, rename, sync } from '../../../base/platform/files/file-system.ts'
+import { handedOverNames } from '../../../base/platform/files/handed-over.ts'
 import { isSystemEntry } from '../../../base/platform/files/system-entries.ts'
 import { FolderLock, LockedError } from '../../../base/platform/files/folder-lock.ts'
 import { restoreMarkerName, restoreMarkerText } from '../../../base/platform/files/restore-marker.ts'
@@ -116,7 +117,7 @@ async function install(
     // Without `replica-id`, a start neither continues the copy in the replica nor overwrites the restored store.
     if (existsSync(join(data, 'replica-id')))
       note(io, 'the previous store has a replica: delete it with godwit replica rm before you start the broker')
-    move([...stateEntries.toReversed(), 'replica-id'], data, replaced)
+    move([...stateEntries.toReversed(), 'replica-id', ...handedOverNames], data, replaced)
     note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
   }
   move([restoreMarkerName, ...stateEntries], partial, data)

@@ -1,5 +1,7 @@
 import { setTimeout } from 'node:timers/promises'
 import { loadReplica } from '../../../node/config/config.ts'
+import { readHandedOver, removeHandedOver } from '../../../base/platform/files/handed-over.ts'
+import { attempt } from '../../../base/util/attempt.ts'
 import { nodeHost } from '../../../base/platform/host.ts'
 import type { Copy, CopyState, Done } from '../../../store/replica/database.ts'
 import { PostgresDatabase } from '../../../store/replica/postgres.ts'
@@ -63,12 +65,15 @@ export function* ask<T>(start: (done: Done<T>) => void): Procedure<T> {
 /** `godwit replica rm`. */
 export function remove(flags: CommonFlags, io: Io): Promise<void> {
   return withCopy(flags, io, async (open) => {
-    const { node, files } = await unusedCopy(open)
+    const { node, files, history = [] } = await unusedCopy(open)
     const size = bytesText(files.reduce((sum, file) => sum + file.size, 0))
     await confirm(io, `Delete the ${open.title}, with ${size}?`, flags.yes ?? false)
     // A broker may have started during the question.
     await unusedCopy(open)
     await promiseOf(ask((done) => open.database.remove(node, done)))
+    // The operator has given up what a stand-in has added, so the node may start from its directory.
+    const branch = attempt(() => readHandedOver(open.data))?.branch
+    if (history.some(({ id }) => id === branch)) removeHandedOver(open.data)
     note(io, `deleted the ${open.title}`)
   })
 }

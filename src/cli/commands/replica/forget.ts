@@ -1,0 +1,16 @@
+import { readHandedOver, removeHandedOver } from '../../../base/platform/files/handed-over.ts'
+import { loadReplica } from '../../../node/config/config.ts'
+import { confirm } from '../../support/confirm.ts'
+import type { CommonFlags } from '../../support/flags.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { readTextFile } from '../../support/read-file.ts'
+
+/** `godwit replica forget`. It does not use the database, which may be lost. */
+export async function forget(flags: CommonFlags, io: Io): Promise<void> {
+  const { data } = loadReplica({ flags, env: io.env, readFile: readTextFile })
+  if (readHandedOver(data) === undefined)
+    throw new CliError(Exit.notFound, `${data} is not the data directory of a stopped node that needs its replica`)
+  await confirm(io, `Give up the messages that were accepted for the node in ${data} since its stop?`, flags.yes)
+  removeHandedOver(data)
+  note(io, `the node in ${data} can now start without its previous replica`)
+}
