@@ -34,7 +34,8 @@ export class NodeDeparture {
   /** See `ClusterNode.drain`. */
   drain(clientsPerSecond: number, then: (drained: DrainProgress) => void): boolean {
     const { broker, gossip, handover, forwarding, nodes, retained } = this.#parts
-    if (nodes.drainTargets().length === 0) return false
+    const targets = (): string[] => nodes.drainTargets().filter(nodes.keepsSameMessages)
+    if (targets().length === 0) return false
     this.#drain?.end()
     gossip.own.set(nodeStateKey, NodeState.draining)
     this.#drain = new Drain(
@@ -42,7 +43,7 @@ export class NodeDeparture {
         sessions: broker.sessions,
         drainables: [...this.drainables, retained.drain(), unwrittenChanges(this.#store)],
         now: () => this.#clock.now(),
-        targets: () => nodes.drainTargets(),
+        targets,
         addressOf: (node) => nodes.clientAddress(node),
         disconnect: (session, serverReference) =>
           session.connection?.close(Reason.serverMoved, drainingText, { serverReference }),

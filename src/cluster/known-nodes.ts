@@ -12,6 +12,10 @@ const redialTicks = 5
 
 /** The other nodes, as links, membership, gossip and the tables in the store know them. */
 export class KnownNodes {
+  /** Whether this node differs in its settings from a running node, or did so from the given one when that was last linked. */
+  settingsDiffer = (_node: NodeId): boolean => false
+  /** Only a stand-in replaces it. False: the node might discard what it gets in a drain, because of its configuration. */
+  keepsSameMessages = (_node: NodeId): boolean => true
   readonly #links: Links
   readonly #membership: Membership
   readonly #gossip: Gossip

@@ -35,13 +35,17 @@ export interface SettingsDifference {
 
 /** Each node sends its settings to all others, on a new link and after a change. */
 export class SettingsExchange {
+  onCompared = (): void => {}
+  readonly #onlyListens: boolean
   readonly #channel: Channel
   readonly #linked = new Set<string>()
   readonly #others = new Map<string, readonly ComparedSetting[]>()
+  /** Also to nodes whose link has ended. */
   readonly #differences = new Map<string, readonly SettingsDifference[]>()
   #own: readonly ComparedSetting[] | undefined = undefined
 
-  constructor(open: OpenChannel) {
+  constructor(open: OpenChannel, { onlyListens = false } = {}) {
+    this.#onlyListens = onlyListens
     this.#channel = open(ChannelKind.settings, {
       frame: (from, reader) => this.#receive(from, reader),
       linked: (node) => {
@@ -49,7 +53,7 @@ export class SettingsExchange {
         this.#send(node)
       },
       unlinked: (node) => {
-        for (const known of [this.#linked, this.#others, this.#differences]) known.delete(node)
+        for (const known of [this.#linked, this.#others]) known.delete(node)
       },
     })
   }
@@ -60,7 +64,12 @@ export class SettingsExchange {
 
   /** To the nodes that have a link now. */
   get differences(): readonly SettingsDifference[] {
-    return [...this.#differences.values()].flat()
+    return [...this.#others.keys()].flatMap((node) => this.#differences.get(node) ?? [])
+  }
+
+  /** The result of the last comparison with a node, which may have stopped since. Undefined: there was none. */
+  lastDifferencesTo(node: string): readonly SettingsDifference[] | undefined {
+    return this.#differences.get(node)
   }
 
   /** Sets the settings of this node. */
@@ -72,7 +81,8 @@ export class SettingsExchange {
 
   #send(node: string): void {
     const settings = this.#own
-    if (settings !== undefined) this.#channel.send(node, writing(settingsFrames, { type: 'settings', settings }))
+    if (settings !== undefined && !this.#onlyListens)
+      this.#channel.send(node, writing(settingsFrames, { type: 'settings', settings }))
   }
 
   #receive(node: string, reader: RecordReader): void {
@@ -83,7 +93,9 @@ export class SettingsExchange {
   }
 
   #compare(node: string): void {
-    if (this.#own !== undefined) this.#differences.set(node, differencesOf(this.#own, node, this.#others.get(node)!))
+    if (this.#own === undefined) return
+    this.#differences.set(node, differencesOf(this.#own, node, this.#others.get(node)!))
+    this.onCompared()
   }
 }
 

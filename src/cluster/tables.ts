@@ -27,7 +27,7 @@ export interface ExportRow {
 
 /** The state of the cluster in the store, apart from its queues. */
 export interface ClusterTables {
-  /** The incarnations and the name of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures`, `LostRelays` and `LostNodes`. */
+  /** The incarnations, the name and the settings of this node, and the rows of `EvictedSenders`, `Resumptions`, `ReroutedMessages`, `Departures`, `LostRelays` and `LostNodes`. */
   readonly node: Table<number>
   /** By node: all its messages for this node, up to this serial, were received. */
   readonly serials: Table<number>
@@ -73,19 +73,38 @@ export function storedPeers(store: Store): Iterable<NodeId> {
 }
 
 const ownName = 'name\0'
+const ownSettings = 'settings\0'
 
 /** The node that has last used the store. Undefined: no name is stored. */
 export function storedName(store: Store): { node: NodeId; clusterId: string } | undefined {
-  const row = [...clusterTables(store).node.keys()].find((key) => key.startsWith(ownName))
+  const row = storedText(store, ownName)
   if (row === undefined) return undefined
-  const [node, clusterId] = parseRowKey(row.slice(ownName.length))
+  const [node, clusterId] = parseRowKey(row)
   return { node, clusterId }
 }
 
 export function storeName(store: Store, node: NodeId, clusterId: string): void {
-  const [rows, row] = [clusterTables(store).node, ownName + rowKey(node, clusterId)]
+  storeText(store, ownName, rowKey(node, clusterId))
+}
+
+/** See `RecordedSettings`. */
+export function storedSettings(store: Store): string | undefined {
+  return storedText(store, ownSettings)
+}
+
+export function storeSettings(store: Store, text: string): void {
+  if (text !== storedSettings(store)) store.atomically(() => storeText(store, ownSettings, text))
+}
+
+/** The values of the table are numbers, so a text is the rest of a key. */
+function storedText(store: Store, prefix: string): string | undefined {
+  return [...clusterTables(store).node.keys()].find((key) => key.startsWith(prefix))?.slice(prefix.length)
+}
+
+function storeText(store: Store, prefix: string, text: string): void {
+  const [rows, row] = [clusterTables(store).node, prefix + text]
   if (rows.has(row)) return
-  for (const key of rows.keys()) if (key.startsWith(ownName)) rows.delete(key)
+  for (const key of rows.keys()) if (key.startsWith(prefix)) rows.delete(key)
   rows.set(row, 1)
 }
 

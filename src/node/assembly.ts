@@ -14,6 +14,9 @@ import { FileUsers } from './file-users.ts'
 import { addFirstUser } from './first-user.ts'
 import { policySetOf } from './policy-set.ts'
 import { SettingsComparison } from './settings-comparison.ts'
+import { recordedSettings } from './recorded-settings.ts'
+import { StandInSettings } from './stand-in-settings.ts'
+import type { PolicySet } from '../peers/access/authorization/authorization.ts'
 import { NodeStoredAccess } from './stored-access.ts'
 import { userDirectoryOf } from './user-directory.ts'
 import { Outputs } from '../outputs/outputs.ts'
@@ -107,8 +110,10 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   /** The users and rules that can be changed while the node runs. */
   readonly stored: NodeStoredAccess
   readonly fileUsers: FileUsers
-  /** Undefined without a cluster, and for a stand-in, which has the configuration of the node that runs it. */
+  /** Undefined without a cluster, and for a stand-in. */
   readonly comparison: SettingsComparison | undefined
+  /** Only for a stand-in. A node of 0.7.0 records no settings, so its stand-in has those of the node that runs it. */
+  readonly standInSettings: StandInSettings | undefined
   /** Undefined without a cluster. */
   readonly sync: LargeTableSync | undefined
   accessInUse: AccessInUse
@@ -116,12 +121,14 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   readonly #host: NodeHost<L>
 
   /** @throws AuditError, ClusterIdentityError */
-  constructor(config: Config, host: NodeHost<L>) {
+  constructor(given: Config, host: NodeHost<L>) {
     const { hostOf, hooks, store, collections, hasher, standIn, memoryGauge: gauge } = host
     const cluster = host.cluster?.node
     const accessHost = hostOf('access')
     const { clock } = accessHost
-    this.#config = config
+    const recorded = standIn && recordedSettings(store)
+    const standInSettings = (this.standInSettings = recorded && new StandInSettings(recorded, given))
+    const config = (this.#config = standInSettings?.configure(given) ?? given)
     this.#host = host
     const oldPasswords = new OldPasswords(collections, store, clock)
     const access = (this.access = new NodeAccess(
@@ -133,7 +140,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       oldPasswords,
     ))
     const stored = (this.stored = new NodeStoredAccess(this, { collections, hasher, oldPasswords }, config, accessHost))
-    const policySet = policySetOf(config, hooks, stored.view)
+    const policySet = this.#policySetOf(config)
     this.accessInUse = accessInUse(config, policySet.policies, stored)
     const broker = (this.broker = new FleetBroker({
       ...host,
@@ -146,8 +153,12 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       policySet,
     }))
     this.outputs = new Outputs(broker)
-    this.comparison = cluster && !standIn ? new SettingsComparison(cluster.channel, hooks, clock) : undefined
+    this.comparison = cluster && !standIn ? new SettingsComparison(cluster, store, hooks, clock) : undefined
     this.comparison?.use(config)
+    if (standInSettings) {
+      standInSettings.compare(broker, cluster!, standIn.runner.destinations.self)
+      host.storedOutputs.adapt((ofHost) => standInSettings.outputs(ofHost))
+    }
     host.storedOutputs.start(this.outputs, broker.parts.cluster.channel)
     this.sync = cluster && collections.share(cluster, clock)
     if (standIn) broker.devices.disable()
@@ -162,6 +173,15 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     for (const [name, createServer] of host.protocols ?? []) broker.protocols.set(name, createServer(broker))
     standIn?.runner.serveFor(broker)
     this.listeners = host.listenersOf(broker)
+  }
+
+  #policySetOf(config: Config): PolicySet {
+    const { hooks, standIn } = this.#host
+    const policySet = policySetOf(config, hooks, this.stored.view)
+    // A stand-in has no listeners, so those of its host say whether the general rules are in use.
+    return standIn
+      ? { ...policySet, isUnused: standIn.runner.parts.permissions.policySet.isUnused === true }
+      : policySet
   }
 
   #followLogIns(): void {
@@ -222,11 +242,12 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   }
 
   /** The part of a reload that reads no files: limits, tenants, queues, streams, users and rules. */
-  redefine(next: Config, afterSettings?: () => void): void {
+  redefine(given: Config, afterSettings?: () => void): void {
+    const next = this.standInSettings?.configure(given) ?? given
     const { broker } = this
     const { oldPasswords } = this.stored
     const changeLogIns = this.access.prepareReload(next)
-    const policySet = policySetOf(next, this.#host.hooks, this.stored.view)
+    const policySet = this.#policySetOf(next)
     try {
       // Before the log-ins: clients of removed tenants are disconnected, too.
       broker.reload({ ...reloadableOf(next), memoryLimitBytes: next.memory?.limitBytes })

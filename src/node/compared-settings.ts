@@ -9,7 +9,7 @@ import type { Config } from './config/config.ts'
 import type { Listener } from './config/listener.ts'
 import { protocolNamesOf, protocols } from './config/protocols.ts'
 import { defaultDeviceSettings } from '../fleet/devices/settings.ts'
-import { comparableTarget } from '../outputs/definition.ts'
+import { comparableTarget, type OutputDefinition } from '../outputs/definition.ts'
 import { fingerprint } from '../base/platform/fingerprint.ts'
 
 const { other, access, accessIfBoth, opens } = SettingEffect
@@ -19,6 +19,8 @@ type SettingRow = readonly [key: string, effect: SettingEffect, value: unknown]
 
 /** With more queues or outputs, they are compared as a whole, so that the frame stays small. */
 const maxNames = 1000
+
+export const fileUsersKey = 'the users in files'
 
 function listenerRows(listeners: readonly Listener[]): SettingRow[] {
   return Object.entries(protocols).map(([name, { title, isOnAllNodes }]) => {
@@ -51,7 +53,7 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       ['limits.queueBytes', other, limits.queueBytes],
     ],
     listeners: listenerRows(listeners),
-    formats: [['formats', other, config.formats?.map(({ filter, format }) => [filter, format.name, format.settings])]],
+    formats: [['formats', other, formatsOf(config)]],
     devices: deviceRows(config),
     outputs: named(
       'outputs and bridges',
@@ -66,6 +68,15 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
       .filter(([, , value]) => value !== undefined && value !== false)
       .map(([key, effect, value]) => ({ section, key, effect, digest: digestOf(value) })),
   )
+}
+
+/** The same for outputs that convert messages in the same way, and send them to the same target. */
+export function outputDigest({ to, settings }: Pick<OutputDefinition, 'to' | 'settings'>, config: Config): string {
+  return digestOf([comparableTarget(to), settings, formatsOf(config)])
+}
+
+function formatsOf({ formats }: Config): unknown {
+  return formats?.map(({ filter, format }) => [filter, format.name, format.settings])
 }
 
 /** Earlier releases cannot have these settings, and `accessIfBoth` is the only effect with which they ignore them. */
@@ -127,7 +138,7 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
     // Each node may have a copy of the database at an address of its own.
     ['auth.sql', accessIfBoth, setOf(auths.map(({ sql }) => sql && [sql.query, sql.rulesQuery, sql.goAuth]))],
     ['auth.jwt', access, each(({ jwt }) => jwt && { ...jwt, keys: setOf(jwt.keys), source: jwt.source?.url })],
-    ['the users in files', access, setOf(users)],
+    [fileUsersKey, access, setOf(users)],
     // Two hashes of the same password differ, too.
     ['the password hashes in files', other, setOf(hashes)],
     ['the names in tenants', access, setOf([...tenants.named.keys(), tenants.others && '*'])],

@@ -194,7 +194,7 @@ export class RunningNode {
       store: parts.storeStats,
       replica: parts.replication,
       cluster,
-      settings: assembly.comparison?.exchange,
+      settings: (assembly.comparison ?? assembly.standInSettings)?.exchange,
       certificates: () => ({ listeners, cluster: parts.cluster?.expiries() ?? [] }),
       kafka: broker.protocols.get('kafka')?.brokers,
       fileUsers: assembly.fileUsers,
@@ -261,7 +261,11 @@ export class RunningNode {
     this.#alarms.start()
     this.#admin.startMeasuring()
     const { replication, cluster } = this.#parts
-    const start: StartStandIn = (config, standIn) => startStandIn(config, standIn, this.#options.hooks)
+    const start: StartStandIn = async (config, standIn) => {
+      const node = await startStandIn(config, standIn, this.#options.hooks)
+      this.#alarms.inheritFrom(node.#alarms, standIn.node)
+      return node
+    }
     replication?.start(cluster, this.broker, start, this.#options.tuneForStandIn)
     void runSequence(this.#assembly.finishStart())
     void this.failed.then((error) => {

@@ -5,6 +5,7 @@ import { TopicTable } from '../base/message/topic.ts'
 import type { OpenHasher } from './access.ts'
 import { type HostOf, type StoredParts, storedPartsOf } from './assembly.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
+import { recordedSettings } from './recorded-settings.ts'
 import { type OpenStore, openStore } from './store.ts'
 import type { OpenTracing } from './tracing.ts'
 import { loadOutputs } from '../outputs/definition.ts'
@@ -63,7 +64,9 @@ export async function openParts(
     if (isMember) {
       const { openCluster, openIsolated } = await loadCluster()
       const context = { host: hostOf('cluster'), data, store, topics, recovered: { sessions }, standIn }
-      cluster = config.cluster ? await openCluster(config.cluster, context) : openIsolated(context)
+      const handoff = standIn && recordedSettings(store)?.handoff
+      const own = config.cluster && { ...config.cluster, settings: { ...config.cluster.settings, ...handoff } }
+      cluster = own ? await openCluster(own, context) : openIsolated(context)
     }
     const parts = {
       ...opened,

@@ -39,6 +39,7 @@ export class NodeStoredOutputs implements OutputStore {
   /** See `withBuffer`. */
   readonly #planned = new Map<string, LoadedOutput>()
   #inFile: readonly LoadedOutput[] = []
+  #adapt = (inFile: readonly LoadedOutput[]): readonly LoadedOutput[] => inFile
   #connectors: Connectors | undefined = undefined
   #loaded = new Map<string, LoadedRow>()
   /** The hash of the rows from which `#loaded` was made. */
@@ -55,10 +56,16 @@ export class NodeStoredOutputs implements OutputStore {
 
   /** At the start and at each reload. Stored outputs use the new connectors after `applied`. */
   configure(inFile: readonly LoadedOutput[], connectors: Connectors | undefined): void {
-    this.#inFile = inFile
+    this.#inFile = this.#adapt(inFile)
     this.#connectors = connectors
     this.#apply()
     if (this.#rows.size > 0) this.#loadSoon()
+  }
+
+  /** For a stand-in, before `start`: replaces the outputs of the file, now and at each reload. */
+  adapt(adapt: (inFile: readonly LoadedOutput[]) => readonly LoadedOutput[]): void {
+    this.#adapt = adapt
+    this.#inFile = adapt(this.#inFile)
   }
 
   /** Call it after `applied` and before the broker is restored, or the buffers would count as removed. */
@@ -284,7 +291,7 @@ function revisionsHash(revisions: readonly string[]): number {
   return hashOf(revisions.toSorted().join()) || 1
 }
 
-function bufferOf({
+export function bufferOf({
   name,
   tenant,
   filters,

@@ -18,6 +18,7 @@ import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms } from './commands.ts'
 import { deviceAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
+import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
@@ -64,6 +65,8 @@ export class Alarms {
   readonly #checks: readonly AlarmCheck[]
   /** One for each kind, so that many alarms of clients do not hide another one. */
   readonly #throttles: ReadonlyMap<AlarmKind, LogThrottle>
+  readonly #inherited = new InheritedAlarms()
+  #onStop = (): void => {}
   #active = new Map<string, Alarm>()
   #stopTimer = (): void => {}
 
@@ -75,6 +78,7 @@ export class Alarms {
     this.census = new Census(clock)
     node.broker.devices.observe(this.census)
     this.#checks = [
+      this.#inherited,
       new NodeAlarms(services, node.replica),
       new SlowReplicaAlarm(() => node.replica?.replicator.stats),
       new TakeoverRoomAlarm(() => node.replica?.shortage()),
@@ -104,6 +108,12 @@ export class Alarms {
 
   stop(): void {
     this.#stopTimer()
+    this.#onStop()
+  }
+
+  /** Continues the alarms of a stand-in when it ends. @param node the one that it stands in for */
+  inheritFrom(standIn: Alarms, node: string): void {
+    standIn.#onStop = () => this.#inherited.add(node, standIn.#problems(), this.#clock.now())
   }
 
   /** The current alarms, the most urgent kind first. */

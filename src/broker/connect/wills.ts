@@ -4,6 +4,7 @@ import { MqttError, Reason } from '../../base/message/reason.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Address } from '../publish/admission/address.ts'
+import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
 import type { MessagePublisher } from '../publish/admission/publishers.ts'
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import type { PublishSteps } from '../publish/publish-port.ts'
@@ -30,6 +31,7 @@ type WillParts = Pick<
   | 'pastBans'
   | 'clock'
   | 'publisherOrigins'
+  | 'permissions'
 >
 
 /** A will that is no longer in its session. */
@@ -109,7 +111,20 @@ export class Wills {
 
   /** For a will that has waited for a start or for its delay. */
   canPublish(session: Session): boolean {
-    return this.canRoute && this.#renewed.isDecided(session)
+    return this.canRoute && this.#renewed.isDecided(session) && !this.#isRefusedByOtherNode(session)
+  }
+
+  /** See `SessionPermissions.areOfOtherNode`. */
+  #isRefusedByOtherNode(session: Session): boolean {
+    const { permissions, topics } = this.#parts
+    const { admission } = this.#steps
+    const { will } = session
+    if (!permissions.areOfOtherNode || will === undefined) return false
+    const address = admission.address('will', topics.named(will.topic))
+    if (address instanceof MqttError) return false
+    const permitted = admission.publishers.offline(session).permitted()
+    const denial = publishDenial(permitted, address, publishActions(will.retain, true))
+    return (denial ?? admission.rules.withdrawal(this.#leftBy(session, will))) !== undefined
   }
 
   /** False: the node has started, and does not know the subscriptions and users of the others yet. */
@@ -119,7 +134,7 @@ export class Wills {
 
   #resumeWhenReady(restored: readonly (readonly [string, DueWill])[]): void {
     this.#parts.wheel.at(this.#parts.now() + readyCheckMs, () => {
-      if (!this.canRoute) return this.#resumeWhenReady(restored)
+      if (!this.canRoute || this.#parts.permissions.areOfOtherNode) return this.#resumeWhenReady(restored)
       for (const [key, due] of restored) this.#resume(key, due)
     })
   }

@@ -45,6 +45,7 @@ const reconnectMs = 300
  * that was replicated. So a node allows such an early claim only if it acknowledges nothing else, and its outputs wait for its lease.
  *
  * If less than half of the nodes run, the cluster may be shutting down, and every node keeps its lease.
+ * A stopped node also keeps it while settings differ, because a stand-in could then do only a part of its work.
  */
 export class FailedNodes {
   readonly #parts: FailedNodesParts
@@ -108,7 +109,8 @@ export class FailedNodes {
     const absence = this.#absences.get(node)
     if (absence === undefined) return undefined
     const nowMs = this.#parts.host.clock.now()
-    const isEarly = (isClosed || this.#hasEnded(copy, absence, askedMs)) && this.#isHalfRunning()
+    const isGone = isClosed ? !this.#parts.cluster.nodes.settingsDiffer(node) : this.#hasEnded(copy, absence, askedMs)
+    const isEarly = isGone && this.#isHalfRunning()
     // A stand-in leaves no lease when the node that runs it stops.
     const mayRestart = isClosed && nowMs < absence.sinceMs + leaseMs.stopped
     const hasFailed = isEarly || (leaseLeftMs <= 0 && !mayRestart && this.#isDead(node))

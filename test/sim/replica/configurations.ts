@@ -3,11 +3,13 @@ import { actions } from '../../../src/peers/access/rules/rules.ts'
 import { parseConfig } from '../../cluster/support/node.ts'
 import type { SimulationRandom } from '../random.ts'
 
-/** A stand-in has the configuration of the node that runs it, without listeners. With these draws it discards messages. */
-export type RiskyDraw = 'output of one node' | 'rule that one node lacks' | 'jobs beside a listener with its own log-in'
-
-/** The risky draws that the search for seeds makes. Add each one when a stand-in keeps its messages. */
-const supportedDraws: readonly RiskyDraw[] = []
+/** With these draws, a stand-in would discard messages if it simply used the configuration of the node that runs it. */
+const riskyDraws = [
+  'output of one node',
+  'rule that one node lacks',
+  'jobs beside a listener with its own log-in',
+] as const
+export type RiskyDraw = (typeof riskyDraws)[number]
 
 /** How a client logs in. */
 export interface ClientLogIn {
@@ -35,7 +37,7 @@ const password = `$6$${Buffer.alloc(12).toString('base64')}$${Buffer.alloc(64).t
 export function drawConfiguration(
   random: SimulationRandom,
   nodes: readonly string[],
-  risky = supportedDraws,
+  risky: readonly RiskyDraw[] = riskyDraws,
 ): DrawnConfiguration {
   const risk = risky.length > 0 && nodes.length > 1 && random.chance(0.5) ? random.pick(risky) : undefined
   const oddNode = random.pick(nodes)

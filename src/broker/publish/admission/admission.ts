@@ -138,6 +138,7 @@ export class Admission {
     this.authorize(ingress, this.publishers.stored(stored), address, message, (answer) => {
       const denied = this.rules.withdrawal(stored) ?? answer
       if (denied instanceof HookTimeoutError) return then('unknown')
+      if (denied && this.#parts.permissions.areOfOtherNode) return then('unknown')
       if (denied && ingress === 'delayed' && this.#lacksUser(stored)) return then('unknown')
       if (denied) this.#receipts.refuseLater(ingress, stored, message, denied)
       then(denied ? 'refused' : 'allowed')

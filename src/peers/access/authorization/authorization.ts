@@ -69,6 +69,8 @@ const sessionsPerTick = 1000
  * until its next log-in.
  */
 export class SessionPermissions {
+  /** A stand-in has users or rules that may differ from those of its node. What they refuse is not published, but kept. */
+  areOfOtherNode = false
   /** By the `authName` of listeners. */
   readonly #rules = new Map<string | undefined, RulesInUse>()
   readonly #identities: Pick<ClientIdentities, 'holderOf'>
@@ -95,7 +97,9 @@ export class SessionPermissions {
   /** @param before the permissions of the session before the reload */
   renewed(session: PeerSession, before: Rights | undefined): Rights | undefined {
     if (session.connection) return this.of(session.connection, session)
-    return before instanceof ClientPermissions && before.hasExternalRules ? before : this.#ofOffline(session)
+    if (before instanceof ClientPermissions && before.hasExternalRules) return before
+    const rights = this.#ofOffline(session)
+    return rights && this.areOfOtherNode ? queuingAll(rights) : rights
   }
 
   /** As `renewed`, but never throws: it runs while other clients are served. A failure leaves no permissions until the next log-in. */
@@ -168,6 +172,16 @@ export class SessionPermissions {
       if (next.done === true) this.#outdated = undefined
       else void next.value.rights
     }
+  }
+}
+
+/** As `untilLogIn`, but a will is published if the rights allow it. */
+function queuingAll(rights: Rights): Rights {
+  return {
+    ...untilLogIn,
+    may: (actions, topic) => rights.may(actions, topic),
+    denies: (actions, topic) => rights.denies(actions, topic),
+    publishes: (topic) => rights.publishes(topic),
   }
 }
 
