@@ -191,6 +191,7 @@ export class Broker implements BrokerSide {
       takenOver: (connection, node) => this.parts.events.takenOver(connection, `node ${node}`),
       publishWill: (session, will) => this.#wills.publish(session, will),
       canRouteWills: (session) => this.#wills.canPublish(session),
+      keepsWill: (session) => this.#wills.isRefusedByOtherNode(session),
       sessionEnded: (session) => this.#ended(session),
       redeliver: (message, options, filter, from) => this.publishing.router.redeliver(message, options, filter, from),
       deliverRetained: (session, message, delivery) =>

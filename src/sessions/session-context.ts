@@ -37,6 +37,8 @@ export interface SessionEffects {
   /** A client with the same client id has connected to another node. */
   takenOver(connection: Connection<Session>, node: string): void
   publishWill(session: Session, will: WillPacket): void
+  /** True: a stand-in cannot judge the will, which stays until its node or its client returns. Default: false. */
+  keepsWill?(session: Session): boolean
   /** False while it is not known yet which nodes have subscribers for the will, or whether its client is connected to one. */
   canRouteWills(session: Session): boolean
   /** Removes the subscriptions of a session that has ended. */

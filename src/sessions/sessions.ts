@@ -40,6 +40,8 @@ export interface SessionsOptions extends Pick<SessionContext, 'ledger' | 'slab' 
 
 /** Interval for trying again to publish wills while `canRouteWills` is false. */
 const willRetryMs = 100
+/** A whole fleet may have kept wills, for days. */
+const keptWillRetryMs = 10_000
 const maxRemovedPerTick = 1000
 /** An owner that has no sessions, so those of all users give way to it. */
 const memoryGuardOwner = '$memory'
@@ -383,14 +385,16 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   }
 
   /** The session's will is due, and waits for the next tick or for `canRouteWills`. */
-  hasDueWill({ will, willDueMs, endDueMs }: Session): boolean {
-    return will !== undefined && Math.min(willDueMs, endDueMs) <= this.now()
+  hasDueWill(session: Session): boolean {
+    const { will, willDueMs, endDueMs } = session
+    return will !== undefined && Math.min(willDueMs, endDueMs) <= this.now() && !this.effects.keepsWill?.(session)
   }
 
   timerDue(session: Session, nowMs: number): void {
     // Until wills can be routed, the will stays in the store.
     if (session.will !== undefined && !this.effects.canRouteWills(session))
       this.wheel.schedule(session, nowMs + willRetryMs)
+    else if (this.effects.keepsWill?.(session)) this.wheel.schedule(session, nowMs + keptWillRetryMs)
     else this.due(session, nowMs)
   }
 

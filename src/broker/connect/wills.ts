@@ -111,15 +111,15 @@ export class Wills {
 
   /** For a will that has waited for a start or for its delay. */
   canPublish(session: Session): boolean {
-    return this.canRoute && this.#renewed.isDecided(session) && !this.#isRefusedByOtherNode(session)
+    return this.canRoute && this.#renewed.isDecided(session)
   }
 
   /** See `SessionPermissions.areOfOtherNode`. */
-  #isRefusedByOtherNode(session: Session): boolean {
+  isRefusedByOtherNode(session: Session): boolean {
     const { permissions, topics } = this.#parts
     const { admission } = this.#steps
     const { will } = session
-    if (!permissions.areOfOtherNode || will === undefined) return false
+    if (!permissions.areOfOtherNode || will === undefined || !this.canRoute) return false
     const address = admission.address('will', topics.named(will.topic))
     if (address instanceof MqttError) return false
     const permitted = admission.publishers.offline(session).permitted()

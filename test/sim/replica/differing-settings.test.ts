@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { Alarms } from '../../../src/admin/alarms/alarms.ts'
 import { actions } from '../../../src/peers/access/rules/rules.ts'
 import { leaseMs } from '../../../src/store/replica/replicator.ts'
 import { assemblyOf, parseConfig } from '../../cluster/support/node.ts'
@@ -52,6 +53,13 @@ function start(own: object, others: object) {
   return { site, app, outputs, standIns, fail, recover, ofC }
 }
 
+function alarmsOf(broker: FleetBroker): Alarms {
+  const { outputs } = assemblyOf(broker)
+  const certificates = () => ({ listeners: { expiries: [], renewalFaults: [], lostChains: [] }, cluster: [] })
+  const { log } = broker.parts.host
+  return new Alarms({ broker, outputs, log, certificates, store: undefined, replica: undefined, cluster: undefined })
+}
+
 const ownListener = { url: 'tcp://127.0.0.1:1884', name: 'own', auth: { mosquitto: { password_file: '/passwd' } } }
 const twoLogIns = { listeners: [{ url: 'tcp://127.0.0.1:1883' }, ownListener] }
 
@@ -77,6 +85,32 @@ test.for([
   site.run(1000)
   expect(returned.texts).toEqual(texts)
   expect(app.texts.toSorted()).toEqual(['job', 'will'])
+})
+
+test.for([true, false])('a kept will does not keep its client from connecting with clean start %s', (clean) => {
+  const { site, fail } = start({}, { permissions: [forApp] })
+  site.client('c', 'lamp', { ...lampOptions, will: { topic: 'up', payload: 'will' } })
+  fail()
+  const returned = site.dial('b', 'lamp', { ...lampOptions, clean })
+  site.run(1000)
+  expect(returned.state).toBe('connected')
+})
+
+test('the alarm for a message that a stand-in has dropped outlives the stand-in', () => {
+  const limited = { limits: { queueMessages: 1 } }
+  const { site, app, standIns } = start(limited, limited)
+  site.subscribe(site.client('c', 'lamp', lampOptions), 'down')
+  site.crash('c')
+  site.run(4000)
+  const [ofHost, ofStandIn] = [alarmsOf(site.machine('a').broker), alarmsOf(standIns[0]!)]
+  const dropped = () => ofHost.read().flatMap(({ alarm, text }) => (alarm === 'dropped' ? text : []))
+  ofHost.inheritFrom(ofStandIn, 'c')
+  site.publish(app, 'down', texts)
+  expect(dropped()).toEqual([])
+  ofStandIn.stop()
+  expect(dropped()).toEqual([
+    '2 acknowledged messages dropped for client lamp (queue-full), in the stand-in for node c',
+  ])
 })
 
 test.for(['a', 'c'])('a client on node %s gets no kept message that the rules deny', (node) => {

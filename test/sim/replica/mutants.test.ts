@@ -1,5 +1,6 @@
 // @run full
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { StandInSettings } from '../../../src/node/stand-in-settings.ts'
 import { Replicator } from '../../../src/store/replica/replicator.ts'
 import { Snapshots } from '../../../src/store/replica/snapshots.ts'
 import { patch } from '../patch.ts'
@@ -58,4 +59,16 @@ test.each([
   // The bug is the cause only if the seed passes without it.
   remove()
   simulate(seed, nodes)
+})
+
+test('finds an inserted bug: a stand-in has the outputs of its host', { tags: ['full'] }, () => {
+  const run = (seed: number) => simulate(seed, ['a', 'b', 'c'], undefined, 'reject', ['output of one node'])
+  const remove = patch(StandInSettings.prototype, 'outputs', () => (ofHost) => ofHost)
+  onTestFinished(remove)
+  let seed = SEED
+  expect(() => {
+    for (; seed < 100; seed++) run(seed)
+  }).toThrow(FINDING)
+  remove()
+  run(seed)
 })
