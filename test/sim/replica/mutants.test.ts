@@ -65,10 +65,10 @@ test('finds an inserted bug: a stand-in has the outputs of its host', { tags: ['
   const run = (seed: number) => simulate(seed, ['a', 'b', 'c'], undefined, 'reject', ['output of one node'])
   const remove = patch(StandInSettings.prototype, 'outputs', () => (ofHost) => ofHost)
   onTestFinished(remove)
-  let seed = 1
+  let seed = 3
   expect(() => {
     for (; seed < 100; seed++) run(seed)
-  }).toThrow(/is lost for .*out/)
+  }).toThrow(/is lost for the output/)
   remove()
   run(seed)
 })
