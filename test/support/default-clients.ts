@@ -8,12 +8,13 @@ import { Program, Transcript } from './program.ts'
 const pahoScript = fileURLToPath(new URL('default_paho.py', import.meta.url))
 const intervalMs = 250
 /** Paho doubles its pause after each failed attempt, up to two minutes. */
-const patience = { timeout: 150_000, interval: 100 }
+export const patience = { timeout: 150_000, interval: 100 }
 
 type SessionKind = 'clean' | 'persistent'
 
 interface Client {
   readonly id: string
+  readonly topic: string
   readonly session: SessionKind
   /** Lines such as `published 7`, `received 7` and `error TEXT`. */
   readonly events: Transcript
@@ -30,12 +31,15 @@ let clientCount = 0
 export class DefaultClients {
   readonly #clients: Client[] = []
 
-  /** @param ports gives the current MQTT ports of the nodes on loopback. All clients begin at the first one. */
-  static async start(ports: () => readonly number[]): Promise<DefaultClients> {
+  /**
+   * @param ports gives the current MQTT ports of the nodes on loopback. All clients begin at the first one.
+   * @param prefix the first level of the topics
+   */
+  static async start(ports: () => readonly number[], prefix = 'defaults'): Promise<DefaultClients> {
     const clients = new DefaultClients()
     for (const startClient of [startMqttJs, startPaho])
       for (const session of ['clean', 'persistent'] as const)
-        clients.#clients.push(startClient(await startBalancer(ports), session))
+        clients.#clients.push(startClient(await startBalancer(ports), session, prefix))
     await Promise.all(clients.#clients.map(({ events }) => events.until('received')))
     return clients
   }
@@ -45,11 +49,19 @@ export class DefaultClients {
     await this.#clients.find(({ session }) => session === 'persistent')!.events.until('attempt failed')
   }
 
-  /** Checks that each client gets a new message, and that those with a persistent session miss none. Then stops them. */
-  async verify(): Promise<void> {
+  /**
+   * Checks that each client gets a new message, and that those with a persistent session miss none. Then stops them.
+   * @returns the messages that any client has got back, each as its topic, a space and its payload
+   */
+  async verify(): Promise<string[]> {
     const counts = this.#clients.map((client) => valuesOf(client, 'published').length)
     const problems = (): string[] => this.#clients.flatMap((client, at) => problemOf(client, counts[at]!) ?? [])
     await expect.poll(problems, patience).toEqual([])
+    await this.stop()
+    return this.#clients.flatMap((client) => valuesOf(client, 'received').map((number) => `${client.topic} ${number}`))
+  }
+
+  async stop(): Promise<void> {
     await Promise.all(this.#clients.map(({ stop }) => stop()))
   }
 }
@@ -70,9 +82,9 @@ function valuesOf({ events }: Client, event: 'published' | 'unsent' | 'received'
   return events.text.split('\n').flatMap((line) => (line.startsWith(event) ? line.slice(event.length + 1) : []))
 }
 
-function startMqttJs(port: number, session: SessionKind): Client {
+function startMqttJs(port: number, session: SessionKind, prefix: string): Client {
   const id = `mqttjs-${session}-${clientCount++}`
-  const topic = `defaults/${id}`
+  const topic = `${prefix}/${id}`
   const events = new Transcript()
   const client = connect(`mqtt://127.0.0.1:${port}`, { clientId: id, clean: session === 'clean' })
   let isAttempting = false
@@ -100,19 +112,20 @@ function startMqttJs(port: number, session: SessionKind): Client {
     await client.endAsync(true)
   }
   onTestFinished(stop)
-  return { id, session, events, stop }
+  return { id, topic, session, events, stop }
 }
 
-function startPaho(port: number, session: SessionKind): Client {
+function startPaho(port: number, session: SessionKind, prefix: string): Client {
   const id = `paho-${session}-${clientCount++}`
-  const program = new Program('/usr/bin/python3', [pahoScript, String(port), id, session, String(intervalMs)])
+  const topic = `${prefix}/${id}`
+  const program = new Program('/usr/bin/python3', [pahoScript, String(port), id, session, String(intervalMs), topic])
   void program.ended().then(({ code, err }) => program.out.add(`error exit ${code}: ${JSON.stringify(err)}\n`))
-  return { id, session, events: program.out, stop: () => program.kill() }
+  return { id, topic, session, events: program.out, stop: () => program.kill() }
 }
 
 /** Paho knows only one address, so a load balancer passes each connection to the next node. It never retries. @returns its port */
-async function startBalancer(ports: () => readonly number[]): Promise<number> {
-  let turn = 0
+export async function startBalancer(ports: () => readonly number[], first = 0): Promise<number> {
+  let turn = first
   const server = createServer((client) => {
     const targets = ports()
     const node = connectSocket(targets[turn++ % targets.length]!, '127.0.0.1')

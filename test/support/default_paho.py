@@ -1,6 +1,6 @@
 """The Paho client of default-clients.ts. Only the library reconnects.
 
-usage: default_paho.py PORT CLIENT_ID clean|persistent INTERVAL_MS
+usage: default_paho.py PORT CLIENT_ID clean|persistent INTERVAL_MS TOPIC
 """
 import itertools
 import os
@@ -11,7 +11,7 @@ import time
 import paho.mqtt.client as paho
 
 port, client_id, is_clean, interval_ms = int(sys.argv[1]), sys.argv[2], sys.argv[3] == "clean", int(sys.argv[4])
-topic = f"defaults/{client_id}"
+topic = sys.argv[5]
 subscribed = threading.Event()
 
 

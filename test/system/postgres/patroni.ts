@@ -74,30 +74,35 @@ export class Patroni {
   }
 
   #startMember(port: number): void {
-    const patroni = unprivileged('patroni', [`${port}.yaml`], this.#folder)
-    // The server outlives Patroni. This shell ends it without a checkpoint when its input closes, also if the test is killed.
-    const script = `read -r _; read -r pid <${port}/postmaster.pid && kill -QUIT "\${pid#-}"`
-    const guard = spawn('sh', ['-c', script], {
-      cwd: this.#folder,
-      stdio: ['pipe', 'ignore', 'ignore'],
-      detached: true,
-    })
-    const ended = once(guard, 'exit')
-    const kill = async (): Promise<void> => {
-      if (guard.stdin.writableEnded) return
-      patroni.signal('SIGKILL')
-      guard.stdin.end()
-      await Promise.all([ended, patroni.code])
-    }
-    this.#kills.set(port, kill)
-    // A server that is starting has no process id file yet, so Patroni itself stops it.
-    onTestFinished(async () => {
-      if (guard.stdin.writableEnded) return
-      patroni.signal('SIGTERM')
-      guard.stdin.end()
-      await Promise.all([ended, patroni.code])
-    })
+    this.#kills.set(port, startPatroni(this.#folder, `${port}`))
   }
+}
+
+/** Starts a member with the file `NAME.yaml` and the data directory `NAME`. @returns a function that kills it and its server */
+export function startPatroni(folder: string, name: string): () => Promise<void> {
+  const patroni = unprivileged('patroni', [`${name}.yaml`], folder)
+  // The server outlives Patroni. This shell ends it without a checkpoint when its input closes, also if the test is killed.
+  const script = `read -r _; read -r pid <${name}/postmaster.pid && kill -QUIT "\${pid#-}"`
+  const guard = spawn('sh', ['-c', script], {
+    cwd: folder,
+    stdio: ['pipe', 'ignore', 'ignore'],
+    detached: true,
+  })
+  const ended = once(guard, 'exit')
+  const kill = async (): Promise<void> => {
+    if (guard.stdin.writableEnded) return
+    patroni.signal('SIGKILL')
+    guard.stdin.end()
+    await Promise.all([ended, patroni.code])
+  }
+  // A server that is starting has no process id file yet, so Patroni itself stops it.
+  onTestFinished(async () => {
+    if (guard.stdin.writableEnded) return
+    patroni.signal('SIGTERM')
+    guard.stdin.end()
+    await Promise.all([ended, patroni.code])
+  })
+  return kill
 }
 
 function configOf(data: string, port: number, apiPort: number, etcd: string): object {

@@ -5,15 +5,13 @@ import { Load } from '../../support/load.ts'
 
 // Faults of a cluster of three processes under load: after recovery, no acknowledged message is lost.
 
-async function underLoad(
-  causeFault: (cluster: Cluster, load: Load, clients: DefaultClients) => Promise<void>,
-): Promise<void> {
+async function underLoad(causeFault: (cluster: Cluster, load: Load) => Promise<void>): Promise<void> {
   const cluster = await Cluster.start(['a', 'b', 'c'])
   const clients = await DefaultClients.start(() => cluster.nodes.map(({ ports }) => ports.client))
   const load = await Load.start(cluster.nodes)
   try {
     await load.untilAcknowledged(300)
-    await causeFault(cluster, load, clients)
+    await causeFault(cluster, load)
     await cluster.untilConnected()
     await load.untilAcknowledged(300)
     expect(await load.findErrors()).toEqual([])
@@ -55,17 +53,5 @@ test('SIGSTOP of a node until the others consider it dead, then SIGCONT', { tags
       .until('without b', ({ nodes }) => nodes.some(({ node, handoff }) => node === 'b' && handoff))
     await load.untilAcknowledged(200)
     stopped.thaw()
-  }),
-)
-
-test('rolling restart', { timeout: 600_000 }, () =>
-  underLoad(async (cluster, load, clients) => {
-    for (const node of cluster.nodes) {
-      await node.stop()
-      await clients.untilAttemptFailed()
-      await load.untilAcknowledged(100)
-      await node.start()
-      await cluster.untilConnected()
-    }
   }),
 )
