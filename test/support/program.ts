@@ -20,7 +20,7 @@ while read -r what pid; do
     end) running="\${running%% $pid *} \${running#* $pid }" ;;
   esac
 done
-for pid in $running; do kill -9 -- "$pid"; done 2>/dev/null`
+for pid in $running; do kill -s KILL -- "$pid"; done 2>/dev/null`
 let cleanupPipe: Socket | undefined
 
 function reportToCleanup(what: 'start' | 'end', pid: number): void {
