@@ -14,7 +14,7 @@ export const pause = (): Promise<void> => delay(3000)
 export class Machine extends Node {
   readonly file = `${this.data}.yaml`
   readonly programs: Program[] = []
-  #settings: object = { temporaryRefusals: 'close' }
+  #settings: object = {}
   readonly #prefixes: string[] = []
 
   override start(): Promise<void> {
