@@ -1,10 +1,17 @@
 import type { Host, Net } from '../../base/host.ts'
-import type { Copy, CopyState, FinalCommit, ReplicaDatabase } from '../../store/replica/database.ts'
+import {
+  bytesOf,
+  type Copy,
+  type CopyState,
+  type FinalCommit,
+  type ReplicaDatabase,
+} from '../../store/replica/database.ts'
 import { leaseMs, type Replicator } from '../../store/replica/replicator.ts'
 import type { ClusterNode } from '../cluster.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { conditionOf } from './copy-condition.ts'
 import { FailedNodes, type NodeFailure } from './failed-nodes.ts'
+import { hasWarmCopy } from './successor-keys.ts'
 import type { TakeoverRoom } from './takeover-room.ts'
 import type { Tunnels } from './tunnels.ts'
 
@@ -61,6 +68,8 @@ const retryMs = 2000
 const declinedMs = 2000
 /** The other nodes leave a failed one to its successor for this time. */
 const successorMs = 1000
+/** A successor with a warm copy also gets the time that another node would need to fetch the store. */
+const fetchTime = { leastMs: 300, mostMs: 5000, bytesPerMs: 125_000 }
 /** A node that returns within this time finds its data where it was. A supervisor restarts a crashed process sooner than a machine boots. */
 const restartMs = { stopped: leaseMs.stopped, crashed: 10_000 }
 /** An empty stand-in stays for this time, so that a node that only restarts does not leave the cluster. */
@@ -162,7 +171,8 @@ export class Failover {
   #checkCopy(failure: NodeFailure): void {
     const { cluster, database, host, room, successorOf } = this.#parts
     const { node, sinceMs, finalCommit } = failure
-    const hasOtherSuccessor = cluster.nodes.drainTargets().includes(successorOf?.(node) ?? cluster.node)
+    const successor = successorOf?.(node) ?? cluster.node
+    const hasOtherSuccessor = cluster.nodes.drainTargets().includes(successor)
     if (hasOtherSuccessor && host.clock.now() < sinceMs + successorMs) return
     database.read(node, (_fault, copy) => {
       if (copy === undefined || !this.#mayTakeOver(node) || !this.#failedNodes.isStillFailed(failure)) return
@@ -174,6 +184,8 @@ export class Failover {
           { copy: condition },
           'a failed node is not taken over, because its replica may lack messages',
         )
+      const isWarmElsewhere = hasOtherSuccessor && hasWarmCopy(cluster, successor, node)
+      if (isWarmElsewhere && host.clock.now() < sinceMs + successorMs + fetchMsOf(copy)) return
       const { disk: missingSpaceBytes, memory: missingMemoryBytes } = room.missingFor(copy)
       if (missingSpaceBytes > 0)
         this.#decline(copy, { missingSpaceBytes }, 'this node has too little disk space to take over a failed node')
@@ -242,6 +254,10 @@ export class Failover {
     const isStarting = [...this.standIns.values()].some(({ cluster }) => cluster === undefined)
     this.#parts.replicator.renewLease(isStarting ? leaseMs.starting : leaseMs.serving)
   }
+}
+
+function fetchMsOf({ files }: Copy): number {
+  return Math.min(fetchTime.mostMs, fetchTime.leastMs + bytesOf(files) / fetchTime.bytesPerMs)
 }
 
 function reachesAll(cluster: ClusterNode): boolean {

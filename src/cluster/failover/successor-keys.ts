@@ -43,7 +43,11 @@ export function successorOf(cluster: ClusterNode, node: NodeId): NodeId | undefi
 export function successorStatus(cluster: ClusterNode, node: NodeId): { node: NodeId; ready: boolean } | undefined {
   const successor = valueOf(cluster, node, successorKey) > 0 ? successorOf(cluster, node) : undefined
   if (successor === undefined) return undefined
-  return { node: successor, ready: valueOf(cluster, successor, warmKey(node)) > 0 }
+  return { node: successor, ready: hasWarmCopy(cluster, successor, node) }
+}
+
+export function hasWarmCopy(cluster: ClusterNode, successor: NodeId, node: NodeId): boolean {
+  return valueOf(cluster, successor, warmKey(node)) > 0
 }
 
 function valueOf({ node: self, gossip }: ClusterNode, node: NodeId, key: string): number {

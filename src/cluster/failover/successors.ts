@@ -35,9 +35,16 @@ export class Successors {
     const wanted = others.filter((node) => (chosenBy(cluster, node) ?? membersAfter(cluster, node)[0]) === cluster.node)
     warm.update(wanted, others)
     for (const node of new Set([...others, ...this.#availableMs.keys()]))
-      this.#announce(warmKey(node), Number(warm.isReady(node) && room.hasMemoryFor(node)))
+      this.#announce(warmKey(node), Number(this.#isWarm(node) && room.hasMemoryFor(node)))
     const chosen = this.#choose(others)
     this.#announce(successorKey, chosen === undefined ? 0 : successorValue(chosen))
+  }
+
+  /** The copy of a failed node is not ready while its end is fetched or its stand-in starts, but must keep the first claim. */
+  #isWarm(node: NodeId): boolean {
+    const { cluster, warm } = this.#parts
+    const isAbsent = cluster.isMember(node) && !cluster.nodes.isReachable(node)
+    return warm.isReady(node) || (isAbsent && cluster.gossip.own.get(warmKey(node)) > 0)
   }
 
   #choose(others: readonly NodeId[]): NodeId | undefined {

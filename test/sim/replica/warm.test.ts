@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { bytesOf } from '../../../src/store/replica/database.ts'
+import { pause } from '../../../src/store/replica/procedure.ts'
 import { Deployment } from './deployment.ts'
 import { storeFiles } from './folders.ts'
 import { ReplicatedMachine } from './machine.ts'
@@ -72,6 +73,23 @@ test('each node is the successor of one other, and fetches almost nothing at a t
   site.takeOver()
   expect([site.standIn, site.warmFiles('c')]).toEqual(['b', []])
   expect(site.fetchedShare('b')).toBeLessThan(0.01)
+  site.expectAllMessages()
+})
+
+test.each([
+  [1200, 'b'],
+  [1700, 'c'],
+])('if the node with the warm copy needs %i ms for its claim, %s takes over', (delayMs, expected) => {
+  const site = new Site()
+  const { warm, process } = site.b
+  const lend = warm.lend.bind(warm)
+  warm.lend = function* (node) {
+    const files = yield* lend(node)
+    yield* pause(process, delayMs)
+    return files
+  }
+  site.takeOver()
+  expect(site.standIn).toBe(expected)
   site.expectAllMessages()
 })
 
