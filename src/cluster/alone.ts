@@ -26,7 +26,9 @@ export const alone: Cluster = {
   missedBy: () => undefined,
   nodes: { isDraining: () => false },
   leases: { risk: () => undefined, awaitsEvicted: () => false },
+  inventory: { announcedBy: () => [] },
   handover: {
+    awaitsOwners: false,
     began() {},
     ended() {},
     isHidden: () => false,

@@ -182,7 +182,7 @@ export class Drain {
 
   /** @returns whether something is left */
   #handOverState(nowMs: number): boolean {
-    const { drainables, targets } = this.#parts
+    const { drainables, targets, transfers } = this.#parts
     const nodes = targets()
     for (const [at, state] of drainables.entries()) {
       state.handOver(nodes)
@@ -190,6 +190,8 @@ export class Drain {
       if (left < (this.#stateLeft[at] ?? 0)) this.#progressMs = nowMs
       this.#stateLeft[at] = left
     }
+    const isBusy = transfers().leaving > 0 || drainables.some((state) => state.isCopying?.())
+    for (const state of drainables) state.setBusy?.(isBusy)
     return this.#stateLeft.some((left) => left > 0)
   }
 

@@ -263,6 +263,11 @@ export class Handover implements ClusterModule {
     else if (!this.#importer.request(request.clientId, best, waiting)) this.#retryLater(waiting)
   }
 
+  /** Whether a client is refused while the node with its persistent session is unreachable. */
+  get awaitsOwners(): boolean {
+    return this.#parts.absentOwner === 'wait'
+  }
+
   #decideWithoutClaim(waiting: WaitingClient): void {
     const { absentOwner, claims, endedSessions, epochs, missedMoves } = this.#parts
     const { request, decide } = waiting

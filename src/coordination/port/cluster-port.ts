@@ -193,6 +193,10 @@ export interface Drainable {
   left(): number
   /** Called at each tick of a drain. @param targets the reachable nodes that are not drained; may be empty */
   handOver(targets: readonly string[]): void
+  /** Whether it is sending data that can fill the links and keep the stores busy. */
+  isCopying?(): boolean
+  /** Called after each round of `handOver`, with whether sessions or such data are being sent. */
+  setBusy?(isBusy: boolean): void
   /** What is left, for the operator. */
   describe(): string[]
   /** What is given up if the node is removed without a drain, unless `Inventory` counts it by itself. Called once a second. */
@@ -205,6 +209,8 @@ export interface Cluster {
   readonly alone: boolean
   /** A member that was started without its cluster options. */
   readonly isIsolated?: boolean
+  /** What a node has last reported to store. */
+  readonly inventory: { announcedBy(node: string): Holding[] }
   /** Random, and the same on all nodes. Empty without a cluster. */
   readonly id: string
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */
@@ -259,6 +265,8 @@ export interface Cluster {
     awaitsEvicted(): boolean
   }
   readonly handover: {
+    /** A client is refused while the node with its persistent session is unreachable. */
+    readonly awaitsOwners: boolean
     /** A session has begun on this node, or was restored. */
     began(session: Session): void
     ended(session: Session): void

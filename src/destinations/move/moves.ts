@@ -58,6 +58,7 @@ export class Moves {
     cluster.onDrain({
       left: () => this.#left(),
       handOver: (targets) => this.#handOver(targets),
+      isCopying: () => this.#departures.size > 0,
       describe: () => this.#describe(),
       holdings: () => this.#movable().map(([, hosted]) => holdingOf(hosted)),
     })
@@ -146,7 +147,16 @@ export class Moves {
 
   #handOver(targets: readonly string[]): void {
     this.#drainTargets = targets.filter((node) => this.reaches(node))
-    for (const [, hosted] of this.#movable()) {
+    const all = this.#movable().map(([, hosted]) => hosted)
+    this.#beginEach(all.filter((hosted) => !isLarge(hosted)))
+    // Consumers get nothing during a cut, each step of which would wait behind the batches of a large copy.
+    const isFirstTryOfSmall = ({ hosted }: DestinationDeparture): boolean =>
+      !isLarge(hosted) && !this.#failures.has(hosted)
+    if (![...this.#departures.values()].some(isFirstTryOfSmall)) this.#beginEach(all.filter(isLarge))
+  }
+
+  #beginEach(destinations: readonly HostedDestination[]): void {
+    for (const hosted of destinations) {
       if (this.#departures.size >= maxDepartures) return
       const node = this.#mayBegin(hosted, retryMs.drain) ? this.#targetOf(hosted) : undefined
       if (node !== undefined) this.#begin(hosted, node, true)

@@ -7,7 +7,7 @@ import type { Table } from '../../../store/tables/table.ts'
 import { NodeCalls } from '../node-calls.ts'
 import { type BatchCall, batchCodec, TransferAnswer, type TransferBatch, transferCall } from './batch.ts'
 import { BatchReceiver, type TransferParts } from './batch-receiver.ts'
-import { movableHoldings, type MovableState, type MovableItem } from './movable.ts'
+import { movableHoldings, MovableKind, type MovableState, type MovableItem } from './movable.ts'
 import { writing } from '../wire/fields.ts'
 
 /** Where one kind of state goes. */
@@ -61,6 +61,7 @@ export class StateTransfer implements Drainable {
   /** The transfer waits for the store or for an answer. */
   #isBusy = false
   #isClosing = false
+  #holdsDelayed = true
   #batchNumber = 0
 
   constructor(parts: TransferParts) {
@@ -104,6 +105,16 @@ export class StateTransfer implements Drainable {
     this.#drain = { targets, tickMs: this.#parts.clock.now() }
     this.#receiver.askSoon()
     this.#step()
+  }
+
+  /**
+   * Delayed messages move last, and are published here until then. No node publishes those of an open batch, and the receiver would
+   * take the time that a batch waits behind other data for a difference of the clocks.
+   */
+  setBusy(isBusy: boolean): void {
+    const isReleased = this.#holdsDelayed && !isBusy
+    this.#holdsDelayed = isBusy
+    if (isReleased) this.#step()
   }
 
   describe(): string[] {
@@ -164,6 +175,7 @@ export class StateTransfer implements Drainable {
     const targets = this.#targets()
     if (targets.length === 0) return
     for (const [kind, route] of [...this.#routes].sort(([a], [b]) => a - b)) {
+      if (kind === MovableKind.delayed && this.#holdsDelayed) continue
       if (route.retryMs > this.#parts.clock.now() || this.#kinds.get(kind)!.left() === 0) continue
       if (route.target === undefined || !targets.includes(route.target)) route.target = targets[0]!
       const { batch } = this.#pack(kind, route.target)
