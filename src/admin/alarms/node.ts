@@ -1,6 +1,7 @@
 import { stepTexts } from '../../peers/limits/memory.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import { storedPeers } from '../../cluster/tables.ts'
+import type { Cluster } from '../../coordination/port/cluster-port.ts'
 import type { ReplicaControl } from '../routes/replica.ts'
 import { isUnreachable } from '../cluster/control.ts'
 import { copyAdvice } from '../cluster/copy-advice.ts'
@@ -92,8 +93,23 @@ export class NodeAlarms {
     const remedy = this.#services.cluster.isIsolated
       ? 'this node was started without its cluster: restart it with its cluster options; to run alone: godwit cluster evict NODE'
       : 'start it, or check the network; if it will not come back: godwit cluster evict NODE'
-    return { alarm: 'node-down', names: { node }, text, remedy }
+    const cause: AlarmCause = { alarm: 'node-down', names: { node }, text, remedy }
+    return withWaitingDevices(cause, node, this.#services.cluster)
   }
+}
+
+/** Adds what waits for a node that no other one takes over. The counts are those of its last report. */
+function withWaitingDevices(cause: AlarmCause, node: string, { inventory, handover }: Cluster): AlarmCause {
+  const counts = new Map(inventory.announcedBy(node).map(({ kind, count }) => [kind, count]))
+  const devices = handover.awaitsOwners ? counts.get('sessions') : undefined
+  const wills = counts.get('wills')
+  let { text, remedy } = cause
+  if (devices) {
+    text += `; ${counted(devices, 'device')} with a persistent session on it cannot connect without a clean start`
+    remedy += '; after an eviction, its devices get new sessions; with a replica, other nodes take the sessions over'
+  }
+  if (wills) text += `; ${counted(wills, 'will')} cannot be published until it returns`
+  return { ...cause, text, remedy }
 }
 
 function* replicaProblems({ replicator }: ReplicaControl): Generator<AlarmCause> {

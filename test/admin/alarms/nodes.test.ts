@@ -17,6 +17,28 @@ test('a node that is down raises the alarm only after 10 seconds', () => {
   expect(counts).toEqual([0, 0, 1])
 })
 
+test.each([
+  ['wait', '; 2 devices with a persistent session on it cannot connect without a clean start'],
+  ['fresh', ''],
+] as const)(
+  'without a replica, the alarm counts the devices and wills that wait; absentOwner: %s',
+  (absentOwner, devices) => {
+    const cluster = new TestCluster(['a', 'b'], { settings: { absentOwner } })
+    for (const id of ['valve', 'pump']) cluster.persistentSubscriber('b', id, 't')
+    cluster.persistentSubscriber('a', 'elsewhere', 't')
+    cluster.client('b', 'clean', { will: { topic: 'state', payload: 'gone' } })
+    cluster.run(3000)
+    cluster.crash('b')
+    cluster.run(3000)
+    const alarms = new NodeAlarms(cluster.machine('a').broker.parts, undefined)
+    const [alarm] = [0, 10_000].flatMap((nowMs) => [...alarms.problems(nowMs, cluster.node('a').status())])
+    expect(alarm!.text).toBe(
+      `node b is not reachable, with 0 messages waiting for it${devices}; 1 will cannot be published until it returns`,
+    )
+    expect(alarm!.remedy.includes('evict NODE; after an eviction, its devices get new sessions')).toBe(devices !== '')
+  },
+)
+
 test('a stand-in raises the alarm only when it lasts longer than a restart', () => {
   const replica = { replicator: { stats: { state: 'replicating' } } } as ReplicaControl
   const alarms = new NodeAlarms(new TestCluster(['a']).machine('a').broker.parts, replica)
