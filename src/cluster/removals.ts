@@ -2,6 +2,7 @@ import type { QueueLoss } from './forwarding/stream.ts'
 import type { Log } from '../base/host.ts'
 import type { ClusterNode } from './cluster.ts'
 import type { LostNodes } from './failover/lost-nodes.ts'
+import { EvictedSubscribers } from './forwarding/evicted-subscribers.ts'
 import type { EvictedSenders } from './handover/evicted-senders.ts'
 import type { PeerAddresses } from './peer-addresses.ts'
 import type { TableChanges } from './table-changes.ts'
@@ -18,6 +19,7 @@ export interface RemovalParts {
     | 'persistedTables'
     | 'forwarding'
     | 'lostRelays'
+    | 'lostSubscribers'
     | 'retained'
   >
   readonly tableChanges: TableChanges
@@ -27,7 +29,7 @@ export interface RemovalParts {
   readonly log: Log
 }
 
-/** Discards everything that is kept for, or known of, a node that has left or was evicted. */
+/** Forgets a node that has left or was evicted, and empties the queue for it. */
 export class NodeRemovals {
   readonly lostNodes: LostNodes
   readonly #parts: RemovalParts
@@ -57,7 +59,8 @@ export class NodeRemovals {
     const { cluster, evictedSenders } = this.#parts
     // Each start learns of recent evictions again.
     if (cluster.persistedTables.has(node) || cluster.nodes.hasTable(node)) evictedSenders.add(node)
-    return this.#forget(node, incarnation)
+    const isAwaited = (cluster.forwarding.findQueue(node)?.messages ?? 0) > 0
+    return this.#forget(node, incarnation, isAwaited ? new EvictedSubscribers(node, cluster) : undefined)
   }
 
   /** Stops waiting for evicted nodes that have returned or are overdue. */
@@ -73,14 +76,14 @@ export class NodeRemovals {
     }
   }
 
-  #forget(node: NodeId, incarnation: number): QueueLoss {
+  #forget(node: NodeId, incarnation: number, subscribers?: EvictedSubscribers): QueueLoss {
     const { cluster, tableChanges, addresses, evictedSenders, log } = this.#parts
     const { links, membership, nodes, forwarding } = cluster
     cluster.lostRelays.copyLost(node, undefined)
     const unknown = [...links.linked()].find(
       (other) => other !== node && !membership.isEvicted(other) && !nodes.isCurrent(other),
     )
-    const discarded = forwarding.evict(node, unknown)
+    const discarded = forwarding.evict(node, unknown, subscribers)
     const { messages } = discarded
     if (messages > 0) log.warn({ node, messages }, 'discarded the queue for a removed node')
     if (!evictedSenders.has(node)) forwarding.forgetReceived(node)

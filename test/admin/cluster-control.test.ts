@@ -53,6 +53,7 @@ describe('a cluster of three nodes', () => {
       clients: 1,
       sessions: 1,
       evicted: 0,
+      keptAtEvictions: 0,
       unserved: 0,
       merged: { sessions: 0, messages: 0 },
       lost: { offline: 1 },
@@ -125,8 +126,7 @@ describe('a cluster of three nodes', () => {
     testCluster.until(() => testCluster.node('a').membership.state('c') === 'dead')
     testCluster.publish(testCluster.client('a', 'publisher'), 'demo/a', ['1', '2', '3'])
     const lost = control.evict('c')
-    expect(lost.messages).toBe(3)
-    expect(lost.bytes).toBeGreaterThan(0)
+    expect([lost, control.status().keptAtEvictions]).toEqual([{ messages: 0, bytes: 0 }, 3])
     testCluster.run(1000)
     for (const name of ['a', 'b'])
       expect(

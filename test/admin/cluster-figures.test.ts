@@ -60,7 +60,7 @@ test.each([
   [['queue', 'group'], 'new member', 0],
   [['session', 'group'], 'new member', 3],
   [['group', 'second group'], 'new member', 3],
-])('an eviction of a node with %j, after "%s", drops %i of 3 messages', (kinds, event, dropped) => {
+])('an eviction of a node with %j, after "%s", keeps %i of 3 messages for subscribers', (kinds, event, orphans) => {
   const cluster = new DestinationCluster('ab')
   for (const kind of kinds) subscribers[kind]!(cluster)
   lose(cluster, 'b')
@@ -73,27 +73,30 @@ test.each([
   let alarmed = 0
   forwarding.ledger.onLoss = () => alarmed++
   const { messages } = controlOf(cluster, 'a').evict('b')
-  expect([messages, statusOf(cluster, 'a').evicted, alarmed]).toEqual([dropped, dropped, dropped])
+  expect([messages, statusOf(cluster, 'a').evicted, alarmed]).toEqual([0, 0, 0])
+  expect(statusOf(cluster, 'a').keptAtEvictions).toBe(orphans)
   const kept = kinds.filter((kind) => /^(queue|stream)/.test(kind))
   expect(cluster.machine('a').broker.parts.absentDestinations.pending).toBe(3 * kept.length)
   cluster.audit()
 })
 
-test('evict reports the losses of all nodes, and what the lost node has stored', async () => {
+test('evict reports what all nodes keep, and what the lost node has stored', async () => {
   const cluster = new DestinationCluster('abc')
   subscribers.session!(cluster)
   cluster.send('a', ['stored'])
   lose(cluster, 'b')
   cluster.send('c', ['1', '2'])
+  cluster.send('a', ['3'])
   cluster.run(1500)
   const call = (_route: unknown, { node }: { node: string }) => Promise.resolve(statusOf(cluster, node))
   const lossesElsewhere = await watchLosses({ call } as never, statusOf(cluster, 'a').nodes, 'b')
-  const control = controlOf(cluster, 'a')
-  const answer = { node: 'b', givenUp: [...control.inventory!('b')], lost: control.evict('b') }
+  const route = clusterRoutes(controlOf(cluster, 'a')).find(({ path }) => path === '/v1/cluster/evict')!
+  const answer = route.handle({ body: { node: 'b' } } as never) as Parameters<typeof evictionLines>[0]
   const losses = lossesElsewhere()
   cluster.run(2000)
-  expect(evictionLines(answer, 'a', await losses).slice(0, 2)).toEqual([
-    'b was evicted; 2 messages dropped from the queues for it (2 on c)',
+  expect(evictionLines(answer, 'a', await losses).slice(0, 3)).toEqual([
+    'b was evicted; 3 messages kept for its subscribers (1 on a, 2 on c), and 0 messages dropped from the queues for it',
+    expect.stringContaining('becomes a dead letter'),
     'given up with its data directory: 1 persistent session, 1 message queued for sessions',
   ])
 })

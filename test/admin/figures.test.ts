@@ -224,7 +224,6 @@ const events: [name: string, startCluster: () => TestCluster, event: Event, expe
       ...everywhere('s', 'the stream s is configured, but no node has it: godwit status shows why'),
       ...withoutB,
       'ls s': '',
-      dropped: 12,
     },
   ],
   [
@@ -242,8 +241,7 @@ const events: [name: string, startCluster: () => TestCluster, event: Event, expe
       'ls q': '12, 12 earlier',
       'show q': '12 and 12 on c',
       'lag ps': '20',
-      queued: 12,
-      dropped: 12,
+      queued: 24,
     },
   ],
 ]

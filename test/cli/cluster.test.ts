@@ -159,7 +159,7 @@ describe('commands that may lose data ask first', () => {
 
   test('names what would be lost', async () => {
     expect((await cluster(['evict', 'c'], { terminal: true, input: 'n\n' })).err).toBe(
-      'c is dead. Evict it, and drop the 1,200 messages (96.0 KiB) that wait for it here, except those for queues and streams? [y/N] error: cancelled, nothing was changed\n',
+      'c is dead, with 1,200 messages (96.0 KiB) waiting for it here. Evict it, and give up what it stores? [y/N] error: cancelled, nothing was changed\n',
     )
     expect((await cluster(['leave'], { terminal: true, input: 'n\n' })).err).toBe(
       '3 sessions with 40 messages are on this node and would not be available; 1200 messages for c are stored here and might not be delivered; to move them first, use drain. Leave anyway? [y/N] error: cancelled, nothing was changed\n',

@@ -267,14 +267,14 @@ describe('a will that becomes due at a start', () => {
   })
 })
 
-test('an evicted node loses the messages that waited for it, and returns as a new node', () => {
+test('an evicted node returns as a new node, and its session gets the messages that waited for it', () => {
   const cluster = new TestCluster(['a', 'b', 'c'])
   cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.crash('b')
   cluster.run(3000)
   const publisher = cluster.client('a', 'p')
   cluster.publish(publisher, 't', numbers(3))
-  expect(cluster.node('a').evict('b').messages).toBe(3)
+  expect(cluster.node('a').evict('b').messages).toBe(0)
   cluster.run(2000)
   for (const node of ['a', 'c'])
     expect(
@@ -290,8 +290,8 @@ test('an evicted node loses the messages that waited for it, and returns as a ne
   cluster.run(500)
   cluster.publish(publisher, 't', ['again'])
   const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
-  cluster.run(100)
-  expect(persistentSubscriber.texts).toEqual(['again'])
+  cluster.run(2000)
+  expect(persistentSubscriber.texts).toEqual(['again', ...numbers(3)])
   cluster.audit()
 })
 
@@ -313,7 +313,7 @@ test('a node that was already down when this one started can be evicted', () => 
   const publisher = cluster.client('a', 'p')
   cluster.publish(publisher, 't', numbers(3))
   expect(b()).toMatchObject({ state: 'dead', queueMessages: 3, handoff: true })
-  expect(cluster.node('a').evict('b').messages).toBe(3)
+  expect(cluster.node('a').evict('b').messages).toBe(0)
   expect(b()).toBeUndefined()
   cluster.publish(publisher, 't', ['nobody'])
   expect(publisher.acked.at(-1)?.reason).toBe(0x10)
@@ -321,7 +321,7 @@ test('a node that was already down when this one started can be evicted', () => 
   expect(client.present).toBe(false)
 })
 
-test('messages that were settled before are not counted again as evicted', () => {
+test('messages that were settled before are not kept by an eviction', () => {
   const cluster = new TestCluster(['a', 'b'])
   cluster.persistentSubscriber('b', 's', 't').disconnect()
   cluster.crash('b')
@@ -332,8 +332,8 @@ test('messages that were settled before are not counted again as evicted', () =>
   cluster.until(() => publisher.hasAck(shortLived))
   cluster.publish(publisher, 't', ['last'])
   cluster.run(3000)
-  expect(cluster.node('a').evict('b').messages).toBe(2)
-  expect(cluster.node('a').forwarding.evicted).toBe(2)
+  expect(cluster.node('a').evict('b').messages).toBe(0)
+  expect(cluster.node('a').lostSubscribers.keptAtEvictions).toBe(2)
 })
 
 test('after an eviction, a node with an empty folder can take the name', () => {
@@ -349,7 +349,7 @@ test('after an eviction, a node with an empty folder can take the name', () => {
   cluster.restart('b')
   cluster.until(() => [...cluster.node('a').reachable()].includes('b'))
   cluster.run(500)
-  // Nothing of the old node remains: neither its session, nor the data that the others have sent it.
+  // The session of the old node is gone.
   const persistentSubscriber = cluster.client('b', 's', { clean: false, expirySeconds: 1000 })
   cluster.run(100)
   expect(persistentSubscriber.present).toBe(false)

@@ -64,7 +64,7 @@ describe.each([queue, stream])('an eviction keeps the messages that wait for %s'
     cluster.send('a', ['0'])
     cluster.send('a', ['for the session'], undefined, 'u')
     cluster.send('a', ['1'], undefined, address)
-    expect(cluster.node('a').evict('b').messages).toBe(1)
+    expect(cluster.node('a').evict('b').messages).toBe(0)
     expect(cluster.send('a', ['refused'])).toEqual([0x97])
     cluster.powerCycle('a')
     cluster.restart('b')

@@ -43,6 +43,7 @@ const status = z.object({
   clients: int,
   sessions: int,
   evicted: int.describe('Messages that were dropped with removed nodes.'),
+  keptAtEvictions: int.optional().describe('Messages that were kept for the subscribers of evicted nodes.'),
   unserved: int.describe('Dropped messages for shared subscriptions without a member.'),
   lost: z.record(z.string(), int),
   merged: volume,
@@ -78,6 +79,9 @@ const leftBehind = volume.extend({ waiting: z.array(queue) }).describe('What is 
 const evicted = z
   .object({ messages: int, bytes: int })
   .describe('Messages that waited on the answering node, and that at least one recipient does not get.')
+const kept = int
+  .optional()
+  .describe('Messages that the answering node keeps for sessions and shared subscriptions, unless there are none.')
 
 const givenUp = z.object({
   kind: z.enum(holdingKinds),
@@ -137,10 +141,10 @@ export const clusterContract = contractOf(paths.cluster, () => ({
   },
   evict: {
     summary:
-      'Removes a lost node from the cluster, and drops the messages queued for it, except those for queues and streams, and for shared subscriptions with another member',
+      'Removes a lost node from the cluster, and keeps the messages queued for it until their recipients return or they become dead letters',
     scope: 'admin',
     body: z.strictObject({ node: z.string().min(1).max(255) }),
-    answer: z.object({ node: z.string(), lost: evicted, givenUp: allGivenUp }),
+    answer: z.object({ node: z.string(), lost: evicted, kept, givenUp: allGivenUp }),
   },
 }))
 

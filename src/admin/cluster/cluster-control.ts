@@ -59,6 +59,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       clients: sessions.online,
       sessions: sessions.size,
       evicted: cluster.forwarding.evicted,
+      keptAtEvictions: cluster.lostSubscribers.keptAtEvictions,
       unserved: cluster.forwarding.unserved,
       lost: withoutZeros(cluster.forwarding.ledger.lost),
       merged: { sessions: cluster.handover.counts.merged, messages: cluster.handover.counts.mergedMessages },

@@ -16,7 +16,7 @@ export interface ClusterControl {
   drain(clientsPerSecond: number): Promise<DrainReport>
   /** Where clients of each other node that accepts clients connect; undefined: not known. @throws AdminProblem */
   otherServers(): readonly (string | undefined)[]
-  /** Removes a lost node, and drops the messages queued for it. @throws AdminProblem */
+  /** Removes a lost node. @returns the messages for it that could not be kept @throws AdminProblem */
   evict(node: string): Evicted
   /** Subscription tables on this node, its own first. */
   routes(): readonly TableReport[]

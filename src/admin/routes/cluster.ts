@@ -47,7 +47,10 @@ export function clusterRoutes(
     drain: async ({ body }) => ({ ...(await control.drain(body.clientsPerSecond)), ...staying() }),
     evict: ({ body: { node } }) => {
       const items = inventory(node)
-      return { node, lost: control.evict(node), ...listed(items) }
+      const keptBefore = control.status().keptAtEvictions ?? 0
+      const lost = control.evict(node)
+      const kept = (control.status().keptAtEvictions ?? 0) - keptBefore
+      return { node, lost, ...(kept > 0 && { kept }), ...listed(items) }
     },
   })
 }

@@ -24,7 +24,7 @@ import { ForwardReceiver, type StreamReceiverContext } from './receiver.ts'
 import { isOfNode, type NodeDelivery, type RemoteSubscriptions } from './subscriptions.ts'
 import { NodeQueue, type NodeQueueContext, parseStreamName } from './node-queue.ts'
 import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
-import { keepForOthers } from './eviction.ts'
+import { keepForOthers, type SubscriberKeeper } from './eviction.ts'
 import { forwardingFrames } from './frames.ts'
 import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
 import { pickMember } from './pick-member.ts'
@@ -212,14 +212,14 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
    * Drops everything for a node that will not return, except what `keepForOthers` saves. Returns what was dropped.
    * @param unknown a node whose table is not current. This node gets messages without a known member, and returns them if it has none either
    */
-  evict(node: NodeId, unknown?: NodeId): QueueLoss {
+  evict(node: NodeId, unknown?: NodeId, keeper?: SubscriberKeeper): QueueLoss {
     const fallback = unknown === undefined ? undefined : this.queueTo(unknown)
     this.#delayedUnsubscribes.forget(node)
     const queue = this.#queues.get(node)
     if (queue === undefined) return { messages: 0, bytes: 0 }
     const reroute = (message: Message, code: number, group: string): boolean =>
       this.#reroute(message, code, group, [node], undefined, fallback)
-    const dropped = keepForOthers(queue, this.subscriptions, this.broker.backlog, this.store, reroute)
+    const dropped = keepForOthers(queue, this.subscriptions, this.broker.backlog, this.store, reroute, keeper)
     queue.evict()
     this.subscriptions.full.forget(queue)
     this.evicted += dropped.messages

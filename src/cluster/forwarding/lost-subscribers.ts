@@ -18,7 +18,7 @@ import { Orphans } from './orphans.ts'
 import { DurabilityCode, returnedSession } from './publish-frame.ts'
 import { StreamDeliveryOptions } from './stream.ts'
 
-type Parts = Pick<ClusterNode, 'channel' | 'nodes' | 'forwarding' | 'onDrain' | 'ready'>
+type Parts = Pick<ClusterNode, 'channel' | 'gossip' | 'nodes' | 'forwarding' | 'onDrain' | 'ready'>
 
 interface LostSession {
   readonly node: NodeId
@@ -45,6 +45,8 @@ const maxQueued = 10_000
  * Tables do not say which session had which filter. So while one session is missing, each message may be for it.
  */
 export class LostSubscribers {
+  /** Messages that were kept for the subscribers of evicted nodes. */
+  keptAtEvictions = 0
   readonly #parts: Parts
   readonly #claims: SessionClaims
   readonly #rows: Table<number>
@@ -101,10 +103,25 @@ export class LostSubscribers {
 
   /** The kept messages of a node may be for the sessions with these claim keys. */
   expect(node: NodeId, claims: readonly string[]): void {
+    // If no message is kept, the next tick removes the sessions again.
+    this.#orphansOf(node)
     for (const claim of claims) {
+      // A session that may have moved gets the messages from `LostRelays`.
+      if (this.#mayBeElsewhere(claim, node)) continue
       this.#sessions.set(rowOf(node, claim), { node, claim })
       this.#rows.set(rowOf(node, claim), 1)
     }
+  }
+
+  #mayBeElsewhere(claim: string, node: NodeId): boolean {
+    const { gossip, nodes } = this.#parts
+    if (nodes.all().some((other) => other !== node && !nodes.isCurrent(other))) return true
+    return gossip.own.get(claim) > 0 || nodes.valuesOf(claim).some(([other, value]) => other !== node && value > 0)
+  }
+
+  /** @param filter of a lost subscription, or the name of a shared one */
+  addDeadLetter(filter: string, message: Message, detail: string): void {
+    this.#parts.forwarding.broker.parts.deadLetters.addOrphan(shown(filter, message), message, detail)
   }
 
   /** Gives a kept message to a session of this node. @returns the lsn of its record; undefined: the session does not take it */
@@ -227,7 +244,7 @@ export class LostSubscribers {
         const detail = isTaken
           ? `a session has got it, but others that node ${node} has lost have not returned`
           : `node ${node} has lost the subscription`
-        forwarding.broker.parts.deadLetters.addOrphan(shown(found.filters[0]!, found.message), found.message, detail)
+        this.addDeadLetter(found.filters[0]!, found.message, detail)
         messages++
       }
       orphans.remove(seq)

@@ -89,6 +89,11 @@ export class PersistedTables {
     for (const row of this.#values.keys()) if (row.startsWith(prefix)) yield parseRowKey(row)[1]
   }
 
+  /** The keys of `keysOf` with their values. */
+  valuesOf(node: NodeId, kind: string): Map<string, number> {
+    return new Map(Array.from(this.keysOf(node, kind), (key) => [key, this.get(node, key)]))
+  }
+
   /** Stores a changed value of a node's table, if it is about persistent sessions. */
   persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)

@@ -11,7 +11,7 @@ import { recipientsOf } from './subscriptions.ts'
 
 type RestartParts = Pick<
   ClusterNode,
-  'links' | 'gossip' | 'nodes' | 'forwarding' | 'persistedTables' | 'lostRelays' | 'lostSubscribers'
+  'links' | 'gossip' | 'forwarding' | 'persistedTables' | 'lostRelays' | 'lostSubscribers'
 >
 
 /** The recipients that a node had before its start. */
@@ -57,9 +57,7 @@ export class RestartedNodes {
     const destinations = forwarding.broker.backlog.destinationsOn(node)
     const isAwaited = (forwarding.findQueue(node)?.messages ?? 0) > 0
     const valuesOf = (kind: string): Map<string, number> =>
-      new Map(
-        Array.from(isAwaited ? persistedTables.keysOf(node, kind) : [], (key) => [key, persistedTables.get(node, key)]),
-      )
+      isAwaited ? persistedTables.valuesOf(node, kind) : new Map<string, number>()
     this.#before.set(node, {
       incarnation,
       destinations,
@@ -125,7 +123,8 @@ export class RestartedNodes {
     // A node of an earlier release does not announce the filters of its destinations.
     const mayLackFilters = claims.length > 0 || (!hasData && [...lost].some(({ isConfigured }) => !isConfigured))
     const filters = new FilterIndex<string, string>(forwarding.broker.tree.hashKey)
-    if (mayLackFilters) for (const filter of lostFilters(before, gone, table)) filters.set(filter, filter, [filter])
+    if (mayLackFilters)
+      for (const filter of lostFilters(before.filters, gone, table)) filters.set(filter, filter, [filter])
     let hasOrphans = false
     for (const stream of streams)
       for (let seq = stream.outbox.head; seq < stream.outbox.next; seq++) {
@@ -140,12 +139,7 @@ export class RestartedNodes {
         hasOrphans ||= matching.length > 0
         if (wait) wait.lsn = Math.max(wait.lsn, ...lsns)
       }
-    // A session that may have moved gets the messages from `LostRelays`.
-    if (hasOrphans)
-      lostSubscribers.expect(
-        node,
-        claims.filter((claim) => !this.#mayBeElsewhere(claim, node)),
-      )
+    if (hasOrphans) lostSubscribers.expect(node, claims)
     for (const { key } of lost) {
       // A restored table is verified only later.
       this.#remove(node, channelKey(ChannelKind.queues, clientIdOf(key)))
@@ -153,19 +147,16 @@ export class RestartedNodes {
     }
     forwarding.store.sync()
   }
-
-  #mayBeElsewhere(claim: string, node: NodeId): boolean {
-    const { gossip, nodes } = this.#parts
-    if (nodes.all().some((other) => other !== node && !nodes.isCurrent(other))) return true
-    return gossip.own.get(claim) > 0 || nodes.valuesOf(claim).some(([other, value]) => other !== node && value > 0)
-  }
 }
 
-/** The filters that have lost a persistent subscriber other than the destinations in `gone`. */
-function lostFilters(before: Recipients, gone: readonly NodeDestination[], table: KnownTable): string[] {
+/** The filters that have lost a persistent subscriber other than the destinations in `gone`. @param table undefined: the node was evicted */
+export function lostFilters(
+  before: ReadonlyMap<string, number>,
+  gone: readonly NodeDestination[],
+  table?: KnownTable,
+): string[] {
   const missing = new Map<string, number>()
-  for (const [key, value] of before.filters)
-    missing.set(keyName(key), recipientsOf(value) - recipientsOf(table.get(key)))
+  for (const [key, value] of before) missing.set(keyName(key), recipientsOf(value) - recipientsOf(table?.get(key) ?? 0))
   for (const { filters } of gone) for (const filter of filters) missing.set(filter, (missing.get(filter) ?? 0) - 1)
   return [...missing].flatMap(([filter, count]) => (count > 0 ? filter : []))
 }

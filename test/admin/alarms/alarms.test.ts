@@ -192,7 +192,7 @@ describe('limits', () => {
   })
 })
 
-test('in a cluster each node shows the alarms of all, and the losses for a node that is gone', async () => {
+test('in a cluster each node shows the alarms of all, and what waits for a node that is gone', async () => {
   const pass = useClock()
   const start = await useCluster()
   const config = destinations({ '$queue/jobs': { node: 'b' } })
@@ -219,7 +219,7 @@ test('in a cluster each node shows the alarms of all, and the losses for a node 
     pass(0.5)
     expect(await godwit(['cluster', 'evict', 'b', '--yes', '--data', a.data])).toMatchObject({ code: 0 })
   }, patient)
-  expect(await check()).toContain('dropped on a: 1 acknowledged message dropped for node b (session-ended)')
+  expect(await check()).not.toContain('dropped on a')
 })
 
 test('a new node that reaches no address of join has an alarm', { tags: ['slow'] }, async () => {

@@ -133,8 +133,8 @@ describe.each(Object.keys(recipients).map((kind, index) => [kind, index] as cons
     },
   )
 
-  test('leaves dead letters if it does not return', () => {
-    expect(giveUp(lose('empty', onB, topic))).toEqual(texts.map((text) => `${name} ${text}`))
+  test.each(['empty', 'evicted'] as const)('leaves dead letters if it does not return (%s)', (how) => {
+    expect(giveUp(lose(how, onB, topic))).toEqual(texts.map((text) => `${name} ${text}`))
   })
 })
 
@@ -144,12 +144,41 @@ test('nothing is kept after an ordinary restart', () => {
   expect([...all.map(({ read }) => read(cluster)), giveUp(cluster)]).toEqual([texts, texts, texts, []])
 })
 
-test.each(['a queue with a binding', 'a stream'])('%s gets its messages when it returns after an eviction', (kind) => {
-  const { topic, create, read } = recipients[kind]!
-  const cluster = lose('evicted', (cluster) => create(cluster, 'b'), topic)
-  create(cluster, 'a')
-  expect([read(cluster), cluster.node('c').forwarding.evicted]).toEqual([texts, 0])
+test.each(['a queue with a binding', 'a stream', 'a session', 'a shared subscription'])(
+  '%s gets its messages when it returns after an eviction',
+  (kind) => {
+    const { topic, create, read } = recipients[kind]!
+    const cluster = lose('evicted', (cluster) => create(cluster, 'b'), topic)
+    create(cluster, 'a')
+    expect([read(cluster), cluster.node('c').forwarding.evicted]).toEqual([texts, 0])
+  },
+)
+
+test.each(['a session', 'a shared subscription'])('what an eviction keeps for %s survives a power cut', (kind) => {
+  const { create, read } = recipients[kind]!
+  const cluster = lose('evicted', (cluster) => create(cluster, 'b'))
+  cluster.powerCycle('c')
+  create(cluster, 'b')
+  expect([read(cluster), giveUp(cluster)]).toEqual([texts, []])
 })
+
+test.each(['t/#', '$share/g/t/#'])(
+  'a QoS 2 message that an evicted node may have delivered to %s is a dead letter',
+  (filter) => {
+    const cluster = new DestinationCluster('bc')
+    subscriber(filter).create(cluster, 'b')
+    const publisher = cluster.client('c', 'publisher')
+    cluster.crash('b', 'kill', true)
+    publisher.publish('t/a', 'sent', 2)
+    cluster.run(15_000)
+    publisher.publish('t/a', 'unsent', 2)
+    cluster.run(100)
+    expect(cluster.node('c').evict('b').messages).toBe(0)
+    const device = cluster.persistentSubscriber('c', 'device', filter)
+    cluster.run(2000)
+    expect([device.texts, letters(cluster)]).toEqual([['unsent'], [`${filter} sent`]])
+  },
+)
 
 test('the wait ends by itself, and each recipient has its own dead letters', () => {
   const kinds = ['a queue with a filter', 'a session']

@@ -37,6 +37,8 @@ export class AllowedLosses {
   readonly retained = new Set<Publication>()
   /** Messages that evicted nodes brought back: copies queued for other nodes, and retained messages. */
   readonly broughtBack = new Set<Publication>()
+  /** Messages that an eviction has kept for the subscribers of the node. They get them when they return, after newer ones. */
+  readonly kept = new Set<Publication>()
   readonly #copies = new Map<Publication, Lost[]>()
   /** When a node deleted the subscriptions of an evicted node. */
   readonly #forgotten: { readonly by: NodeId; readonly node: NodeId; readonly seq: number }[] = []
@@ -60,6 +62,11 @@ export class AllowedLosses {
         if (copy) this.#lose(copy, outgoing!.node, undefined)
       }
     return count
+  }
+
+  keeps(message: Message): void {
+    const publication = this.#history.find(idOf(message.payload()))
+    if (publication) this.kept.add(publication)
   }
 
   /** Records the loss of a disk with all its data. Returns the client ids of the sessions on it. */

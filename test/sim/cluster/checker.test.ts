@@ -27,7 +27,7 @@ function check(sessionCount: number, copies: number): void {
     present: ['a'],
     machine: () => ({ broker: {} }),
     sessions: { hadTwo: () => sessionCount > 1, count: () => sessionCount },
-    losses: { broughtBack: new Set(), had: () => false },
+    losses: { broughtBack: new Set(), kept: new Set(), had: () => false },
     survives: () => true,
     fail(rule: string) {
       throw new Error(rule)

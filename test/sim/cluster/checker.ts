@@ -97,10 +97,13 @@ export class Checker {
    * Kind 4: a copy with QoS 1 is sent before the message is durable. If the publisher's or the subscriber's node then crashes,
    * the message is published or forwarded once more.
    */
-  #mostResent(session: SessionHistory, { nodes, sentMs }: Publication, last: Delivery): number {
+  #mostResent(session: SessionHistory, publication: Publication, last: Delivery): number {
+    const { nodes, sentMs } = publication
     if (this.#movedWhileApart(session, sentMs, last.ms)) return Infinity
     const crashed = this.#simulation.crashedBetween(sentMs, last.ms)
-    return crashed.filter((node) => nodes.has(node) || session.homes.has(node)).length
+    // An evicted node may have delivered what was kept for its sessions.
+    const kept = Number(this.#simulation.losses.kept.has(publication))
+    return kept + crashed.filter((node) => nodes.has(node) || session.homes.has(node)).length
   }
 
   /** A retained QoS 2 message arrives once, and once more for each SUBSCRIBE that may have found it. */
@@ -137,6 +140,7 @@ export class Checker {
         before &&
         before.number > publication.number &&
         !this.#movedWhileApart(session, publication.sentMs, before.sentMs) &&
+        !this.#simulation.losses.kept.has(publication) &&
         // A merged queue is appended.
         !this.#hadTwo(session, publication.sentSeq)
       )

@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
+import { EvictedSubscribers } from '../../../src/cluster/forwarding/evicted-subscribers.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import { SessionMerger } from '../../../src/cluster/handover/merger.ts'
 import { RetainedCorrections } from '../../../src/cluster/retained/corrections.ts'
@@ -116,20 +117,11 @@ const mutants: readonly (readonly [
     },
   ],
   [
-    'an eviction does not report discarded messages',
+    'an eviction reports messages as kept, and discards them',
     /given up/,
     7,
     { move: 4, crash: 4, evict: 6 },
-    () =>
-      patch(
-        ClusterNode.prototype,
-        'evict',
-        (evict) =>
-          function (this: ClusterNode, node) {
-            evict.call(this, node)
-            return { messages: 0, bytes: 0 }
-          },
-      ),
+    () => patch(EvictedSubscribers.prototype, 'keep', () => () => true),
   ],
 ]
 

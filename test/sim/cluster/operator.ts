@@ -1,5 +1,6 @@
 import { vi } from 'vitest'
 import { MessageRouter } from '../../../src/broker/publish/message-router.ts'
+import { LostSubscribers } from '../../../src/cluster/forwarding/lost-subscribers.ts'
 import { NodeQueue } from '../../../src/cluster/forwarding/node-queue.ts'
 import { OutgoingStream } from '../../../src/cluster/forwarding/stream.ts'
 import type { Message } from '../../../src/base/message/message.ts'
@@ -14,6 +15,8 @@ import { unpacked } from '../../store/unpacked.ts'
 export class Operator {
   /** Nodes that were lost with their disks and have not returned. */
   readonly lost = new Set<NodeId>()
+  /** An eviction has kept a message for lost subscribers. */
+  hasKept = false
   /** Running nodes that have learned of their eviction. */
   readonly evicted = new Set<NodeId>()
   /** Nodes that were evicted since their last start, and the nodes that evicted them and still know it. */
@@ -136,7 +139,7 @@ export class Operator {
       return lsn
     }
     const evict = forwarding.evict.bind(forwarding)
-    forwarding.evict = (other, unknown) => {
+    forwarding.evict = (other, unknown, keeper) => {
       // Messages for a node that has left by itself may not be discarded, so they do not count as allowed losses.
       const isEvicted = cluster.membership.state(other) !== 'left'
       const held = isEvicted ? losses.givesUp(forwarding.findQueue(other), store) : 0
@@ -152,19 +155,24 @@ export class Operator {
       const remote = vi.spyOn(NodeQueue.prototype, 'push')
       const read = vi.spyOn(OutgoingStream.prototype, 'find')
       const queue = forwarding.findQueue(other)
-      const given = evict(other, unknown)
+      const kept = vi.spyOn(LostSubscribers.prototype, 'keep')
+      const letters = vi.spyOn(LostSubscribers.prototype, 'addDeadLetter')
+      const given = evict(other, unknown, keeper)
+      for (const [, message] of kept.mock.calls) losses.keeps(message)
+      const orphans = [...kept.mock.calls, ...letters.mock.calls].map(([, message]) => message)
+      this.hasKept ||= orphans.length > 0
       const delivered = local.mock.calls.filter((_, at) => local.mock.results[at]!.value !== undefined)
-      const copies = [...delivered, ...remote.mock.calls].map(([message]) => message)
+      const copies = [...delivered, ...remote.mock.calls].map(([message]) => message).concat(orphans)
       const hasSession = ({ topic }: Message): boolean =>
         forwarding.subscriptions.match(topic).deliveries.some((one) => one.subscriber === queue && one.isPersistent)
       // It does count if a session or another shared subscription loses it.
       const saved = read.mock.results
         .flatMap((result) => (result.type === 'return' && result.value ? [result.value] : []))
-        .filter(({ message, options }) => options.groups.length > 0 && !(options.plain && hasSession(message)))
-        .filter(
-          ({ message, options }) => copies.filter((one) => one === message).length === options.groups.length,
-        ).length
-      for (const spy of [local, remote, read]) spy.mockRestore()
+        .filter(({ message, options }) => {
+          const needed = options.groups.length + Number(options.plain && hasSession(message))
+          return needed > 0 && copies.filter((one) => one === message).length === needed
+        }).length
+      for (const spy of [local, remote, read, kept, letters]) spy.mockRestore()
       const evictions = this.#evictions.get(control)! + (isEvicted ? held - saved : given.messages)
       this.#evictions.set(control, evictions)
       const { evicted } = control.status()

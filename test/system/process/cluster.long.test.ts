@@ -140,15 +140,15 @@ describe('three nodes', () => {
     await c.until('without the session', ({ sessions }) => sessions === 0)
   })
 
-  test('evict removes a dead node and discards its queued messages', { tags: ['full'] }, async () => {
+  test('evict removes a dead node and keeps its queued messages', { tags: ['full'] }, async () => {
     const { a, b, c } = await startThree()
     await createSession(c)
     expect(await command(['evict', 'c', '--yes'], a)).toMatchObject({ code: 5 })
     await c.kill()
     await sees(a, 'c', 'dead')
     const publisher = await client(a)
-    await publisher.publish('nobody gets it')
-    expect(await json(['evict', 'c', '--yes'], a)).toMatchObject({ node: 'c', lost: { messages: 1 } })
+    await publisher.publish('waiting')
+    expect(await json(['evict', 'c', '--yes'], a)).toMatchObject({ node: 'c', lost: { messages: 0 }, kept: 1 })
     await sees(a, 'c', undefined)
     await sees(b, 'c', undefined)
   })

@@ -105,16 +105,16 @@ function Unbalanced(): VNode {
 
 function Evict({ node }: { node: string }): VNode {
   const run = async (): Promise<string> => {
-    const { lost } = await call(api.cluster.evict, { node })
-    return `Node ${node} was evicted, and what it stored is given up. This node has dropped ${many(lost.messages, 'message')} for it; the alarm "dropped" also counts those of the other nodes.`
+    const { lost, kept = 0 } = await call(api.cluster.evict, { node })
+    return `Node ${node} was evicted, and what it stored is given up. This node has kept ${many(kept, 'message')} for its subscribers, and dropped ${many(lost.messages, 'message')}; the alarm "dropped" also counts the losses of the other nodes.`
   }
-  const question = `Remove node ${node} from the cluster for good? Messages that wait for queues and streams, or for a shared subscription with another member, are kept.`
+  const question = `Remove node ${node} from the cluster for good? Messages that wait for it on other nodes are kept until their recipients return, or become dead letters.`
   const preview = async (): Promise<VNode> => {
-    const { items } = await call(api.cluster.inventory, { of: node })
+    const items = (await call(api.cluster.inventory, { of: node })).items.filter((item) => item.node === node)
     const copy = (await call(api.cluster.status, {})).copies?.find((one) => one.node === node)
     return (
       <div class="notice warn">
-        {items.length === 0 ? 'Nothing is known to be stored on it, or to wait for it.' : 'This gives up:'}
+        {items.length === 0 ? 'Nothing is known to be stored on it.' : 'This gives up:'}
         <ul>
           {items.map(({ text }) => (
             <li key={text}>{visible(text)}</li>

@@ -12,13 +12,15 @@ const pauseMs = 200
 export interface NodeLoss {
   readonly node: string
   readonly messages: number | undefined
+  /** Those that it has kept for subscribers. */
+  readonly kept?: number | undefined
 }
 
 type Eviction = AnswerOf<typeof api.cluster.evict>
 
 /**
- * Each node drops its own queue for an evicted node, when it hears of the eviction. Call this before the eviction.
- * @returns a function that waits until the other nodes have heard of it, and gives what each has dropped
+ * Each node empties its own queue for an evicted node, when it hears of the eviction. Call this before the eviction.
+ * @returns a function that waits until the other nodes have heard of it, and gives what each has dropped and kept
  */
 export async function watchLosses(
   client: Pick<AdminClient, 'call'>,
@@ -26,11 +28,16 @@ export async function watchLosses(
   evicted: string,
 ): Promise<() => Promise<NodeLoss[]>> {
   const statusOf = (node: string) => client.call(api.cluster.status, { node }).catch(() => undefined)
-  const droppedSince = async (node: string, before: ClusterStatus): Promise<number | undefined> => {
+  const lossSince = async (node: string, before: ClusterStatus): Promise<NodeLoss | undefined> => {
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
       const now = await statusOf(node)
       if (now === undefined) return undefined
-      if (!now.nodes.some((one) => one.node === evicted && one.state !== 'evicted')) return now.evicted - before.evicted
+      if (!now.nodes.some((one) => one.node === evicted && one.state !== 'evicted'))
+        return {
+          node,
+          messages: now.evicted - before.evicted,
+          kept: (now.keptAtEvictions ?? 0) - (before.keptAtEvictions ?? 0),
+        }
       await wait(pauseMs)
     }
     return undefined
@@ -42,24 +49,26 @@ export async function watchLosses(
   )
   return () =>
     Promise.all(
-      others.map(async ({ node, before }) => ({ node, messages: before && (await droppedSince(node, before)) })),
+      others.map(
+        async ({ node, before }) => (before && (await lossSince(node, before))) ?? { node, messages: undefined },
+      ),
     )
 }
 
 /** What an eviction has cost, in lines for the operator. @param self the node that has answered */
 export function evictionLines(
-  { node, lost, givenUp = [] }: Eviction,
+  { node, lost, kept, givenUp = [] }: Eviction,
   self: string,
   others: readonly NodeLoss[],
 ): string[] {
-  const counted = [{ node: self, messages: lost.messages }, ...others].flatMap(({ node, messages }) =>
-    messages ? [{ node, messages }] : [],
-  )
-  const total = counted.reduce((sum, { messages }) => sum + messages, 0)
-  const places = counted.map(({ node, messages }) => `${countText(messages)} on ${node}`).join(', ')
-  const lines = [
-    `${node} was evicted; ${plural(total, 'message')} dropped from the queues for it${places && ` (${places})`}`,
-  ]
+  const all = [{ node: self, messages: lost.messages, kept }, ...others]
+  const dropped = totalText(all, 'messages', 'dropped from the queues for it')
+  const lines = all.some((one) => one.kept)
+    ? [
+        `${node} was evicted; ${totalText(all, 'kept', 'kept for its subscribers')}, and ${dropped}`,
+        'a kept message becomes a dead letter unless its client subscribes again within five minutes: godwit dlq ls',
+      ]
+    : [`${node} was evicted; ${dropped}`]
   for (const other of others.filter(({ messages }) => messages === undefined))
     lines.push(`node ${other.node} has not reported what it drops: its alarm "dropped" will tell`)
   const stored = givenUp.filter((item) => item.node === node)
@@ -67,4 +76,12 @@ export function evictionLines(
   if (givenUp.some((item) => item.node !== node))
     lines.push('queues and streams, and other members of shared subscriptions, still get their waiting messages')
   return lines
+}
+
+/** For example "3 messages kept (1 on a, 2 on b)". */
+function totalText(losses: readonly NodeLoss[], field: 'messages' | 'kept', outcome: string): string {
+  const counted = losses.flatMap(({ node, [field]: count }) => (count ? [{ node, count }] : []))
+  const total = counted.reduce((sum, { count }) => sum + count, 0)
+  const places = counted.map(({ node, count }) => `${countText(count)} on ${node}`).join(', ')
+  return `${plural(total, 'message')} ${outcome}${places && ` (${places})`}`
 }

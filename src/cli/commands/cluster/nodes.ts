@@ -203,18 +203,18 @@ export function leaveCommand(io: Io): Command {
 }
 
 const evictHelp = `
-It first lists what is given up: what the node has last reported to store, and the messages that wait for it on all nodes.
-Of these, messages for queues and streams are kept until a node has the queue or stream again, and those for
-a shared subscription go to another member if there is one.`
+It first lists what is given up, which is what the node has last reported to store. The other nodes keep the messages
+that wait for its persistent sessions, shared subscriptions, queues and streams. A message becomes a dead letter if its
+recipient is not back within five minutes. Those for configured queues and streams wait without a limit.`
 
 function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
   if (items.length > 0) note(io, head)
   for (const { text } of items) note(io, `  ${escapeControls(text)}`)
 }
 
-/** `godwit cluster evict NODE`: removes a lost node, and drops the messages queued for it. */
+/** `godwit cluster evict NODE`: removes a lost node. */
 export function evictCommand(io: Io): Command {
-  return adminCommand('evict', 'forget a node that will not come back, and drop the messages that wait for it')
+  return adminCommand('evict', 'forget a node that will not come back, and give up what it stores')
     .argument('<node>', 'name of the node, as shown by status')
     .option('--yes', 'do not ask for confirmation')
     .option('--json', 'print JSON')
@@ -227,9 +227,10 @@ export function evictCommand(io: Io): Command {
       if (!found) throw new CliError(Exit.notFound, `no node is named ${name}`)
       const { queueMessages, queueBytes } = found
       const queue = `${plural(queueMessages, 'message')} (${bytesText(queueBytes)})`
-      const question = `${name} is ${shownState(found)}. Evict it, and drop the ${queue} that wait for it here, except those for queues and streams?`
+      const question = `${name} is ${shownState(found)}, with ${queue} waiting for it here. Evict it, and give up what it stores?`
       const { items } = await client.call(api.cluster.inventory, { of: node })
-      if (!(flags.json && flags.yes)) recordGivenUp(io, `an eviction of ${name} gives up:`, items)
+      const stored = items.filter((item) => item.node === node)
+      if (!(flags.json && flags.yes)) recordGivenUp(io, `an eviction of ${name} gives up:`, stored)
       const copy = copies?.find((one) => one.node === node)
       if (copy) note(io, `${escapeControls(copy.text)}\n${escapeControls(copy.remedy)}`)
       await confirm(io, copy ? `An eviction does not use the replica. ${question}` : question, flags.yes)
