@@ -24,6 +24,7 @@ import { branchKey, branchValue, earlyClaimKey } from './failover/last-branch.ts
 import { Leases } from './failover/leases.ts'
 import { LostNodes } from './failover/lost-nodes.ts'
 import { convertClusterState } from './older-formats/cluster-state.ts'
+import { FirstJoin } from './first-join.ts'
 import { Forwarding } from './forwarding/forwarding.ts'
 import { LostRelays } from './forwarding/lost-relays.ts'
 import { LostSubscribers } from './forwarding/lost-subscribers.ts'
@@ -48,6 +49,7 @@ import { NodeRemovals } from './removals.ts'
 import { RetainedCorrections } from './retained/corrections.ts'
 import { RetainedReplication } from './retained/replication.ts'
 import { type NodeStatus, statusOf } from './status.ts'
+import { subscribeBarrier } from './subscribe-barrier.ts'
 import { TableChanges } from './table-changes.ts'
 import { type ClusterTables, clusterTables } from './tables.ts'
 import { Links } from './transport/links.ts'
@@ -95,6 +97,7 @@ export class ClusterNode implements Cluster {
   readonly channel: OpenChannel
   readonly inventory: Inventory
   readonly leases: Leases
+  readonly firstJoin: FirstJoin
   broker!: BrokerSide
   retained!: RetainedReplication
   readonly #options: ClusterOptions & { readonly settings: ClusterSettings }
@@ -123,7 +126,7 @@ export class ClusterNode implements Cluster {
     const tables = (this.#storedTables = clusterTables(store))
     convertClusterState(store, tables, recovered.sessions)
     const own = new OwnIncarnation(tables.node, store, host, recovered.restoreMarker !== undefined)
-    const { value: incarnation, whenStored, superseded } = own
+    const { value: incarnation, whenStored, superseded, isFirstStart } = own
     this.incarnation = incarnation
     this.links = new Links({
       ...options,
@@ -136,6 +139,7 @@ export class ClusterNode implements Cluster {
       beforeLinked: (other) => {
         this.#tableChanges.restarted.notice(other)
         channels.beforeLinked(other)
+        this.firstJoin.linked()
       },
       wire: wireVersions,
       modules: this.#modules,
@@ -186,11 +190,12 @@ export class ClusterNode implements Cluster {
       now: () => clock.now(),
       broker: () => this.broker,
     })
-    const { links, membership, nodes, persistedTables } = this
+    const { links, membership, nodes, gossip, persistedTables } = this
     const voters = () => this.broker.parts.voters.all()
     this.leases = new Leases({ clock, peers: links, membership, nodes, voters, replica: store.replica })
     const { absent } = this.#tableChanges
     const joins = options.join.length > 0
+    this.firstJoin = new FirstJoin({ links, membership, nodes, gossip, tables, absent, isFirstStart }, options)
     this.#readiness = new Readiness({ clock, log, links, membership, nodes, persistedTables, absent, joins })
     this.#modules.push(membership, this.gossip, this.forwarding, this.handover, this.leases, channels)
     this.#listen()
@@ -220,7 +225,7 @@ export class ClusterNode implements Cluster {
     this.#stopTicking = host.clock.every(tickMs, () => this.#tick())
   }
 
-  /** Calls `then` when the subscriptions of the other nodes are known or none answers: at once, or after some seconds. */
+  /** Calls `then` when the subscriptions of the other nodes are known. Only a node that has joined before gives up waiting. */
   whenReady(then: () => void): void {
     this.#readiness.whenReady(then)
   }
@@ -348,12 +353,7 @@ export class ClusterNode implements Cluster {
   }
 
   subscribeBarrier(): RemoteAckCounter | undefined {
-    const nodes = [...this.reachable()]
-    if (this.gossip.confirmed(nodes)) return undefined
-    const wait = new RemoteAckCounter()
-    wait.hold()
-    this.gossip.whenConfirmed(nodes, this.#options.settings.barrierMs, () => wait.release())
-    return wait
+    return subscribeBarrier(this, this.#shared.clock, this.#options.settings.barrierMs)
   }
 
   forward(message: Message, durability: Durability, local: Match<LocalSubscriber>, handling: Handling): Forwarded {
@@ -473,6 +473,7 @@ export class ClusterNode implements Cluster {
     this.#departure.tick()
     this.inventory.tick()
     this.#tableChanges.withdrawOutdated()
-    this.#readiness.tick()
+    this.firstJoin.tick()
+    this.#readiness.tick(this.firstJoin.isWaiting)
   }
 }

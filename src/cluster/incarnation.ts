@@ -16,6 +16,8 @@ const earlierRows = Array.from({ length: 16 }, (_, age) => rowKey('earlier-start
 /** The number of this start: its time, but above that of each start that the store knows. */
 export class OwnIncarnation {
   readonly value: number
+  /** The store knows no earlier start. */
+  readonly isFirstStart: boolean
   /** The incarnations of the last starts whose data the store has completely, the latest first. */
   readonly earlier: readonly number[]
   readonly #rows: Table<number>
@@ -29,6 +31,7 @@ export class OwnIncarnation {
     this.#store = store
     this.#log = log
     const last = rows.get(row)
+    this.isFirstStart = last === undefined
     this.earlier = isRestored ? [] : [row, ...earlierRows].flatMap((key) => rows.get(key) ?? [])
     for (const [age, key] of earlierRows.entries()) {
       const start = this.earlier[age]

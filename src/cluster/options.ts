@@ -13,7 +13,7 @@ export interface ClusterSettings {
   readonly handoffBytes: number
   /** Messages for a node without a link are stored here after this time. */
   readonly handoffAfterMs: number
-  /** Longest time that SUBACK waits for the other nodes. */
+  /** Longest time that SUBACK waits for a node that neither answers nor is suspected. */
   readonly barrierMs: number
   /** Shortest time that the removal of a retained message is remembered. */
   readonly tombstoneSeconds: number
@@ -24,7 +24,7 @@ export const defaultClusterSettings: ClusterSettings = {
   handoffMessages: 1_000_000,
   handoffBytes: 1024 * 1024 * 1024,
   handoffAfterMs: 2000,
-  barrierMs: 250,
+  barrierMs: 60_000,
   tombstoneSeconds: 86_400,
 }
 
@@ -36,6 +36,8 @@ export interface ClusterOptions {
   readonly address: string
   /** Addresses of nodes to contact first. */
   readonly join: readonly string[]
+  /** The nodes that have a certificate from this node's cluster directory; undefined: it has no such directory. */
+  readonly certifiedNodes?: readonly NodeId[] | undefined
   /** The node was started without its cluster options, so `net` reaches nobody. */
   readonly isIsolated?: boolean
   /** For the stand-in of a failed node: the node that runs it. */

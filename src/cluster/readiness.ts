@@ -1,7 +1,7 @@
 import type { Clock, Log } from '../base/host.ts'
 import type { ClusterNode } from './cluster.ts'
 
-/** Clients are accepted after this time, whether the other nodes have answered or not. */
+/** A node that has joined accepts clients after this time, whether the other nodes have answered or not. */
 const maxWaitMs = 5000
 /** The conditions must hold for this number of ticks, which leaves time to discover further nodes. */
 const stableTicks = 3
@@ -41,11 +41,12 @@ export class Readiness {
     this.#startedMs = this.#parts.clock.now() - (isIsolated ? maxWaitMs : 0)
   }
 
-  tick(): void {
+  /** @param isJoining see `FirstJoin` */
+  tick(isJoining: boolean): void {
     if (!this.#callbacks) return
     const waitedMs = this.#parts.clock.now() - this.#startedMs
     this.#stableTicks = this.#knowsSubscriptions() ? this.#stableTicks + 1 : 0
-    if (waitedMs < maxWaitMs && this.#stableTicks < stableTicks) return
+    if (isJoining || (waitedMs < maxWaitMs && this.#stableTicks < stableTicks)) return
     this.#parts.log.debug({ afterMs: waitedMs }, 'the subscriptions of the other nodes are known')
     const callbacks = this.#callbacks
     this.#callbacks = undefined

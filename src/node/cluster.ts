@@ -61,6 +61,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   const identityOptions = { node: config.node, directory, joinToken, join, data, log }
   let identity = await openNodeIdentity(identityOptions)
   let expiries = identityExpiries(identity, data)
+  const certifiedNodes = directory?.nodes().map((one) => one.node)
   const net = new TlsNet({ identity, directory, log })
   const port = await net
     .listen(listen, (stream, peer) => node.links.accept(stream, peer))
@@ -75,6 +76,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
     clusterId,
     address,
     join,
+    certifiedNodes,
     settings,
     host,
     net,

@@ -114,8 +114,8 @@ test('a node that starts while another one is down stores messages for that one'
   cluster.audit()
 })
 
-test('SUBACK waits for a stopped node, up to a limit', () => {
-  const cluster = new TestCluster(['a', 'b', 'c'])
+test('SUBACK waits for a stopped node, up to a configured limit', () => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { settings: { barrierMs: 250 } })
   const client = cluster.client('a', 's')
   cluster.run(500)
   const tookMs = (filter: string) => {

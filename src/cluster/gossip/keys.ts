@@ -3,6 +3,7 @@
 //   key                 value
 //   n                   state of the node: 1 serving, 2 draining
 //   s                   1 while the node restores its store, 2 when the table has all that it has restored
+//   j                   a new node has not joined yet: 1 while an address of `join` has not answered, then 2; see `FirstJoin`
 //   b                   1 while the node has messages that have waited for another node, see `LostRelays`
 //   a<host:port>        1: clients of the node connect at this address
 //   t<node>             1: this is the stand-in of a failed node, and runs on the named one
@@ -19,6 +20,7 @@
 export const KeyKind = {
   nodeState: 'n',
   start: 's',
+  join: 'j',
   backlog: 'b',
   clientAddress: 'a',
   standIn: 't',
@@ -34,6 +36,7 @@ export const KeyKind = {
 export const nodeStateKey = KeyKind.nodeState
 export const backlogKey = KeyKind.backlog
 export const NodeState = { serving: 1, draining: 2 } as const
+export const JoinState = { dialling: 1, answered: 2 } as const
 export const StartState = { restoring: 1, restored: 2 } as const
 
 /** One character for each kind. */

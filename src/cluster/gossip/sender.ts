@@ -200,7 +200,8 @@ export class GossipSender {
       return
     } else if (isEmpty && recentChanges.since === 0 && (version > 0 || request.incarnation === 0)) {
       feed.sentVersion = 0
-      return
+      // The node takes the first frame of changes for a complete table.
+      if (version === 0 || this.#encodeChanges(replica, 0) === version) return
     }
     startSnapshot(feed)
   }

@@ -12,6 +12,8 @@ export interface DialTarget {
   delayMs: number
   /** The start of the last attempt that got no connection. */
   failedMs: number
+  /** The last attempt has shown that no node runs at the address. A timeout does not show that. */
+  isVacant: boolean
   /** Its failure was logged as a warning. Further ones are logged for debugging only. */
   isReported: boolean
 }
@@ -34,6 +36,8 @@ export interface DialerOwner {
 }
 
 const turnedAwayCodes = new Set<string | undefined>(['ECONNREFUSED', 'ECONNRESET', 'EPIPE'])
+/** The name of a container does not resolve before its start. */
+const vacantCodes = new Set([...turnedAwayCodes, 'ENOTFOUND', 'EAI_AGAIN'])
 
 /** Dials nodes without a link until they have one. */
 export class Dialer {
@@ -68,8 +72,8 @@ export class Dialer {
     }
   }
 
-  get seeds(): number {
-    return this.#seeds.size
+  get seeds(): ReadonlyMap<string, Readonly<DialTarget>> {
+    return this.#seeds
   }
 
   addSeed(address: string): void {
@@ -140,7 +144,16 @@ export class Dialer {
 
   #createTarget(node: NodeId | undefined, address: string, delayMs: number): DialTarget {
     const dueMs = this.#host.clock.now() + delayMs
-    return { node, address, state: 'waiting', dueMs, delayMs: 0, failedMs: -Infinity, isReported: false }
+    return {
+      node,
+      address,
+      state: 'waiting',
+      dueMs,
+      delayMs: 0,
+      failedMs: -Infinity,
+      isVacant: false,
+      isReported: false,
+    }
   }
 
   #dial(target: DialTarget): void {
@@ -149,7 +162,10 @@ export class Dialer {
     const dialledMs = this.#host.clock.now()
     this.#net.dial(
       address,
-      (stream, node) => this.#owner.opened(target, stream, node),
+      (stream, node) => {
+        target.isVacant = false
+        return this.#owner.opened(target, stream, node)
+      },
       (error) => this.#failed(target, address, dialledMs, error),
     )
   }
@@ -165,6 +181,7 @@ export class Dialer {
     target.isReported = true
     target.state = 'waiting'
     target.failedMs = dialledMs
+    target.isVacant = vacantCodes.has(error.code)
     this.#backOff(target)
     if (node === undefined) return
     if (error.code === 'ECONNREFUSED') this.#owner.refused(node)

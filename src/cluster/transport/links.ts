@@ -100,6 +100,7 @@ export class Links implements Peers, LinkOwner {
   readonly #turnedAwayListeners: ((node: NodeId, dialledMs: number) => void)[] = []
   /** The last logged reason for each node without a link. It is logged once. */
   readonly #loggedReasons = new Map<NodeId, string>()
+  readonly #ownAddresses = new Set<string>()
   readonly #stopTicking: () => void
   #dirty: Link[] = []
   /** The link of the frame that is being written. */
@@ -149,7 +150,22 @@ export class Links implements Peers, LinkOwner {
 
   /** The number of addresses of `join` at which no node has answered. */
   get unansweredSeeds(): number {
+    return this.seeds.size
+  }
+
+  /** The attempts to reach those addresses. */
+  get seeds(): Dialer['seeds'] {
     return this.#dialer.seeds
+  }
+
+  /** The address that a node with a link has announced. */
+  addressOf(node: NodeId): string | undefined {
+    return this.#links.get(node)?.hello.address
+  }
+
+  /** Whether this node announces the address, or has reached itself there. */
+  isOwnAddress(address: string): boolean {
+    return address === this.#options.address || this.#ownAddresses.has(address)
   }
 
   /** The start of the node that has a link; 0: it has none. */
@@ -311,7 +327,10 @@ export class Links implements Peers, LinkOwner {
     if (wasUp) this.#links.delete(node)
     const level = end === 'refused' && this.#isOfEndedProcess(link) ? 'warn' : logLevels[end]
     this.#logEnd(level, { node, remote, end, why }, wasUp ? 'a link has ended' : 'a link could not be established')
-    if (end === 'itself' && target) this.#dialer.removeSeed(target)
+    if (end === 'itself' && target) {
+      this.#ownAddresses.add(target.address)
+      this.#dialer.removeSeed(target)
+    }
     if (!this.#isStopped) this.#redial(node, target, end === 'refused')
     if (wasUp) for (const module of this.#options.modules) module.unlinked?.(node)
   }

@@ -182,7 +182,7 @@ const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.Zod
     'Time without a link to a node after which messages for it are written to the local disk.',
   ),
   barrierMs: duration(0, 60_000, 'milliseconds').describe(
-    'Longest time that SUBACK waits until the other nodes know the subscription.',
+    'Longest time that SUBACK waits until the other nodes know the subscription. The wait for a node also ends when it is suspected to have failed.',
   ),
   tombstoneSeconds: duration(60, 4_294_967_295).describe(
     'Time for which the removal of a retained message is remembered, so that a node that was away does not bring it back.',

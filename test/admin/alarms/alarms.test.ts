@@ -7,6 +7,7 @@ import type { MessageStream } from '../../../src/destinations/stream/stream.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { freePort } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
 import { ScriptedSink, scriptedOutput } from '../outputs/kit.ts'
 import { alarmsAt, offline, patient, destinations, subscribed, useClock, useCluster } from './kit.ts'
@@ -222,11 +223,10 @@ test('in a cluster each node shows the alarms of all, and what waits for a node 
   expect(await check()).not.toContain('dropped on a')
 })
 
-test('a new node that reaches no address of join has an alarm', { tags: ['slow'] }, async () => {
+test('a first node that reaches no address of join has an alarm', { tags: ['slow'] }, async () => {
   const pass = useClock()
-  const start = await useCluster()
-  await (await start('a')).broker.node.close()
-  const { data } = await start('b')
+  const start = await useCluster([`127.0.0.1:${await freePort()}`])
+  const { data } = await start('a')
   await vi.waitFor(async () => {
     pass(2)
     expect((await godwit(['check', 'alarms', '--data', data])).out).toContain('no address of cluster.join')

@@ -48,12 +48,11 @@ export async function offline(broker: TestBroker, clientId: string, filter: stri
   await (await subscribed(broker, clientId, filter)).disconnect()
 }
 
-/** Returns a function that starts a node of one cluster. */
-export async function useCluster() {
+/** Returns a function that starts a node of one cluster. @param seeds default: the address of the first node */
+export async function useCluster(seeds: readonly string[] = []) {
   const directory = join(temporaryFolder(), 'identity')
   await initCluster(directory)
   const listen = { host: '127.0.0.1', port: 0 }
-  let seeds: string[] = []
   return async (node: string, config: TestBrokerOptions['config'] = {}): Promise<AdminNode> => {
     const unset = { joinToken: undefined, advertise: undefined, clientAddress: undefined }
     const cluster = { directory, node, listen, settings: defaultClusterSettings, join: seeds, ...unset }

@@ -74,6 +74,7 @@ export class Machine {
       clusterId: 'city',
       address: this.address,
       join: this.join.map((name) => `${name}:7001`),
+      certifiedNodes: options.certifiedNodes,
       host,
       store,
       recovered,

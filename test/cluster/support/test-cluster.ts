@@ -48,6 +48,8 @@ export interface TestClusterOptions {
   readonly skewMs?: number
   /** Whether each node gets the addresses of all others, not only of the first one. */
   readonly joinsAll?: boolean
+  /** The nodes that the cluster directory of each node lists. Undefined: they have no such directory. */
+  readonly certifiedNodes?: readonly NodeId[] | undefined
   /** Called for each new broker, before its state is restored. */
   readonly withBroker?: (broker: FleetBroker, machine: Machine) => void
   /** As `withBroker`, for the broker of a stand-in. */
@@ -102,6 +104,7 @@ export class TestCluster {
     for (const name of names) this.add(name, options.joinsAll ? names.filter((other) => other !== name) : undefined)
     this.until(() => names.every((name) => [...this.node(name).reachable()].length === names.length - 1), 10_000)
     this.run(100)
+    this.until(() => names.every((name) => !this.node(name).firstJoin.isWaiting))
   }
 
   /** Adds a node that joins through an existing one. */

@@ -92,7 +92,8 @@ export class ClusterSimulation {
     this.#classes = classes
     this.nodes = 'abcde'.slice(0, nodes).split('')
     const all = { ...defaultClusterSettings, ...settings }
-    this.barrierMs = all.barrierMs * 0.9
+    // A later SUBACK may have given up on a suspect.
+    this.barrierMs = Math.min(all.barrierMs, 250) * 0.9
     this.mayBeginAfresh = all.absentOwner === 'fresh'
     let cluster: TestCluster | undefined = undefined as TestCluster | undefined
     cluster = new TestCluster(
