@@ -19,3 +19,7 @@ searchSeeds('subscribers end with the retained messages', [1, 1000], (seed, prin
 test('nothing is kept for a shared subscription that has ended on a node which restarts with its data', () => {
   expect(() => runSeed(1354)).not.toThrow()
 })
+
+test('a node that has missed an eviction keeps messages for the lost subscribers only for a while', () => {
+  expect(() => runSeed(5, undefined, { move: 8, crash: 2, partition: 2, evict: 4 })).not.toThrow()
+})

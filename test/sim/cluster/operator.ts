@@ -15,8 +15,9 @@ import { unpacked } from '../../store/unpacked.ts'
 export class Operator {
   /** Nodes that were lost with their disks and have not returned. */
   readonly lost = new Set<NodeId>()
-  /** An eviction has kept a message for lost subscribers. */
+  /** A message was kept for the subscribers of an evicted node, or of a lost disk. */
   hasKept = false
+  readonly #everLost = new Set<NodeId>()
   /** Running nodes that have learned of their eviction. */
   readonly evicted = new Set<NodeId>()
   /** Nodes that were evicted since their last start, and the nodes that evicted them and still know it. */
@@ -51,6 +52,7 @@ export class Operator {
     simulation.sessions.givesUp(node)
     simulation.machine(node).replaceDisk()
     this.lost.add(node)
+    this.#everLost.add(node)
   }
 
   /** Kind 3: of a session on a lost disk, only what running nodes have remains. */
@@ -137,6 +139,11 @@ export class Operator {
       const homes = this.#simulation.sessions.nodesOf(session.clientId, session.epoch)
       if (homes.length > 0 && homes.every((home) => this.lost.has(home))) this.#copyLost(session.clientId)
       return lsn
+    }
+    // A node that was down during an eviction sees a return with an empty disk.
+    cluster.lostSubscribers.keep = (other, ...rest) => {
+      this.hasKept ||= this.#everLost.has(other)
+      return LostSubscribers.prototype.keep.call(cluster.lostSubscribers, other, ...rest)
     }
     const evict = forwarding.evict.bind(forwarding)
     forwarding.evict = (other, unknown, keeper) => {

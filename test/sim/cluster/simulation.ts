@@ -15,6 +15,7 @@ import type { SimulatedClock } from '../clock.ts'
 import type { Wire } from '../wire.ts'
 import { Violation } from '../simulation.ts'
 import { ClusterHistory, type SubscriptionHistory, isShared, matches, type Publication } from './history.ts'
+import { lostRecipientMs } from '../../../src/coordination/port/cluster-port.ts'
 import { internalQueues } from '../../../src/sessions/stored/stored-sessions.ts'
 import { AllowedLosses } from './allowed-losses.ts'
 import { SessionLog } from './session-log.ts'
@@ -470,6 +471,7 @@ export class ClusterSimulation {
     const left = this.leftOver()
     if (left !== undefined) this.fail('leak', left)
     const [node] = this.present
+    if (this.operator.hasKept) this.run(lostRecipientMs)
     // The end of a session is not acknowledged, so a slow disk may not have recorded it yet.
     this.run(1000)
     // The node learns only with the next link that message streams of earlier starts have ended. For some time after a
@@ -514,13 +516,11 @@ export class ClusterSimulation {
       this.fail('leak', `${keys.length} keys of other nodes are left at ${node}: ${JSON.stringify(keys)}`)
     if (tables.received.size + tables.exports.size + tables.heldIds.size + tables.ended.size > 0)
       this.fail('leak', `notes of sessions are left at ${node}`)
-    const { orphans, deadLetters } = internalQueues
     for (const { clientId, subscriptions, queue } of kept) {
       if (!clientId.startsWith('\0')) this.fail('leak', `the session of ${clientId} is left at ${node}`)
       if (subscriptions.size > 0) this.fail('leak', `subscriptions are left in ${clientId} at ${node}`)
-      // What an eviction has kept waits for five minutes, and then stays as dead letters.
-      const isOfEviction =
-        this.operator.hasKept && [orphans, deadLetters].some(({ prefix }) => clientId.startsWith(prefix))
+      // What an eviction has kept, and no subscriber has taken, stays as dead letters.
+      const isOfEviction = this.operator.hasKept && clientId.startsWith(internalQueues.deadLetters.prefix)
       if (queue.next > queue.head && !isOfEviction) this.fail('leak', `messages are left in ${clientId} at ${node}`)
     }
   }
