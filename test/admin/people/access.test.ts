@@ -64,10 +64,13 @@ test('each way to log in opens the routes of its scope and no others', async () 
   const routes = Object.values(contracts)
     .flatMap((contract) => Object.values<RouteAddress & RouteSpec>(contract))
     .filter(({ path }) => !/^\/v1\/(config|log-level)/.test(path))
-  for (const scope of tokenScopes) {
-    const ways = [basic(scope), named(scope, scope)]
+  // The log-ins come first: the checks block the event loop, and the server may then close an idle connection as it is reused.
+  const scopes = tokenScopes.map((scope) => ({ scope, ways: [basic(scope), named(scope, scope)] }))
+  for (const { scope, ways } of scopes) {
     if (scope === 'metrics') expect((await logIn(url, { user: scope, password: 'pw' })).status).toBe(403)
     else ways.push((await cookie({ user: scope, password: 'pw' }))())
+  }
+  for (const { scope, ways } of scopes) {
     for (const way of ways) {
       const headers: Headers = { ...way, host: new URL(url).host, origin: url }
       for (const { method, path, ...route } of routes) {

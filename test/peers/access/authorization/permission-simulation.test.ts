@@ -24,3 +24,7 @@ searchSeeds(
   (seed) => simulatePermissions(seed, 1),
   1,
 )
+
+test('a shared message leaves the queue of an offline member while a will enters it', async () => {
+  expect(total(await simulatePermissions(217_230_809, 1))).toBeGreaterThan(0)
+})

@@ -252,9 +252,9 @@ class PermissionSimulation {
       const [key, filter] = got.split(' by ')
       if (filter === undefined || !to.filters.has(filter)) continue
       const isCopy = (owed: PendingMessage): boolean => owed.key === got || owed.key === `${key} by ?`
-      const from = this.#clients.find(
-        (one) => !one.online && one.owed.some(isCopy) && this.#pending(one) < one.owed.length,
-      )
+      const holders = this.#clients.filter((one) => !one.online && one.owed.some(isCopy))
+      // The will may have taken the message's place in the queue. `#compare` checks all lengths afterwards.
+      const from = holders.find((one) => this.#pending(one) < one.owed.length) ?? holders[0]
       const [moved] = from?.owed.splice(from.owed.findIndex(isCopy), 1) ?? []
       if (moved && this.#allows(to, 'receive', moved.topic)) to.isDue(got, moved.topic, moved.qos)
     }
