@@ -10,7 +10,9 @@ searchSeeds('each replica is a state that its owner had, and the last one in the
 )
 
 test('the seeds cover snapshots, requests and dropped frames', () => {
-  const outcomes = Array.from({ length: 100 }, (_, seed) => runModel(seed))
+  // Few seeds exceed `pendingBytes`.
+  const seedsWithOverruns = [595, 615, 715, 903]
+  const outcomes = [...Array.from({ length: 100 }).keys(), ...seedsWithOverruns].map((seed) => runModel(seed))
   const sum = (count: (counts: Outcome['counts'][number]) => number) =>
     outcomes.reduce((all, { counts }) => counts.reduce((some, one) => some + count(one), all), 0)
   expect(sum(({ snapshots }) => snapshots)).toBeGreaterThan(100)

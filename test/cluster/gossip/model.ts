@@ -51,7 +51,7 @@ class Model {
         otherChanges: random.pick([4, 16]),
         shardAtKeys: tight ? 10 : random.pick([10, 1000]),
         sliceMs: random.pick([0, 0, 2]),
-        pendingBytes: tight ? 100 : 100_000,
+        pendingBytes: tight ? 300 : 100_000,
       },
       random.pick([
         [0.1, 1],

@@ -34,6 +34,8 @@ export function simulate(
   deployment.logInOf = drawn.logInOf
   if (drawn.hasJobs) deployment.devices[2]!.topicPrefix = '$delayed/5/'
   const { random, database, time } = deployment.begin()
+  // A node that lacks the output in its file learns of it when it has been created, which follows the first start.
+  if (drawn.hasOutput && nodes.some((node) => !drawn.configOf(node).outputs?.length)) deployment.run(1000)
   deployment.print = print && ((line) => print(`${Math.floor(time.now())} ${line}`))
   const checker = new OffsetChecker()
   const reader = mqttReader(deployment, checker, 's')
