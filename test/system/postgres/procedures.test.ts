@@ -187,6 +187,9 @@ async function replaceMachine({ site, a }: Scene): Promise<void> {
 
 async function evictAfterTakeover({ site, a, b }: Scene): Promise<void> {
   await a.loseWithDisk()
+  await pause()
+  // A stand-in moves nothing while its host has other rules, so the guide says to update the file.
+  await site.updateOlderFile()
   await untilState(b, a, 'left')
   await b.godwit('cluster', 'evict', a.name, '--yes')
   site.remove(a)

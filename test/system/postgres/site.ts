@@ -62,6 +62,12 @@ export class Site {
     this.#outdated = outdated
   }
 
+  async updateOlderFile(): Promise<void> {
+    const machine = this.machines.find(({ name }) => name === this.#outdated)
+    machine?.allow('planned')
+    await machine?.godwit('config', 'reload')
+  }
+
   async start(settings: object, release: string = main): Promise<[Machine, Machine, Machine]> {
     this.#settings = settings
     await initCluster(this.directory)
