@@ -104,6 +104,8 @@ describe.each(seeds)('each message arrives once and in order, seed %i', (seed) =
     const received = offlineSubscriber(cluster, 'a')
     for (let round = 1; round <= 4; round++) {
       const producer = new Producer(cluster, nodeOf(round), undefined, numbering)
+      // Of two first connections on nodes that do not know of each other's, either may be taken over.
+      if (round === 1) cluster.run(50)
       for (let offset = 0; offset < round * 10; offset++) {
         producer.start('t/a', String(offset), at(offset))
         runEvents(cluster, cluster.random.below(3))
