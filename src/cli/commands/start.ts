@@ -99,7 +99,8 @@ async function openNode(
     import('../../node/config/settings.ts'),
     import('../support/logger.ts'),
     import('./start/log-destinations.ts'),
-    import('../../node/node.ts'),
+    // Node opens all imports of a module at once. Two steps keep a start within 128 descriptors.
+    import('../../broker/broker.ts').then(() => import('../../node/node.ts')),
   ])
   useCompilers(true)
   const memory = availableMemory()
