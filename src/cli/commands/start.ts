@@ -88,19 +88,14 @@ async function openNode(
   startWith: StartWith,
 ): Promise<{ node: RunningNode; config: Config; log: Log }> {
   // The broker takes 0.1 s to load, so other commands do not load it.
-  const [
-    { loadConfig, readConfig },
-    settings,
-    { createLog, createLogLevels },
-    { openLog },
-    { loadAdminRoutes, startNode },
-  ] = await Promise.all([
-    import('../../node/config/config.ts'),
+  // Node opens all imports of a module at once. Three steps keep a start within 128 descriptors.
+  const { loadConfig, readConfig } = await import('../../node/config/config.ts')
+  await import('../../broker/broker.ts')
+  const [settings, { createLog, createLogLevels }, { openLog }, { loadAdminRoutes, startNode }] = await Promise.all([
     import('../../node/config/settings.ts'),
     import('../support/logger.ts'),
     import('./start/log-destinations.ts'),
-    // Node opens all imports of a module at once. Two steps keep a start within 128 descriptors.
-    import('../../broker/broker.ts').then(() => import('../../node/node.ts')),
+    import('../../node/node.ts'),
   ])
   useCompilers(true)
   const memory = availableMemory()
