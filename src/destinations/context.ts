@@ -1,6 +1,7 @@
 import type { Channel } from '../coordination/port/channel.ts'
 import { GroupStarts } from './stream/group-starts.ts'
 import { AddedProperties } from '../base/message/added-properties.ts'
+import { Packings } from './log/packing.ts'
 import { SegmentCache } from './log/segment.ts'
 import { Slots } from './log/slots.ts'
 import type { FurtherCopies } from './bindings/further-copies.ts'
@@ -45,7 +46,6 @@ export interface DestinationParts
 const sessionBytesPerOpenMessage = 4096
 /** Unless they would take more than a sixteenth of the memory. */
 const minOpenMessages = 32_768
-const maxPackings = 4
 const maxFetches = 8
 
 /** The limit follows the free space, so destinations are refused before the disk is full, whatever else is on it. */
@@ -61,10 +61,12 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
   const { sessions, stored, topics, clock, deadLetters, limits, memory } = parts
   const { ledger, slab, store, entryPages, quotas, sessionQuota } = sessions
   const tables = openDestinationTables(store)
+  const tasks = new Tasks(clock)
+  const backlogMemory = new BacklogMemory(quotas, memory)
   return {
     queues: { limits, ledger, slab, store, entryPages, queued: { bytes: 0 }, readsLost: false },
     compactionKeys: quotas.create('the part of memory.limitBytes for compacted keys', () => memory.tableBytes),
-    backlogMemory: new BacklogMemory(quotas, memory),
+    backlogMemory,
     tables,
     formats: parts.formats,
     groupStarts: new GroupStarts(parts, channel.self),
@@ -72,7 +74,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     openMessages: quotas.unlisted('open messages', () =>
       Math.max(Math.min(minOpenMessages, memory.tableBytes / 1024), limits.sessionBytes / sessionBytesPerOpenMessage),
     ),
-    packings: new Slots(maxPackings),
+    packings: new Packings(store, tasks, backlogMemory),
     fetches: new Slots(maxFetches),
     stored,
     topics,
@@ -81,7 +83,7 @@ export function destinationContext(parts: DestinationParts, channel: Channel): S
     limits,
     quotas,
     sessionQuota,
-    tasks: new Tasks(clock),
+    tasks,
     cache: new SegmentCache(),
     properties: new AddedProperties(),
   }

@@ -11,6 +11,7 @@ import { dropSeconds, earlierExpiry } from '../../store/store-time.ts'
 import { keyOfSession, destinationPrefix, type DestinationTables, type OffsetRange } from '../tables.ts'
 import { CommittedView } from './committed-view.ts'
 import { LogFetches } from './log-fetches.ts'
+import { LogPacking, type Packings } from './packing.ts'
 import { segmentBytes, type SegmentContent, SegmentEncoder, segmentOffsets } from './segment-content.ts'
 import { LogSegment, searchSegments, type SegmentCache } from './segment.ts'
 import type { Slots } from './slots.ts'
@@ -23,8 +24,8 @@ export interface LogContext extends StoredContext {
   readonly clock: Clock
   readonly tasks: Tasks
   readonly cache: SegmentCache
-  // Each packing and each read from the disk needs buffers, whose number must not grow with that of the logs and readers.
-  readonly packings: Slots
+  readonly packings: Packings
+  /** Each read from the disk needs buffers, whose number must not grow with that of the logs and readers. */
   readonly fetches: Slots
   readonly properties: AddedProperties
 }
@@ -67,6 +68,7 @@ export class MessageLog {
   gaps: readonly OffsetRange[] = []
   readonly tail: Tail
   readonly committed: CommittedView
+  readonly packing: LogPacking
   /** In the order of their offsets. Those without messages stay until the next `flush`. */
   segments: LogSegment[] = []
   /** Called before the messages [from, end) are removed. @param bytes the size of a single message; 0: not known */
@@ -88,7 +90,6 @@ export class MessageLog {
   #hasWaitingReader = false
   /** Index of the segment that was used last. */
   #recent = 0
-  #packing: Generator<void, void> | undefined = undefined
 
   /** @param sessions those of the store whose keys begin with `name` and a slash */
   constructor(name: string, context: LogContext, owner: LogOwner, sessions: readonly RecoveredSession[]) {
@@ -99,6 +100,7 @@ export class MessageLog {
     this.#wake = context.tasks.create(() => this.#run())
     this.#fetches = new LogFetches(this.#store, context.fetches, context.clock, () => this.#fetched())
     this.tail = new Tail(`${destinationPrefix}${name}/tail`, context)
+    this.packing = new LogPacking(context.packings, this.tail, () => this.#pack(), this.#wake)
     this.committed = new CommittedView(this, name, context.tables.offsetPages)
     for (const session of sessions) this.#restore(session)
     this.segments.sort((a, b) => a.summary.first - b.summary.first)
@@ -136,12 +138,15 @@ export class MessageLog {
   }
 
   /**
+   * Also pauses the publisher if the packing lags.
    * @param atMs its arrival time; a whole number, 0 or more
    * @returns true when the message was added to the store's record, which the caller must then complete
    */
   append(message: Message, atMs = Math.max(0, Math.floor(this.#context.clock.wall()))): boolean {
     this.#lastLsn = this.#store.next
     this.#wake()
+    const { packing } = this
+    if (packing.isBehind && packing.lags && message.publisher?.connection) packing.pause(message.publisher.connection)
     return this.tail.add(message, atMs, this.#hasWaitingReader || this.#owner.syncsForReaders !== true)
   }
 
@@ -152,8 +157,8 @@ export class MessageLog {
     // Compressing several segments at once would delay clients.
     const isLarge = messages.length > this.#owner.tailLimit.offsets / 4 && !this.#owner.definition.compress
     // An attempt that would wait for the disk has changed nothing.
-    if (isLarge && tail.size > 0 && !this.#packing) this.#pack().next()
-    if (isLarge && tail.size === 0 && !this.#packing) {
+    if (isLarge && tail.size > 0 && !this.packing.isActive) this.#pack().next()
+    if (isLarge && tail.size === 0 && !this.packing.isActive) {
       this.#addSegments(messages.length, (at) => ({ offset: end + at, atMs, message: messages[at]! }))
       this.#lastLsn = tail.continueAt(end + messages.length)
       return this.#wake()
@@ -466,31 +471,13 @@ export class MessageLog {
     if (this.#awaited < end) this.#store.observeDurable(this.#lastLsn, () => this.#synced(end))
     this.#awaited = end
     const { offsets, bytes } = this.#owner.tailLimit
-    if ((end - tail.head > offsets || tail.contentBytes > bytes) && !this.#store.full)
-      this.#packing ??= this.#packInTurn()
-    if (this.#packing?.next().done !== true) return
-    this.#packing = undefined
-    this.#wake()
+    this.packing.run(end - tail.head > offsets || tail.contentBytes > bytes)
   }
 
   #synced(end: number): void {
     this.durable = Math.max(this.durable, end)
     this.#hasWaitingReader = false
     this.#owner.readable()
-  }
-
-  /** A new segment is in memory until it is written, so it keeps its slot while the store is behind. */
-  *#packInTurn(): Generator<void, void> {
-    const { packings } = this.#context
-    const store = this.#store
-    const slot = { isAcquired: false }
-    packings.acquire(() => {
-      slot.isAcquired = true
-      this.#wake()
-    })
-    while (!slot.isAcquired) yield
-    if (this.tail.size > 0 && !store.full) yield* this.#pack()
-    store.whenDurable(store.behind ? store.sync() : 0, () => packings.release())
   }
 
   /** Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk, or with `blocks` before each such wait. */

@@ -1,5 +1,6 @@
 // The messages of a queue are on disk, but each one in its tail and each segment takes memory. Many queues that nobody reads would
-// therefore fill the memory long before the disk.
+// therefore fill the memory long before the disk. Segments stay until they are consumed, so they can make a queue full. Packing frees
+// the tails, so they only pause publishers: see `LogPacking`.
 import type { Quota, Quotas, Share } from '../../base/quotas/quotas.ts'
 import type { MessageLog } from '../log/message-log.ts'
 
@@ -12,7 +13,7 @@ const segmentMemoryBytes = 2048
 
 /** The memory for the backlogs of all queues of a node. */
 export class BacklogMemory {
-  /** Only for the queues that clients have created. */
+  /** For the segments of the queues that clients have created. */
   readonly quota: Quota
   tailEntries = 0
   readonly #memory: { readonly tableBytes: number }
@@ -24,6 +25,11 @@ export class BacklogMemory {
 
   get allowsLongTails(): boolean {
     return this.tailEntries * tailEntryBytes < this.#memory.tableBytes / 4
+  }
+
+  /** By how many entries all tails together may grow while they wait for their packing. */
+  get burstEntries(): number {
+    return this.#memory.tableBytes / 4 / tailEntryBytes
   }
 }
 
@@ -49,8 +55,7 @@ export class BacklogCharge {
     let [tailEntries, bytes] = [0, 0]
     for (const { tail, segments } of logs) {
       tailEntries += tail.next - tail.head
-      // A message for many queues arrives faster than all of them can pack it.
-      bytes += segments.length * segmentMemoryBytes + Math.max(0, tail.size - shortTail.offsets) * tailEntryBytes
+      bytes += segments.length * segmentMemoryBytes
     }
     this.#memory.tailEntries += tailEntries - this.#tailEntries
     this.#tailEntries = tailEntries
