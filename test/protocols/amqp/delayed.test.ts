@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { EncodedField, type FieldValue } from '../../../src/base/message/amqp/field-table.ts'
+import { EncodedField, type FieldValue, splitTable } from '../../../src/base/message/amqp/field-table.ts'
 import { compileRules } from '../../../src/peers/access/rules/rules.ts'
 import { methods } from '../../../src/protocols/amqp/wire/methods.ts'
 import type { TestCluster, TestClusterOptions } from '../../cluster/support/test-cluster.ts'
@@ -55,24 +55,45 @@ const typed = (tag: string, hex: string): FieldValue =>
   new EncodedField(Buffer.concat([Buffer.from(tag), Buffer.from(hex, 'hex')]))
 
 describe('the header x-delay', () => {
-  test('can have each numeric type or be text, and is negative on delivery', () => {
-    const { site, on } = start()
+  // The tag and the bytes, as they are sent and delivered.
+  const forms: [string, string][] = [
+    ['b 78', 'b 88'],
+    ['s 1388', 's ec78'],
+    ['U 1388', 'U ec78'],
+    ['I 00001388', 'I ffffec78'],
+    ['l 0000000000001388', 'l ffffffffffffec78'],
+    ['L 0000000000001388', 'L ffffffffffffec78'],
+    ['B ff', 's ff01'],
+    ['u 1388', 'I ffffec78'],
+    ['i 00001388', 'l ffffffffffffec78'],
+    ['f 459c4400', 'f c59c4400'],
+    ['d 40b3888000000000', 'd c0b3888000000000'],
+    ['D 010000c355', 'D 01ffff3cab'],
+    ['S 0000000435303030', 'S 000000052d35303030'],
+    ['S 000000052b35303030', 'S 000000052d35303030'],
+  ]
+
+  test.for([false, true])('keeps its type, and is negative on delivery (after a restart: %s)', (restarts) => {
+    const { site, on, partsOf } = start()
     const client = on('a').usual()
-    const forms = {
-      b: '78',
-      B: '78',
-      s: '0078',
-      u: '0078',
-      I: '00000078',
-      i: '00000078',
-      f: '42f00000',
-      D: '01000004b0',
+    for (const [sent] of forms) {
+      const headers = { 'x-delay': typed(sent[0]!, sent.slice(2)) }
+      client.channel.publish('later', 'k', sent, { headers, properties: { deliveryMode: 2 } })
     }
-    for (const delay of [...Object.entries(forms).map(([tag, hex]) => typed(tag, hex)), 120, 120.9, '120', '+120']) {
-      expect([client.send('job', delay), client.take('q')]).toEqual(['ack', []])
-      site.run(300)
-      expect(client.channel.get('q')?.headers.get('x-delay')).toBe(-120)
+    client.channel.waitForConfirms()
+    expect(partsOf().delayed.size).toBe(forms.length)
+    if (restarts) {
+      site.crash('a', 'kill')
+      site.restart('a')
     }
+    site.run(6000)
+    const { channel } = on('a')
+    const delivered = forms.map(() => {
+      const { text, properties } = channel.get('q')!
+      const bytes = Buffer.from(splitTable(properties.headers!).get('x-delay')!.bytes)
+      return [text, `${bytes.toString('latin1', 0, 1)} ${bytes.toString('hex', 1)}`]
+    })
+    expect(Object.fromEntries(delivered)).toEqual(Object.fromEntries(forms))
   })
 
   test.for([0, -500, '-500', 0.5, true, null])('%j asks for no delay', (delay) => {

@@ -6,6 +6,12 @@ import { EncodedField, encodeTable, type FieldValue, splitTable } from './field-
 const delayHeader = 'x-delay'
 const delayHeaderBytes = Buffer.from(delayHeader)
 const decimalTag = 'D'.charCodeAt(0)
+/** An unsigned type cannot hold a negative number, so the next larger signed type replaces it. */
+const signedTags = new Map([
+  ['B', 's'],
+  ['u', 'I'],
+  ['i', 'l'],
+])
 /** Ten years, as for `expiration`. */
 const maxDelayMs = 315_360_000_000
 
@@ -22,9 +28,26 @@ export function delayMsOf(headers: Buffer | undefined): number {
 export function spendDelay(sent: Uint8Array): { readonly delayMs: number; readonly amqpProperties: Uint8Array } {
   const properties = decodeContentProperties(sent)
   const delayMs = delayMsOf(properties.headers)
-  const headers = new Map<string, FieldValue>(splitTable(properties.headers!)).set(delayHeader, -delayMs)
+  const fields = splitTable(properties.headers!)
+  const headers = new Map<string, FieldValue>(fields).set(delayHeader, negated(fields.get(delayHeader)!))
   const encoded = encodeContentProperties({ ...properties, headers: encodeTable(headers) })
   return { delayMs, amqpProperties: copyBytes(encoded, 0, encoded.length) }
+}
+
+/** Keeps the type, because consumers in typed languages cast the header to that of their publisher. @param field a positive delay */
+function negated(field: EncodedField): FieldValue {
+  const value = field.decode()
+  if (typeof value === 'string') return `-${value.replace('+', '')}`
+  const tag = String.fromCharCode(field.bytes[0]!)
+  const signedTag = signedTags.get(tag)
+  const bytes = signedTag === undefined ? Buffer.from(field.bytes) : Buffer.alloc(2 * field.bytes.length - 1)
+  bytes.write(signedTag ?? tag)
+  if (tag === 'D') bytes.writeInt32BE(-bytes.readInt32BE(2), 2)
+  else if (tag === 'f') bytes.writeFloatBE(-Number(value), 1)
+  else if (tag === 'd') bytes.writeDoubleBE(-Number(value), 1)
+  else if (bytes.length > 8) bytes.writeBigInt64BE(BigInt(-Number(value)), 1)
+  else bytes.writeIntBE(-Number(value), 1, bytes.length - 1)
+  return new EncodedField(bytes)
 }
 
 /** RabbitMQ does not delay a message whose header has another type. */
