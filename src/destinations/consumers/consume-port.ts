@@ -138,7 +138,8 @@ export class ConsumePort {
 
   feedsOf(peer: Peer): PeerFeeds {
     assert(peer.session !== undefined, 'a peer consumes after its log-in')
-    const own = this.#peers.get(peer) ?? new PeerFeeds(peer, this.#parts.sessions.rulesVersion)
+    const own =
+      this.#peers.get(peer) ?? new PeerFeeds(peer, this.#parts.sessions.rulesVersion, this.#destinations.tasks)
     this.#peers.set(peer, own)
     return own
   }

@@ -44,10 +44,10 @@ export interface FeedRequest extends AttachRequest {
 export type PullResult = 'answered' | 'empty' | 'unreachable'
 
 /** A subscription to a destination:  Feed ─▶ a PartitionFeed for each partition ─▶ a FeedLink for each node that has it. */
-export class Feed {
+export class Feed<Target extends FeedTarget = FeedTarget> {
   readonly request: FeedRequest
   readonly #destinations: Destinations
-  readonly target: FeedTarget
+  readonly target: Target
   readonly #turns: PartitionTurns
   /** By index. */
   readonly #partitions = new Map<number, PartitionFeed>()
@@ -56,7 +56,7 @@ export class Feed {
   /** `FeedLink.settled` of all links at the last refresh. */
   #settled = 0
 
-  constructor(destinations: Destinations, target: FeedTarget, request: FeedRequest) {
+  constructor(destinations: Destinations, target: Target, request: FeedRequest) {
     this.#destinations = destinations
     this.target = target
     this.request = request

@@ -1,9 +1,11 @@
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { Peer, PeerSession } from '../../peers/connections/peer.ts'
 import type { Message } from '../../base/message/message.ts'
+import type { Tasks } from '../../base/util/tasks.ts'
 import type { MemoryAccount } from '../../sessions/message-memory.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
+import { FeedTurns, Turn } from './feed-turns.ts'
 
 export type PeerFeedParts = Pick<BrokerServices, 'sessions' | 'ledger' | 'warnings'>
 
@@ -25,13 +27,12 @@ export interface ProtocolConsumer extends Omit<FeedTarget, 'take'> {
 /** The subscriptions of one peer to queues and streams. */
 export class PeerFeeds {
   /** By their filters, with the prefix of the tenant. */
-  readonly feeds = new Map<string, Feed>()
+  readonly feeds = new Map<string, Feed<CheckedTarget>>()
   /** Unsubscribed or replaced, and still in memory: the peer may settle their messages. The values are their filters. */
   readonly cancelled = new Map<Feed, string>()
   /** Some of `cancelled` are about to be removed. */
   isFreeing = false
-  /** A feed has found that nothing can be sent, and waits for `wake`. */
-  isAwaited = false
+  readonly turns: FeedTurns
   /** The large messages that the socket has not taken, by `Output.writes`. An MQTT session has an account of its own. */
   account: MemoryAccount | undefined = undefined
   /** That of the peer's session, which may end before its feeds are freed. */
@@ -41,25 +42,22 @@ export class PeerFeeds {
   constructor(
     readonly peer: Peer,
     public rulesVersion: number,
+    tasks: Tasks,
   ) {
+    this.turns = new FeedTurns(this.feeds, tasks)
     this.holder = peer.session?.holder
   }
 
-  /** There may be space for more messages. The feeds take turns to be first. */
+  /** There may be space for more messages. */
   wake(): void {
     this.account?.reached(this.peer.output.writes)
-    if (!this.isAwaited) return
-    this.isAwaited = false
-    for (const feed of this.feeds.values()) feed.wake()
-    if (this.feeds.size < 2) return
-    const [filter, first] = this.feeds.entries().next().value!
-    this.feeds.delete(filter)
-    this.feeds.set(filter, first)
+    this.turns.wake()
   }
 }
 
 /** Checks and counts each message on its way from a feed to a protocol. */
 export class CheckedTarget implements FeedTarget {
+  readonly turn = new Turn()
   readonly #session: PeerSession
   #hasRefusedRun = false
 
@@ -74,11 +72,14 @@ export class CheckedTarget implements FeedTarget {
   }
 
   get ready(): boolean {
+    const { turns } = this.feeds
+    return this.hasSpace ? turns.allows(this.turn) : turns.refuse(this.turn)
+  }
+
+  /** It could send a message if it were its turn. */
+  get hasSpace(): boolean {
     const { peer, rulesVersion } = this.feeds
-    if (peer.state === 'connected' && rulesVersion === this.parts.sessions.rulesVersion && this.consumer.ready)
-      return true
-    this.feeds.isAwaited = true
-    return false
+    return peer.state === 'connected' && rulesVersion === this.parts.sessions.rulesVersion && this.consumer.ready
   }
 
   take(message: Message, ticket: Ticket, link: FeedLink): Outcome | undefined {
@@ -94,9 +95,7 @@ export class CheckedTarget implements FeedTarget {
   }
 
   admitsLarge(bytes: number): boolean {
-    if (this.consumer.admitsLarge?.(bytes) !== false) return true
-    this.feeds.isAwaited = true
-    return false
+    return this.consumer.admitsLarge?.(bytes) !== false || this.feeds.turns.refuse(this.turn)
   }
 
   get prefetch(): number | undefined {
@@ -140,5 +139,6 @@ export class CheckedTarget implements FeedTarget {
   #countCopies(count: number): void {
     this.parts.ledger.copies += count
     this.#session.copies += count
+    this.feeds.turns.count(this.turn, count)
   }
 }

@@ -15,9 +15,13 @@ export class ChannelWindow {
   unsettled = 0
   /** By `channel.flow`. */
   isPaused = false
+  /** Each consumer's part of the places that the client has last freed at once. */
+  share = 1
   readonly #clock: Clock
   readonly #consumers: ReadonlyMap<string, AmqpConsumer>
   #isChanged = false
+  /** In this turn of the event loop. */
+  #answers = 0
 
   constructor(clock: Clock, consumers: ReadonlyMap<string, AmqpConsumer>) {
     this.#clock = clock
@@ -27,13 +31,17 @@ export class ChannelWindow {
   /** Counts a delivery or an answer, which changes what is left for the other consumers. */
   add(count: 1 | -1): void {
     this.unsettled += count
-    if (this.prefetch === unlimited || this.#isChanged) return
+    if (this.prefetch === unlimited) return
+    if (count < 0) this.#answers++
+    if (this.#isChanged) return
     this.#isChanged = true
     this.#clock.endOfTurn(this.#tellQueues)
   }
 
   readonly #tellQueues = (): void => {
     this.#isChanged = false
+    if (this.#answers > 0) this.share = Math.ceil(this.#answers / Math.max(1, this.#consumers.size))
+    this.#answers = 0
     for (const consumer of this.#consumers.values()) consumer.reportPrefetch()
   }
 }
@@ -70,12 +78,13 @@ export class AmqpConsumer extends Subscription implements Receiver {
 
   /**
    * A queue on another node sends this many at once, and they wait here, out of reach for other workers. So it is what the other
-   * consumers leave of the channel's prefetch, and one more that competes for the next free place.
+   * consumers leave of the channel's prefetch, and one more that competes for the next free place. If the client
+   * frees many places at once, it is its share of them, or the queues of this node would take them all.
    */
   get prefetch(): number {
     if (this.options.noAck) return unlimited
-    const { prefetch, unsettled } = this.#window
-    const left = prefetch === unlimited ? unlimited : this.#unsettled + Math.max(0, prefetch - unsettled) + 1
+    const { prefetch, unsettled, share } = this.#window
+    const left = prefetch === unlimited ? unlimited : this.#unsettled + Math.max(share, prefetch - unsettled + 1)
     return Math.min(this.ownPrefetch, prefetch, left)
   }
 
@@ -98,6 +107,7 @@ export class AmqpConsumer extends Subscription implements Receiver {
   setPrefetch(prefetch: number): void {
     this.ownPrefetch = prefetch
     this.reportPrefetch()
+    this.wakeFeeds()
     this.feed?.wake()
   }
 

@@ -89,9 +89,9 @@ export abstract class QueueFeed implements ProtocolConsumer {
     if (message.bytes >= largeMessageBytes) this.feeds.account?.hold(message, this.peer.output.lastWrite)
   }
 
-  /** Call it when the client has settled a message. */
+  /** Call it when the client has settled a message, or raised its prefetch. */
   protected wakeFeeds(): void {
-    if (this.feeds.isAwaited && !this.peer.output.congested) this.feeds.wake()
+    if (this.feeds.turns.isAwaited && !this.peer.output.congested) this.feeds.wake()
   }
 
   protected notFound(name: string): AmqpError {
