@@ -4,6 +4,7 @@ import type { KafkaConnection } from './connection.ts'
 import type { PartitionHolders } from './holders.ts'
 import type { RequestGate } from './request-gate.ts'
 import type { KafkaTopics } from './topics.ts'
+import type { ReplacedConnections } from './transactions/replaced-connections.ts'
 import type { KafkaTransactions } from './transactions/transactions.ts'
 import type { AnyField, Read, Written } from './wire/fields.ts'
 
@@ -61,6 +62,7 @@ export interface KafkaContext {
   readonly holders: PartitionHolders
   readonly gate: RequestGate
   readonly transactions: KafkaTransactions
+  readonly replaced: ReplacedConnections
 }
 
 /** Handlers with their shared state. It is built before the broker is restored, so it may open channels. */

@@ -17,6 +17,7 @@ import { createServices } from './services.ts'
 import { apiVersions } from './tables/api-versions.ts'
 import { requestHeader } from './tables/request-header.ts'
 import { KafkaTopics } from './topics.ts'
+import { ReplacedConnections } from './transactions/replaced-connections.ts'
 import { KafkaTransactions } from './transactions/transactions.ts'
 import { KafkaReader, KafkaWriter } from './wire/bytes.ts'
 import { ErrorCode, malformedRequest } from './wire/errors.ts'
@@ -37,6 +38,7 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   readonly holders: PartitionHolders
   readonly gate: RequestGate
   readonly transactions: KafkaTransactions
+  readonly replaced = new ReplacedConnections()
   readonly apis: readonly Api[]
   readonly #log: LogThrottle
   readonly #memory: RequestMemory
@@ -87,7 +89,9 @@ export class KafkaServer implements ProtocolServer, KafkaContext, KafkaConnectio
   }
 
   accept(stream: ByteStream, listener: ProtocolListener): KafkaConnection {
-    return new KafkaConnection(stream, listener, this.broker, this).open()
+    const peer = new KafkaConnection(stream, listener, this.broker, this)
+    this.replaced.accepted(peer)
+    return peer.open()
   }
 
   request(peer: KafkaConnection, frame: Buffer, open: OpenRequest): void {

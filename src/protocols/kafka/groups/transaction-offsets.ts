@@ -58,8 +58,12 @@ function prepare(coordinator: Coordinator, request: Request, call: Call<typeof t
     partitions: partitions.map((sent) => ({ ...sent, address: context.topics.addressOf(peer, name, sent.index) })),
   }))
   const addresses = new Set(topics.flatMap(({ partitions }) => partitions.flatMap(({ address }) => address ?? [])))
+  const isLate = (): boolean =>
+    context.replaced.closeIfReplaced(peer, 'offsets', request.producerId, request.producerEpoch)
+  if (isLate()) return
   context.transactions.addOffsets(peer, request, [...addresses], (transaction) => {
-    if (peer.state === 'closed') return
+    // A call that was delayed between two nodes may have found the next transaction.
+    if (peer.state === 'closed' || isLate()) return
     if (typeof transaction === 'number') return refuse(request, call, transaction)
     const before = checkSender(coordinator, peer, request)
     if (before !== ErrorCode.none) return refuse(request, call, before)

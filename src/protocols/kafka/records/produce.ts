@@ -148,7 +148,7 @@ export class Producers implements KafkaService {
     then: (pending?: PendingAnswer) => void,
   ): void {
     const { name, answer, records } = partition
-    const { broker, topics, holders } = this.#context
+    const { broker, topics, holders, replaced } = this.#context
     const address = topics.addressOf(peer, name, answer.index)
     const base = topics.baseOf(peer, name)
     const place = base === undefined ? undefined : placeOf(peer, base, partition)
@@ -190,6 +190,12 @@ export class Producers implements KafkaService {
     if (batch instanceof RefusedBatch) return refuseRecords(batch, remedies.kafkaRecords)
     if (batch.sequence?.isTransactional && hosted && takesMqttTopics(hosted))
       return refuseRecords(new RefusedBatch('invalid', holdsBackDevices), remedies.kafkaDeviceStream)
+    // A late batch of an aborted transaction can have the sequence number that the partition expects.
+    if (
+      batch.sequence?.isTransactional &&
+      replaced.closeIfReplaced(peer, 'records', batch.sequence.producer, batch.sequence.epoch)
+    )
+      return then()
     answer.logStartOffset = hosted && logStartOf(hosted.destination)
     const mayResume = place !== undefined && this.#resumed.mayResume(place.key, place.first)
     const sequence = batch.sequence && { ...batch.sequence, mayResume }

@@ -33,13 +33,21 @@ export function transactionService(context: KafkaContext): KafkaService {
         ),
       ),
     ],
-    tick: (nowMs) => context.transactions.tick(nowMs),
+    tick(nowMs) {
+      const { transactions, replaced } = context
+      transactions.tick(nowMs)
+      if (transactions.node !== undefined) replaced.followCoordinator(servesCoordinator(context))
+    },
   }
 }
 
 /** The node that FindCoordinator names for transactions. Undefined: the client must ask again. */
 export function transactionServer({ brokers, transactions: { node } }: KafkaContext): string | undefined {
   return node !== undefined && brokers.nodesAndStandIns().includes(node) ? brokers.serverOf(node) : undefined
+}
+
+function servesCoordinator({ brokers, transactions: { node } }: KafkaContext): boolean {
+  return node !== undefined && brokers.serverOf(node) === brokers.self
 }
 
 function init(
@@ -117,12 +125,14 @@ function ask(
   call: Exclude<CoordinatorCall, { type: 'check' }>,
   answer: Answer,
 ): void {
-  const { transactions, brokers, gate } = context
+  const { transactions, replaced, gate } = context
   gate.pass(peer, true, () => {
-    const { node } = transactions
     // Requests do not name their transaction. One that is delayed between two nodes could end the next one.
-    if (node === undefined || brokers.serverOf(node) !== brokers.self)
+    if (!servesCoordinator(context)) return answer({ error: ErrorCode.notCoordinator })
+    // An InitProducerId that names its epoch changes nothing when it comes again.
+    if (call.type === 'init' && call.producerId < 0 && replaced.refusesStart(peer, call.id))
       return answer({ error: ErrorCode.notCoordinator })
+    if (call.type !== 'init' && replaced.closeIfReplaced(peer, 'coordinator', call.producerId, call.epoch)) return
     peer.allowance?.lend(1, 0)
     transactions.call(call, (result) => {
       if (result.why !== undefined && peer.state === 'connected') report(context, peer, noCapacity(result.why))
