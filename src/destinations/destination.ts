@@ -41,6 +41,8 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   /** A queue has none. */
   abstract readonly arrivals: ArrivalTimes | undefined
   abstract readonly tailLimit: LogOwner['tailLimit']
+  /** Why it has last refused a message. Undefined: for its own limit. */
+  #usedUpShare: string | undefined = undefined
   #awaitingRecord: (() => void)[] = []
   readonly #record: () => void
 
@@ -108,8 +110,10 @@ export abstract class Destination<Kind extends Definition = Definition> implemen
   /** A message is not added for lack of space. Called while its record is being written. @returns as `append` */
   refuse(message: Message): false {
     const { ledger } = this.context.queues
+    // A message from another node can arrive when there is space again. One with QoS 0 raises no alarm.
+    if (this.host.isFull && message.qos > 0) this.#usedUpShare = this.rejects ? undefined : this.host.shares.usedUp
     ledger.copies++
-    ledger.lose('queue-full', this, message)
+    ledger.lose('queue-full', this, message, this.#usedUpShare)
     return false
   }
 

@@ -82,17 +82,25 @@ export class Ledger {
   keepLetter: ((loss: MessageLoss, key: string, message: Message | undefined) => boolean) | undefined = undefined
   /** For alarms: called for each lost copy, and with its publisher for a withdrawn message. */
   onLoss:
-    | ((loss: MessageLoss | 'withdrawn', subscriber: LosingSubscriber, message: Message | undefined) => void)
+    | ((
+        loss: MessageLoss | 'withdrawn',
+        subscriber: LosingSubscriber,
+        message: Message | undefined,
+        share?: string,
+      ) => void)
     | undefined = undefined
 
-  /** Counts a copy that does not reach its subscriber. */
-  lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined): void {
+  /**
+   * Counts a copy that does not reach its subscriber.
+   * @param share names the share that is used up, if a destination is full although it is below its own limits
+   */
+  lose(loss: MessageLoss, subscriber: LosingSubscriber, message: Message | undefined, share?: string): void {
     if (this.keepLetter?.(loss, subscriber.clientId, message) === true)
       return this.countLetter(loss, subscriber, message!)
     this.lost[loss]++
     ;(subscriber.losses ??= lossCounts())[loss]++
     if (message !== undefined) this.topics.of(message.topic).lost[loss]++
-    this.onLoss?.(loss, subscriber, message)
+    this.onLoss?.(loss, subscriber, message, share)
     this.listener?.(loss, subscriber.clientId, message)
   }
 

@@ -38,6 +38,7 @@ const remedies: Readonly<Record<Loss, string | undefined>> = {
   'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',
 }
 const fullQueueRemedy = 'add consumers, raise maxMessages and maxBytes of the queue, or set its overflow to reject'
+const shareRemedy = 'consume or delete the messages of the queue, or raise the limit that the alarm names'
 const abandonedRemedy =
   'nobody had read the queue: raise its x-expires; if it has none, define it in the configuration, or raise limits.unusedSeconds'
 const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
@@ -66,7 +67,7 @@ export class LossAlarms {
   constructor(node: WatchedNode, { ledger, deadLetters }: Pick<AdminServices, 'ledger' | 'deadLetters'>) {
     this.#node = node
     this.#deadLetters = deadLetters
-    ledger.onLoss = (loss, subscriber, message) => this.#lost(loss, subscriber, message)
+    ledger.onLoss = (loss, subscriber, message, share) => this.#lost(loss, subscriber, message, share)
     deadLetters.onLetter = (loss, key, isOfSource) => this.#deadLetter(loss, key, isOfSource)
     if (node.cluster) node.cluster.forwarding.ledger.onLoss = (loss, { clientId }) => this.#notForwarded(loss, clientId)
     // The ledger counts only the damage that is found after the start.
@@ -85,19 +86,25 @@ export class LossAlarms {
     yield* this.#letters.problems(nowMs)
   }
 
-  #lost(loss: Loss, { clientId: key, persistent }: LosingSubscriber, message: Message | undefined): void {
-    const remedy = (isDestinationKey(key) ? destinationRemedy(loss, message) : undefined) ?? remedies[loss]
+  #lost(
+    loss: Loss,
+    { clientId: key, persistent }: LosingSubscriber,
+    message: Message | undefined,
+    share?: string,
+  ): void {
+    const remedy = (isDestinationKey(key) ? destinationRemedy(loss, message, share) : undefined) ?? remedies[loss]
     if (remedy === undefined || message?.qos === 0) return
     // A client without a persistent session has asked that its messages end with its connection.
     if (loss === 'session-ended' && persistent === false) return
     // This has the alarm `overtaken`, with the name of the output.
     const isOfOutput = isDestinationKey(key) && outputOfAddress(clientIdOf(key)) !== undefined
     if (isOfOutput && loss === 'queue-full') return
-    const id = `${loss} ${key}`
+    const id = `${loss} ${share ?? ''} ${key}`
     if (this.#dropped.repeat(id, 1)) return
     const internal = internalSessionText(key)
     if (internal !== undefined) this.#dropped.begin(id, 1, dropped(loss, {}, remedy, shortened(internal)))
-    else if (isDestinationKey(key)) this.#dropped.begin(id, 1, dropped(loss, { source: clientIdOf(key) }, remedy))
+    else if (isDestinationKey(key))
+      this.#dropped.begin(id, 1, withShare(dropped(loss, { source: clientIdOf(key) }, remedy), share))
     else if (loss === 'withdrawn') this.#dropped.begin(id, 1, withdrawn(key, remedy))
     else this.#dropped.begin(id, 1, dropped(loss, clientNames(key), remedy))
   }
@@ -154,8 +161,8 @@ function listFlag({ source = '' }: AlarmNames): string {
   return kind === undefined ? '' : ` --${kind} NAME`
 }
 
-function destinationRemedy(loss: Loss, message: Message | undefined): string | undefined {
-  if (loss === 'queue-full') return fullQueueRemedy
+function destinationRemedy(loss: Loss, message: Message | undefined, share: string | undefined): string | undefined {
+  if (loss === 'queue-full') return share === undefined ? fullQueueRemedy : shareRemedy
   // The queue has expired, not the message.
   return loss === 'expired' && message === undefined ? abandonedRemedy : undefined
 }
@@ -181,6 +188,13 @@ function dropped(reason: string, names: AlarmNames, remedy: string, recipient = 
     remedy,
     text: `${counted(count, 'acknowledged message')} dropped for ${recipient} (${reason})`,
   })
+}
+
+function withShare(describe: (count: number) => AlarmCause, share: string | undefined) {
+  return (count: number): AlarmCause => {
+    const cause = describe(count)
+    return share === undefined ? cause : { ...cause, text: `${cause.text}: ${share}` }
+  }
 }
 
 /** @param address of a queue, or `$share/GROUP/ADDRESS` */

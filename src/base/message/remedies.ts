@@ -65,6 +65,7 @@ export const remedies = {
   replicaUnreachable: 'repair the database; godwit replica status shows its state',
   destinationFull:
     'consume its messages, or raise its maxBytes or maxMessages; godwit queues show, godwit streams show and godwit outputs show give the figures',
+  destinationSpace: 'remove its messages, or raise the limit that the alarm limit in godwit status names',
   subscriberFull:
     'find the subscriber with godwit events --type limit, and raise the limit that the event names, or change overflow',
   // Clusters, queues and streams.

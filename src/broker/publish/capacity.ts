@@ -2,7 +2,7 @@ import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { PeerSession } from '../../peers/connections/peer.ts'
 import type { AbsentDestinations } from '../../destinations/absent-destinations.ts'
 import type { FurtherCopies } from '../../destinations/bindings/further-copies.ts'
-import type { FullQueues } from '../../destinations/full-queues.ts'
+import { Fullness, type FullQueues } from '../../destinations/full-queues.ts'
 import { wrap } from '../../destinations/partitions/envelope.ts'
 import type { PartitionRoutes } from '../../destinations/partitions/routes.ts'
 import type { Message } from '../../base/message/message.ts'
@@ -83,7 +83,10 @@ export class Capacity {
       fullQueues.any && message.qos > 0
         ? (fullQueues.matching(message.topic, message.origin, ignoresShares) ?? fullQueues.boundTo(message))
         : undefined
-    if (queue !== undefined) return noCapacity(`${queue} is full`, remedies.destinationFull)
+    if (queue !== undefined) {
+      const lacksSpace = fullQueues.fullnessOf(queue) === Fullness.space
+      return noCapacity(`${queue} is full`, lacksSpace ? remedies.destinationSpace : remedies.destinationFull)
+    }
     if (message.bytes > fullQueues.smallBytes && message.qos > 0 && !ignoresShares) {
       this.#parts.publisherOrigins.setOrigin(message, publisher)
       const lack = fullQueues.shareRefusal(message, publisher === undefined, fullQueues.reservations.ahead)

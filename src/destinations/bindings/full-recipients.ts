@@ -1,14 +1,18 @@
 import { mqttExchange, routeOfTopic } from '../../base/message/amqp/names.ts'
 import type { Message } from '../../base/message/message.ts'
+import type { Refusal } from '../../base/message/reason.ts'
+import { noCapacity, remedies } from '../../base/message/remedies.ts'
 import { addressOfTopic, shownAddress, topicOfAddress } from '../address.ts'
 import type { DestinationParts } from '../context.ts'
 import type { Destinations } from '../destinations.ts'
 import { Fullness } from '../full-queues.ts'
 import { isRoutable } from './routable.ts'
 
-/** A full queue does not take a message. Its publisher gets a nack if it has asked for an answer, and is not disconnected. */
+/** A full queue does not take a message. Its publisher gets a nack if it has asked for an answer. */
 export interface FullRecipient {
   readonly why: string
+  /** A queue lacks space. No application has chosen that limit, so a publisher that has asked for no answer is told too. */
+  readonly noSpace: Refusal | undefined
   /** The message goes to the other recipients, or to a dead-letter exchange. False: `Capacity` refuses it. */
   readonly isRouted: boolean
 }
@@ -45,5 +49,7 @@ export function skipFullQueues(
   const isRouted = mayRoute && (makesLetters || isForDevices || isRoutable(parts, destinations, message, full))
   // Later checks for full queues skip those in `partitioned`.
   if (isRouted) message.origin = { ...origin, refusedBy: full, partitioned: [...origin.partitioned, ...full] }
-  return { why: `${shownAddress(full[0]!)} is full`, isRouted }
+  const short = full.find((one) => fullQueues.fullnessOf(topicOfAddress(one)) === Fullness.space)
+  const why = `${shownAddress(short ?? full[0]!)} is full`
+  return { why, noSpace: short === undefined ? undefined : noCapacity(why, remedies.destinationSpace), isRouted }
 }

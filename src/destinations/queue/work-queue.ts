@@ -91,8 +91,8 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   }
 
   override get fullness(): number {
-    if (this.#deadLettersRefused) return Fullness.deadLetters
-    return this.rejects ? Fullness.limit : super.fullness
+    const fullness = this.rejects ? Fullness.limit : super.fullness
+    return fullness === Fullness.limit && this.#deadLettersRefused ? Fullness.deadLetters : fullness
   }
 
   /** A message from another queue or a delayed exchange has no publisher who could send it again, so it becomes a dead letter. */

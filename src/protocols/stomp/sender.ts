@@ -83,10 +83,10 @@ export class Sender implements ReceiptTaker {
     )
   }
 
-  receipt(why: string | undefined, isForFullQueue: boolean): void {
+  receipt(why: string | undefined, isAtOwnLimit: boolean): void {
     const receipt = this.#unconfirmed.oldest!
     this.#unconfirmed.shift()
-    const isReported = why !== undefined && (!isForFullQueue || receipt.id !== undefined)
+    const isReported = why !== undefined && (!isAtOwnLimit || receipt.id !== undefined)
     this.#peer.settle(receipt, isReported ? invalid(`a message is refused: ${why}`) : undefined)
   }
 

@@ -1,6 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { ClientAlarms } from '../../../src/admin/alarms/clients.ts'
 import { maxPerKind } from '../../../src/admin/alarms/alarm.ts'
+import { Message } from '../../../src/base/message/message.ts'
 import { sessionKey } from '../../../src/sessions/client-key.ts'
 import { losses } from '../../../src/sessions/losses.ts'
 import type { MessageStream } from '../../../src/destinations/stream/stream.ts'
@@ -54,6 +55,16 @@ describe('dropped messages', () => {
     await expect
       .poll(() => textsAt(broker), patient)
       .toEqual(['2 new dead letters of $queue/q (queue-full), 2 waiting'])
+  })
+
+  test('a queue without a limit of its own names the share that is used up', async () => {
+    const broker = await startBroker({ config: destinations({ '$queue/q': {} }), limits: { queueBytesTotal: 100_000 } })
+    const { publishing, parts } = broker.node.broker
+    for (let count = 0; count < 3; count++)
+      publishing.submit('will', new Message(parts.topics.named('$queue/q'), 1, false, Buffer.alloc(100_000)))
+    const alarm = (await alarmsAt(broker)).find(({ alarm }) => alarm === 'dropped')
+    expect(alarm?.text).toMatch(/for \$queue\/q \(queue-full\): the share of .* in limits\.\w+.* is used up$/)
+    expect(alarm?.remedy).not.toContain('maxMessages')
   })
 
   test('a queue that is deleted because nobody reads it', async () => {

@@ -103,6 +103,19 @@ test('a full queue stops neither its neighbours nor a sender that asks for no re
   expect([stuck.waitForMessages(1).length, healthy.waitForMessages(4).length]).toEqual([1, 4])
 })
 
+test.for([1, 2])('a sender that asks for no receipt learns that one of %i queues lacks space', (queues) => {
+  const { server, connect } = startStomp({ limits: { queueBytesTotal: 1_000_000 } })
+  const fanout = { destination: '/exchange/amq.fanout' }
+  const durable = { ...fanout, durable: 'true', 'auto-delete': 'false', 'prefetch-count': '1', ack: 'client' }
+  for (let id = 0; id < queues; id++) connect().call('SUBSCRIBE', { ...durable, id: 's', 'x-queue-name': `q${id}` })
+  const sender = connect()
+  for (let count = 0; count < 20 && !sender.closed; count++) {
+    sender.send('SEND', { ...fanout, persistent: 'true' }, Buffer.alloc(100_000))
+    server.advance(100)
+  }
+  expect(sender.error?.headers['message']).toMatch(/q[01] is full/)
+})
+
 test('a full disk holds a publisher, which then continues in order', () => {
   const cluster = onDisk()
   const { disk, broker } = cluster.machine('a')

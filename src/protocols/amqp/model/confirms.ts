@@ -8,10 +8,10 @@ export interface ReceiptTaker {
   /**
    * For its oldest message without a receipt.
    * @param why undefined: the message is safe
-   * @param isForFullQueue only a publisher that has asked for an answer learns of this refusal
+   * @param isAtOwnLimit a queue has reached its own limit, of which only a publisher that has asked for an answer learns
    */
-  receipt(why: string | undefined, isForFullQueue: boolean): void
-  /** The channel's latest message is refused, unless a `FullRecipient` is the cause. A receipt still follows, unless the message has QoS 0. */
+  receipt(why: string | undefined, isAtOwnLimit: boolean): void
+  /** The channel's latest message is refused, unless a queue's own limit is the cause. A receipt still follows, unless the message has QoS 0. */
   refused(refusal: Refusal, problem: MessageProblem): void
 }
 
@@ -20,6 +20,7 @@ interface Run {
   readonly taker: ReceiptTaker
   /** Why a full queue does not take them. */
   readonly full: string | undefined
+  readonly isAtOwnLimit: boolean
   count: number
 }
 
@@ -40,8 +41,9 @@ export class Confirms {
     this.#latestFull = full
     if (!hasReceipt) return 0
     const run = this.#runs.newest
-    if (run?.taker === taker && run.full === full?.why) run.count++
-    else this.#runs.add({ taker, full: full?.why, count: 1 })
+    const isAtOwnLimit = full !== undefined && full.noSpace === undefined
+    if (run?.taker === taker && run.full === full?.why && run.isAtOwnLimit === isAtOwnLimit) run.count++
+    else this.#runs.add({ taker, full: full?.why, isAtOwnLimit, count: 1 })
     const id = this.#nextId
     this.#nextId = (id + 1) & 0xffff
     return id
@@ -52,10 +54,13 @@ export class Confirms {
     assert(run !== undefined && id === this.#awaitedId, 'receipts have the order of their messages')
     this.#awaitedId = (id + 1) & 0xffff
     if (--run.count === 0) this.#runs.shift()
-    run.taker.receipt(reason < 0x80 ? run.full : why, run.full !== undefined)
+    run.taker.receipt(reason < 0x80 ? run.full : why, run.isAtOwnLimit)
   }
 
   refused(refusal: Refusal, problem: MessageProblem): void {
-    if (this.#latestFull?.isRouted !== false || problem !== 'quota-exceeded') this.#latest?.refused(refusal, problem)
+    const full = this.#latestFull
+    if (full?.isRouted !== false || problem !== 'quota-exceeded') this.#latest?.refused(refusal, problem)
+    // The port names any one of the full queues.
+    else if (full.noSpace !== undefined) this.#latest?.refused(full.noSpace, problem)
   }
 }

@@ -164,17 +164,16 @@ export class ChannelPublisher implements ReceiptTaker {
     const isExamined = (route.mandatory || target.lacksQueue || target.hasAlternate) && target.isPermitted(keys)
     const delayed = target.delayed(sent, template.delayMs)
     const routable = delayed ?? (isExamined ? target.routable(sent) : sent)
-    const id = peer.confirms.publishing(
-      this,
-      qos === 1,
-      delayed ? undefined : routable && target.skipFullQueues(routable),
-    )
+    const full = delayed ? undefined : routable && target.skipFullQueues(routable)
+    const id = peer.confirms.publishing(this, qos === 1, full)
     this.#outstanding += qos
     this.#wasPersistent = template.isPersistent
     this.#isPublishing = true
     if (routable === undefined && target.lacksQueue) publishing.discard(peer, sent, id)
     else publishing.publish(peer, routable ?? sent, id)
     this.#isPublishing = false
+    // The other queues have got the message, so the port has not refused it.
+    if (full?.noSpace && full.isRouted && this.#channel.isOpen) this.refused(full.noSpace, 'quota-exceeded')
     if (routable === undefined && route.mandatory)
       this.#channel.sendContent(methods.basicReturn, { ...route, ...noRoute }, sent.origin.amqpProperties!, sent)
   }

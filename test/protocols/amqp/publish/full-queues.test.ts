@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
-import { TestCluster } from '../../../cluster/support/test-cluster.ts'
+import { TestCluster, type TestClusterOptions } from '../../../cluster/support/test-cluster.ts'
 import { Topology } from '../support/bindings.ts'
 import { amqpOf, connectTo } from '../support/client.ts'
 import { declare, passive } from '../support/queues.ts'
@@ -12,8 +12,9 @@ const spilling = { ...one, 'x-overflow': 'reject-publish-dlx', ...toQueue('spill
 
 describe.each([[['a']], [['a', 'b']]])('with the nodes %j', (nodes) => {
   /** The queues are on the first node, and the publisher is on the last. */
-  function start() {
+  function start(options?: TestClusterOptions) {
     const cluster = new TestCluster(nodes, {
+      ...options,
       withBroker: amqpOf,
       limits: { queueBytesTotal: 2_000_000, deduplicationSeconds: 60 },
     })
@@ -51,6 +52,44 @@ describe.each([[['a']], [['a', 'b']]])('with the nodes %j', (nodes) => {
     }
     const counts = ['full', 'healthy'].map((queue) => passive(channel, queue).messageCount)
     expect(counts).toEqual([1, exchange === '' ? 0 : 3])
+  })
+
+  test.each([
+    ['x', ['q1'], {}],
+    ['x', ['q1', 'q2'], {}],
+    ['x', ['short', 'q1', 'q2'], {}],
+    ['x', ['dropping', 'q1'], {}],
+    ['amq.topic', ['q1'], {}],
+    ['', ['q1'], { ...spilling, 'x-max-length': 1000 }],
+  ])('a publisher without confirms learns that a queue of "%s" lacks space: %j %j', (exchange, queues, fields) => {
+    const { cluster, owner, publisher } = start({ stores: 'memory' })
+    const limits = { short: one, dropping: { 'x-max-length': 0 } }
+    for (const queue of queues)
+      owner.queue(queue, limits[queue as 'short'] ?? fields).bind(queue, exchange || 'x', 'q1')
+    const channel = publisher.channel.client.channel()
+    let sent = 0
+    for (; sent < 30 && channel.closing === undefined; sent++) {
+      channel.publish(exchange, 'q1', Buffer.alloc(100_000), persistent)
+      cluster.run(200)
+    }
+    expect(channel.closing).toMatchObject({
+      replyCode: 406,
+      replyText: expect.stringMatching(/q[12] is full; .* the alarm limit/) as string,
+    })
+    expect(passive(owner.channel, 'q1').messageCount).toBeGreaterThanOrEqual(sent - 1)
+  })
+
+  test('a publisher without confirms keeps its channel when an exclusive queue lacks space', () => {
+    const { cluster, owner, publisher } = start()
+    declare(owner.channel, 'own', {}, { exclusive: true })
+    owner.bind('own', 'x')
+    const channel = publisher.channel.client.channel()
+    for (let count = 0; count < 30; count++) {
+      channel.publish('x', '', Buffer.alloc(100_000), persistent)
+      cluster.run(200)
+    }
+    expect(channel.closing).toBeUndefined()
+    expect(passive(owner.channel, 'own').messageCount).toBeLessThan(30)
   })
 
   test.each(['x', ''])('an exclusive queue without space has each confirmed message of "%s"', (exchange) => {
