@@ -117,6 +117,8 @@ export class FurtherCopies {
     const copies: FurtherCopy[] = []
     const byKey = [message]
     for (const topic of keys.length > 1 ? this.topicsOf(message.topic, keys) : []) {
+      // The default exchange as a dead-letter exchange is permitted by the rules for queues, which do not cover streams.
+      if (origin.hasDeaths && topic.shown.startsWith('$stream/')) continue
       const copy = copyOf(message, topic, origin)
       const addresses = this.addressesByTopic(copy).filter((address) => !served.has(address))
       if (addresses.length === 0 && routeOfTopic(topic.shown).exchange === '') continue
