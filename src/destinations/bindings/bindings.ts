@@ -179,13 +179,13 @@ export class Bindings {
     const { bindings, state } = hosted
     if (state.definition.kind === 'buffer' || (state.definition.declared?.isExclusive && from !== channel.self))
       return answer({ outcome: 'locked' })
-    if (state.definition.partitions !== undefined && !isRemoval)
+    if (state.definition.partitions !== undefined && !isRemoval && !bindings.has(binding))
       return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
     if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
     if (change.hasHiddenTopics && state.definition.kind === 'queue' && state.definition.deadLetterExchange)
       return answer({ outcome: 'revealing' })
-    if (change.isOfReader && !isRemoval && isForeignStream(hosted, binding.owner)) return answer({ outcome: 'foreign' })
+    if (change.isOfReader && isForeignStream(hosted, change)) return answer({ outcome: 'foreign' })
     // Messages that other nodes have accepted for the binding must arrive before it ends.
     if (isRemoval && !isFlushed) return channel.whenForwarded(() => this.#change(change, from, answer, true))
     if (!isRemoval && !hosted.isTemporary && store.replica?.refuses) return answer(outage)
@@ -272,10 +272,14 @@ export class Bindings {
   }
 }
 
-/** An imported stream is its own owner. It counts as that of its consumers, because the import lets them bind without `publish`. */
-function isForeignStream({ state, destination }: HostedDestination, owner: string): boolean {
+/** An imported stream is its own owner. The import lets its consumers bind without `publish`, so each can also remove its own bindings. */
+function isForeignStream(
+  { state, destination, bindings }: HostedDestination,
+  { binding, isRemoval }: BindingChange,
+): boolean {
+  if (state.definition.kind !== 'stream' || state.owner === binding.owner) return false
   const isImported = state.owner === destination.address
-  return state.definition.kind === 'stream' && state.owner !== owner && !isImported
+  return !isImported || (isRemoval && bindings.ownerOf(binding) !== binding.owner)
 }
 
 function prefixOf(address: string): string {

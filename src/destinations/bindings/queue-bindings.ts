@@ -70,6 +70,11 @@ export class QueueBindings implements Iterable<ExchangeBinding> {
     return this.#bindings.has(bindingKey(binding))
   }
 
+  /** Who has added the binding. */
+  ownerOf(binding: ExchangeBinding): string | undefined {
+    return this.#bindings.get(bindingKey(binding))?.binding.owner
+  }
+
   /** Whether a message is for the destination: by a binding, or by a filter of its own. */
   takes(message: Message): boolean {
     return this.selects(message) || this.isOwn(message.topic)

@@ -134,7 +134,7 @@ test('the hook is asked about each filter of a binding', () => {
   amqp.queue('q').exchange('x').link('amq.topic', 'x', 'a.*')
   denied = 'a/+'
   expect(() => amqp.bind('q', 'x', 'k')).toThrow(/^403 .*a\/\+/)
-  expect(asked.slice(-2)).toEqual(['$amqp/x/k', 'a/+'])
+  expect(asked.slice(-3)).toEqual(['$amqp/x/k', 'a/+', '$queue/q'])
 })
 
 test('each tenant has its own exchanges, and its bindings count as its subscriptions', () => {

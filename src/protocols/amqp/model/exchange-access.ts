@@ -16,15 +16,28 @@ import { publishDenial } from './queue-access.ts'
 
 type Decided = (denied: AmqpError | undefined) => void
 
-/** A binding subscribes in the name of its creator. @param filters without the prefix of the tenant */
-export function authorizeBinding(parts: BrokerParts, peer: Peer, filters: readonly string[], then: Decided): void {
+/** Reports a missing permission, and gives the error for the client. */
+export type Refuse = () => AmqpError
+
+/**
+ * A binding subscribes in the name of its creator. The caller decides whether a denial counts, because a repetition creates nothing.
+ * @param filters without the prefix of the tenant
+ */
+export function authorizeBinding(
+  parts: BrokerParts,
+  peer: Peer,
+  filters: readonly string[],
+  then: (refuse: Refuse | undefined) => void,
+): void {
   const checks = filters.map((filter) => checkOf(peer, filter))
   authorizeFilters(parts, peer, checks, () => {
     const refused = checks.find(({ denied }) => denied !== undefined)
     if (refused === undefined) return then(undefined)
     const { filter } = refused.entry
-    countRefusedFilter(parts, peer, filter, refused.denied)
-    then(new AmqpError('accessRefused', `the binding is refused: no permission to subscribe to ${filter}`))
+    then(() => {
+      countRefusedFilter(parts, peer, filter, refused.denied)
+      return new AmqpError('accessRefused', `the binding is refused: no permission to subscribe to ${filter}`)
+    })
   })
 }
 

@@ -20,7 +20,13 @@ import type { FieldTable } from '../../../base/message/amqp/field-table.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { whyFull } from '../../../store/port.ts'
 import { AmqpError, type Answer } from '../wire/errors.ts'
-import { authorizeBinding, authorizeExchange, partlyHiddenFilter, refuseHiddenTopics } from './exchange-access.ts'
+import {
+  authorizeBinding,
+  authorizeExchange,
+  partlyHiddenFilter,
+  type Refuse,
+  refuseHiddenTopics,
+} from './exchange-access.ts'
 import { type Namespace, Operator } from '../../../destinations/bindings/operator.ts'
 import { authorizePublishing, authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
@@ -39,8 +45,15 @@ export interface BindRequest {
 
 type ExchangePeer = (Peer & Namespace) | Operator
 type Done = Answer<undefined>
-/** @param hidden refuses the binding for its `partlyHiddenFilter`, if it has one */
-type Permitted = (binding: ExchangeBinding, hidden: ((by?: string) => AmqpError) | undefined) => void
+
+interface CheckedBinding {
+  readonly binding: ExchangeBinding
+  /** The client may not read all that the binding brings. */
+  readonly denied?: Refuse | undefined
+  /** Refuses the binding for its `partlyHiddenFilter`, if it has one. */
+  readonly hidden?: ((by?: string) => AmqpError) | undefined
+}
+type Checked = (checked: CheckedBinding) => void
 
 const callMs = 10_000
 const onDefault = new AmqpError('accessRefused', 'operation not permitted on the default exchange')
@@ -147,10 +160,15 @@ export class Exchanges {
     next()
   }
 
+  /** Repeating a binding changes nothing, and needs no permission. */
   bindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
-    const { exchanges } = this.#bindings
+    const { exchanges, index } = this.#bindings
     const { destination } = request
-    this.#permittedLink(peer, request, false, answer, (binding, hidden) => {
+    // An ended queue may have been the last one of an auto-delete exchange.
+    this.#broker.destinations.declared.deleteEnded()
+    const key = linkKey(prefixOf(peer), { ...request, arguments: encodeArguments(request.arguments) })
+    if (index.from(prefixOf(peer), request.exchange).has(key)) return this.#confirm(this.version, answer)
+    this.#permittedLink(peer, request, false, answer, ({ binding, hidden }) => {
       // A queue with a dead-letter exchange may be bound to the destination on any node.
       if (hidden !== undefined) return answer(hidden())
       if (!this.find(peer, destination)) return answer(missing(peer, destination))
@@ -164,7 +182,7 @@ export class Exchanges {
 
   unbindExchange(peer: ExchangePeer, request: BindRequest, answer: Done): void {
     const prefix = prefixOf(peer)
-    this.#permittedLink(peer, request, true, answer, (binding) => {
+    this.#permittedLink(peer, request, true, answer, ({ binding }) => {
       const { version } = this
       const key = linkKey(prefix, { ...binding, destination: request.destination })
       if (this.#bindings.index.from(prefix, binding.exchange).has(key)) {
@@ -178,11 +196,19 @@ export class Exchanges {
   #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
     const { exchanges } = this.#bindings
     const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
-    this.#permittedBinding(peer, request, isRemoval, answer, (binding, hidden) =>
+    this.#checkBinding(peer, request, isRemoval, answer, ({ binding, denied, hidden }) =>
       this.#findQueue(peer, request.destination, isRemoval, (found) => {
-        if (found instanceof AmqpError) return answer(isRemoval && found.replyCode === 404 ? undefined : found)
-        if (hidden !== undefined && binding.type === hashType) return answer(hidden(hashType))
-        const change = { address: found.address, binding, isRemoval, hasHiddenTopics: hidden !== undefined }
+        if (found instanceof AmqpError)
+          return answer(denied?.() ?? (isRemoval && found.replyCode === 404 ? undefined : found))
+        const { address } = found
+        const refuse = denied ?? (hidden && binding.type === hashType ? () => hidden(hashType) : undefined)
+        if (refuse) return answer(refuse())
+        const change = {
+          address,
+          binding,
+          isRemoval,
+          hasHiddenTopics: hidden !== undefined,
+        }
         this.#askPermitted(peer, found, change, subject, (result) => {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
@@ -197,7 +223,7 @@ export class Exchanges {
     )
   }
 
-  /** A binding writes into a stream. Only the node of the stream knows its creator, who needs no permission for that. */
+  /** The bindings of a stream decide what is written into it. Only the node of the stream knows its creator, who needs no permission for that. */
   #askPermitted(
     peer: ExchangePeer,
     { name }: FoundQueue,
@@ -230,10 +256,14 @@ export class Exchanges {
   }
 
   /** A link also changes what the exchange at its end gets. So it needs the permission to publish there, too. */
-  #permittedLink(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Permitted): void {
+  #permittedLink(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
     const name = request.destination
     if (name === '') return answer(onDefault)
-    this.#ifWritable(peer, name, answer, () => this.#permittedBinding(peer, request, isRemoval, answer, then))
+    this.#ifWritable(peer, name, answer, () =>
+      this.#checkBinding(peer, request, isRemoval, answer, (checked) =>
+        checked.denied ? answer(checked.denied()) : then(checked),
+      ),
+    )
   }
 
   #ifWritable(peer: ExchangePeer, exchange: string, answer: Done, then: () => void): void {
@@ -241,8 +271,8 @@ export class Exchanges {
     authorizeWriting(this.#broker.parts, peer, { exchange }, subjectOf(peer, exchange), unlessDenied(answer, then))
   }
 
-  /** Calls `then` if the client may read all that the binding brings, and otherwise answers. */
-  #permittedBinding(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Permitted): void {
+  /** Answers a faulty request itself. `then` learns whether the client may read all that the binding brings. */
+  #checkBinding(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
     const { exchanges, index } = this.#bindings
     const { exchange, routingKey } = request
     if (exchange === '') return answer(onDefault)
@@ -255,13 +285,16 @@ export class Exchanges {
     const binding = { exchange, type, declaredMs, routingKey, arguments: encoded, owner: ownerOf(peer) }
     const fault = isRemoval ? undefined : bindingFault(binding, request.arguments)
     if (fault !== undefined) return answer(failed(fault))
-    if (peer instanceof Operator) return then(binding, undefined)
+    if (peer instanceof Operator) return then({ binding })
     const { parts } = this.#broker
     const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
     authorizeBinding(parts, peer, filters, (denied) => {
-      if (denied) return answer(denied)
       const hidden = isRemoval ? undefined : partlyHiddenFilter(peer, filters)
-      then(binding, hidden === undefined ? undefined : (by) => refuseHiddenTopics(parts, peer, hidden, by))
+      then({
+        binding,
+        denied,
+        hidden: hidden === undefined ? undefined : (by) => refuseHiddenTopics(parts, peer, hidden, by),
+      })
     })
   }
 

@@ -25,6 +25,8 @@ export interface DeleteRequest extends AboutQueue {
   readonly type: 'delete'
   readonly ifUnused: boolean
   readonly ifEmpty: boolean
+  /** The user is not known to have the permission to publish to the stream, so it must be its owner. */
+  readonly reader?: string | undefined
 }
 
 type PlainRequest<Type> = AboutQueue & { readonly type: Type }
@@ -66,7 +68,13 @@ export const queueCall: JsonCall<QueueRequest, QueueReply> = {
       isRepetition: optional(boolean),
       setsPolicy: optional(boolean),
     }),
-    delete: object<DeleteRequest>({ ...about, type: oneOf('delete'), ifUnused: boolean, ifEmpty: boolean }),
+    delete: object<DeleteRequest>({
+      ...about,
+      type: oneOf('delete'),
+      ifUnused: boolean,
+      ifEmpty: boolean,
+      reader: optional(string),
+    }),
     inspect: object<PlainRequest<'inspect'>>({ ...about, type: oneOf('inspect') }),
     purge: object<PlainRequest<'purge'>>({ ...about, type: oneOf('purge') }),
   }),

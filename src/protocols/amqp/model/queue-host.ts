@@ -151,11 +151,14 @@ export class QueueHost {
     this.#whenChanged(hosted, () => reply({ counts }))
   }
 
-  #delete(hosted: HostedDestination, { address, subject, ifUnused, ifEmpty }: DeleteRequest, reply: Reply): void {
-    const { origin, definition } = hosted.state
+  #delete(hosted: HostedDestination, request: DeleteRequest, reply: Reply): void {
+    const { address, subject, ifUnused, ifEmpty, reader } = request
+    const { origin, definition, owner } = hosted.state
     const counts = countsOf(hosted)
     if (origin !== 'client' || declarationOf(definition) === undefined)
       return reply(refused('accessRefused', `${subject} was not declared with AMQP, so only an operator can delete it`))
+    if (reader !== undefined && reader !== owner)
+      return reply(refused('accessRefused', `another user has created ${subject}`))
     if (ifEmpty && counts.messages > 0) return reply(refused('preconditionFailed', `${subject} not empty`))
     if (ifUnused && counts.consumers > 0) return reply(refused('preconditionFailed', `${subject} in use`))
     this.#broker.destinations.delete(address)

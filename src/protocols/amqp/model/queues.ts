@@ -10,7 +10,7 @@ import { directReplyName, generatedPrefix } from '../../../base/message/amqp/ser
 import { AmqpError, type Answer } from '../wire/errors.ts'
 import type { Namespace, Operator } from '../../../destinations/bindings/operator.ts'
 import { provisionalOf } from './provisional-queues.ts'
-import { authorizeCreation, authorizeQueue } from './queue-access.ts'
+import { authorizeCreation, authorizePublishing, authorizeQueue } from './queue-access.ts'
 import { definitionOf, type QueueDeclaration } from './queue-arguments.ts'
 import {
   type DeclareRequest,
@@ -150,7 +150,10 @@ export class Queues {
       answer(result instanceof AmqpError && result.replyCode === 404 && !this.#existing(peer, name) ? noCounts : result)
     this.findPermitted(peer, name, 'subscribe', (found) => {
       if (found instanceof AmqpError) return done(found)
-      this.#ask({ type: 'delete', address: found.address, subject: subjectOf(peer, name), ifUnused, ifEmpty }, done)
+      const subject = subjectOf(peer, name)
+      const request = { type: 'delete', address: found.address, subject, ifUnused, ifEmpty } as const
+      if (found.kind === 'stream') this.#deleteStream(peer, found, request, done)
+      else this.#ask(request, done)
     })
   }
 
@@ -251,6 +254,16 @@ export class Queues {
       this.#call(node, request, replied, client)
     }
     next()
+  }
+
+  /** Reading a stream removes nothing, so a deletion also needs `publish`. Only the node of the stream knows its creator, who does not. */
+  #deleteStream(peer: QueuePeer, { name }: FoundQueue, request: DeleteRequest, answer: Answer<QueueCounts>): void {
+    this.#ask({ ...request, reader: peer.session!.owner }, (result) => {
+      if (!(result instanceof AmqpError) || result.replyCode !== 403 || peer.state === 'closed') return answer(result)
+      authorizePublishing(this.#broker.parts, peer, `$stream/${name}`, request.subject, (denied) =>
+        denied ? answer(denied) : this.#ask(request, answer),
+      )
+    })
   }
 
   #authorize(
