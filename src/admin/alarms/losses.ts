@@ -5,6 +5,7 @@ import { isDestinationKey, outputOfAddress } from '../../destinations/address.ts
 import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { LosingSubscriber, MessageLoss } from '../../sessions/ledger.ts'
+import type { LossOfKind } from '../../sessions/losses.ts'
 import type { AdminServices } from '../services.ts'
 import { type AlarmCause, clientNames, counted, namesText, shortened } from './alarm.ts'
 import type { WatchedNode } from './alarms.ts'
@@ -15,7 +16,7 @@ type Loss = MessageLoss | 'withdrawn'
 const checkDisk = 'check the disk (smartctl, dmesg); the damaged data is in the folder quarantine of the data directory'
 
 /** Undefined: the publisher, the subscriber or an operator has asked for it, so it raises no alarm. */
-const remedies: Readonly<Record<Loss, string | undefined>> = {
+const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'lasting-shortage'>, string>> = {
   // These two are deliveries with QoS 0.
   offline: undefined,
   congested: undefined,

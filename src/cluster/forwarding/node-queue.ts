@@ -1,6 +1,7 @@
 import type { BrokerSide, RemoteAckCounter, RepeatedBy } from '../../coordination/port/cluster-port.ts'
 import type { PausableConnection } from '../../base/message/publisher.ts'
 import { type Message, overheadBytes } from '../../base/message/message.ts'
+import { PassingShortage } from '../../base/message/passing-shortage.ts'
 import type { QoS } from '../../base/message/topic.ts'
 import type { OutboxContext } from '../../sessions/outbox-context.ts'
 import { type Lsn, type RecoveredSession, skipsWaiting, type Store, whyFull } from '../../store/port.ts'
@@ -91,6 +92,10 @@ export class NodeQueue implements StreamLink {
   /** Publishers that have sent a QoS 0 message while the link was congested, and when their pause ends. */
   readonly #paused: PausableConnection[] = []
   #pauseEndMs = Infinity
+  /** The queue is full, but its node is receiving it. */
+  readonly #catchUp = new PassingShortage(() => this.#isDraining && this.#exceedsLimits(this.#excess!))
+  /** The message of the publisher that `#catchUp` has paused last. */
+  #excess: Message | undefined = undefined
   readonly #barriers: PendingBarrier[] = []
 
   /** @param recovered streams of earlier starts */
@@ -153,9 +158,17 @@ export class NodeQueue implements StreamLink {
     return this.storing && this.#reachesLimits(this.messages, this.bytes)
   }
 
-  /** As `full`, for the share of the publisher. */
+  /** The node receives the stored messages, so the queue gets shorter by itself. */
+  get #isDraining(): boolean {
+    return this.#state === 'storing' && this.linked && !this.isStalled && !this.isPaused
+  }
+
+  /** As `full`, for the share of the publisher. A queue that is draining takes the message, and pauses its publisher. */
   isFullFor(message: Message, ahead = nothingReserved): boolean {
-    if (!this.storing) return false
+    return this.storing && !this.#isDraining && this.#exceedsLimits(message, ahead)
+  }
+
+  #exceedsLimits(message: Message, ahead = nothingReserved): boolean {
     const aheadBytes = ahead.bytes + ahead.messages * overheadBytes
     if (!this.#shares.apply) return this.#reachesLimits(this.messages + ahead.messages, this.bytes + aheadBytes)
     return this.#shares.isFullFor(message, this.messages, this.bytes, ahead.messages, aheadBytes)
@@ -213,7 +226,7 @@ export class NodeQueue implements StreamLink {
       this.lose('queue-full', message)
       return false
     }
-    if (this.storing) this.#shares.add(message)
+    if (this.storing) this.#countStored(message)
     const { persistent } = message
     message.persistent = stored
     const isRecorded = this.#current().push(
@@ -244,8 +257,22 @@ export class NodeQueue implements StreamLink {
     const stored = message.persistent && (this.storing || message.qos === 2 || isOnlyHere)
     const awaitsRecord = stored && repeatedBy === 'record' && options.durabilityCode === DurabilityCode.highest
     if (awaitsRecord) stream.awaitRecord()
-    if (this.storing) this.#shares.add(message)
+    if (this.storing) this.#countStored(message)
     return stream.push(message, options, stored, this.linked && !this.storing && !awaitsRecord, wait)
+  }
+
+  #countStored(message: Message): void {
+    const publisher = message.publisher?.connection
+    if (publisher !== undefined && this.#isDraining && this.#exceedsLimits(message)) {
+      this.#excess = message
+      this.#catchUp.pause(publisher)
+    }
+    this.#shares.add(message)
+  }
+
+  #reviewCatchUp(): void {
+    this.#catchUp.review()
+    if (!this.#catchUp.hasPaused) this.#excess = undefined
   }
 
   /** Counts a message that does not enter the queue. */
@@ -340,6 +367,7 @@ export class NodeQueue implements StreamLink {
   tick(): void {
     if (this.#context.now() >= this.#pauseEndMs) this.#resumePublishers()
     this.#updateReachable()
+    this.#reviewCatchUp()
     // No acknowledgement comes that would send the waiting messages.
     if (this.isStalled) this.pump()
   }
@@ -437,6 +465,7 @@ export class NodeQueue implements StreamLink {
       else break
     }
     if (this.#slowed.length > 0 && (this.storing || this.#waitingBytes() * 2 < slowBytes)) this.#releasePublishers()
+    this.#reviewCatchUp()
   }
 
   #isReached({ barrierLsn, stalledLsn, ends }: PendingBarrier): boolean {

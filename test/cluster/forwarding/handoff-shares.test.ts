@@ -53,6 +53,31 @@ test('others have room if the limit was exceeded before the node became unreacha
   expect(send('ann', 2)).toBe(2)
 })
 
+test('a full queue whose node has returned pauses its publishers, and refuses or drops nothing', () => {
+  const { cluster, stop } = setUp({ settings: { handoffMessages: 20 } })
+  const { forwarding } = cluster.node('a')
+  const queue = forwarding.queueTo('b')
+  stop()
+  // More than the link takes at once.
+  cluster.publish(cluster.client('a', 'early', { username: 'eve' }), 't/a', Array<string>(18).fill('x'.repeat(300_000)))
+  const client = cluster.client('a', 'burst', { username: 'eve' })
+  cluster.restart('b')
+  for (let ms = 0; ms < 10_000 && !(queue.linked && queue.reachable && !queue.isPaused); ms++) cluster.run(1)
+  expect([queue.messages, queue.storing]).toEqual([18, true])
+  const { publishing, parts } = cluster.machine('a').broker
+  for (let wills = 0; wills < 5; wills++)
+    publishing.submit('will', new Message(parts.topics.named('t/a'), 1, false, Buffer.from('gone')))
+  for (let sent = 0; sent < 100; sent++) client.publish('t/a', 'x', 1)
+  let longest = 0
+  for (let ms = 0; ms < 10_000 && client.acked.length < 100; ms++) {
+    cluster.run(1)
+    if (queue.storing) longest = Math.max(longest, queue.messages)
+  }
+  expect(client.acked.map(({ reason }) => reason)).toEqual(Array(100).fill(0))
+  expect(forwarding.ledger.lost['queue-full']).toBe(0)
+  expect(longest).toBeLessThan(40)
+})
+
 test('a low share holds, and many users cannot exceed twice the limit', () => {
   const { stop, send } = setUp({ settings: { handoffMessages: 20 }, limits: { sharePercent: 40 } })
   stop()
