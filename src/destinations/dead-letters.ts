@@ -1,5 +1,6 @@
 import type { Clock, Log } from '../base/host.ts'
 import { LogThrottle } from '../base/util/log-throttle.ts'
+import { delayedSource } from '../base/message/delayed-source.ts'
 import { Message } from '../base/message/message.ts'
 import {
   decodeMessageProperties,
@@ -33,7 +34,7 @@ import { LetterCounts } from './letter-counts.ts'
 import { OwnedNumbers } from './owned-numbers.ts'
 import { type StoredContext, StoredMessages } from '../sessions/stored/stored-messages.ts'
 import { internalQueues } from '../sessions/stored/stored-sessions.ts'
-import { checkedJson, object, optional, string } from '../coordination/port/wire/shapes.ts'
+import { boolean, checkedJson, object, optional, string } from '../coordination/port/wire/shapes.ts'
 import { quantity, storedField } from './shapes.ts'
 
 /** Which lost deliveries are kept, and for how long. */
@@ -72,8 +73,19 @@ export interface DeadLetter extends LetterCause {
   readonly birthNote?: string | undefined
   readonly arrival?: (FirstArrival & { readonly retain: boolean }) | undefined
   readonly amqpProperties?: Uint8Array | undefined
+  readonly delayed?: DelayedFacts | undefined
   /** Without the user properties that were added, except `dlq-count`. */
   readonly message: Message
+}
+
+/** What the replay of a delayed message needs besides its letter. */
+interface DelayedFacts {
+  readonly retain: boolean
+  readonly isOfExchange: boolean
+  /** It begins when the message is published. Undefined: the message does not expire. */
+  readonly lifetimeMs?: number | undefined
+  /** The annotation of the delayed message. */
+  readonly storedPublisher?: string | undefined
 }
 
 /** What is stored with a letter, and not published. */
@@ -85,9 +97,10 @@ export interface LetterDetails {
   readonly origin: Origin
   /** For the other letters. In their origin, it would mark them as those of an output. */
   readonly publisher?: PublisherFacts | undefined
+  readonly delayed?: DelayedFacts | undefined
 }
 
-type OwnedLetter = readonly [letter: Message, owner: string, lost: Origin]
+type OwnedLetter = readonly [letter: Message, owner: string, lost: PublisherFacts, delayed?: DelayedFacts]
 
 /** For the messages that queues send to their dead-letter exchanges. These are not kept in `DeadLetters`. */
 export interface LetterExchanges {
@@ -281,6 +294,17 @@ export class DeadLetters extends StoredMessages {
     if (!isDeadLetter(message.topic)) this.#context.publish(publishedLetter(letter, anonymous, message))
   }
 
+  /** Records the letter of a delayed message that is refused. It is not published, because nobody may get the message. */
+  addDelayed(
+    message: Message,
+    detail: string,
+    { owner, publisher, delayed }: { owner: string; publisher: PublisherFacts; delayed: DelayedFacts },
+  ): void {
+    const source = delayedSource(asPropertyText(publisher.user))
+    this.onLetter?.('withdrawn', source, true)
+    this.#keep([this.#letter('withdrawn', source, message, 1, { detail }), owner, publisher, delayed])
+  }
+
   #add(
     loss: MessageLoss,
     destination: string,
@@ -315,10 +339,10 @@ export class DeadLetters extends StoredMessages {
   }
 
   /** Stores a dead letter of another node, without making space for it or publishing it. */
-  adopt(letter: Message, { owner, seconds, origin, publisher }: LetterDetails): void {
+  adopt(letter: Message, { origin, ...details }: LetterDetails): void {
     letter.origin = origin
     letter.persistent = this.context.store.hasDisk
-    this.#append(letter, { owner, seconds, publisher })
+    this.#append(letter, details)
   }
 
   /** All dead letters that have not expired, the oldest first. */
@@ -335,7 +359,7 @@ export class DeadLetters extends StoredMessages {
     const copy = this.copyOf(seq, true)
     if (copy === undefined) return undefined
     const stored = copy.message
-    const { origin, publisher } = letterDetailsOf(copy)
+    const { origin, publisher, delayed } = letterDetailsOf(copy)
     const { birth, firstArrival, wasRetained } = origin
     const { userProperties = [], ...others } = decodeMessageProperties(stored.properties) ?? {}
     const valueOf = (name: string): string => userProperties.find(([known]) => known === name)?.[1] ?? ''
@@ -361,6 +385,7 @@ export class DeadLetters extends StoredMessages {
       ...(isOfOutput(origin) && { publisher: publisherFactsIn(origin), birthNote: birth }),
       amqpProperties: origin.amqpProperties,
       ...(firstArrival && { arrival: { ...firstArrival, retain: wasRetained } }),
+      ...(delayed && { delayed }),
       message: copyOf(stored, this.#context.topics.named(tenantPrefix + topic), properties, stored.expiresAtMs),
     }
   }
@@ -406,7 +431,7 @@ export class DeadLetters extends StoredMessages {
     return topic instanceof MqttError ? topics.named(`${tenantPrefix}${deadLetterLevel}/${loss}`) : topic
   }
 
-  #keep([letter, owner, lost]: OwnedLetter): void {
+  #keep([letter, owner, lost, delayed]: OwnedLetter): void {
     const { store } = this.context
     const { seconds } = this.#policy ?? defaultDeadLetterPolicy
     this.#removeExpired()
@@ -418,13 +443,13 @@ export class DeadLetters extends StoredMessages {
     // An outage of the replica leaves the disk usable.
     letter.persistent = store.hasDisk && (!(skipsWaiting(store) || store.stalled) || isOfOutput(letter.origin))
     const hasPublisher = !isOfOutput(letter.origin) && isSearchablePublisher(lost.client, lost.user)
-    this.#append(letter, { owner, seconds, publisher: hasPublisher ? publisherFactsIn(lost) : undefined })
+    this.#append(letter, { owner, seconds, publisher: hasPublisher ? publisherFactsIn(lost) : undefined, delayed })
   }
 
-  #append(letter: Message, { owner, seconds, publisher }: Omit<LetterDetails, 'origin'>): void {
+  #append(letter: Message, { owner, seconds, publisher, delayed }: Omit<LetterDetails, 'origin'>): void {
     const { store } = this.context
     const seq = this.next
-    const details = JSON.stringify({ owner, seconds, publisher })
+    const details = JSON.stringify({ owner, seconds, publisher, delayed })
     if (this.addMessage(letter, dropSeconds(letter.expiresAtMs + store.offsetMs), details))
       this.#lastLsn = store.endMessage(letter)
     this.#charge(seq, owner, letter)
@@ -496,6 +521,14 @@ const letterAnnotation = object<Omit<LetterDetails, 'origin'>>({
   owner: storedField(string),
   seconds: storedField(quantity),
   publisher: optional(object<PublisherFacts>({ client: storedField(string), user: storedField(string) })),
+  delayed: optional(
+    object<DelayedFacts>({
+      retain: boolean,
+      isOfExchange: boolean,
+      lifetimeMs: optional(quantity),
+      storedPublisher: optional(string),
+    }),
+  ),
 })
 
 /** @param copy a result of `DeadLetters.copyOf`, here or on another node */
@@ -507,8 +540,8 @@ export function letterDetailsOf({
   annotation: string | undefined
 }): LetterDetails {
   if (annotation?.startsWith('{') !== true) return parseLetterNote(annotation)
-  const { owner, seconds, publisher } = checkedJson(letterAnnotation, annotation)
-  return { owner, seconds, origin: message.origin, ...(publisher && { publisher }) }
+  const { owner, seconds, publisher, delayed } = checkedJson(letterAnnotation, annotation)
+  return { owner, seconds, origin: message.origin, ...(publisher && { publisher }), ...(delayed && { delayed }) }
 }
 
 /** In the buffer of an output, a letter counts for its owner. If that is no user, it counts as the lost message did. */

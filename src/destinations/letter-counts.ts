@@ -1,3 +1,4 @@
+import { isDelayedSource } from '../base/message/delayed-source.ts'
 import { baseAddress } from './address.ts'
 
 // Dead letters by recipient, on the two levels by which operators ask for them.
@@ -35,7 +36,8 @@ export class LetterCounts {
 
   /** The queues, streams and outputs that have letters, by address. */
   bySource(): { source: string; waiting: number }[] {
-    return Array.from(this.#sources.values(), ({ name, count }) => ({ source: name, waiting: count }))
+    const all = Array.from(this.#sources.values(), ({ name, count }) => ({ source: name, waiting: count }))
+    return all.filter(({ source }) => !isDelayedSource(source))
   }
 
   /** @param recipient the address of a queue or output, or `$share/GROUP/ADDRESS` */

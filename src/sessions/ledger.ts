@@ -56,6 +56,8 @@ export class Ledger {
   matched = 0
   /** Published messages that were refused. */
   refused = 0
+  /** Refused delayed messages that have become dead letters. */
+  withdrawnLetters = 0
   /** Refused messages that exceeded their publisher's rate. */
   overRate = 0
   /** How often a publisher was paused because it exceeded its rate. */
@@ -119,15 +121,16 @@ export class Ledger {
     this.listener?.(loss, subscriber.clientId, message, true)
   }
 
-  /** Counts a publish that is refused before any copy is made. */
-  refuse(reason: number, clientId: string, message: Message, problem: MessageProblem): void {
+  /** Counts a publish that is refused before any copy is made. @param isKept a withdrawn message has become a dead letter */
+  refuse(reason: number, clientId: string, message: Message, problem: MessageProblem, isKept = false): void {
     this.refused++
     const account = this.topics.of(message.topic)
     account.published++
     account.refused++
     this.refusal(reason)
-    if (problem === 'withdrawn') this.onLoss?.(problem, { clientId }, message)
-    this.listener?.(problem, clientId, message)
+    if (isKept) this.withdrawnLetters++
+    else if (problem === 'withdrawn') this.onLoss?.(problem, { clientId }, message)
+    this.listener?.(problem, clientId, message, isKept)
   }
 
   /** Counts a refused connection, subscription or publish, or a connection closed with an error. */

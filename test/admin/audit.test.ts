@@ -70,6 +70,7 @@ const changes: readonly Change[] = [
   ['POST /v1/messages', { messages: [message, null] }, 'failed', { messages: 2 }],
   ['POST /v1/messages', { messages: [message, null], skipInvalid: true }, 'partial', { messages: 2 }],
   ['DELETE /v1/dead-letters/7', undefined, 'failed', { id: 7 }],
+  ['POST /v1/dead-letters/7/publish', undefined, 'failed', { id: 7 }],
   ['POST /v1/dead-letters/replay', { reason: 'expired' }, 'done', { reason: 'expired' }],
   ['POST /v1/dead-letters/delete', { all: true, dryRun: true }, 'dry-run', { all: true }],
   ['POST /v1/delayed/delete', { filter: 'a/#' }, 'done', { filter: 'a/#' }],

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { AcrossNodes, type OtherNodes } from '../../src/admin/cluster/across-nodes.ts'
+import { adminServices } from '../../src/admin/services.ts'
 import { deadLetterRoutes } from '../../src/admin/routes/stored-messages.ts'
 import { searchedLetters } from '../../src/admin/stored/letter-search.ts'
 import { api, type ApiCall, httpRequestOf, type InputOf } from '../../src/admin/api/index.ts'
@@ -21,7 +22,7 @@ async function twoNodes() {
   const brokers = { a: await startBroker(), b: await startBroker() }
   const answers = new Map<string, Parameters<OtherNodes['serve']>[0]>()
   const callsOf = (self: 'a' | 'b'): ApiCall => {
-    const routes = deadLetterRoutes(brokers[self].node.broker.parts, self)
+    const routes = deadLetterRoutes(adminServices(brokers[self].node.broker), self)
     const parse = (method: string, target: string, body: Bytes) => {
       const { pathname, searchParams } = new URL(target, 'http://node')
       const id = /\/(\d+)$/.exec(pathname)?.[1]

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { adminServices } from '../../src/admin/services.ts'
 import { DeadLetterAdmin } from '../../src/admin/stored/dead-letter-admin.ts'
 import { delayedSelector } from '../../src/admin/stored/delayed-selector.ts'
 import type { DelayedSelection, LetterSelection } from '../../src/admin/api/stored-messages.ts'
@@ -18,7 +19,7 @@ function clusterWith(...names: string[]) {
     process.enter(() => deadLetters.add('expired', '$queue/q', message, 1))
   }
   const letters = async (node: string, selection: Partial<LetterSelection>) => {
-    const admin = new DeadLetterAdmin(cluster.machine(node).broker.parts, node)
+    const admin = new DeadLetterAdmin(adminServices(cluster.machine(node).broker), node)
     return (await admin.removeAll({ ...flags, ...selection })).messages
   }
   const delayed = (selection: Partial<DelayedSelection>) =>

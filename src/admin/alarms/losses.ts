@@ -33,7 +33,7 @@ const remedies: Readonly<Record<Loss, string | undefined> & Record<LossOfKind<'l
     'unless the session was deleted on purpose or removed at a limit, let the client connect without Clean Start and with a longer session ' +
     'expiry (at most limits.sessionExpirySeconds)',
   damaged: checkDisk,
-  withdrawn: 'its publisher has lost the permission, or its queue is gone: restore that, and publish the message again',
+  withdrawn: 'its publisher was banned: if that was a mistake, remove the ban, and publish the message again',
   'dead-letters-full':
     'new dead letters have replaced old ones: replay or remove some (godwit dlq ls), or raise deadLetters.messages and limits.deadLetterBytes',
   'too-many-attempts': 'see the log of the consumers for why they fail, or raise ackSeconds or maxDeliveries',

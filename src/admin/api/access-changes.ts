@@ -1,5 +1,5 @@
 import type { AccessPreview } from './access.ts'
-import { api, type ApiCall } from './index.ts'
+import { type AnswerOf, api, type ApiCall } from './index.ts'
 
 // What the commands, the library and the dashboard share for changes of stored users and rules.
 
@@ -28,7 +28,7 @@ export function sumOfPreviews(previews: readonly (AccessPreview | undefined)[]):
 
 /** A sentence for each effect. */
 export function previewLines(preview: AccessPreview): string[] {
-  const { disconnected, clients, subscriptions, restricted, unreachable = [] } = preview
+  const { disconnected, clients, subscriptions, restricted, delayedMessages = 0, unreachable = [] } = preview
   const line = (count: number, noun: string, effect: string, ids: readonly string[]): string[] =>
     count === 0 ? [] : [`${count} ${noun}${count === 1 ? '' : 's'} would be ${effect} ${ids.join(', ')}`]
   const effects = [
@@ -37,8 +37,21 @@ export function previewLines(preview: AccessPreview): string[] {
   ]
   return [
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
+    ...(delayedMessages > 0 ? [delayedLine(delayedMessages)] : []),
     ...unreachable.map((node) => `Node ${node} did not answer, so its clients are not included`),
   ]
+}
+
+/** What the removal of a user does to its delayed messages. */
+export function delayedLine(count: number): string {
+  return count === 1
+    ? '1 delayed message would not be published, and become a dead letter'
+    : `${count} delayed messages would not be published, and become dead letters`
+}
+
+/** Counts the delayed messages of a user on all nodes. */
+export function countDelayed(call: ApiCall, user: string): Promise<AnswerOf<typeof api.delayed.deleteAll>> {
+  return call(api.delayed.deleteAll, { user, dryRun: true })
 }
 
 export interface UserImportOptions {

@@ -132,6 +132,7 @@ export const preview = z.object({
   clients: texts.describe('The client ids of some of them.'),
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
   restricted: texts.describe('The client ids of some of their sessions.'),
+  delayedMessages: int.optional().describe('Delayed messages of a removed user, which become dead letters.'),
   unreachable: texts.optional().describe('Nodes that did not answer: their clients are missing.'),
 })
 /** What a change of users or rules would do to the clients of all nodes. */
@@ -194,7 +195,8 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   deleteUser: {
     ...change,
-    summary: 'Removes a stored user with its sessions, wills and pending messages',
+    summary:
+      'Removes a stored user with its sessions, wills and open transactions. Its delayed messages become dead letters',
     body: z.strictObject({ name, dryRun }),
   },
   importUsers: {

@@ -80,6 +80,7 @@ export const paths = {
     counts: get('/v1/dead-letter-counts'),
     show: get('/v1/dead-letters/:id'),
     delete: remove('/v1/dead-letters/:id'),
+    publish: post('/v1/dead-letters/:id/publish'),
     replayAll: post('/v1/dead-letters/replay'),
     deleteAll: post('/v1/dead-letters/delete'),
   },

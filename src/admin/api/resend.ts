@@ -1,5 +1,6 @@
 import type { DestinationKind } from './destination-settings.ts'
 import { type AnswerOf, api, type ApiCall } from './index.ts'
+import { isDelayedSource } from '../../base/message/delayed-source.ts'
 import type { QoS } from '../../base/message/topic.ts'
 
 export type FullLetter = AnswerOf<typeof api.deadLetters.show>
@@ -17,6 +18,31 @@ export function recipientOf({ client = '', isOfSource }: FullLetter, toClient: s
   if (isOfSource && toClient === undefined)
     return { name: client.replace(/^\$share\/[^/]+\//, '').replace(/:\d+/, ''), isDestination: true }
   return { name: toClient ?? client, isDestination: false }
+}
+
+/** Whether this is the letter of a delayed message. Only its own node can publish that, with `api.deadLetters.publish`. */
+export function isOfDelayed({ client = '', isOfSource }: Pick<FullLetter, 'client' | 'isOfSource'>): boolean {
+  return isOfSource === true && isDelayedSource(client)
+}
+
+/**
+ * Sends a letter again, and then removes it, so that a failure does not lose the message.
+ * @returns who has got it, or why a session has refused it
+ */
+export async function replayOne(
+  call: ApiCall,
+  named: { readonly id: number; readonly node?: string | undefined },
+  toClient?: string,
+): Promise<{ readonly recipient: string; readonly problem?: string | undefined }> {
+  const letter = await call(api.deadLetters.show, named)
+  if (isOfDelayed(letter) && toClient === undefined) {
+    await call(api.deadLetters.publish, named)
+    return { recipient: letter.topic! }
+  }
+  const to = recipientOf(letter, toClient)
+  const problem = await resend(call, letter, to)
+  if (problem === undefined) await call(api.deadLetters.delete, named)
+  return { recipient: to.name, problem }
 }
 
 /**

@@ -104,7 +104,10 @@ const deadLetterItem = z.object({
   at: z.string().optional().describe('When the letter was written. Absent, with all following fields: it is damaged.'),
   reason: z.string().optional(),
   client: z.string().optional().describe('Client that did not get the message.'),
-  isOfSource: z.boolean().optional().describe('`client` is a queue, or a consumer group of a stream.'),
+  isOfSource: z
+    .boolean()
+    .optional()
+    .describe('`client` is a queue, a consumer group of a stream, or `$delayed/USER` for a delayed message.'),
   tenant: z.string().optional(),
   topic: z.string().optional(),
   qos: int.optional(),
@@ -200,6 +203,12 @@ export const deadLetterContract = contractOf(paths.deadLetters, () => ({
   },
   delete: {
     summary: 'Removes a dead letter',
+    scope: 'operate',
+    parameters: named,
+    answer: z.object({ id: int }),
+  },
+  publish: {
+    summary: 'Publishes the delayed message in a dead letter (reason `withdrawn`), and removes the letter',
     scope: 'operate',
     parameters: named,
     answer: z.object({ id: int }),

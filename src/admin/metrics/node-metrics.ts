@@ -67,7 +67,11 @@ export const nodeMetrics: readonly Metric<NodeStats>[] = [
   counter(
     'godwit_dead_letters_total',
     'Messages that did not reach a subscriber and were kept as dead letters, by reason.',
-    (f) => letterReasons.map((reason) => [reason, f.ledger.deadLetters[reason]]),
+    ({ ledger }) =>
+      letterReasons.map((reason) => [
+        reason,
+        reason === 'withdrawn' ? ledger.withdrawnLetters : ledger.deadLetters[reason],
+      ]),
     'reason',
   ),
   gauge(

@@ -3,7 +3,7 @@ import type { Policy } from '../../peers/access/rules/rules.ts'
 import type { StoredAccess, StoredUser } from '../../peers/access/stored-access.ts'
 import type { ListedUser } from '../../peers/access/login/user-summary.ts'
 import { logInRefusal } from '../../peers/access/identity.ts'
-import { sumOfPreviews } from '../api/access-changes.ts'
+import { countDelayed, sumOfPreviews } from '../api/access-changes.ts'
 import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../api/access.ts'
 import type { Random } from '../../base/host.ts'
 import type { Reservations } from '../../broker/publish/admission/permission-checks.ts'
@@ -46,7 +46,14 @@ export function accessRoutes(
     users: ({ query }) => lists.users(query),
     addUser: (request) => admin.addUser(request),
     updateUser: (request) => admin.updateUser(request),
-    deleteUser: (request) => admin.deleteUser(request),
+    async deleteUser(request) {
+      const { changed, preview } = await admin.deleteUser(request)
+      if (preview === undefined) return { changed }
+      const { messages, unreachable = [] } = await countDelayed(request.call, request.body.name)
+      const silent = [...new Set([...(preview.unreachable ?? []), ...unreachable])]
+      const delayed = messages > 0 && { delayedMessages: messages }
+      return { changed, preview: { ...preview, ...delayed, ...(silent.length > 0 && { unreachable: silent }) } }
+    },
     importUsers(request) {
       const { attributes, lines, dryRun } = request.body
       if (attributes === undefined) return admin.importUsers(request)

@@ -46,6 +46,7 @@ export function deadLetterRoutes(services: DeadLetterServices, node: string): re
       if (!services.deadLetters.remove(id)) throw missing('message', String(id))
       return { id }
     },
+    publish: ({ path }) => letters.publish(path.id),
     replayAll: {
       handle: ({ body, call }) => letters.replayAll(body, body.toClient, call),
       combine: sumOfReplays,

@@ -14,9 +14,10 @@ import { AnswerDecoder } from '../topics/decoded.ts'
 import { contentOf } from '../messages/messages.ts'
 import { selectPage, pageSteps, textBytes } from '../pages.ts'
 import { AdminProblem, missing } from '../http/problem.ts'
+import { whyFull } from '../../store/port.ts'
 import { untilDurable } from '../messages/publishing.ts'
 import { matchesFilters, searchedLetters, searchPart } from './letter-search.ts'
-import { type FullLetter, recipientOf, resend } from '../api/resend.ts'
+import { type FullLetter, isOfDelayed, recipientOf, resend } from '../api/resend.ts'
 import { removeSelected, selected, type StoredSelector } from './selection.ts'
 import type { MessageFilters } from '../api/search.ts'
 import { MessageTest } from './message-test.ts'
@@ -34,7 +35,7 @@ const batchBytes = 1024 * 1024
 /** A larger payload is shown without decoding. */
 const decodedBytes = 1024 * 1024
 
-export type DeadLetterServices = Pick<AdminServices, 'deadLetters' | 'clock' | 'store' | 'formats'>
+export type DeadLetterServices = Pick<AdminServices, 'deadLetters' | 'clock' | 'store' | 'formats' | 'publishing'>
 
 /** Shows, replays and removes the dead letters of this node. */
 export class DeadLetterAdmin {
@@ -127,6 +128,24 @@ export class DeadLetterAdmin {
     return removeSelected(this.#services, this.#letters, this.#selector(selection), selection.dryRun)
   }
 
+  /** Publishes the message in the letter of a delayed message, and removes the letter. @throws AdminProblem */
+  async publish(id: number): Promise<{ id: number }> {
+    const letter = this.#sending.has(id) ? undefined : this.#letters.letter(id)
+    if (!letter) throw missing('message', String(id))
+    if (!isOfDelayed(letter)) throw new AdminProblem(409, 'not-allowed', `message ${id} was not a delayed message`)
+    const problem = this.#publish(id)
+    if (problem !== undefined) throw new AdminProblem(409, 'not-published', problem)
+    await untilDurable(this.#services, this.#services.store.sync())
+    return { id }
+  }
+
+  /** @returns why the letter stays */
+  #publish(id: number): string | undefined {
+    const { store, publishing } = this.#services
+    const why = store.full ? whyFull(store) : publishing.delayed.replay(id)
+    return why && `message ${id} was not published: ${why}`
+  }
+
   /** Sends the oldest first. A letter is removed when its recipient has stored the message, and stays if that fails. */
   async replayAll(selection: LetterSelection, toClient: string | undefined, call: ApiCall): Promise<ReplayedLetters> {
     const { clock, store } = this.#services
@@ -139,7 +158,7 @@ export class DeadLetterAdmin {
       const stored = this.#letters.letter(id)
       const letter = stored && this.#full(id, stored)
       if (letter === undefined) replay.fail(`message ${id} is damaged`)
-      else batch.push(this.#send(letter, replay))
+      else batch.push(this.#send(letter, replay, toClient === undefined && isOfDelayed(letter)))
       bytes += textBytes(letter)
       if (batch.length < batchLetters && bytes < batchBytes) continue
       await Promise.all(batch.splice(0))
@@ -150,14 +169,21 @@ export class DeadLetterAdmin {
     return replay.result
   }
 
-  async #send(letter: FullLetter, replay: LetterReplay): Promise<void> {
+  async #send(letter: FullLetter, replay: LetterReplay, publishes: boolean): Promise<void> {
+    if (publishes) {
+      const problem = this.#publish(letter.id)
+      if (problem !== undefined) return replay.fail(problem)
+      replay.result.messages++
+      // The next batch waits for the disk, as it does for other letters.
+      return untilDurable(this.#services, this.#services.store.sync())
+    }
     this.#sending.add(letter.id)
     if (await replay.send(letter)) this.#letters.remove(letter.id)
     this.#sending.delete(letter.id)
   }
 
   #item(id: number, found = this.#letters.letter(id)): DeadLetterItem {
-    const { message, birthNote: _content, amqpProperties: _headers, ...letter } = found ?? {}
+    const { message, birthNote: _content, amqpProperties: _headers, delayed: _facts, ...letter } = found ?? {}
     return { id, node: this.#node, ...letter, ...(message && { qos: message.qos, bytes: message.payloadLength }) }
   }
 

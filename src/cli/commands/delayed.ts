@@ -43,7 +43,7 @@ interface CancelFlags extends BulkFlags {
 }
 
 function removeCommand(io: Io): Command {
-  const command = adminCommand('rm', 'cancel delayed messages')
+  const command = adminCommand('rm', 'cancel delayed messages, without keeping dead letters')
     .argument('[id]', 'id of a message, as `delayed ls` shows it', integer(0, Number.MAX_SAFE_INTEGER))
     .option(
       '-t, --topic <filter>',

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { type FullLetter, recipientOf, resend } from '../../admin/api/resend.ts'
+import { type FullLetter, replayOne } from '../../admin/api/resend.ts'
 import type { DeadLetterItem } from '../../admin/api/stored-messages.ts'
 import { isDestinationName } from '../../destinations/address.ts'
 import { encodeName } from '../../base/message/amqp/names.ts'
@@ -53,12 +53,13 @@ const detail = shortened<DeadLetterItem>('DETAIL', (letter) => letter.detail)
 const worker = shortened<DeadLetterItem>('WORKER', (letter) => letter.worker)
 
 const listHelp = `
-Those of sessions are kept if the configuration has a section deadLetters. Queues and streams do not need it.
+Those of sessions are kept if the configuration has a section deadLetters. Queues, streams and delayed messages do not need it.
 WORKER and DETAIL are the worker and the error of the last attempt.`
 
 const replayHelp = `
 A letter is removed when its message is in the queue of the client, or was sent. The letter of a named queue goes back
-into that queue. That of a consumer group is appended to the stream, so all its readers get it again.`
+into that queue. That of a consumer group is appended to the stream, so all its readers get it again.
+A delayed message (reason withdrawn) is published at once, whatever its publisher may do now.`
 
 /** `godwit dlq`: messages that did not reach a client. */
 export function dlqCommand(io: Io): Command {
@@ -164,11 +165,8 @@ function show({ payload = '', encoding, properties, ...letter }: FullLetter, io:
 }
 
 async function replay(client: AdminClient, id: number, { node, toClient }: LetterFlags, io: Io): Promise<void> {
-  const letter = await client.call(api.deadLetters.show, { id, node })
-  const to = recipientOf(letter, toClient)
-  const problem = await resend((route, input) => client.call(route, input), letter, to)
+  const { recipient, problem } = await replayOne((route, input) => client.call(route, input), { id, node }, toClient)
   if (problem !== undefined)
-    throw new CliError(Exit.refused, escapeControls(`message ${id} was not sent to ${to.name}: ${problem}`))
-  await client.call(api.deadLetters.delete, { id, node })
-  note(io, `message ${id} was sent to ${escapeControls(to.name)}`)
+    throw new CliError(Exit.refused, escapeControls(`message ${id} was not sent to ${recipient}: ${problem}`))
+  note(io, `message ${id} was sent to ${escapeControls(recipient)}`)
 }

@@ -146,7 +146,7 @@ export class EventLog {
   }
 
   /** A connection, a subscription or a message is refused. */
-  refused(report: RefusalReport, reason: string, type: 'refused' | 'dropped' = 'refused'): void {
+  refused(report: RefusalReport, reason: string, type: 'refused' | 'dropped' | 'dead-letter' = 'refused'): void {
     const key = report.tenant === undefined ? report.client : `${report.tenant}\0${report.client}`
     const subject = report.packet === 'CONNECT' ? report.remote : report.topic
     if (!this.#isRepeated(type, key, reason, subject)) this.#addFirst(key, subject, { type, ...report, reason })

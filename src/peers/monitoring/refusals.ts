@@ -90,14 +90,22 @@ export class Refusals {
   }
 
   /** A will or a stored message is refused when it is to be published. @param key the session key of its client */
-  storedMessage(key: string, user: string | undefined, topic: string, refusal: Refusal, problem: PublishProblem): void {
-    this.#message({ client: clientIdOf(key), user, tenant: tenantOf(key) }, topic, refusal, problem)
+  storedMessage(
+    key: string,
+    user: string | undefined,
+    topic: string,
+    refusal: Refusal,
+    problem: PublishProblem,
+    isKept = false,
+  ): void {
+    this.#message({ client: clientIdOf(key), user, tenant: tenantOf(key) }, topic, refusal, problem, isKept)
   }
 
-  #message(party: Party, topic: string, refusal: Refusal, problem: PublishProblem): RefusalReport {
+  #message(party: Party, topic: string, refusal: Refusal, problem: PublishProblem, isKept = false): RefusalReport {
     const report = reportOf(party, refusal, 'PUBLISH', topic)
     // A delayed message was acknowledged, so for its publisher it is lost.
-    this.#parts.events.refused(report, problem, problem === 'withdrawn' ? 'dropped' : 'refused')
+    const loss = isKept ? 'dead-letter' : 'dropped'
+    this.#parts.events.refused(report, problem, problem === 'withdrawn' ? loss : 'refused')
     this.#log(this.#packetLog, report, refusal)
     return report
   }

@@ -12,12 +12,16 @@ import { type Column, PagedTable } from '../components/table.tsx'
 import { many, number, time, visible, words } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
-import { recipientOf, resend } from '../../api/resend.ts'
+import { isOfDelayed, replayOne } from '../../api/resend.ts'
 
 const letterColumns: Column<DeadLetterItem>[] = [
   { head: 'Time', cell: (row) => row.at && time(row.at) },
   { head: 'Reason', cell: (row) => <Reason {...row} /> },
-  { head: 'Recipient', cell: ({ client = '', tenant }) => <ClientLink client={client} tenant={tenant} /> },
+  {
+    head: 'Recipient',
+    cell: (row) =>
+      isOfDelayed(row) ? visible(row.client!) : <ClientLink client={row.client ?? ''} tenant={row.tenant} />,
+  },
   { head: 'Topic', cell: (row) => <TopicLink topic={row.topic} tenant={row.tenant} /> },
   { head: 'Payload', cell: (row) => <LetterPayload letter={row} /> },
   {
@@ -27,7 +31,7 @@ const letterColumns: Column<DeadLetterItem>[] = [
       <>
         <Action
           label="Replay"
-          question={`Send the message to ${row.client} again, and remove the dead letter?`}
+          question={`Send the message to ${isOfDelayed(row) ? row.topic : row.client} again, and remove the dead letter?`}
           run={() => replay(row)}
         />
         <Action
@@ -197,11 +201,8 @@ function idOf({ id, node }: DeadLetterItem): InputOf<typeof api.deadLetters.show
   return { id, node }
 }
 
-/** The letter is removed last, so that a failure does not lose the message. */
 async function replay(item: DeadLetterItem): Promise<string> {
-  const letter = await call(api.deadLetters.show, idOf(item))
-  const problem = await resend(call, letter, recipientOf(letter, undefined))
+  const { recipient, problem } = await replayOne(call, { id: item.id, node: item.node })
   if (problem !== undefined) throw new Error(`The message was not sent: ${problem}`)
-  await call(api.deadLetters.delete, idOf(item))
-  return `The message was sent to ${letter.client}.`
+  return `The message was sent to ${recipient}.`
 }

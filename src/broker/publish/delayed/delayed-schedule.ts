@@ -1,8 +1,13 @@
 import type { Clock } from '../../../base/host.ts'
 import type { Message } from '../../../base/message/message.ts'
+import type { MqttError } from '../../../base/message/reason.ts'
 import type { Timed, TimingWheel } from '../../../sessions/wheel.ts'
 import { Heap } from '../../../base/util/heap.ts'
-import type { StoredPublisher, PublishVerdict } from '../../../peers/access/authorization/stored-publisher.ts'
+import {
+  type StoredPublisher,
+  type PublishVerdict,
+  userDeleted,
+} from '../../../peers/access/authorization/stored-publisher.ts'
 import { isBacklogged, type Store } from '../../../store/port.ts'
 import { shortKey } from '../../../base/platform/fingerprint.ts'
 
@@ -23,13 +28,19 @@ export interface DueMessage {
   readonly isOfExchange: boolean
 }
 
-/** Takes the messages that are due. */
+/** Takes the messages that are due. Whatever it stores for one shares a frame with the removal of the message. */
 export interface DueTarget {
   /** False: the node has started, and does not know the current permissions yet. */
   isReady(): boolean
-  authorize(publisher: StoredPublisher, due: DueMessage, then: (verdict: PublishVerdict) => void): void
+  authorize(
+    publisher: StoredPublisher,
+    due: DueMessage,
+    then: (verdict: PublishVerdict, refusal?: MqttError) => void,
+  ): void
   /** False: a recipient is full. */
   publish(due: DueMessage): boolean
+  /** False: its dead letter cannot be stored now. */
+  refuse(due: DueMessage, why: MqttError): boolean
 }
 
 export interface ScheduleContext {
@@ -43,8 +54,8 @@ export interface ScheduleContext {
     count(): number
     has(seq: number): boolean
     remove(seq: number): boolean
-    /** Gives it to the target, and removes it. False: the target is full. */
-    publish(seq: number, due: DueMessage): boolean
+    /** Lets the target publish or refuse it, and removes it. False: the target is full. */
+    settle(seq: number, due: DueMessage, refusal: MqttError | undefined): boolean
     /** Undefined: it is not in memory. `fetched` is called when it is, or when it was removed as damaged. */
     due(seq: number, fetched: () => void): DueMessage | undefined
   }
@@ -71,6 +82,8 @@ export class DelayedSchedule implements Timed {
   readonly #lines = new Map<string, WaitingLine>()
   /** By the first message of each. */
   readonly #linesByFirst = new Map<number, WaitingLine>()
+  /** Messages of deleted users. Each has a further entry at the top of `#heap`. */
+  readonly #withdrawn = new Set<number>()
   /** It continues after a read from the disk, or in the next turn. */
   #isRunning = false
 
@@ -83,9 +96,18 @@ export class DelayedSchedule implements Timed {
     const { messages } = this.#context
     const heap = isUnixTime ? this.#wallHeap : this.#heap
     // Cancelled messages stay in the heap until they are due, which may take years.
-    if (heap.size > 2 * messages.count() + 1024) heap.keep((kept) => messages.has(kept) || this.#linesByFirst.has(kept))
+    if (heap.size > 2 * messages.count() + 1024)
+      heap.keep((kept) => messages.has(kept) || this.#linesByFirst.has(kept) || this.#withdrawn.has(kept))
     heap.add(second, seq)
     this.#setTimer()
+  }
+
+  /** Refuses the message of a deleted user before it is due, as fast as the disk takes the dead letters. */
+  withdraw(seq: number): void {
+    if (this.#withdrawn.has(seq)) return
+    this.#withdrawn.add(seq)
+    this.#heap.add(0, seq)
+    if (this.#withdrawn.size === 1) this.#context.clock.endOfTurn(() => this.due())
   }
 
   due(): void {
@@ -136,6 +158,11 @@ export class DelayedSchedule implements Timed {
         this.#run()
       })
       if (due === undefined) return
+      if (second === 0 && this.#withdrawn.delete(seq)) {
+        // With a full disk it stays, and is refused when it is due.
+        if (messages.settle(seq, due, userDeleted)) this.#finish(seq)
+        continue
+      }
       const isEarly = from === this.#heap && second < due.seconds && !this.#linesByFirst.has(seq)
       if (isEarly) from.add(due.seconds, seq)
       else this.#offer(seq, due)
@@ -150,20 +177,19 @@ export class DelayedSchedule implements Timed {
     if (line !== undefined && !this.#linesByFirst.has(seq)) return void line.behind.push(seq)
     if (publisher === undefined) return this.#decided(seq, due, 'allowed')
     let isAnswered = false
-    this.#context.target().authorize(publisher, due, (verdict) => {
+    this.#context.target().authorize(publisher, due, (verdict, refusal) => {
       isAnswered = true
       if (this.isStopped) return
-      this.#decided(seq, due, verdict)
+      this.#decided(seq, due, verdict, refusal)
       this.due()
     })
     if (!isAnswered) this.#lineOf(seq, due)
   }
 
-  #decided(seq: number, due: DueMessage, verdict: PublishVerdict): void {
+  #decided(seq: number, due: DueMessage, verdict: PublishVerdict, refusal?: MqttError): void {
     const { messages } = this.#context
     // It may have been cancelled while a hook was asked.
-    if (!messages.has(seq) || verdict === 'refused' || (verdict === 'allowed' && messages.publish(seq, due)))
-      return this.#finish(seq)
+    if (!messages.has(seq) || (verdict !== 'unknown' && messages.settle(seq, due, refusal))) return this.#finish(seq)
     const line = this.#lineOf(seq, due)
     line.retrySeconds = Math.min(maxRetrySeconds, 2 * line.retrySeconds || 1)
     this.#heap.add(Math.floor(this.#nowSeconds) + line.retrySeconds, seq)
@@ -179,6 +205,7 @@ export class DelayedSchedule implements Timed {
   /** Removes a message, and lets the next one of its line go on. */
   #finish(seq: number): void {
     this.#context.messages.remove(seq)
+    this.#withdrawn.delete(seq)
     const line = this.#linesByFirst.get(seq)
     if (line === undefined) return
     this.#linesByFirst.delete(seq)

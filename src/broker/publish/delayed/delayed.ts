@@ -2,6 +2,7 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import { spendDelay } from '../../../base/message/amqp/delay.ts'
 import { Message } from '../../../base/message/message.ts'
+import type { MqttError } from '../../../base/message/reason.ts'
 import { TenantTopicPrefix } from '../../../mqtt/tenant-topic-prefix.ts'
 import type { Topic } from '../../../base/message/topic.ts'
 import { sessionKey } from '../../../sessions/client-key.ts'
@@ -17,6 +18,7 @@ import {
   ownerOfPublisher,
   parsePublisher,
   type StoredPublisher,
+  userDeleted,
 } from '../../../peers/access/authorization/stored-publisher.ts'
 import { dated, isStoredAsUnixTime } from '../older-formats/stored-messages.ts'
 
@@ -75,7 +77,7 @@ export class DelayedMessages extends StoredMessages {
       has: (arrival) => this.has(entries.seqOf(arrival)),
       remove: (arrival) => this.remove(entries.seqOf(arrival)),
       due: (arrival, fetched) => this.#due(entries.seqOf(arrival), fetched),
-      publish: (arrival, due) => this.#publish(entries.seqOf(arrival), due),
+      settle: (arrival, due, refusal) => this.#settle(entries.seqOf(arrival), due, refusal),
     }
     this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: context.target })
     context.stored.onRestore(internalQueues.delayed.prefix, ([session]) => {
@@ -155,13 +157,16 @@ export class DelayedMessages extends StoredMessages {
     return true
   }
 
-  /** Removes those messages of clients that `isWithdrawn` selects. May wait for the disk. */
-  *removeWhere(isWithdrawn: (publisher: StoredPublisher, message: () => Message) => boolean): Steps<void> {
+  /** Removes the messages of banned clients, and lets those of deleted users become dead letters soon. May wait for the disk. */
+  *sweep(withdrawalOf: (publisher: StoredPublisher) => MqttError | undefined): Steps<void> {
     for (let seq = this.head, end = this.next; seq < end; seq++) {
       if (seq % itemsPerStep === 0) yield
       const copy = this.copyOf(seq, true)
       const publisher = parsePublisher(copy?.annotation)
-      if (publisher && isWithdrawn(publisher, () => this.#published(copy!.message, publisher))) this.remove(seq)
+      const why = publisher && withdrawalOf(publisher)
+      if (why === userDeleted) this.#schedule.withdraw(this.#entries.get(seq).arrival)
+      else if (why && this.#context.target().refuse(this.#dueMessage(seq, copy!.message, publisher), why))
+        this.remove(seq)
     }
   }
 
@@ -290,16 +295,7 @@ export class DelayedMessages extends StoredMessages {
   /** See `ScheduleContext`. */
   #due(seq: number, fetched: () => void): DueMessage | undefined {
     const copy = this.copyOf(seq, false)
-    if (copy !== undefined) {
-      const publisher = parsePublisher(copy.annotation)
-      const exactSeconds = this.#exactSeconds(copy.message)
-      return {
-        message: this.#published(copy.message, publisher),
-        publisher,
-        seconds: exactSeconds ?? this.expiryOf(seq),
-        isOfExchange: exactSeconds !== undefined,
-      }
-    }
+    if (copy !== undefined) return this.#dueMessage(seq, copy.message, parsePublisher(copy.annotation))
     const lsn = this.lsnOf(seq)
     this.context.store.fetch(lsn, (found) => {
       // The message may have been cancelled, or copied to another lsn, meanwhile.
@@ -312,12 +308,23 @@ export class DelayedMessages extends StoredMessages {
     return undefined
   }
 
-  /** The removal shares a frame with the message, so that a crash does not let it be published again. */
-  #publish(seq: number, due: DueMessage): boolean {
+  #dueMessage(seq: number, stored: Message, publisher: StoredPublisher | undefined): DueMessage {
+    const exactSeconds = this.#exactSeconds(stored)
+    return {
+      message: this.#published(stored, publisher),
+      publisher,
+      seconds: exactSeconds ?? this.expiryOf(seq),
+      isOfExchange: exactSeconds !== undefined,
+    }
+  }
+
+  /** The removal shares a frame with the message or its dead letter, so that a crash leaves exactly one of them. */
+  #settle(seq: number, due: DueMessage, refusal: MqttError | undefined): boolean {
+    const target = this.#context.target()
     const { store } = this.context
     const isStored = this.lsnOf(seq) !== 0
     return store.atomically(() => {
-      if (!this.#context.target().publish(due)) return false
+      if (!(refusal ? target.refuse(due, refusal) : target.publish(due))) return false
       this.remove(seq)
       if (isStored) store.sync()
       return true
@@ -329,11 +336,11 @@ export class DelayedMessages extends StoredMessages {
     const { topics, clock } = this.#context
     const { expirySeconds: seconds, name } = parseStoredTopic(stored.topic)
     const expiresAtMs = seconds === 0 ? Infinity : clock.now() + seconds * 1000
-    return withTopic(stored, topics.named(name), expiresAtMs, this.#sessionOf(stored, publisher))
+    return withTopic(stored, topics.named(name), expiresAtMs, this.sessionOf(stored, publisher))
   }
 
   /** Stands for the session of the publisher, which may be gone: its shares and the limits of its tenant still hold. */
-  #sessionOf({ topic, publisher: session }: Message, publisher: StoredPublisher | undefined): Message['publisher'] {
+  sessionOf({ topic, publisher: session }: Message, publisher: StoredPublisher | undefined): Message['publisher'] {
     // No Local needs the session itself [MQTT-3.8.3-3].
     const present = publisher && this.#context.sessions.get(publisher.client)
     if (present && present.username === publisher.username && present.owner === ownerOfPublisher(publisher))

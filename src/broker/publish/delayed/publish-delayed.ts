@@ -1,25 +1,30 @@
+import { exchangePrefix } from '../../../base/message/amqp/names.ts'
 import type { Message } from '../../../base/message/message.ts'
 import { MqttError, orRefusal, errorOf } from '../../../base/message/reason.ts'
 import type { DueMessage, DueTarget } from './delayed-schedule.ts'
 import { type Lsn, type Durability, fullStore } from '../../../store/port.ts'
-import type { Address } from '../admission/address.ts'
+import { type Address, storedAddress } from '../admission/address.ts'
+import { HookTimeoutError } from '../../../peers/connections/hooks.ts'
 import { addressed } from '../admission/admission.ts'
 import type { DelayedRoutes } from '../../../destinations/bindings/delayed-routes.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
 import type { PublishOnce } from '../deduplication/publish-once.ts'
 import type { PublishSteps } from '../publish-port.ts'
-import type { DelayedMessages } from './delayed.ts'
-import type { StoredPublisher, PublishVerdict } from '../../../peers/access/authorization/stored-publisher.ts'
+import { WithdrawnMessages, type WithdrawnParts } from './withdrawn-messages.ts'
+import {
+  BannedError,
+  type StoredPublisher,
+  type PublishVerdict,
+} from '../../../peers/access/authorization/stored-publisher.ts'
 import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import { noCapacity } from '../../../base/message/remedies.ts'
 
-export interface PublishDelayedParts extends Pick<
-  BrokerServices,
-  'store' | 'collections' | 'publisherOrigins' | 'cluster'
-> {
+export interface PublishDelayedParts
+  extends
+    WithdrawnParts,
+    Pick<BrokerServices, 'collections' | 'publisherOrigins' | 'cluster' | 'hooks' | 'permissions' | 'accounts'> {
   readonly delayedRoutes: DelayedRoutes
-  readonly delayed: DelayedMessages
 }
 
 /** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC` and the messages of delayed exchanges, and publishes them when they are due. */
@@ -27,11 +32,13 @@ export class PublishDelayed implements DueTarget {
   readonly #parts: PublishDelayedParts
   readonly #steps: PublishSteps
   readonly #once: PublishOnce
+  readonly #withdrawn: WithdrawnMessages
 
   constructor(parts: PublishDelayedParts, steps: PublishSteps, once: PublishOnce) {
     this.#parts = parts
     this.#steps = steps
     this.#once = once
+    this.#withdrawn = new WithdrawnMessages(parts)
   }
 
   add(from: Peer, message: Message, id: number, address: Address): void {
@@ -89,13 +96,9 @@ export class PublishDelayed implements DueTarget {
     return why === undefined ? stored : errorOf(noCapacity(why), 'MQTT-4.3.2')
   }
 
-  /** Removes the messages of deleted users and banned clients. */
+  /** Withdraws the messages of deleted users and banned clients. */
   withdraw(): Steps<void> {
-    return this.#parts.delayed.removeWhere((publisher, message) => {
-      const why = this.#steps.admission.rules.withdrawal(publisher)
-      if (why) this.#steps.receipts.refuseLater('delayed', publisher, message(), why)
-      return why !== undefined
-    })
+    return this.#parts.delayed.sweep((publisher) => this.#steps.admission.rules.withdrawal(publisher))
   }
 
   isReady(): boolean {
@@ -105,31 +108,88 @@ export class PublishDelayed implements DueTarget {
   authorize(
     publisher: StoredPublisher,
     { message, isOfExchange }: DueMessage,
-    then: (verdict: PublishVerdict) => void,
+    then: (verdict: PublishVerdict, refusal?: MqttError) => void,
+  ): void {
+    const { cluster, delayedRoutes } = this.#parts
+    if (!isOfExchange) return this.#authorize(publisher, message, then)
+    if (!cluster.ready) return then('unknown')
+    this.#authorize(publisher, message, (verdict, refusal) => {
+      const routed = verdict === 'allowed' ? delayedRoutes.routed(message) : message
+      if (routed === message) then(verdict, refusal)
+      else this.#authorize(publisher, routed, then)
+    })
+  }
+
+  /** As `Admission.authorizeStored`, but `refuse` counts a refusal, because the message may have to wait for the disk first. */
+  #authorize(
+    stored: StoredPublisher,
+    message: Message,
+    then: (verdict: PublishVerdict, refusal?: MqttError) => void,
   ): void {
     const { admission } = this.#steps
-    const { cluster, delayedRoutes } = this.#parts
-    if (!isOfExchange) return admission.authorizeStored('delayed', publisher, message, then)
-    if (!cluster.ready) return then('unknown')
-    admission.authorizeStored('delayed', publisher, message, (verdict) => {
-      const routed = verdict === 'allowed' ? delayedRoutes.routed(message) : message
-      if (routed === message) then(verdict)
-      else admission.authorizeStored('delayed', publisher, routed, then)
+    const { collections, hooks, permissions, accounts } = this.#parts
+    if (!collections.isCurrent) return then('unknown')
+    // The payload is in a buffer of the store, and a hook may answer later.
+    if (hooks.authorizePublish) message.keep()
+    const address = storedAddress('$delayed', message.topic)
+    admission.authorize('delayed', admission.publishers.stored(stored), address, message, (answer) => {
+      const denied = admission.rules.withdrawal(stored) ?? answer
+      if (denied === undefined) return then('allowed')
+      // The files of this node may be outdated, so it does not know what the user may do.
+      const { username, account } = stored
+      const lacksUser = accounts.isAbsent(username, account) && !accounts.hasEnded(username, account)
+      if (denied instanceof HookTimeoutError || permissions.areOfOtherNode || lacksUser) return then('unknown')
+      then('refused', denied)
     })
   }
 
   /** False: it was acknowledged, so it waits until its recipients can take it. */
-  publish({ message: due, publisher, isOfExchange }: DueMessage): boolean {
-    const { cluster, delayedRoutes, publisherOrigins } = this.#parts
+  publish(due: DueMessage): boolean {
     // A node that is starting does not know the bindings of the others.
-    if (isOfExchange && !cluster.ready) return false
-    const message = isOfExchange ? delayedRoutes.routed(due) : due
+    if (due.isOfExchange && !this.#parts.cluster.ready) return false
+    const result = this.#submit(this.#routed(due), due)
+    if (!(result instanceof MqttError)) return true
+    return !result.isTemporary && this.refuse(due, result)
+  }
+
+  refuse(due: DueMessage, why: MqttError): boolean {
+    const { message, publisher = { client: '', username: undefined } } = due
+    const isKept = !(why instanceof BannedError)
+    if (isKept && !this.#withdrawn.keep(due, why)) return false
+    this.#steps.receipts.refuseLater('delayed', publisher, message, why, isKept)
+    return true
+  }
+
+  /**
+   * Publishes the message in the dead letter of a delayed message, and removes the letter in the same frame. An operator has asked
+   * for it, so the permissions of its publisher do not count.
+   * @returns why the letter stays
+   */
+  replay(id: number): string | undefined {
+    const { cluster, deadLetters, store } = this.#parts
+    if (!cluster.ready) return 'this node does not know the queues of the others yet'
+    const due = this.#withdrawn.restored(id)
+    if (due === undefined) return 'it is damaged'
+    const message = this.#routed(due)
+    if (message.topic.shown.startsWith(exchangePrefix) && !deadLetters.exchanges.isRoutable(message))
+      return 'no queue would get it: declare or bind its queue again'
+    return store.atomically(() => {
+      const result = this.#submit(message, due)
+      if (result instanceof MqttError) return result.message
+      deadLetters.remove(id)
+      store.sync()
+      return undefined
+    })
+  }
+
+  #routed({ message, isOfExchange }: DueMessage): Message {
+    return isOfExchange ? this.#parts.delayedRoutes.routed(message) : message
+  }
+
+  #submit(message: Message, { publisher, isOfExchange }: DueMessage): Lsn | MqttError {
+    const { delayedRoutes, publisherOrigins } = this.#parts
     if (publisher) publisherOrigins.setStoredOrigin(message, publisher)
     if (isOfExchange) delayedRoutes.passFullQueues(message)
-    const result = this.#steps.submit('delayed', message)
-    if (!(result instanceof MqttError)) return true
-    if (result.isTemporary) return false
-    this.#steps.receipts.refuseLater('delayed', publisher ?? { client: '', username: undefined }, message, result)
-    return true
+    return this.#steps.submit('delayed', message)
   }
 }

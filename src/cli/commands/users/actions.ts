@@ -18,7 +18,7 @@ import { plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
-import { deleteRemoved } from './missing.ts'
+import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
 import { newPassword, showGenerated } from './password.ts'
 
@@ -118,6 +118,7 @@ export async function endOld(name: string, flags: FileFlags, io: Io): Promise<vo
 export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
+  await noteDelayedOf(name, file, flags, io)
   if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
   await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
   await changeUsers(file, (users) => {

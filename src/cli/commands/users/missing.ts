@@ -1,4 +1,5 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { countDelayed, delayedLine } from '../../../admin/api/access-changes.ts'
 import type { RemovedUsers } from '../../../admin/api/configuration.ts'
 import { located } from '../../support/access/store.ts'
 import { nodeOf, usersChange } from '../../support/admin/apply.ts'
@@ -45,6 +46,30 @@ export async function deleteRemoved(name: string, client: AdminClient | undefine
   })
 }
 
+/** Call it before a user is removed from a file. Without a broker that uses the file, nothing is known. */
+export async function noteDelayedOf(name: string, file: string, flags: FileFlags, io: Io): Promise<void> {
+  const client = await brokerOf(file, flags, io).catch(() => undefined)
+  if (client) await noteDelayed(client, { users: 1, names: [name] }, io)
+}
+
+async function noteDelayed(
+  client: AdminClient,
+  { users, names }: Pick<RemovedUsers, 'users' | 'names'>,
+  io: Io,
+): Promise<void> {
+  const call: ApiCall = (route, input) => client.call(route, input, limitMs)
+  const silent = new Set<string>()
+  let count = 0
+  for (const name of names) {
+    const { messages, unreachable = [] } = await countDelayed(call, name)
+    count += messages
+    for (const node of unreachable) silent.add(node)
+  }
+  if (count > 0) note(io, delayedLine(count))
+  if (users > names.length) note(io, `the delayed messages of only ${names.length} of the users were counted`)
+  for (const node of silent) note(io, `the delayed messages on node ${escapeControls(node)} are not counted`)
+}
+
 /** Call it before users are imported into the store. */
 export async function warnOfMissing(
   names: ReadonlySet<string>,
@@ -80,6 +105,7 @@ async function confirmAndDelete(
   flags: FileFlags,
   io: Io,
 ): Promise<void> {
+  await noteDelayed(client, found, io)
   if (flags.dryRun) return note(io, `would delete ${summaryText(found)}`)
   await confirm(io, `Delete ${summaryText(found)}?`, flags.yes)
   note(io, `deleted ${summaryText(await deleteMissing(client, name, false))}`)

@@ -119,7 +119,7 @@ function UserActions({ user }: { user: User }): VNode {
       <Change
         label="Remove"
         danger
-        question={`Remove the user ${name}? Its sessions, wills and pending messages are deleted. Rules that name it are kept.`}
+        question={`Remove the user ${name}? Its sessions, wills and open transactions are deleted, and its delayed messages become dead letters. Rules that name it are kept.`}
         send={(_, dryRun) => call(api.access.deleteUser, { name, dryRun })}
         done={() => `Removed the user ${name}.`}
       />
