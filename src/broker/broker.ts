@@ -169,6 +169,7 @@ export class Broker implements BrokerSide {
       hasDestination: (address) =>
         this.destinations.configured.has(address) || this.destinations.directory.nodesOf(address).length > 0,
       extendDeadlines: (peer, seconds) => isMqttClient(peer) && this.consuming.feedsOf(peer)?.extend(seconds) === true,
+      isPacking: () => this.destinations.packings.isBusy,
       withdrawal: (by) => this.revocation.withdrawal(by),
       reservesCertificates: () => this.parts.clientObserver?.reservesCertificates === true,
       reservesEvents: () => this.#presence.isOn,

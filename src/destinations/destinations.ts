@@ -22,6 +22,7 @@ import { attachReader } from './stream/identity.ts'
 import { KnownReaders } from './stream/known-readers.ts'
 import { SessionPositions } from './stream/session-positions.ts'
 import { addressOfKey, type DestinationOrigin, destinationPrefix } from './tables.ts'
+import type { Packings } from './log/packing.ts'
 import type { Tasks } from '../base/util/tasks.ts'
 import type { RecoveredSession } from '../store/port.ts'
 import type { GroupStarts } from './stream/group-starts.ts'
@@ -68,6 +69,7 @@ export class Destinations {
   readonly self: string
   readonly clock: Clock
   readonly tasks: Tasks
+  readonly packings: Packings
   readonly outputNodes: OutputNodes
   readonly partitions: Partitions
   readonly restored: RestoredDestinations
@@ -123,6 +125,7 @@ export class Destinations {
     this.#configure(configured)
     const destinations = destinationContext(parts, channel)
     this.tasks = destinations.tasks
+    this.packings = destinations.packings
     this.#positions = new SessionPositions(parts, this, destinations.groupStarts)
     const knownReaders = new KnownReaders(parts, channel.self)
     this.readers = { kafkaGroups: destinations.kafkaGroups, groupStarts: destinations.groupStarts, knownReaders }

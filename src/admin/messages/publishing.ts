@@ -31,6 +31,7 @@ export async function publishAll(
       if (ledger.unmatched > unmatched && ledger.matched === matched && !message.retain) noRecipient.push(index)
       return lsn
     },
+    pause: (message) => services.publishing.laggingLogs.pause(message),
   })
   return { ...answer, ...(noRecipient.length > 0 && { noRecipient }) }
 }
@@ -73,6 +74,8 @@ interface Acceptance<T> {
   readonly read: (value: unknown) => T | undefined
   /** @param index position in the request @returns the lsn that must be durable; 0: none */
   readonly accept: (message: T, index: number) => Lsn
+  /** What the request must wait for after this message. */
+  readonly pause?: (message: T) => Promise<void> | undefined
 }
 
 /**
@@ -83,7 +86,7 @@ export async function acceptAll<T>(
   services: StoreAndClock,
   values: readonly unknown[],
   { dryRun, skipInvalid }: AcceptOptions,
-  { read, accept }: Acceptance<T>,
+  { read, accept, pause }: Acceptance<T>,
 ): Promise<Accepted> {
   const slices = new Slices(services.clock)
   const refused: RefusedMessage[] = []
@@ -111,6 +114,8 @@ export async function acceptAll<T>(
       stopped = { index, reason: reasonOf(error) }
       break
     }
+    const paused = pause?.(message)
+    if (paused !== undefined) await paused
     if (slices.isOver()) await slices.next()
   }
   await untilDurable(services, last)

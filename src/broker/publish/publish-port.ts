@@ -11,6 +11,7 @@ import { Capacity } from './capacity.ts'
 import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
 import { isExtension, parseExtension } from './extend-topic.ts'
+import { LaggingLogs } from './lagging-logs.ts'
 import { LocalDelivery } from './local-delivery.ts'
 import { MessageRouter, type RouterParts } from './message-router.ts'
 import { PublishBatch } from './publish-batch.ts'
@@ -32,6 +33,8 @@ type PublishParts = BrokerServices & RouterParts & PublishDelayedParts
 export interface PublishRules extends AdmissionRules {
   /** Gives a consumer more time. False: it has no messages. */
   readonly extendDeadlines: (peer: Peer, seconds: number) => boolean
+  /** False: no log lags behind its publishers. */
+  readonly isPacking: () => boolean
 }
 
 /** What delayed, deduplicated and transactional messages and wills use. */
@@ -55,6 +58,7 @@ export class PublishPort {
   readonly sharedBacklogs: SharedBacklogs
   readonly admission: Admission
   readonly capacity: Capacity
+  readonly laggingLogs: LaggingLogs
   readonly receipts: Receipts
   readonly batches: PublishBatch
   readonly delayed: PublishDelayed
@@ -74,6 +78,7 @@ export class PublishPort {
     this.router = new MessageRouter(parts, delivery)
     this.sharedBacklogs = new SharedBacklogs(parts, this.router)
     this.capacity = new Capacity(parts)
+    this.laggingLogs = new LaggingLogs(parts, rules.isPacking)
     this.#full = parts.store.full
     this.#clustered = !parts.cluster.alone
     this.receipts = new Receipts(parts)
@@ -153,7 +158,9 @@ export class PublishPort {
     if (rules.whenFull === 'skip') return router.inject(message, durability, handlings.skipping)
     if (rules.awaitsShares && fullQueues.isUncounted(message.topic.name))
       return errorOf(noCapacity('the shares of the buffer of an output are not counted yet'), 'MQTT-4.3.2')
-    const why = this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares)
+    const why =
+      this.capacity.refusal(message, undefined, durability, true, options?.ignoresShares) ??
+      (rules.refusedIfLog && this.laggingLogs.refusal(message, rules.refusedIfLog))
     if (why !== undefined) {
       if (!rules.isLate) clientObserver?.withheld(undefined, message.topic)
       return errorOf(why, 'MQTT-4.3.2')

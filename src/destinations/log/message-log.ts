@@ -47,6 +47,8 @@ export interface LogOwner {
 }
 
 const segmentsAhead = 8
+/** A message for many queues has a long record, which takes long to read. Other tasks must not wait for a whole segment of them. */
+const packedPerRun = 256
 
 /** The size of a message for `maxBytes`. */
 export function sizeOf(message: Message): number {
@@ -100,7 +102,7 @@ export class MessageLog {
     this.#wake = context.tasks.create(() => this.#run())
     this.#fetches = new LogFetches(this.#store, context.fetches, context.clock, () => this.#fetched())
     this.tail = new Tail(`${destinationPrefix}${name}/tail`, context)
-    this.packing = new LogPacking(context.packings, this.tail, () => this.#pack(), this.#wake)
+    this.packing = new LogPacking(context.packings, this.tail, () => this.#pack(false, packedPerRun), this.#wake)
     this.committed = new CommittedView(this, name, context.tables.offsetPages)
     for (const session of sessions) this.#restore(session)
     this.segments.sort((a, b) => a.summary.first - b.summary.first)
@@ -480,15 +482,24 @@ export class MessageLog {
     this.#owner.readable()
   }
 
-  /** Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk, or with `blocks` before each such wait. */
-  *#pack(blocks = false): Generator<void, void> {
+  /**
+   * Moves the oldest messages of the tail to a new segment. Yields while it waits for the disk, or with `blocks` before each such wait.
+   * @param perRun also yields after so many messages
+   */
+  *#pack(blocks = false, perRun = Infinity): Generator<void, void> {
     const { tail } = this
     const first = tail.head
     const end = Math.min(this.end, first + segmentOffsets)
     const encoder = new SegmentEncoder(this.#store.offsetMs)
     let offset = first
     let lastMs = 0
-    for (; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
+    for (let count = 0; offset < end && encoder.bytes < segmentBytes; offset = this.seek(offset)) {
+      if (count++ >= perRun) {
+        count = 0
+        this.#wake()
+        yield
+        continue
+      }
       if (blocks && this.needsDisk(offset)) yield
       const entry = this.read(offset, blocks)
       if (entry === undefined) yield
@@ -498,6 +509,8 @@ export class MessageLog {
         offset++
       }
     }
+    // `closeTail` and the regular packing may have begun with the same messages.
+    if ((this.segments.at(-1)?.summary.end ?? 0) > first) return
     const segment = this.#describe(first, Math.min(offset, end), lastMs)
     if (segment.summary.messages === 0) return
     this.#write(segment, encoder)

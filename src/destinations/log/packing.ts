@@ -7,6 +7,8 @@ import type { Tail } from './tail.ts'
 
 /** Each packing needs buffers, whose number must not grow with that of the logs. */
 const maxPackings = 4
+/** In multiples of `allowedGrowth`. All tails together then have about as much memory as all segments may have. */
+const overrunFactor = 4
 
 /** What the packings of all logs of a node share. */
 export class Packings {
@@ -23,6 +25,11 @@ export class Packings {
     this.#wake = tasks.create(() => this.#review())
     // A full disk stops the packing, and so ends the pauses.
     store.onProgress(() => store.full && this.reviewSoon())
+  }
+
+  /** False: no log lags. */
+  get isBusy(): boolean {
+    return this.slots.jobs > 0
   }
 
   /** By how many entries the tail of each log that waits for its packing may grow. */
@@ -80,8 +87,12 @@ export class LogPacking {
   }
 
   get lags(): boolean {
-    const packings = this.#packings
-    return this.isBehind && this.#entries > this.#leastEntries + packings.allowedGrowth && !packings.store.full
+    return this.#hasGrown(1)
+  }
+
+  /** Publishers that cannot be paused have gone on for too long, so their messages must be refused. */
+  get isOverrun(): boolean {
+    return this.#hasGrown(overrunFactor)
   }
 
   /** Holds a publisher until the log no longer lags. */
@@ -100,6 +111,11 @@ export class LogPacking {
     if (!isDone) return
     this.#steps = undefined
     this.#wake()
+  }
+
+  #hasGrown(factor: number): boolean {
+    const packings = this.#packings
+    return this.isBehind && this.#entries > this.#leastEntries + factor * packings.allowedGrowth && !packings.store.full
   }
 
   get #entries(): number {

@@ -26,6 +26,8 @@ import { QueueLetters } from './letters.ts'
 import { RefusedLetters } from './refused-letters.ts'
 import { type Waiting, waitingIn } from './waiting.ts'
 
+const isOverrun = (log: MessageLog): boolean => log.packing.isOverrun
+
 /** `$queue/NAME`: each message stays until one consumer has acknowledged it. */
 export class WorkQueue extends Destination<QueueDefinition> implements DispatchPolicy {
   readonly arrivals = undefined
@@ -93,6 +95,11 @@ export class WorkQueue extends Destination<QueueDefinition> implements DispatchP
   override get fullness(): number {
     const fullness = this.rejects ? Fullness.limit : super.fullness
     return fullness === Fullness.limit && this.#deadLettersRefused ? Fullness.deadLetters : fullness
+  }
+
+  /** Another node sends QoS 0 messages without waiting for acknowledgements, so their publishers cannot be paused. */
+  override isFullFor({ qos, firstNode }: Message): boolean {
+    return qos === 0 && firstNode !== undefined && this.logs.some(isOverrun)
   }
 
   /** A message from another queue or a delayed exchange has no publisher who could send it again, so it becomes a dead letter. */

@@ -13,6 +13,11 @@ export interface IngressRules {
    * told, so the other recipients get it.
    */
   readonly whenFull: 'refuse' | 'skip'
+  /**
+   * For a producer that cannot be paused while the packing of a recipient is behind. `lags`: it keeps its message and tries again.
+   * `isOverrun`: it may give up, so it is refused as late as possible.
+   */
+  readonly refusedIfLog?: 'lags' | 'isOverrun'
   /** The broker has set its properties, so those that only the broker may set are not removed. */
   readonly keepsBrokerProperties?: true
   /** It was sent earlier, and has waited in the broker. */
@@ -35,24 +40,31 @@ export const ingresses = {
   publish: { kinds: ['plain', 'delayed', 'half', 'commit', 'abort'], whenFull: 'refuse' },
   will: { kinds: ['plain', 'delayed'], whenFull: 'skip', isLate: true },
   /** A delayed message is due. */
-  delayed: { kinds: ['plain'], whenFull: 'refuse', isLate: true, awaitsShares: true, onceFromQos: 0 },
+  delayed: {
+    kinds: ['plain'],
+    whenFull: 'refuse',
+    isLate: true,
+    refusedIfLog: 'lags',
+    awaitsShares: true,
+    onceFromQos: 0,
+  },
   commit: { kinds: ['plain'], whenFull: 'refuse' },
   'tx-check': { kinds: ['plain'], whenFull: 'skip', keepsBrokerProperties: true },
   // These come from the broker or its operator, so only the permissions of their recipients are checked.
   'dead-letter': { kinds: ['plain'], whenFull: 'skip', keepsBrokerProperties: true },
   /** A queue gives up a message. The client that has declared the queue needed the permission. */
-  'dead-letter-exchange': { kinds: ['plain', 'delayed'], whenFull: 'refuse', onceFromQos: 0 },
+  'dead-letter-exchange': { kinds: ['plain', 'delayed'], whenFull: 'refuse', refusedIfLog: 'lags', onceFromQos: 0 },
   presence: { kinds: ['plain'], whenFull: 'skip' },
   /** The retained copy of a Sparkplug birth. */
   certificate: { kinds: ['plain'], whenFull: 'skip' },
   /** The command that asks a Sparkplug edge node for its births. */
   rebirth: { kinds: ['plain'], whenFull: 'skip' },
   admin: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
-  library: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
+  library: { kinds: ['plain', 'delayed'], whenFull: 'refuse', refusedIfLog: 'isOverrun' },
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */
   replay: { kinds: ['plain'], whenFull: 'refuse' },
   /** An output to a topic. */
-  output: { kinds: ['plain'], whenFull: 'refuse', keepsBrokerProperties: true, onceFromQos: 0 },
+  output: { kinds: ['plain'], whenFull: 'refuse', refusedIfLog: 'lags', keepsBrokerProperties: true, onceFromQos: 0 },
   /** An incoming message of a bridge, or its state. */
   bridge: { kinds: ['plain'], whenFull: 'refuse', onceFromQos: 2 },
 } as const satisfies Record<string, IngressRules>
