@@ -302,7 +302,7 @@ test('CC and BCC apply when the message is due, also after a restart', () => {
 test.for([
   ['$amqp/x/#', 0, true],
   ['$delayed/#', 0, true],
-  ['$amqp/later/#', 0, false],
+  ['$amqp/later/#', 1, false],
   ['other', 1, false],
 ] as const)('a rule that denies %s leaves %i of the waiting messages', ([topic, count, refusesNew]) => {
   const { server, connect } = startAmqp()

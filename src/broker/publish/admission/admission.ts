@@ -1,6 +1,7 @@
 import { HookTimeoutError } from '../../../peers/connections/hooks.ts'
 import { addressOfTopic } from '../../../destinations/address.ts'
 import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
+import { routeOf, topicOfRoute } from '../../../base/message/amqp/names.ts'
 import { Message } from '../../../base/message/message.ts'
 import { producerOffsetProperty } from '../../../base/message/producer-offset.ts'
 import { MqttError } from '../../../base/message/reason.ts'
@@ -10,7 +11,7 @@ import { deadLetterProperties } from '../../../destinations/dead-letters.ts'
 import { withTopic } from '../delayed/delayed.ts'
 import type { LeftBy, StoredPublisher, PublishVerdict } from '../../../peers/access/authorization/stored-publisher.ts'
 import type { Receipts } from '../receipts.ts'
-import { type Address, invalidTopic, isForDestination, reservedTopic, storedAddress } from './address.ts'
+import { type Address, invalidTopic, isBelow, isForDestination, reservedTopic, storedAddress } from './address.ts'
 import { addressFor, type Ingress, republishedBy } from './ingresses.ts'
 import { isReservedBy, publishActions, publishDenial, type Reservations } from './permission-checks.ts'
 import { type MessagePublisher, Publishers, type PublisherParts } from './publishers.ts'
@@ -80,10 +81,11 @@ export class Admission {
   authorize(
     ingress: Ingress,
     publisher: MessagePublisher,
-    address: Address,
+    target: Address,
     message: Message,
     then: (denied: MqttError | undefined) => void,
   ): void {
+    const address = this.#asNamed(target, message)
     const { routingKeys } = message.origin
     if (routingKeys.length <= 1) return this.#authorizeTopic(ingress, publisher, address, message, then)
     const topics = this.#parts.furtherCopies.topicsOf(address.topic, routingKeys)
@@ -95,6 +97,20 @@ export class Admission {
       )
     }
     this.#authorizeTopic(ingress, publisher, address, message, next)
+  }
+
+  /**
+   * The copy that an alternate exchange gets needs the permission for the exchange that its publisher has named. The creator of that
+   * exchange was allowed all topics of the alternate one, except for the streams of the default exchange.
+   */
+  #asNamed(address: Address, { origin }: Message): Address {
+    const { kind, topic } = address
+    if (origin.firstExchange === undefined || kind !== 'plain') return address
+    const { topics, furtherCopies } = this.#parts
+    const reached = [topic, ...furtherCopies.topicsOf(topic, origin.routingKeys)]
+    if (reached.some(({ shown }) => isBelow(shown, '$stream'))) return address
+    const { exchange, routingKey } = routeOf({ topic, origin })
+    return { ...address, topic: topics.named(topic.tenantPrefix + topicOfRoute(exchange, routingKey)) }
   }
 
   #authorizeTopic(

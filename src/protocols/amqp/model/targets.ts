@@ -87,6 +87,8 @@ export class PublishTarget {
         const named = this.#redirected(sent, topic ?? topicOfRoute('', routingKey))
         return topic === undefined ? this.#byFurtherKeys(named) : named
       }
+      // Such a key would name a queue or a topic of the broker, for which nobody's permission was checked.
+      if (name === mqttExchange && routingKey.startsWith('$')) return undefined
       exchange = exchanges.find(this.#peer, name)
       const copy = exchange && this.#redirected(sent, topicOfRoute(name, routingKey))
       if (copy && exchanges.isRoutable(copy)) return copy

@@ -65,13 +65,47 @@ test('a routed message does not go to the alternate exchange', () => {
   expect([textsIn(look, 'q'), textsIn(look, queue)]).toEqual([['bound'], ['other']])
 })
 
-test.each(['$amqp/x/#', '$queue/q'])('an alternate exchange does not bypass a rule that denies %s', (denied) => {
-  const { connect, look, broker } = start()
+test.each([
+  ['$amqp/x/#', 403, []],
+  ['$queue/q', undefined, ['job']],
+])('only the named exchange needs a permission, and not its alternate: a rule denies %s', (denied, code, texts) => {
+  const { connect, look, broker, server } = start()
   exchange(look, 'x', '')
   denyPublishing(broker, denied)
   const channel = connect().channel()
-  channel.publish('x', 'q')
+  channel.publish('x', 'q', 'job')
+  server.runTurns()
+  expect([channel.closing?.replyCode, textsIn(look, 'q')]).toEqual([code, texts])
+})
+
+test('the hook is asked about the keys in the named exchange, and not about those in its alternate', () => {
+  const asked: string[] = []
+  const { client, look } = start({ hooks: { authorizePublish: (_, { topic }) => asked.push(topic) > 0 } })
+  exchange(look, 'x', '')
+  asked.length = 0
+  const channel = confirming(client)
+  channel.publish('x', 'q', 'job', { headers: { CC: ['a.b'] } })
+  channel.waitForConfirms()
+  expect([asked, textsIn(look, 'q')]).toEqual([['$amqp/x/q', '$amqp/x/a/b'], ['job']])
+})
+
+test('a stream behind the default exchange as an alternate needs a permission of its own', () => {
+  const { connect, look, broker } = start()
+  exchange(look, 'x', '')
+  declare(look, 'log', { 'x-queue-type': 'stream' })
+  denyPublishing(broker, '$stream/#')
+  const channel = connect().channel()
+  channel.publish('x', 'q', 'job', { headers: { CC: ['log'] } })
   expect([channel.untilClosed().replyCode, textsIn(look, 'q')]).toEqual([403, []])
+})
+
+test('amq.topic as an alternate exchange takes no key that names a queue', () => {
+  const { client, look } = start()
+  exchange(look, 'x', 'amq.topic')
+  const channel = confirming(client)
+  channel.publish('x', '$queue.q', 'job', mandatory)
+  channel.waitForConfirms()
+  expect([channel.returns.length, textsIn(look, 'q')]).toEqual([1, []])
 })
 
 test('a publisher that repeats its route follows the life of the queue', () => {
