@@ -46,6 +46,12 @@ export function topicOfRoute(exchange: string, key: string): string {
   return exchange === mqttExchange ? words.join('/') : `${exchangePrefix}${encodeName(exchange)}/${words.join('/')}`
 }
 
+/** The topics of a filter that ends with "/#", in two filters. A rule for these does not allow to create or delete an exchange. */
+export function halvesOf(filter: string): string[] {
+  const start = filter.slice(0, -'/#'.length)
+  return [start, `${start}/+/#`]
+}
+
 /** @param word a part of a routing key between dots, which is no wildcard */
 export function levelOfWord(word: string, exchange: string): string {
   if (exchange !== mqttExchange) return word.replace(notInLevel, escaped)

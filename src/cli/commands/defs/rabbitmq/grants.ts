@@ -5,7 +5,9 @@
 //   publish on a queue          also declares it                  write on amq.default, and configure
 //   publish on an exchange                                        write
 //   subscribe on an exchange    binds any queue of the user       read, and write on all those queues
-import { encodeName, exchangePrefix, mqttExchange } from '../../../../base/message/amqp/names.ts'
+//
+// Each operation that RabbitMQ allowed and these grants do not gets a warning.
+import { encodeName, exchangePrefix, halvesOf, mqttExchange } from '../../../../base/message/amqp/names.ts'
 import { generatedPrefix } from '../../../../base/message/amqp/server-names.ts'
 import { shellWord } from '../../../support/terminal.ts'
 import type { RabbitmqFile } from './file.ts'
@@ -24,6 +26,8 @@ export interface Resources {
   /** The topic of each queue or stream, by its name. */
   readonly queues: ReadonlyMap<string, string>
   readonly exchanges: readonly string[]
+  /** The bindings between exchanges. */
+  readonly links: readonly { readonly exchange: string; readonly destination: string }[]
 }
 
 export const builtInExchanges = ['amq.direct', 'amq.fanout', 'amq.headers', 'amq.match', mqttExchange]
@@ -31,6 +35,8 @@ const allQueues = ['$queue/#', '$stream/#']
 const allExchanges = ['#', `${exchangePrefix}#`]
 export const allTopics = [...allExchanges, ...allQueues]
 
+/** Server-named queues and those for direct replies. */
+const generatedQueues = '$queue/amq.gen'
 const defaultExchange = 'amq.default'
 /** Between them, they have each character that RabbitMQ uses at each place of a generated name. */
 const generatedNames = Array.from(
@@ -45,7 +51,7 @@ type Test = (name: string | typeof anyName) => boolean
 export function grantsOf(
   permission: Permission,
   ofTopics: readonly TopicPermission[],
-  { queues, exchanges: own }: Resources,
+  { queues, exchanges: own, links }: Resources,
   warn: (text: string) => void,
 ): Grants {
   const exchanges = [...builtInExchanges, ...own]
@@ -56,7 +62,7 @@ export function grantsOf(
   const queueTopics = (test: Test): string[] => {
     if (test(anyName)) return allQueues
     const named = [...queues].flatMap(([name, topic]) => (test(name) ? topic : []))
-    return generatedNames.every(test) ? [...named, '$queue/amq.gen'] : named
+    return generatedNames.every(test) ? [...named, generatedQueues] : named
   }
   const exchangeTopics = (test: Test, kind: 'write' | 'read'): string[] => {
     const narrowed = ofTopics.filter((one) => !matchesEverything(one[kind]))
@@ -67,45 +73,117 @@ export function grantsOf(
     if (test(anyName) && narrowed.length === 0)
       return configure(anyName)
         ? allExchanges
-        : ['#', ...keysOf(`${exchangePrefix}+/#`), ...own.filter(configure).map(exchangeFilter)]
+        : ['#', ...halvesOf(`${exchangePrefix}+/#`), ...own.filter(configure).map(exchangeFilter)]
     return exchanges
       .filter((name) => test(name) && !narrowed.some(({ exchange }) => exchange === name))
       .flatMap((name) =>
-        configure(name) || builtInExchanges.includes(name) ? exchangeFilter(name) : keysOf(exchangeFilter(name)),
+        configure(name) || builtInExchanges.includes(name) ? exchangeFilter(name) : halvesOf(exchangeFilter(name)),
       )
   }
 
-  const consumed = queueTopics((name) => read(name) && configure(name))
-  const unread = queueTopics((name) => read(name) && !configure(name))
-  if (unread.length > 0)
-    warn(
-      `cannot consume from queues that it may not configure, because a consumer can also delete its queue; to accept that, run ${advice('subscribe', unread)}`,
-    )
-  const sent = write(defaultExchange) ? queueTopics(configure) : []
-  if (write(defaultExchange) && !configure(anyName))
-    warn(
-      `cannot use the default exchange for queues that it may not configure, because a publisher can also declare its queue; to accept that, run ${advice('publish', allQueues)}`,
-    )
-  const writesOwnQueues = queueTopics((name) => configure(name) && !write(name)).length === 0
+  /** @param topics those that the user lacks for it; none: it has lost nothing */
+  const cannot = (what: string, actions: string, topics: readonly string[]): void => {
+    if (topics.length > 0) warn(`cannot ${what}; to accept that, run ${advice(actions, topics)}`)
+  }
+  const wholeExchanges = (test: Test): string[] =>
+    test(anyName) ? [`${exchangePrefix}#`] : own.filter(test).map(exchangeFilter)
+
+  const consumes: Test = (name) => read(name) && configure(name)
+  const consumed = queueTopics(consumes)
+  const sends = write(defaultExchange)
+  const writable = exchangeTopics(write, 'write')
   const readable = exchangeTopics(read, 'read')
-  const mayBind = consumed.length > 0 && writesOwnQueues
-  if (!mayBind && readable.length > 0 && queueTopics(write).length > 0)
-    warn(
-      `cannot create bindings, because that would let it read or change more than before; to accept that, run ${advice('subscribe', readable)}`,
+  const mayBind = consumed.length > 0 && queueTopics((name) => configure(name) && !write(name)).length === 0
+
+  cannot(
+    'consume from queues that it may not configure, because a consumer can also delete its queue',
+    'subscribe',
+    queueTopics((name) => read(name) && !configure(name)),
+  )
+  cannot(
+    `${sends ? 'delete queues that it may not read, or declare them as exclusive' : 'declare or delete queues that it may not read'}, because that would let it consume`,
+    'subscribe',
+    queueTopics((name) => configure(name) && !read(name)),
+  )
+  if (!sends)
+    cannot(
+      'delete imported streams or their imported bindings, because that would let it publish to them',
+      'publish',
+      [...queues].flatMap(([name, topic]) => (topic.startsWith('$stream/') && consumes(name) ? topic : [])),
     )
+  if (sends && !configure(anyName))
+    cannot(
+      'use the default exchange for queues that it may not configure, also for replies and dead letters, because a publisher can also declare its queue',
+      'publish',
+      allQueues,
+    )
+  if ((sends || writable.length > 0) && !generatedNames.every(consumes))
+    cannot('use direct reply-to, because that would let it declare server-named queues', 'subscribe,receive', [
+      generatedQueues,
+    ])
+  cannot(
+    'delete exchanges that it may not write, or create those that it cannot bind to, because that would let it publish',
+    'publish',
+    wholeExchanges((name) => configure(name) && !write(name)),
+  )
+  const passingOn = [
+    ...(consumed.length > 0 ? ['the dead-letter exchange of a new queue without x-dead-letter-routing-key'] : []),
+    ...(wholeExchanges(configure).length > 0 ? ['the alternate of a new exchange'] : []),
+  ]
+  if (passingOn.length > 0)
+    cannot(
+      `use an exchange that it may not configure as ${passingOn.join(' or as ')}, because that would let it delete the exchange`,
+      'publish',
+      wholeExchanges((name) => write(name) && !configure(name)),
+    )
+  if (!mayBind && (queueTopics(write).length > 0 || writable.length > 0))
+    cannot(
+      'create or remove bindings, because that would let it read or change more than before',
+      'subscribe',
+      readable,
+    )
+  if (mayBind && readable.length > 0) {
+    cannot(
+      'bind or unbind queues that it cannot consume from',
+      'subscribe',
+      queueTopics((name) => write(name) && !consumes(name)),
+    )
+    cannot(
+      'create or remove bindings that take all keys, as those of a fanout, headers or hashing exchange do, for exchanges that it may not configure, because that would let it create them',
+      'subscribe',
+      wholeExchanges((name) => read(name) && !configure(name)),
+    )
+    cannot(
+      'bind or unbind exchanges that it may not configure, because that would let it delete them',
+      'publish',
+      wholeExchanges((name) => write(name) && !configure(name)),
+    )
+    const isReadable = (name: string): boolean =>
+      read(name) && ofTopics.every((one) => one.exchange !== name || matchesEverything(one.read))
+    for (const name of new Set(links.map(({ destination }) => destination).filter(isReadable)))
+      cannot(
+        `create bindings to the exchange "${name}", because it gets messages from exchanges that the user may not read`,
+        'subscribe',
+        sourcesOf(name, links)
+          .filter((source) => !isReadable(source))
+          .map(exchangeFilter),
+      )
+  }
   return {
-    publish: [...exchangeTopics(write, 'write'), ...sent],
+    publish: [...writable, ...(sends ? queueTopics(configure) : [])],
     subscribe: [...(mayBind ? readable : []), ...consumed],
   }
 }
 
-export function exchangeFilter(name: string): string {
-  return name === mqttExchange ? '#' : `${exchangePrefix}${encodeName(name)}/#`
+/** The exchange, and those whose messages reach it. */
+function sourcesOf(exchange: string, links: Resources['links']): string[] {
+  const names = new Set([exchange])
+  for (const name of names) for (const link of links) if (link.destination === name) names.add(link.exchange)
+  return [...names]
 }
 
-/** The same topics in two filters. To create or delete an exchange, a user needs one filter that covers all its topics. */
-function keysOf(filter: string): string[] {
-  return [filter.replace('/#', ''), filter.replace('#', '+/#')]
+export function exchangeFilter(name: string): string {
+  return name === mqttExchange ? '#' : `${exchangePrefix}${encodeName(name)}/#`
 }
 
 export function allowCommand(user: string, actions: string, topics: readonly string[]): string {

@@ -76,7 +76,8 @@ function placeOf(topology: Topology, file: RabbitmqFile, target: Target): Place 
     ...[...exchanges, ...topology.bindings.map(({ exchange }) => exchange)].map(exchangeFilter),
   ])
   const foreignTopics = isShared ? [...new Set(used)].filter((topic) => !own.has(topic)) : []
-  return { tenant, queues, exchanges, isShared, foreignTopics }
+  const links = topology.bindings.filter(({ destinationType }) => destinationType === 'exchange')
+  return { tenant, queues, exchanges, links, isShared, foreignTopics }
 }
 
 /** Outside of tenants, a user such as `admin` may be in the file by chance. */
