@@ -72,9 +72,7 @@ function serverNamed({ channel }: Topology): string {
 
 function operationsOf(kind: Kind): Record<string, Operation> {
   const { key = 'k', isFed } = kind
-  const takesAll = kind.type === 'fanout' || kind.type === 'headers' || key !== 'k'
-  const allKeys = takesAll ? /cannot create or remove bindings that take all keys/ : undefined
-  const fed = isFed ? /cannot create bindings to the exchange "x"/ : allKeys
+  const fed = isFed && /cannot create bindings to the exchange "x"/
   const binding = { warning: fed, warningAlone: noBindings }
   const send = (first: string, headers: Fields): Operation => ({
     needs: ['write x'],
@@ -115,15 +113,9 @@ function operationsOf(kind: Kind): Record<string, Operation> {
     unbind: {
       needs: ['write own', 'read x'],
       run: (service) => service.unbind('own', 'x', key),
-      warning: allKeys,
       warningAlone: noBindings,
     },
-    'bind an exchange': {
-      needs: ['write end', 'read x'],
-      run: (service) => service.link('x', 'end', key),
-      ...binding,
-      warning: /cannot bind or unbind exchanges/,
-    },
+    'bind an exchange': { needs: ['write end', 'read x'], run: (service) => service.link('x', 'end', key), ...binding },
     publish: send('k', {}),
     'publish with CC': send('other', { CC: ['k'] }),
     'publish with BCC': send('other', { BCC: ['k'] }),

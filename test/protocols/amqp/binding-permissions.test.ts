@@ -46,6 +46,12 @@ test.for<[string, Action, allowing: Rule[], denying: Rule[]]>([
     [write('$amqp/new/#', 'a/#'), read('#')],
   ],
   [
+    'two rules can cover the keys of an exchange',
+    (amqp) => amqp.bind('q', 'x', '#'),
+    [read('$queue/q', '$amqp/x', '$amqp/x/+/#')],
+    [read('$queue/q', '$amqp/x/+/#')],
+  ],
+  [
     'a dead-letter exchange reveals all that a binding brings',
     (amqp) => amqp.bind('retried', 'amq.topic', 'a.#'),
     [read('$queue/#', '#'), hide('b/#')],

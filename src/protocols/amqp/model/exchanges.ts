@@ -27,6 +27,7 @@ import {
   type Refuse,
   refuseHiddenTopics,
 } from './exchange-access.ts'
+import { filtersToRead, filtersToWrite } from './exchange-filters.ts'
 import { type Namespace, Operator } from '../../../destinations/bindings/operator.ts'
 import { authorizePublishing, authorizeWriting } from './queue-access.ts'
 import { lockedText } from './queue-host.ts'
@@ -259,7 +260,8 @@ export class Exchanges {
   #permittedLink(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done, then: Checked): void {
     const name = request.destination
     if (name === '') return answer(onDefault)
-    this.#ifWritable(peer, name, answer, () =>
+    const filters = peer instanceof Operator ? [] : filtersToWrite(peer, name)
+    this.#ifPublishable(peer, name, filters, answer, () =>
       this.#checkBinding(peer, request, isRemoval, answer, (checked) =>
         checked.denied ? answer(checked.denied()) : then(checked),
       ),
@@ -269,6 +271,13 @@ export class Exchanges {
   #ifWritable(peer: ExchangePeer, exchange: string, answer: Done, then: () => void): void {
     if (peer instanceof Operator) return then()
     authorizeWriting(this.#broker.parts, peer, { exchange }, subjectOf(peer, exchange), unlessDenied(answer, then))
+  }
+
+  #ifPublishable(peer: ExchangePeer, exchange: string, filters: string[], answer: Done, then: () => void): void {
+    const [filter, ...others] = filters
+    if (filter === undefined || peer instanceof Operator) return then()
+    const next = unlessDenied(answer, () => this.#ifPublishable(peer, exchange, others, answer, then))
+    authorizePublishing(this.#broker.parts, peer, filter, subjectOf(peer, exchange), next)
   }
 
   /** Answers a faulty request itself. `then` learns whether the client may read all that the binding brings. */
@@ -288,7 +297,7 @@ export class Exchanges {
     if (peer instanceof Operator) return then({ binding })
     const { parts } = this.#broker
     const filters = [filterOf(binding), ...(isRemoval ? [] : index.filtersBefore(prefixOf(peer), exchange))]
-    authorizeBinding(parts, peer, filters, (denied) => {
+    authorizeBinding(parts, peer, filtersToRead(peer, filters), (denied) => {
       const hidden = isRemoval ? undefined : partlyHiddenFilter(peer, filters)
       then({
         binding,

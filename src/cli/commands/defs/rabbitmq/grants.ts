@@ -148,16 +148,6 @@ export function grantsOf(
       'subscribe',
       queueTopics((name) => write(name) && !consumes(name)),
     )
-    cannot(
-      'create or remove bindings that take all keys, as those of a fanout, headers or hashing exchange do, for exchanges that it may not configure, because that would let it create them',
-      'subscribe',
-      wholeExchanges((name) => read(name) && !configure(name)),
-    )
-    cannot(
-      'bind or unbind exchanges that it may not configure, because that would let it delete them',
-      'publish',
-      wholeExchanges((name) => write(name) && !configure(name)),
-    )
     const isReadable = (name: string): boolean =>
       read(name) && ofTopics.every((one) => one.exchange !== name || matchesEverything(one.read))
     for (const name of new Set(links.map(({ destination }) => destination).filter(isReadable)))
