@@ -1,5 +1,6 @@
 import { Denied } from '../../peers/connections/hooks.ts'
 import type { Message } from '../../base/message/message.ts'
+import { PassingShortage } from '../../base/message/passing-shortage.ts'
 import { allowedReason, MqttError, publishReasons, Reason, assert, type Refusal } from '../../base/message/reason.ts'
 import type { StoredPublisher } from '../../peers/access/authorization/stored-publisher.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
@@ -21,8 +22,8 @@ type ReceiptParts = Pick<
 /** Answers the messages of peers in their order, and counts those that are refused. */
 export class Receipts {
   readonly #parts: ReceiptParts
-  /** Publishers that are held while too much waits for the disk. */
-  readonly #slowed: Peer[] = []
+  /** Too much waits for the disk. */
+  readonly #slowDisk = new PassingShortage(() => this.#parts.store.behind)
 
   constructor(parts: ReceiptParts) {
     this.#parts = parts
@@ -46,7 +47,7 @@ export class Receipts {
   /** Holds a peer that has published, if disk or memory require it. */
   pace(from: Peer, recorded: Lsn): void {
     const { store, memory } = this.#parts
-    if (recorded > 0 && store.behind) this.#slow(from)
+    if (recorded > 0 && store.behind) this.#slowDisk.pause(from)
     if (memory.slowsPublishers) memory.slow(from)
   }
 
@@ -73,15 +74,9 @@ export class Receipts {
     else gate.sendWhenDurable(from, lsn, senders[durability][qos], id, reason, durability, wait)
   }
 
-  #slow(from: Peer): void {
-    from.hold()
-    this.#slowed.push(from)
-  }
-
   /** The store has made progress. */
   releaseSlowed(): void {
-    if (this.#slowed.length === 0 || this.#parts.store.behind) return
-    for (const peer of this.#slowed.splice(0)) peer.release()
+    this.#slowDisk.review()
   }
 
   /** A v5 publisher gets the reason code; 3.x has no such code, so the connection is closed. */
