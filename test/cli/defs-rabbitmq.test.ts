@@ -188,12 +188,14 @@ test('users log in with each kind of hash, but neither guest nor a user without 
     ).rejects.toThrow('403')
 })
 
+let bindings = 0
 const attempts: Record<string, (channel: ConfirmChannel) => Promise<unknown>> = {
   publish: (channel) => publish(channel, 'orders', 'us.new'),
   send: (channel) => publish(channel, '', 'orders.new'),
   get: (channel) => channel.get('orders.new'),
   getOther: (channel) => channel.get('failed'),
-  bind: (channel) => channel.bindQueue('orders.new', 'orders', 'us.*'),
+  // Repeating the binding of an earlier user would need no right to create it.
+  bind: (channel) => channel.bindQueue('orders.new', 'orders', `key-${++bindings}.*`),
   declare: (channel) => channel.assertQueue('later'),
   generate: (channel) => channel.assertQueue('', { exclusive: true }),
   deleteExchange: (channel) => channel.deleteExchange('missing'),

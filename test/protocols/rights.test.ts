@@ -147,3 +147,14 @@ describe.each(['a', 'b'])('on node %s,', (node) => {
     expect(scene.hosted!.destination.messages).toBe(1)
   })
 })
+
+test('a repetition does not create a binding that the node of the queue has just removed', () => {
+  const scene = new Scene(startCluster(), 'b')
+  scene.withQueue()
+  const amqp = scene.amqp()
+  const { bindings } = scene.hosted!
+  scene.permit([{ ...everything, topics: ['$queue/#'] }])
+  bindings.clear()
+  expect(() => amqp.bind(scene.name, scene.exchange, '1')).toThrow(/^403 .*no permission to subscribe/)
+  expect(bindings.size).toBe(0)
+})

@@ -7,7 +7,15 @@ import type { Topic, TopicTable } from '../../base/message/topic.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { HashKey } from '../../routing/path.ts'
 import { attempt } from '../../base/util/attempt.ts'
-import { type BindingTest, type ExchangeBinding, filterOf, hashType, type TestedMessage, testOf } from './binding.ts'
+import {
+  bindingKey,
+  type BindingTest,
+  type ExchangeBinding,
+  filterOf,
+  hashType,
+  type TestedMessage,
+  testOf,
+} from './binding.ts'
 import { HashMember } from './consistent-hash.ts'
 import { exchangeKey, type ExchangeLink } from './exchange-table.ts'
 
@@ -97,6 +105,15 @@ export class BindingIndex {
   /** The bindings of an exchange, by their keys. */
   from(prefix: string, exchange: string): ReadonlyMap<string, KnownBinding> {
     return this.#from.get(exchangeKey(prefix, exchange)) ?? none
+  }
+
+  /** Whether the queue or stream has this binding, whoever has added it. */
+  binds(prefix: string, address: string, binding: ExchangeBinding): boolean {
+    for (const known of this.from(prefix, binding.exchange).values()) {
+      const isSimilar = known.address === address && known.binding.routingKey === binding.routingKey
+      if (isSimilar && bindingKey(known.binding) === bindingKey(binding)) return true
+    }
+    return false
   }
 
   /** The links that lead to an exchange, by their keys. */

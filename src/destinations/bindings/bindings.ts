@@ -26,15 +26,18 @@ export interface BindingChange {
   readonly hasHiddenTopics: boolean
   /** The client is not known to have the permission to publish to the destination. */
   readonly isOfReader?: boolean | undefined
+  /** The client may not create the binding, so it must exist. */
+  readonly isRepetition?: boolean | undefined
 }
 
-const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'foreign', 'outage', 'refused'] as const
+const outcomes = ['done', 'elsewhere', 'locked', 'revealing', 'foreign', 'absent', 'outage', 'refused'] as const
 
 export interface BindingResult {
   /**
    * `elsewhere`: this node does not have the queue, is moving it, or has not reached the other nodes yet.
    * `revealing`: the dead-letter exchange of the queue would pass on hidden topics.
    * `foreign`: the stream belongs to somebody else, so the client needs the permission to publish to it.
+   * `absent`: the binding of a repetition does not exist.
    */
   readonly outcome: (typeof outcomes)[number]
   readonly why?: string | undefined
@@ -50,6 +53,7 @@ export const bindingCall: JsonCall<{ readonly change?: BindingChange | undefined
         isRemoval: boolean,
         hasHiddenTopics: boolean,
         isOfReader: optional(boolean),
+        isRepetition: optional(boolean),
       }),
     ),
   }),
@@ -183,6 +187,7 @@ export class Bindings {
       return answer({ outcome: 'refused', why: 'it has partitions, so only the operator can give it filters' })
     if (bindings.has(binding) !== isRemoval || this.#hasEnded(prefixOf(address), binding))
       return bindings.unconfirmed === 0 ? answer({ outcome: 'done' }) : this.#whenEffective(hosted, answer)
+    if (change.isRepetition) return answer({ outcome: 'absent' })
     if (change.hasHiddenTopics && state.definition.kind === 'queue' && state.definition.deadLetterExchange)
       return answer({ outcome: 'revealing' })
     if (change.isOfReader && isForeignStream(hosted, change)) return answer({ outcome: 'foreign' })

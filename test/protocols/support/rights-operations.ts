@@ -115,6 +115,16 @@ const binding: Ways = {
   STOMP: (s) => stompChanges(s, boundWith(s, '2')),
 }
 
+const repeating: Ways = {
+  AMQP: (s) => s.amqp().bind(s.name, s.exchange, '1'),
+  STOMP(s) {
+    const client = s.stomp()
+    client.send('SUBSCRIBE', { id: '1', ack: 'client', receipt: 'r', ...boundWith(s, '1') })
+    s.cluster.until(() => client.closed || client.receipts.length > 0)
+    return !client.closed || client.error!.text.includes('cannot consume')
+  },
+}
+
 /** A named subscription of STOMP keeps only the binding with its own key, here `2`. */
 const unbinding = (given: Step): Operation => ({
   given: [(s) => (given(s), s.amqp('owner').bind(s.name, s.exchange, '2'))],
@@ -231,6 +241,8 @@ export const operations: Record<string, Operation> = {
   },
   'Bind its own stream': { given: [ownStream], ways: binding },
   'Bind the stream of another user': { given: [stream], ways: binding },
+  'Repeat a binding of a queue': { given: [queue, diverting, hashed], ways: repeating, changesNothing: true },
+  'Repeat a binding of a stream': { given: [stream], ways: repeating, changesNothing: true },
   'Unbind a queue': unbinding(queue),
   'Unbind its own stream': unbinding(ownStream),
   'Unbind the stream of another user': unbinding(stream),

@@ -195,7 +195,7 @@ export class Exchanges {
   }
 
   #changeQueue(peer: ExchangePeer, request: BindRequest, isRemoval: boolean, answer: Done): void {
-    const { exchanges } = this.#bindings
+    const { exchanges, index } = this.#bindings
     const subject = `queue '${request.destination}' in vhost '${peer.virtualHost ?? '/'}'`
     this.#checkBinding(peer, request, isRemoval, answer, ({ binding, denied, hidden }) =>
       this.#findQueue(peer, request.destination, isRemoval, (found) => {
@@ -203,17 +203,20 @@ export class Exchanges {
           return answer(denied?.() ?? (isRemoval && found.replyCode === 404 ? undefined : found))
         const { address } = found
         const refuse = denied ?? (hidden && binding.type === hashType ? () => hidden(hashType) : undefined)
-        if (refuse) return answer(refuse())
+        // The node of the queue decides what a repetition is, but one of 0.7.0 would create a missing binding.
+        if (refuse && (isRemoval || !index.binds(prefixOf(peer), address, binding))) return answer(refuse())
         const change = {
           address,
           binding,
           isRemoval,
           hasHiddenTopics: hidden !== undefined,
+          isRepetition: refuse !== undefined,
         }
         this.#askPermitted(peer, found, change, subject, (result) => {
           if (result instanceof AmqpError) return answer(result)
           if (result.outcome === 'locked') return answer(new AmqpError('resourceLocked', lockedText(subject)))
           if (result.outcome === 'revealing') return answer(hidden!())
+          if (result.outcome === 'absent') return answer(refuse!())
           const refusal = result.outcome === 'outage' ? cannotNow : cannot
           if (result.why !== undefined)
             return answer(refusal(`${isRemoval ? 'unbind' : 'bind'} ${subject}`, result.why))
