@@ -140,12 +140,12 @@ export class Admission {
     )
   }
 
-  /** `authorize` for a message whose client may be gone. A refusal is counted and logged. */
+  /** `authorize` for a message whose client may be gone. A refusal is counted and logged, but that of a delayed message by the caller. */
   authorizeStored(
     ingress: StoredIngress,
     stored: StoredPublisher,
     message: Message,
-    then: (verdict: PublishVerdict) => void,
+    then: (verdict: PublishVerdict, refusal?: MqttError) => void,
   ): void {
     if (!this.#parts.collections.isCurrent) return then('unknown')
     const address = storedAddress(ingress === 'delayed' ? '$delayed' : '$tx', message.topic)
@@ -156,8 +156,8 @@ export class Admission {
       if (denied instanceof HookTimeoutError) return then('unknown')
       if (denied && this.#parts.permissions.areOfOtherNode) return then('unknown')
       if (denied && ingress === 'delayed' && this.#lacksUser(stored)) return then('unknown')
-      if (denied) this.#receipts.refuseLater(ingress, stored, message, denied)
-      then(denied ? 'refused' : 'allowed')
+      if (denied && ingress !== 'delayed') this.#receipts.refuseLater(ingress, stored, message, denied)
+      then(denied ? 'refused' : 'allowed', denied)
     })
   }
 

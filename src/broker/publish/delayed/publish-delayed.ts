@@ -3,8 +3,7 @@ import type { Message } from '../../../base/message/message.ts'
 import { MqttError, orRefusal, errorOf } from '../../../base/message/reason.ts'
 import type { DueMessage, DueTarget } from './delayed-schedule.ts'
 import { type Lsn, type Durability, fullStore } from '../../../store/port.ts'
-import { type Address, storedAddress } from '../admission/address.ts'
-import { HookTimeoutError } from '../../../peers/connections/hooks.ts'
+import type { Address } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import type { DelayedRoutes } from '../../../destinations/bindings/delayed-routes.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
@@ -21,9 +20,7 @@ import type { Steps } from '../../../base/util/steps.ts'
 import { noCapacity } from '../../../base/message/remedies.ts'
 
 export interface PublishDelayedParts
-  extends
-    WithdrawnParts,
-    Pick<BrokerServices, 'collections' | 'publisherOrigins' | 'cluster' | 'hooks' | 'permissions' | 'accounts'> {
+  extends WithdrawnParts, Pick<BrokerServices, 'collections' | 'publisherOrigins' | 'cluster'> {
   readonly delayedRoutes: DelayedRoutes
 }
 
@@ -110,36 +107,14 @@ export class PublishDelayed implements DueTarget {
     { message, isOfExchange }: DueMessage,
     then: (verdict: PublishVerdict, refusal?: MqttError) => void,
   ): void {
+    const { admission } = this.#steps
     const { cluster, delayedRoutes } = this.#parts
-    if (!isOfExchange) return this.#authorize(publisher, message, then)
+    if (!isOfExchange) return admission.authorizeStored('delayed', publisher, message, then)
     if (!cluster.ready) return then('unknown')
-    this.#authorize(publisher, message, (verdict, refusal) => {
+    admission.authorizeStored('delayed', publisher, message, (verdict, refusal) => {
       const routed = verdict === 'allowed' ? delayedRoutes.routed(message) : message
       if (routed === message) then(verdict, refusal)
-      else this.#authorize(publisher, routed, then)
-    })
-  }
-
-  /** As `Admission.authorizeStored`, but `refuse` counts a refusal, because the message may have to wait for the disk first. */
-  #authorize(
-    stored: StoredPublisher,
-    message: Message,
-    then: (verdict: PublishVerdict, refusal?: MqttError) => void,
-  ): void {
-    const { admission } = this.#steps
-    const { collections, hooks, permissions, accounts } = this.#parts
-    if (!collections.isCurrent) return then('unknown')
-    // The payload is in a buffer of the store, and a hook may answer later.
-    if (hooks.authorizePublish) message.keep()
-    const address = storedAddress('$delayed', message.topic)
-    admission.authorize('delayed', admission.publishers.stored(stored), address, message, (answer) => {
-      const denied = admission.rules.withdrawal(stored) ?? answer
-      if (denied === undefined) return then('allowed')
-      // The files of this node may be outdated, so it does not know what the user may do.
-      const { username, account } = stored
-      const lacksUser = accounts.isAbsent(username, account) && !accounts.hasEnded(username, account)
-      if (denied instanceof HookTimeoutError || permissions.areOfOtherNode || lacksUser) return then('unknown')
-      then('refused', denied)
+      else admission.authorizeStored('delayed', publisher, routed, then)
     })
   }
 
