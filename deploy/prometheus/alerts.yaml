@@ -352,9 +352,10 @@ groups:
         expr: godwit_alarms{kind="takeover-loop"} > 0
         labels: { severity: warning }
         annotations:
-          summary: 'Several clients of {{ $labels.instance }} use the same client id'
+          summary: 'A client id on {{ $labels.instance }} is taken over repeatedly'
           description: >-
-            They disconnect each other; godwit status names the id and the addresses. Give each client its own id.
+            godwit status names the id and the addresses. If these are several clients, give each its own id. If it is one
+            device that sleeps or reconnects without closing its connection, let it disconnect first.
 
       - alert: GodwitClientsSlow
         expr: godwit_alarms{kind="slow-clients"} > 0

@@ -80,7 +80,7 @@ export class ClientAlarms {
     return true
   }
 
-  /** Client ids that several clients use at the same time. */
+  /** Client ids that several clients use at the same time, or one device that leaves its connections open. */
   *#takeoverLoops(): Generator<AlarmCause> {
     const { events, clock } = this.#parts
     const sinceMs = clock.wall() - loopMs
@@ -97,7 +97,9 @@ export class ClientAlarms {
         alarm: 'takeover-loop',
         names: { client: shortened(client), ...(tenant !== undefined && { tenant }) },
         text: `${name} was taken over ${count} times in a minute, by ${remote} and ${by}`,
-        remedy: 'give each client its own client id',
+        remedy:
+          'if these are several clients, give each its own client id; if it is one device that sleeps or reconnects without ' +
+          'closing its connection, let it disconnect first',
       }
     }
   }

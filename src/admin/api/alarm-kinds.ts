@@ -41,7 +41,7 @@ export const alarmKinds = {
     summary: 'nodes differ in their settings, or announce the same Kafka address',
   },
   'clocks-differ': { severity: 'warning', summary: 'the clocks of nodes differ by more than five seconds' },
-  'takeover-loop': { severity: 'warning', summary: 'several clients use the same client id' },
+  'takeover-loop': { severity: 'warning', summary: 'a client id is taken over repeatedly' },
   'slow-clients': { severity: 'warning', summary: 'clients are too slow for their messages' },
 } as const satisfies Record<string, { readonly severity: Severity; readonly summary: string }>
 
