@@ -22,9 +22,14 @@ const firmware: Record<string, Firmware> = {
     reportTopic: 'tele/tasmota_0A0B0C/STATE',
     answers(topic, payload, works) {
       expect([topic, payload]).toEqual(['cmnd/tasmotas/Upgrade', '1'])
+      const started = (Version: string): [string, object] => ['tele/tasmota_0A0B0C/INFO1', { Info1: { Version } }]
       return [
+        started('14.2.0(release-tasmota)'),
         ['stat/tasmota_0A0B0C/RESULT', { Upgrade: 'Version 14.2.0 from http://example.com/tasmota.bin.gz' }],
-        ['stat/tasmota_0A0B0C/UPGRADE', { Upgrade: works ? 'Successful. Restarting' : 'Failed HTTP error' }],
+        ['stat/tasmota_0A0B0C/UPGRADE', { Upgrade: 'Successful. Restarting' }],
+        started('15.0.1(release-minimal)'),
+        started('15.0.1(release-safeboot)'),
+        works ? started('15.0.1(release-tasmota)') : ['stat/tasmota_0A0B0C/UPGRADE', { Upgrade: 'Failed HTTP error' }],
       ]
     },
   },
@@ -46,12 +51,13 @@ const firmware: Record<string, Firmware> = {
     filter: 'application/+/device/+/command/+',
     reportTopic: `${lora}/70b3d57ed0001a2b/event/up`,
     answers(topic, payload, works) {
-      const { devEui, confirmed } = JSON.parse(payload) as { devEui: string; confirmed: boolean }
+      const { id, devEui, confirmed } = JSON.parse(payload) as { id: string; devEui: string; confirmed: boolean }
       expect([topic, confirmed]).toEqual([`${lora}/${devEui}/command/down`, true])
       return [
-        [`${lora}/${devEui}/event/txack`, { fCntDown: 3 }],
-        [`${lora}/0000000000000001/event/ack`, { acknowledged: !works }],
-        [`${lora}/${devEui}/event/ack`, { acknowledged: works }],
+        [`${lora}/${devEui}/event/txack`, { queueItemId: id, fCntDown: 3 }],
+        [`${lora}/0000000000000001/event/ack`, { queueItemId: id, acknowledged: !works }],
+        [`${lora}/${devEui}/event/ack`, { queueItemId: 'an earlier downlink', acknowledged: !works }],
+        [`${lora}/${devEui}/event/ack`, { queueItemId: id, acknowledged: works }],
       ]
     },
   },
