@@ -5,6 +5,7 @@ import {
   recipientReasons,
   recipientResults,
   recipientStates,
+  recipientStatuses,
 } from '../../fleet/commands/states.ts'
 import { deviceSearch, oneDevice } from './devices.ts'
 import { duration, int, wholeNumber } from './fields.ts'
@@ -14,6 +15,7 @@ import { contractOf, type Infer } from './route.ts'
 
 const counted = int.min(0)
 const reason = z.enum(Object.keys(recipientReasons) as [RecipientReason, ...RecipientReason[]])
+const status = z.enum(recipientStatuses)
 const encoding = z.enum(['utf8', 'base64'])
 const onlyForSenders = 'Only for a token that may send commands.'
 
@@ -81,6 +83,9 @@ const recipient = z.object({
   id: z.string(),
   user: z.string().optional(),
   tenant: z.string().optional(),
+  status: status.describe(
+    'Sums up `state`, `result` and `reason`. The result `failed` is either `failed` or `not-sent`.',
+  ),
   state: z.enum(recipientStates),
   result: z.enum(recipientResults),
   reason: reason.optional(),
@@ -118,6 +123,7 @@ const command = z.object({
   cancelled: z.iso.datetime().nullable(),
   finished: z.boolean().describe('No recipient has the result `open`.'),
   total: counted.describe('The number of recipients.'),
+  statuses: z.record(status, counted),
   states: z.record(z.enum(recipientStates), counted),
   results: z.record(z.enum(recipientResults), counted),
   reasons: z.partialRecord(reason, counted),
@@ -141,6 +147,7 @@ const preview = z.object({
 const deviceCommand = recipient.extend({ command })
 
 const recipientFilter = {
+  status: status.optional(),
   state: z.enum(recipientStates).optional(),
   result: z.enum(recipientResults).optional(),
   withoutRemaining: z.stringbool().optional().describe('Leaves out the recipients that `remainingIn` selects.'),
@@ -168,7 +175,7 @@ export const commandContract = contractOf(paths.commands, () => ({
     answer: preview,
   },
   list: { summary: 'The commands, the latest first', scope: 'read', query: pageQuery, answer: pageSchema(command) },
-  show: { summary: 'A command, with its counts by state', scope: 'read', parameters, answer: command },
+  show: { summary: 'A command, with its counts by status', scope: 'read', parameters, answer: command },
   devices: {
     summary: 'The recipients of a command, sorted by their ids',
     scope: 'read',

@@ -1,7 +1,7 @@
 import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from '../api/commands.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, CommandList, Progress, Recipient } from '../../fleet/commands/command.ts'
-import { isRemaining } from '../../fleet/commands/outcomes.ts'
+import { isRemaining, statusOf } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceList, DeviceName } from '../../fleet/devices/device.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
@@ -130,10 +130,11 @@ export class CommandAdmin {
 
   *#recipientPage(command: Command, request: PageRequest & RecipientFilter): Steps<ListPage<RecipientItem>> {
     const { commands } = this.#services
-    const { state, result, withoutRemaining } = request
+    const { status, state, result, withoutRemaining } = request
     const selection = new PageSelection<ListedRecipient>(request)
     const steps = commands.visit(command, (name, progress, index) => {
       if ((state ?? progress.state) !== progress.state || (result ?? progress.result) !== progress.result) return
+      if (status && status !== statusOf(progress)) return
       if (withoutRemaining && isRemaining(progress)) return
       selection.total++
       const value = shortKey(name.id)

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { CommandItem, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, CommandCounts, Progress } from '../../fleet/commands/command.ts'
+import { statusOf } from '../../fleet/commands/outcomes.ts'
 import { recipientReasons } from '../../fleet/commands/states.ts'
 import type { DeviceList, DeviceName } from '../../fleet/devices/device.ts'
 import { timeText } from '../../base/platform/host.ts'
@@ -13,7 +14,7 @@ export function payloadFields(bytes: Uint8Array): { payload: string; encoding: '
 }
 
 /** Without the payload. */
-export function commandItem(command: Command, { states, results, reasons }: CommandCounts): CommandItem {
+export function commandItem(command: Command, counts: CommandCounts): CommandItem {
   const { id, selection, topic, answerTopic, answerIf, succeedsIf, stopAfter, devicesPerMinute, cancelledMs } = command
   return {
     id,
@@ -34,25 +35,25 @@ export function commandItem(command: Command, { states, results, reasons }: Comm
     created: timeText(command.createdMs),
     expires: timeText(command.expiresMs),
     cancelled: cancelledMs === undefined ? null : timeText(cancelledMs),
-    finished: results.open === 0,
+    finished: counts.results.open === 0,
     total: command.size,
-    states: { ...states },
-    results: { ...results },
-    reasons: { ...reasons },
+    ...counts,
   }
 }
 
 export function recipientItem(
   { id, user, tenant }: DeviceName,
-  { state, result, reason, atMs }: Progress,
+  progress: Progress,
   answer: CommandAnswer | undefined,
   devices: Pick<DeviceList, 'problemOf'>,
 ): RecipientItem {
+  const { state, result, reason, atMs } = progress
   const problem = result === 'open' ? devices.problemOf({ id, user, tenant }) : undefined
   return {
     id,
     ...(user !== undefined && { user }),
     ...(tenant !== undefined && { tenant }),
+    status: statusOf(progress),
     state,
     result,
     ...(reason !== undefined && { reason, detail: recipientReasons[reason] }),

@@ -1,6 +1,6 @@
 import type { Device, DeviceName } from '../devices/device.ts'
 import type { Steps } from '../../base/util/steps.ts'
-import type { RecipientReason, RecipientResult, RecipientState } from './states.ts'
+import type { RecipientReason, RecipientResult, RecipientState, RecipientStatus } from './states.ts'
 
 /** What a sender decides. `%u`, `%c` and `%d` in the topics stand for the user, the client id and the device, and `%%` for a percent sign. */
 export interface CommandDraft {
@@ -92,9 +92,10 @@ export interface DeviceKeys {
 }
 
 export interface CommandCounts {
-  readonly states: Readonly<Record<RecipientState, number>>
-  readonly results: Readonly<Record<RecipientResult, number>>
-  readonly reasons: Readonly<Partial<Record<RecipientReason, number>>>
+  readonly statuses: Record<RecipientStatus, number>
+  readonly states: Record<RecipientState, number>
+  readonly results: Record<RecipientResult, number>
+  readonly reasons: Partial<Record<RecipientReason, number>>
 }
 
 /** Collects the recipients of a new command, in a compact form. */

@@ -269,7 +269,7 @@ export class Commands implements CommandList, OpenRecipients {
     if (stored !== undefined && stored.phase !== 'partial') return stored.counts(this.#circumstances)
     const counts = emptyCounts()
     // `check` can return a command whose recipients are on their way.
-    if (stored) counts.states.waiting = counts.results.open = size
+    if (stored) counts.statuses.waiting = counts.states.waiting = counts.results.open = size
     return counts
   }
 

@@ -1,6 +1,7 @@
 import { hashOf } from '../../base/util/hash.ts'
 import type { Command, Marks, Progress } from './command.ts'
-import { type RecipientReason, type RecipientResult, type RecipientState, recipientStates } from './states.ts'
+import type { RecipientReason, RecipientResult, RecipientState, RecipientStatus } from './states.ts'
+import { recipientStates } from './states.ts'
 
 // The outcome of a recipient is a text of 14 characters. Of two outcomes, the greater text wins.
 //
@@ -183,6 +184,14 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
 export function isRemaining({ state, reason, isOvertaken }: Progress): boolean {
   if (reason === 'superseded') return !isOvertaken
   return (state === 'cancelled' || state === 'expired') && reason !== 'no-acknowledgement'
+}
+
+export function statusOf(progress: Progress): RecipientStatus {
+  const { state, result, reason } = progress
+  if (result !== 'open') return isRemaining(progress) ? 'not-sent' : result
+  // An acknowledgement with a reason, such as that of a gateway, does not show that the device has the command.
+  if (state === 'acknowledged' && reason === undefined) return 'delivered'
+  return state === 'waiting' ? 'waiting' : 'sent'
 }
 
 function resultOf(state: RecipientState, reason: RecipientReason | undefined, command: Command): RecipientResult {

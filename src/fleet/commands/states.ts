@@ -49,6 +49,18 @@ export type RecipientReason = keyof typeof recipientReasons
 export const recipientResults = ['open', 'succeeded', 'unconfirmed', 'failed'] as const
 export type RecipientResult = (typeof recipientResults)[number]
 
+/** What users see first of a recipient. `statusOf` derives it. */
+export const recipientStatuses = [
+  'waiting',
+  'sent',
+  'delivered',
+  'succeeded',
+  'failed',
+  'unconfirmed',
+  'not-sent',
+] as const
+export type RecipientStatus = (typeof recipientStatuses)[number]
+
 export const commandLimits = {
   payloadBytes: 256 * 1024,
   /** A longer answer is cut. */

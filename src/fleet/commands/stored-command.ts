@@ -5,16 +5,16 @@ import {
   type Circumstances,
   deriveProgress,
   isEnding,
-  isRemaining,
   isUnanswered,
   outcomeAt,
   outcomeChars,
+  statusOf,
   timeOf,
   withoutTime,
 } from './outcomes.ts'
 import type { NameLookup, StoredName } from './recipient-names.ts'
 import type { Header } from './rows.ts'
-import { type RecipientReason, type RecipientResult, type RecipientState, recipientStates } from './states.ts'
+import { recipientResults, recipientStates, recipientStatuses } from './states.ts'
 
 /** The rows with one id, and what this node derives from them. */
 export class StoredCommand {
@@ -83,33 +83,30 @@ export class StoredCommand {
 
   /** The failed recipients that count for `stopAfter`. The remaining ones say nothing about the command. */
   failures(circumstances: Circumstances): number {
-    let failures = 0
-    for (const [kind, count] of this.tally) {
-      const progress = deriveProgress(kind, this.header!, circumstances)
-      if (progress.result === 'failed' && !isRemaining(progress)) failures += count
-    }
-    return failures
+    return this.counts(circumstances).statuses.failed
   }
 
   counts(circumstances: Circumstances): CommandCounts {
-    const { states, results, reasons } = emptyCounts()
+    const { statuses, states, results, reasons } = emptyCounts()
     for (const [kind, count] of this.tally) {
-      const { state, result, reason } = deriveProgress(kind, this.header!, circumstances)
+      const progress = deriveProgress(kind, this.header!, circumstances)
+      const { state, result, reason } = progress
+      statuses[statusOf(progress)] += count
       states[state] += count
       results[result] += count
       if (reason) reasons[reason] = (reasons[reason] ?? 0) + count
     }
-    return { states, results, reasons }
+    return { statuses, states, results, reasons }
   }
 }
 
-export function emptyCounts(): {
-  states: Record<RecipientState, number>
-  results: Record<RecipientResult, number>
-  reasons: Partial<Record<RecipientReason, number>>
-} {
-  const states = Object.fromEntries(recipientStates.map((state) => [state, 0])) as Record<RecipientState, number>
-  return { states, results: { open: 0, succeeded: 0, unconfirmed: 0, failed: 0 }, reasons: {} }
+export function emptyCounts(): CommandCounts {
+  const [statuses, states, results] = [zeros(recipientStatuses), zeros(recipientStates), zeros(recipientResults)]
+  return { statuses, states, results, reasons: {} }
+}
+
+function zeros<Name extends string>(names: readonly Name[]): Record<Name, number> {
+  return Object.fromEntries(names.map((name) => [name, 0])) as Record<Name, number>
 }
 
 /** The recipients of one row of names. The chunk keeps the tally of its command and the index up to date. */

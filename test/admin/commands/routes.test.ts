@@ -115,6 +115,11 @@ test('lists commands and recipients in pages, cancels, and sends again to those 
   })
   expect(await commands.cancel(id)).toMatchObject({ finished: true, results: { succeeded: 1, failed: 2 } })
   expect((await commands.devices(id, { result: 'succeeded' })).items).toMatchObject([{ id: 'b' }])
+  expect(await commands.show(id)).toMatchObject({ statuses: { succeeded: 1, failed: 0, 'not-sent': 2 } })
+  expect(await commands.devices(id, { status: 'not-sent', limit: 1 })).toMatchObject({
+    total: 2,
+    items: [{ id: 'a', status: 'not-sent', state: 'cancelled', result: 'failed' }],
+  })
 
   const second = await commands.send({ ...off, to: { failedIn: id } })
   expect(second.total).toBe(2)
