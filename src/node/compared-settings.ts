@@ -83,13 +83,15 @@ function formatsOf({ formats }: Config): unknown {
 function deviceRows({ devices }: Config): SettingRow[] {
   const { silentAfterMs, identifyBy, groups, topics } = devices ?? defaultDeviceSettings
   const attributes = devices?.attributes.map(({ name, filter, source }) => [name, filter, source])
+  // An entry without `except` must equal that of a node of 0.7.0.
+  const entries = topics.map((one) => [one.pattern, one.groups, one.silentAfterMs, ...one.except.toSorted()])
   return [
     ['devices.silentAfter', accessIfBoth, silentAfterMs],
     ['devices.identifyBy', accessIfBoth, identifyBy],
     ['devices.groups', accessIfBoth, setOf([...groups]) ?? []],
     ['devices.attributes', accessIfBoth, setOf(attributes ?? []) ?? []],
     // A node of 0.6.0 counts no reports, so this difference must show.
-    ['devices.topics', other, topics.length > 0 && topics.map((one) => [one.pattern, one.groups, one.silentAfterMs])],
+    ['devices.topics', other, topics.length > 0 && entries],
   ]
 }
 

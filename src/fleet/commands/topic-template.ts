@@ -1,7 +1,7 @@
 // The dashboard uses this file too, so it imports nothing.
 
 const placeholder = /%[ucd%]/g
-const unsafeName = /^\$|[/+#\0]/
+const unsafeName = /^\$|[+#\0]/
 
 /** The topic for one device. Undefined: a name that the template needs is missing, or would change the levels of the topic. */
 export function topicFor(
@@ -13,7 +13,8 @@ export function topicFor(
   let isValid = true
   const topic = template.replace(placeholder, (found) => {
     const name = found === '%%' ? '%' : found === '%u' ? user : found === '%c' ? clientId : deviceId
-    isValid &&= !!name && !unsafeName.test(name)
+    // Only a name from a topic, which is neither the user nor the client id, may have several levels.
+    isValid &&= !!name && !unsafeName.test(name) && !(name.includes('/') && (name === user || name === clientId))
     return name ?? ''
   })
   return isValid ? topic : undefined

@@ -268,7 +268,7 @@ export function isTombstone(row: DeviceRow): boolean {
   )
 }
 
-/** Whether a gateway has reported for the device since it last had a connection of its own. */
+/** Whether a gateway has reported for the device since it last had a connection of its own. No client replaces a bridge. */
 export function isByTopic({ report, connection }: DeviceRow): boolean {
-  return report !== undefined && report.gateway !== '' && report.atMs > (connection?.atMs ?? 0)
+  return !!report?.gateway && (report.kind === 'bridge' || report.atMs > (connection?.atMs ?? 0))
 }

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { durationWithUnit } from '../../admin/api/fields.ts'
-import { DeviceTopic, maxDeviceTopics, nameLevel } from '../../fleet/devices/gateways/device-topic.ts'
+import { DeviceTopic, maxDeviceTopics, nameLevel, nameLevels } from '../../fleet/devices/gateways/device-topic.ts'
 import { attributeReader } from '../../fleet/devices/payload-attributes.ts'
 import type { DeviceSettings, GroupSettings, PayloadAttribute } from '../../fleet/devices/settings.ts'
 import { attributeLimits } from '../../fleet/devices/states.ts'
@@ -44,30 +44,42 @@ const attributeSchema = object(
 
 /** A check instead of a transformation, so that a union shows its message. */
 const topicPattern = z.string('must be a topic like zigbee2mqtt/%d').superRefine((text, context) => {
-  const fault = outputFilter.safeParse(text).error?.issues[0]?.message ?? placeholderFault(text)
+  const filter = text.replaceAll(nameLevels, nameLevel)
+  const fault = outputFilter.safeParse(filter).error?.issues[0]?.message ?? placeholderFault(text)
   if (fault !== undefined) context.addIssue({ code: 'custom', message: fault })
 })
 
 function placeholderFault(pattern: string): string | undefined {
   const levels = pattern.split('/')
-  if (pattern.split(nameLevel).length !== 2 || !levels.includes(nameLevel))
-    return 'must have %d once, as the whole level that names the device, as in zigbee2mqtt/%d'
+  if (pattern.split(nameLevel).length !== 2 || !(levels.includes(nameLevel) || levels.includes(nameLevels)))
+    return 'must have %d once, as the whole level that names the device, as in zigbee2mqtt/%d, or %d+ for several levels'
+  if (levels.includes(nameLevels) && levels.includes('#'))
+    return 'cannot have # after %d+, because the end of the name would not be known'
   return levels.includes('%c') || levels.includes('%u') ? 'cannot have %c or %u; use + for such a level' : undefined
 }
+
+const excludedRule = 'must be one topic level such as set, or a first level such as bridge/#'
+const excludedLevel = z.string(excludedRule).regex(/^[^/+#]+(\/#)?$/, excludedRule)
 
 const topicSchema = z.union(
   [
     topicPattern,
     object(
       {
-        topic: topicPattern.describe('Topic filter in which the level `%d` names a device.'),
+        topic: topicPattern.describe(
+          'Topic filter in which the level `%d` names a device. `%d+` is a name of one or more levels.',
+        ),
+        except: z
+          .array(excludedLevel, 'must be a list, like [set, bridge/#]')
+          .optional()
+          .describe('Levels that no name has, like `set`. `bridge/#` excludes only the names that begin with it.'),
         group: nonEmptyText.optional().describe('The group of these devices.'),
         silentAfter: silentAfter.optional().describe('Replaces `devices.silentAfter`, and the time of the group.'),
       },
-      'a map with topic, group and silentAfter',
+      'a map with topic, except, group and silentAfter',
     ),
   ],
-  'must be a topic like zigbee2mqtt/%d, or a map with topic, group and silentAfter',
+  'must be a topic like zigbee2mqtt/%d, or a map with topic, group, silentAfter and the list except',
 )
 
 function byName<Entry extends z.ZodType>(what: string, maxChars: number, entry: Entry) {
@@ -99,7 +111,7 @@ export const devicesSchema = object(
       .max(maxDeviceTopics, `must have at most ${maxDeviceTopics} entries`)
       .optional()
       .describe(
-        'Topics on which gateways report for devices, like `zigbee2mqtt/%d`. The level `%d` names the device. The first match applies, within each tenant.',
+        'Topics on which gateways report for devices, like `zigbee2mqtt/%d`. The level `%d` names the device; `%d+` is a name of one or more levels. An entry can also be a map with `topic`, `except` (levels that no name has), `group` and `silentAfter`. The first match applies, within each tenant.',
       ),
   },
   'a map with silentAfter, identifyBy, groups, attributes or topics',
@@ -140,7 +152,7 @@ export function devicesOf(
 
 function topicOf(entry: z.output<typeof topicSchema>): DeviceTopic {
   if (typeof entry === 'string') return new DeviceTopic(entry)
-  return new DeviceTopic(entry.topic, entry.group, entry.silentAfter && entry.silentAfter * 1000)
+  return new DeviceTopic(entry.topic, entry.group, entry.silentAfter && entry.silentAfter * 1000, entry.except)
 }
 
 function settingsOf(group: z.output<typeof groupSchema>): Partial<GroupSettings> {

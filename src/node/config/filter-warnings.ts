@@ -1,5 +1,5 @@
 import { plainKey } from '../../admin/api/destination-settings.ts'
-import { nameLevel } from '../../fleet/devices/gateways/device-topic.ts'
+import { DeviceTopic, nameLevel, nameLevels } from '../../fleet/devices/gateways/device-topic.ts'
 import { filtersOverlap } from '../../outputs/bridges/settings.ts'
 import type { KeyPath } from './readings.ts'
 
@@ -41,7 +41,24 @@ export function filterWarnings(written: unknown, remedy?: string): [KeyPath, str
       return warning === undefined ? [] : [[path, warning]]
     }),
   )
-  return [...ofFilters, ...prefixWarnings(written), ...keyWarnings(written), ...attributeWarnings(written)]
+  return [
+    ...ofFilters,
+    ...prefixWarnings(written),
+    ...keyWarnings(written),
+    ...attributeWarnings(written),
+    ...nameWarnings(written),
+  ]
+}
+
+/** A name at the end of a pattern would take in the levels of commands. */
+function nameWarnings(written: unknown): [KeyPath, string][] {
+  const { devices } = (written ?? {}) as { devices?: { topics?: (string | { topic?: string; except?: unknown })[] } }
+  const warning =
+    'each topic below a name, such as lamp/set, becomes a device too; list such levels in except, or write except: []'
+  return (Array.isArray(devices?.topics) ? devices.topics : []).flatMap((entry, at): [KeyPath, string][] => {
+    const { topic, except } = typeof entry === 'string' ? { topic: entry, except: undefined } : entry
+    return topic?.endsWith(nameLevels) && except === undefined ? [[['devices', 'topics', at], warning]] : []
+  })
 }
 
 /** Finds attributes from a topic like `site/+/info`, if only `site/%d/data` names devices. */
@@ -50,7 +67,7 @@ function attributeWarnings(written: unknown): [KeyPath, string][] {
   const patterns = entries.map(([, pattern]) => pattern)
   return textsAt(written, ['devices', 'attributes', '*', 'filter'], []).flatMap(
     ([path, filter]): [KeyPath, string][] => {
-      if (patterns.some((pattern) => filtersOverlap(pattern.replace(nameLevel, '+'), filter))) return []
+      if (patterns.some((pattern) => filtersOverlap(new DeviceTopic(pattern).filter, filter))) return []
       const [missing] = patterns.flatMap((pattern) => siblingPattern(pattern, filter) ?? [])
       if (missing === undefined) return []
       const effect = 'no entry of devices.topics matches it, so the client that publishes gets the attribute'
@@ -62,9 +79,9 @@ function attributeWarnings(written: unknown): [KeyPath, string][] {
 /** The filter with `%d` where the pattern has it. Undefined: it has no `+` there, or they differ before that level. */
 function siblingPattern(pattern: string, filter: string): string | undefined {
   const [named, levels] = [pattern.split('/'), filter.split('/')]
-  const nameAt = named.indexOf(nameLevel)
+  const nameAt = named.findIndex((level) => level.startsWith(nameLevel))
   const beginsAlike = filtersOverlap(named.slice(0, nameAt).join('/'), levels.slice(0, nameAt).join('/'))
-  return beginsAlike && levels[nameAt] === '+' ? levels.with(nameAt, nameLevel).join('/') : undefined
+  return beginsAlike && levels[nameAt] === '+' ? levels.with(nameAt, named[nameAt]!).join('/') : undefined
 }
 
 /** `level:N` counts from 1, and `levels[N]` of an expression from 0. */

@@ -34,12 +34,15 @@ test.for<[string, string]>([
   ["devices: { attributes: { fw: { filter: 'a/#/b', value: payload } } }", 'devices.attributes.fw.filter: '],
   ['devices: { attributes: { fw: { filter: a } } }', 'devices.attributes.fw.value: '],
   [`devices: { attributes: { ${'n'.repeat(65)}: { filter: a, value: text } } }`, 'a name of 1 to 64 characters'],
-  ...['a/+', 'a/%d/%d', 'a/dev-%d', 'a/%D'].map((topic): [string, string] => [
+  ...['a/+', 'a/%d/%d', 'a/dev-%d', 'a/%D', 'a/%d+/%d+', 'a/%d+x'].map((topic): [string, string] => [
     `devices: { topics: ['${topic}'] }`,
     'must have %d once, as the whole level that names the device',
   ]),
   ["devices: { topics: [{ topic: 'a/b' }] }", 'devices.topics.0.topic: '],
   ["devices: { topics: ['a/#/%d'] }", 'devices.topics.0: "a/#/%d": '],
+  ["devices: { topics: ['a/%d+/#'] }", 'cannot have # after %d+'],
+  ["devices: { topics: [{ topic: 'a/%d+', except: [set/+] }] }", 'devices.topics.0.except.0: '],
+  ["devices: { topics: [{ topic: 'a/%d+', except: set }] }", 'the list except'],
   ["devices: { topics: ['%u/%d'] }", 'cannot have %c or %u'],
   ["devices: { topics: ['$tenant/a/%d'] }", 'must not name topics of tenants'],
   ["devices: { topics: 'a/%d' }", 'must be a list'],
@@ -65,6 +68,13 @@ test('an entry of topics is a pattern, or a map with a group and a time', () => 
     { filter: 'a/+', groups: [], silentAfterMs: undefined },
     { filter: '+/+/#', groups: ['lora'], silentAfterMs: 7_200_000 },
   ])
+})
+
+test('a name of several levels at the end of a pattern causes a warning, unless its entry has except', () => {
+  const file = 'devices: { topics: [{ topic: a/%d+, except: [set, bridge/#] }] }'
+  expect(load({ file }).devices!.topics).toMatchObject([{ pattern: 'a/%d+', except: ['set', 'bridge/#'] }])
+  const topics = ['a/%d+', { topic: 'b/%d+' }, 'c/%d+/state', { topic: 'd/%d+', except: [] }, 'e/%d']
+  expect(filterWarnings({ devices: { topics } }).map(([path]) => path.at(-1))).toEqual([0, 1])
 })
 
 const padded = (bytes: number): string => '{"fw":"1.2"}'.padEnd(bytes)

@@ -42,7 +42,9 @@ export function topicsOf(
 export function correlationOf({ properties }: Message): Correlation | undefined {
   const data = decodeMessageProperties(properties)?.correlationData
   if (data === undefined) return undefined
-  const [commandId = '', deviceId] = Buffer.from(data).toString().split('/', 2)
+  const [commandId = '', deviceId] = Buffer.from(data)
+    .toString()
+    .split(/\/(.*)/s)
   return { commandId, deviceId }
 }
 

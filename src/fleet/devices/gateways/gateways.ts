@@ -88,14 +88,20 @@ export class Gateways {
     return client && this.#changes.lastConnection(key)?.node === this.#context.runs.node ? client : undefined
   }
 
-  /** Whether a report leaves a device with its gateway. A client that only publishes, such as a test, could take no commands. */
-  keepsDevices(key: string, reporter: Reporter): boolean {
+  /** Whether a report leaves a device with its gateway. One report may be a test, and a client that only publishes takes no commands. */
+  keepsDevice(key: string, id: string, reporter: Reporter): boolean {
     if (!this.#isLive(key)) return false
-    return reporter.ending !== undefined || (!reporter.hasSubscribed && this.#hasSubscribed(key))
+    const { gateways } = this.#context.table
+    const holder = this.#holders.get(key)
+    const hasSubscribed = holder?.hasSubscribed ?? gateways.rowOf(key)?.presence?.hasSubscribed
+    if (reporter.ending !== undefined || (hasSubscribed && !reporter.hasSubscribed)) return true
+    if (reporter.hasRepeated) return false
+    // A device that connects by itself may report only once after a restart, while its old connection is half-open.
+    return !(reporter.subscribesFor(id) && (holder?.subscribesFor(id) ?? gateways.devicesOf(key) === 1))
   }
 
   /** @param known the report that the row of the device has so far @returns the new `RowReport.gateway` */
-  assign(reporter: Reporter, known: RowReport | undefined): string {
+  assign(id: string, reporter: Reporter, known: RowReport | undefined): string {
     if (known?.gateway) {
       const key = gatewayKey(reporter.owner, known.gateway)
       if (reporter.held.has(key) || this.#succeeds(key, reporter, known.atMs)) {
@@ -106,7 +112,7 @@ export class Gateways {
         this.#candidates.set(key, reporter)
         reporter.awaited.add(key)
       }
-      if (this.keepsDevices(key, reporter)) return known.gateway
+      if (this.keepsDevice(key, id, reporter)) return known.gateway
     }
     const [key = gatewayKey(reporter.owner, reporter.id)] = reporter.held
     this.#confirm(key, reporter)
@@ -184,10 +190,5 @@ export class Gateways {
     const { table, runs } = this.#context
     const connection = this.#changes.get(key)?.connection ?? table.gateways.rowOf(key)?.connection
     return connection !== undefined && runs.isLive(connection)
-  }
-
-  #hasSubscribed(key: string): boolean {
-    const written = this.#context.table.gateways.rowOf(key)?.presence?.hasSubscribed
-    return this.#holders.get(key)?.hasSubscribed ?? written === true
   }
 }

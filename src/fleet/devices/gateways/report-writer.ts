@@ -3,10 +3,11 @@ import type { PendingChanges } from '../changes.ts'
 import type { DeviceContext } from '../context.ts'
 import { gatewayKey, nameOf } from '../keys.ts'
 import { earlier } from '../merge.ts'
-import type { DeviceRow, RowReport } from '../row.ts'
+import { type DeviceRow, isByTopic, type RowReport } from '../row.ts'
 import { entryFor } from './device-topic.ts'
 import type { Gateways } from './gateways.ts'
 import type { RecentReport } from './recent-reports.ts'
+import type { Reporter } from './reporter.ts'
 
 /** So many devices of other users with the same id are compared with a new one. */
 const maxComparedOwners = 64
@@ -32,10 +33,17 @@ export class ReportWriter {
     const row = currentRow(context, key)
     const known = row.report
     const atMs = this.#timeOf(recent)
-    const isNew = known === undefined && !this.#isItself(recent, row)
-    recent.foreignKey = isNew ? this.#refuseForeign(recent, atMs) : undefined
-    if (recent.foreignKey !== undefined) return false
-    const report = this.isLatest(recent, known) ? this.#reportOf(recent, row, atMs) : known
+    // Bridges and anonymous clients both have no user, so the key does not keep their devices apart.
+    const isOfBridge = known?.kind === 'bridge' && isByTopic(row)
+    const isItself = !isOfBridge && this.#isItself(recent, row)
+    if (isOfBridge) recent.foreignKey = reporter.kind === 'bridge' ? undefined : key
+    else recent.foreignKey = known || isItself ? undefined : this.#foreignKeyOf(recent)
+    if (recent.foreignKey !== undefined) {
+      this.#refuse(recent.foreignKey, reporter, atMs)
+      return false
+    }
+    reporter.hasRepeated ||= known?.client === reporter.id
+    const report = this.isLatest(recent, known) ? this.#reportOf(recent, known, isItself, atMs) : known
     const next: DeviceRow = {
       ...row,
       account: reporter.account > row.account ? reporter.account : row.account,
@@ -70,13 +78,13 @@ export class ReportWriter {
     return this.#context.runs.isLive(connection) || (connection.client || nameOf(key).id) === reporter.id
   }
 
-  #reportOf(recent: RecentReport, row: DeviceRow, atMs: number): RowReport {
-    const { reporter, topic } = recent
-    const known = row.report
+  #reportOf(recent: RecentReport, known: RowReport | undefined, isItself: boolean, atMs: number): RowReport {
+    const { key, reporter, topic } = recent
+    const gateway = isItself ? '' : this.#gateways.assign(nameOf(key).id, reporter, known)
     return {
       atMs: Math.max(atMs, (known?.atMs ?? 0) + 1),
-      gateway: this.#isItself(recent, row) ? '' : this.#gateways.assign(reporter, known),
-      kind: reporter.kind,
+      gateway,
+      kind: isItself || reporter.held.has(gatewayKey(reporter.owner, gateway)) ? reporter.kind : known!.kind,
       client: reporter.id,
       topic: known && known.topic !== topic && this.#rankOf(known.topic) < this.#rankOf(topic) ? known.topic : topic,
     }
@@ -89,26 +97,29 @@ export class ReportWriter {
     return entry ? topics.indexOf(entry) : Infinity
   }
 
-  /** If a device of another user has the same name at the same place, the report becomes its last refusal. @returns its key */
-  #refuseForeign({ key, reporter, entry, topic }: RecentReport, atMs: number): string | undefined {
+  /** The key of a device of another user that has the same name at the same place. */
+  #foreignKeyOf({ key, entry, topic }: RecentReport): string | undefined {
     const { table, settings } = this.#context
-    const { id, user, tenant } = nameOf(key)
+    const { id, tenant } = nameOf(key)
     let left = maxComparedOwners
     for (const other of table.index.keysWithId(id)) {
       if (other === key || table.rows.get(other) === undefined) continue
       const name = nameOf(other)
       if (name.tenant !== tenant || name.id !== id) continue
       if (left-- === 0) break
-      const row = currentRow(this.#context, other)
-      const owned = row.report?.topic
-      if (owned === undefined || entryFor(settings.topics, owned)?.placeOf(owned) !== entry.placeOf(topic)) continue
-      const who = user === undefined ? 'a client without a user' : `the user ${user}`
-      const reason = `${who} has published under its name, which does not count as a report`
-      const laterMs = Math.max(atMs, (row.refusal?.atMs ?? 0) + 1)
-      const refusal = { atMs: laterMs, remote: reporter.remote, reason, remedy: moveRemedy, isOwn: false }
-      table.set(other, { ...row, refusal })
-      return other
+      const owned = currentRow(this.#context, other).report?.topic
+      if (owned !== undefined && entryFor(settings.topics, owned)?.placeOf(owned) === entry.placeOf(topic)) return other
     }
     return undefined
+  }
+
+  /** The report becomes the last refusal of the device. */
+  #refuse(key: string, { owner: { user }, remote }: Reporter, atMs: number): void {
+    const row = currentRow(this.#context, key)
+    const who = user === undefined ? 'a client without a user' : `the user ${user}`
+    const reason = `${who} has published under its name, which does not count as a report`
+    const laterMs = Math.max(atMs, (row.refusal?.atMs ?? 0) + 1)
+    const refusal = { atMs: laterMs, remote, reason, remedy: moveRemedy, isOwn: false }
+    this.#context.table.set(key, { ...row, refusal })
   }
 }

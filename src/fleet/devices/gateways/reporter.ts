@@ -47,6 +47,8 @@ export class Reporter {
   readonly awaited = new Set<string>()
   /** It has returned with the client id of a gateway. */
   hasFixedId = false
+  /** It has reported twice in a row for one device. */
+  hasRepeated = false
   #hadSubscribed = false
   readonly #retained: RetainedStore
   /** Only for the bridge of another broker: the retained messages up to this one are from before its first report. */
@@ -75,6 +77,11 @@ export class Reporter {
 
   get hasSubscribed(): boolean {
     return this.client ? this.client.session!.subscriptions.size > 0 : this.#hadSubscribed
+  }
+
+  /** Whether a subscription has the name of a device, as those of the device itself do. */
+  subscribesFor(id: string): boolean {
+    return [...(this.client?.session!.subscriptions.keys() ?? [])].some((filter) => `/${filter}/`.includes(`/${id}/`))
   }
 
   end(atMs: number, reason: string): void {

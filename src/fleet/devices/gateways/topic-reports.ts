@@ -74,11 +74,11 @@ export class TopicReports {
   gatewayOf(name: DeviceName): Client | undefined {
     const key = deviceKey(name)
     const known = new LazyRow(this.#context.table.rows.get(key) ?? '').report
-    if (!known?.gateway) return undefined
+    if (!known?.gateway || known.kind === 'bridge') return undefined
     const gateway = gatewayKey(name, known.gateway)
     const recent = this.#recent.byKey.get(key)
     const isNewer = recent?.isDirty && this.#writer.isLatest(this.#recent.settle(recent), known)
-    if (isNewer && !this.#gateways.keepsDevices(gateway, recent.reporter)) return recent.reporter.client
+    if (isNewer && !this.#gateways.keepsDevice(gateway, name.id, recent.reporter)) return recent.reporter.client
     return this.#gateways.clientOf(gateway)
   }
 
@@ -130,15 +130,19 @@ export class TopicReports {
     if (values === undefined && this.#recent.touch(tag, seenMs)) return
     const known = this.#recent.found(reporter)
     const recent = known ?? this.#add(reporter, message, entry)
-    if (recent === undefined) return
-    this.#recent.mark(recent, known && known.foreignKey === undefined ? tag : 0, seenMs)
+    // The message of a client must not replace a report of a bridge that is not written yet.
+    if (recent === undefined || (recent.isDirty && recent.reporter.kind === 'bridge' && reporter.kind !== 'bridge'))
+      return
+    const isRepeat = known?.reporter === reporter
+    this.#recent.mark(recent, isRepeat && recent.foreignKey === undefined ? tag : 0, seenMs)
     recent.isDirty = true
     recent.hasRepeated = known !== undefined
     if (recent.entry !== entry) this.#compareEntries(recent, message, entry)
     if (values) for (const [name, value] of values) (recent.values ??= new Map()).set(name, value)
     if (recent.foreignKey !== undefined) this.#checkOwner(recent, recent.foreignKey)
     if (known === undefined) this.#announce(recent)
-    else if (recent.reporter !== reporter) this.#move(recent, reporter)
+    else if (!isRepeat) this.#move(recent, reporter)
+    else if (!reporter.hasRepeated) this.#firstRepeat(recent)
   }
 
   #add(reporter: Reporter, { topic }: Message, entry: DeviceTopic): RecentReport | undefined {
@@ -176,6 +180,13 @@ export class TopicReports {
     if (!recent.hasMoved || recent.reporter.ending) this.#urgent.add(recent)
     recent.hasMoved ||= recent.reporter.ending === undefined
     recent.reporter = reporter
+    this.#announce(recent)
+  }
+
+  /** From now on the client can take devices from a connected gateway. */
+  #firstRepeat(recent: RecentReport): void {
+    recent.reporter.hasRepeated = true
+    if (recent.reporter.held.size === 0) this.#urgent.add(recent)
     this.#announce(recent)
   }
 

@@ -25,3 +25,14 @@ test('another AMQP connection with the same name does not change whether a gatew
   connectTo(cluster, 'a')
   expectConnected(true)
 })
+
+test('a message over AMQP leaves a device with its MQTT gateway, which can take commands', () => {
+  const cluster = new TestCluster(['a'], { withBroker: (broker) => void amqpOf(broker) })
+  const { broker } = cluster.machine('a')
+  broker.devices.configure({ ...defaultDeviceSettings, topics: [new DeviceTopic('z/%d')] })
+  cluster.client('a', 'hub').publish('z/door', 'x', 0)
+  cluster.run(5000)
+  new Topology(connectTo(cluster, 'a').channel()).publish('amq.topic', 'z.door')
+  cluster.run(5000)
+  expect(listOf(broker).find(({ id }) => id === 'door')!.gateway).toMatchObject({ client: 'hub', kind: 'mqtt' })
+})

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
+import { Message } from '../../../../src/base/message/message.ts'
 import { DeviceTopic } from '../../../../src/fleet/devices/gateways/device-topic.ts'
+import { BridgeSource } from '../../../../src/fleet/devices/gateways/reporter.ts'
 import { defaultDeviceSettings } from '../../../../src/fleet/devices/settings.ts'
 import { both, SimulatedPair } from '../../../outputs/bridges/simulated-pair.ts'
 import { listOf, Site } from '../kit.ts'
@@ -45,4 +47,33 @@ test('of a bridge that marks no copies, the first repetition of a retained messa
   expect(site.states).toMatchObject({ door: 'silent+', lamp: 'active+' })
   bridge.publish('t/door', 'open', retain)
   expect(site.states.door).toBe('active+')
+})
+
+test.each(['laptop', 'door', '$bridge/site'])('the anonymous client %s does not get the device of a bridge', (id) => {
+  const site = new Site(undefined, { topics })
+  const { devices, parts } = site.broker
+  const bridge = new BridgeSource('$bridge/site', undefined)
+  const report = () => devices.imported(bridge, new Message(parts.topics.named('t/door'), 0, false, Buffer.from('x')))
+  const expectDoor = (state: string): void => {
+    const door = site.device('door')!
+    expect([door, devices.gatewayOf(door)]).toMatchObject([{ state, gateway: { kind: 'bridge' } }, undefined])
+  }
+  report()
+  site.advance(5000)
+  const client = site.client(id).subscribe('t/+/set')
+  for (let round = 0; round < 3; round++) {
+    report()
+    client.publish('t/door', 'x').publish('t/door', 'x')
+    site.advance(30_000)
+    expectDoor('active')
+  }
+  devices.sourceClosed(bridge, 'lost')
+  site.advance(70_000)
+  client.publish('t/door', 'x').publish('t/door', 'x')
+  // The list counts each message of a client for the device with its id.
+  expectDoor(id === 'door' ? 'active' : 'silent')
+  expect(site.device('door')!.lastRefusal!.reason).toContain('a client without a user has published')
+  devices.remove(site.device('door')!)
+  client.publish('t/door', 'x')
+  expect(site.device('door')!.gateway?.kind).toBe(id === 'door' ? undefined : 'mqtt')
 })

@@ -95,6 +95,22 @@ describe('a device by topic', () => {
     expect(sensors().map(({ id }) => id)).toEqual(['button'])
   })
 
+  test('can have a name of several levels, which its events escape', () => {
+    const except = ['set', 'get', 'availability', 'action', 'bridge/#']
+    const { site, connect, report, sensors } = start({ topics: [new DeviceTopic('z/%d+', 'z', undefined, except)] })
+    const watcher = site.logIn('watcher', 'bob').subscribe('$events/silent/#')
+    const names = ['garden/bridge', 'hall', 'hall/motion']
+    const below = ['set', 'set/state', 'left/set', 'get', 'get/state', 'availability', 'action']
+    report(connect('hub'), [...names, ...below.map((one) => `hall/motion/${one}`), 'bridge/state', 'bridge/request/a'])
+    expect(
+      sensors()
+        .map(({ id, topics }) => [id, topics])
+        .sort(),
+    ).toEqual(names.map((id) => [id, [`z/${id}`]]).sort())
+    site.advance(90_000)
+    expect(watcher.takePackets()).toContainEqual(expect.objectContaining({ topic: '$events/silent/hall%2Fmotion' }))
+  })
+
   test('is the client itself if it has that id', () => {
     const { site, connect } = start()
     connect('meter').publish('app/7/meter/up', 'x').close()
@@ -179,6 +195,40 @@ describe('a gateway', () => {
     report(connect('north'), ['lamp', 'tag']).close()
     report(south, ['tag'])
     expect(['lamp', 'tag'].map(gatewayOf)).toEqual([undefined, 'south'])
+  })
+
+  test.each(['#', 'z/+/set', 'z/lamp/set'])('keeps the devices for which a tool with %s publishes once', (filter) => {
+    const { site, connect, report, gatewayOf } = start()
+    report(connect('hub'), ['lamp', 'door'], 1)
+    const tool = site.logIn('tool', 'ann').subscribe(filter)
+    for (const name of ['typo', 'lamp', 'door']) {
+      tool.publish(`z/${name}`, 'x')
+      expect(['lamp', 'door'].map(gatewayOf)).toEqual(['hub', 'hub'])
+    }
+    site.advance(120_000)
+    expect(['lamp', 'door'].map(gatewayOf)).toEqual(['hub', 'hub'])
+  })
+
+  test.each([0, 5000, 600_000])(
+    'loses a device to a second report after %i ms, and gets it back at once',
+    (pauseMs) => {
+      const { site, connect, report, gatewayOf } = start()
+      const hub = report(connect('hub'), ['lamp', 'door'])
+      const other = connect('other').publish('z/lamp', 'x')
+      site.advance(pauseMs)
+      other.publish('z/lamp', 'x')
+      expect(['lamp', 'door'].map(gatewayOf)).toEqual(['other', 'hub'])
+      hub.publish('z/lamp', 'x')
+      expect(gatewayOf('lamp')).toBe('hub')
+    },
+  )
+
+  test('that is the half-open connection of the device itself is replaced by the first report', () => {
+    const { site, report, gatewayOf } = start()
+    for (const id of numbered('random', 3)) {
+      report(site.logIn(id, 'ann').subscribe('z/meter/set'), ['meter'], 1)
+      expect(gatewayOf('meter')).toBe(id)
+    }
   })
 
   test('keeps a device for which a client without subscriptions publishes', () => {
