@@ -167,6 +167,7 @@ describe('users import of a CSV file', () => {
     const password = /^\ufeffname,password,groups\r?\n"'=Tür",([0-9a-f]{32}),"a,b"\r?\n$/.exec(written)![1]!
     expect(statSync(out).mode & 0o777).toBe(0o600)
     expect(err).not.toContain(password)
+    expect(err).toContain('set devices.identifyBy: user')
     expect([await opens('=Tür', password), await opens('fan', 'own')]).toEqual([true, true])
     // Only a generated password may have a cheap hash.
     expect(users().get('fan')!.password!.text).toContain('m=19456,t=2')

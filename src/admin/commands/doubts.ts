@@ -28,10 +28,16 @@ export class Doubts {
   readonly #assumed = new Examples()
   readonly #replaced = new Examples()
   readonly #ofList: string[] = []
+  readonly #isSelection: boolean
   #isMissingDevices = false
 
+  /** @param isSelection false: the sender has named each recipient, and so has said that it is one device */
+  constructor(isSelection: boolean) {
+    this.#isSelection = isSelection
+  }
+
   selected(device: Device): void {
-    if (device.naming === 'assumed') this.#assumed.add(device)
+    if (device.naming === 'assumed' && this.#isSelection) this.#assumed.add(device)
     // One example is enough, and each costs some lookups.
     else if (this.#replaced.count === 0 && device.hasOtherIds) this.#replaced.add(device)
   }
@@ -53,8 +59,8 @@ export class Doubts {
     if (this.#ofList.length > 0) incomplete.push(`The selection may be incomplete: ${this.#ofList.join(', and ')}.`)
     const ids = [
       this.#assumed.count > 0 &&
-        `No client id is known for ${this.#assumed.text}, so only the first client of the user gets the command, and godwit ` +
-          'cannot tell whether the selection is incomplete.',
+        `No client id is known for ${this.#assumed.text}, so only the first client of the user gets the command. ` +
+          'A nameless client leaves it unconfirmed.',
       this.#replaced.count > 0 && otherIdsText(this.#replaced.first!),
     ].filter(Boolean)
     const remedies = [identifyByRemedy, 'If it has several, give each a fixed client id.']
@@ -71,7 +77,7 @@ const resendRemedy = 'Then send the command again to the devices with other ids.
 const otherIds = 'its user connects with other ids'
 
 function otherIdsText({ id }: Device): string {
-  return `The command waits for the id ${quotedName(id)}, but ${otherIds}.`
+  return `The command waits for the id ${quotedName(id)}, but ${otherIds} or none.`
 }
 
 /** Adds to the sentences of a command that this recipient `hasOtherIds`, unless they say that of one already. */

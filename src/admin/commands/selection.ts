@@ -52,7 +52,7 @@ export async function selectDevices(
   }
   // With `!=`, a misspelt name matches every device.
   const unknown = new Set(named ? [] : conditions.filter(({ operator }) => operator === '!=').map(({ name }) => name))
-  const doubts = new Doubts()
+  const doubts = new Doubts(named === undefined)
   const ofList = await parts.scans.complete()
   if (!named) for (const why of ofList) doubts.ofList(why)
   const mayBeSelected = gapTest(filter)
@@ -66,7 +66,6 @@ export async function selectDevices(
     },
     visit(device) {
       if (unknown.size > 0) for (const name of unknown) if (device.attribute(name) !== undefined) unknown.delete(name)
-      if (!named && device.hasLeftForGood) return
       if (!(named ? named.offer(device, isSelected) : isSelected(device))) return
       doubts.selected(device)
       visit(device)

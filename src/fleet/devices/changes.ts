@@ -24,9 +24,6 @@ export class DeviceChange {
   presence: RowPresence | undefined = undefined
 }
 
-/** Names the optional fields too, so that a new one is not forgotten. */
-type Complete<T> = T & Record<keyof T, unknown>
-
 /** A waiting change takes about a quarter of this. */
 const limitBytesPerChange = 2000
 
@@ -130,7 +127,7 @@ export class PendingChanges {
   }
 
   /** It names each field, because a spread takes several times as long. */
-  #applied(row: DeviceRow, change: DeviceChange): Complete<DeviceRow> {
+  #applied(row: DeviceRow, change: DeviceChange): Required<DeviceRow> {
     const lastMessageMs = Math.max(row.lastMessageMs, change.lastMessageMs)
     const { connection, refusal } = change
     const hasReturned = connection && row.connection && !isSame(connection, row.connection)
@@ -157,20 +154,8 @@ export class PendingChanges {
     // The device has moved to another node, which has written its row first.
     const hasMoved = known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)
     if (hasMoved && !displaces(this.#context, own, known)) return known
-    const stampMs = Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1)
-    const { atMs, node, run, isOpen, isTool, client, remote, groups, newPasswordOf } = own
-    return {
-      stampMs,
-      atMs,
-      node,
-      run,
-      isOpen,
-      isTool,
-      client,
-      remote,
-      groups,
-      newPasswordOf,
-    } satisfies Complete<RowConnection>
+    // Only the change has this object, so it needs no copy.
+    return Object.assign(own, { stampMs: Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1) })
   }
 }
 

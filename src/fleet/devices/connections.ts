@@ -34,6 +34,8 @@ export interface DeviceConnection {
   readonly userKey: string | undefined
   /** Whether the client may be the device of a user whose client id is not known yet. */
   readonly takesAnyClient: boolean
+  /** The client is nameless, and neither the settings nor a topic say which device it is. */
+  readonly isNameless: boolean
   /** The broker has assigned the client id, which ends with this connection. */
   readonly endsWithConnection: boolean
   /** The Unix time of CONNACK. */
@@ -131,9 +133,11 @@ export class DeviceConnections {
     const isListed = watched.key !== undefined
     const key = isListed ? deviceKey(nameOfClient(client)) : undefined
     const standsForUser = shared ? this.#standsForUser(client, shared) : role === 'user' && watched.key !== key
+    const isNamedByTopic = standsForUser && shared && this.#context.table.get(shared.key!)?.report !== undefined
     return {
       atMs,
       key,
+      isNameless: role === 'nameless' && !isNamedByTopic,
       userKey: standsForUser ? (shared ?? watched).key : undefined,
       takesAnyClient: isListed && (role !== 'nameless' || standsForUser),
       endsWithConnection: isAssignedId(client.clientId) && !client.session!.persistent,

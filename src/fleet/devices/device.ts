@@ -71,7 +71,7 @@ export interface Device extends DeviceName {
   readonly mayHaveAnyId: boolean
   /** It is a nameless connection, and the name of its user means no other device. */
   readonly hasNameOfUser: boolean
-  /** It is offline, and its user connects with other ids, as a device with a random id does. Costs some lookups. */
+  /** It is offline, and its user connects with other ids or none, as a device with a random id does. Costs some lookups. */
   readonly hasOtherIds: boolean
   readonly groups: readonly string[]
   /** Only for a device by topic. The fields about connections are then those of the gateway. */
@@ -92,8 +92,6 @@ export interface Device extends DeviceName {
   readonly silentSinceMs: number | undefined
   /** False: its id was seen only once and briefly, as that of a command line tool. Such a device raises no alarm. */
   readonly isEstablished: boolean
-  /** It has disconnected, and 0.6.0 has taken it for a tool. */
-  readonly hasLeftForGood?: boolean
   readonly lastDisconnect: DeviceDisconnect | undefined
   readonly lastRefusal: DeviceRefusal | undefined
   /** When the old password of its user ends. Undefined: none is valid, or the last log-in of the device has used the new one. */

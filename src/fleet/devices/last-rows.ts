@@ -36,7 +36,7 @@ export class LastRows {
       if (++items % itemsPerStep === 0) yield
       for (const key of table.index.keysWithId(user)) {
         const other = key === row.key ? undefined : table.get(key)
-        if (other?.connection?.isTool === false && nameOf(key).user === user) {
+        if (other?.connection && nameOf(key).user === user) {
           this.#forget(row)
           break
         }

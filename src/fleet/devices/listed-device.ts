@@ -85,10 +85,6 @@ export class ListedDevice implements TimedDevice {
     return this.#row.connection !== undefined && this.#facts.hasOtherIds(this, this.#row)
   }
 
-  get hasLeftForGood(): boolean {
-    return !this.isConnected && !this.isEstablished && this.#row.connection?.isTool === true
-  }
-
   get node(): string | undefined {
     return this.#row.connection?.node || undefined
   }

@@ -101,6 +101,10 @@ export class NamelessUser {
     return this.#record.subscribedMs > 0 && (this.userRow?.lastMessageMs ?? 0) > 0
   }
 
+  get hasSubscribers(): boolean {
+    return this.#remembers(this.#record.subscribedMs)
+  }
+
   /** The id of a named device of the user. An id that was seen once does not displace the device that was there before it. */
   get namedDevice(): string | undefined {
     if (this.#hasOwnId || this.owner.user === undefined) return this.owner.user
@@ -108,7 +112,7 @@ export class NamelessUser {
     const isPresent = userRow && (this.#record.subscribedMs > 0 || this.#context.runs.isLive(userRow.connection!))
     for (const key of this.#context.table.index.otherIdsOf(this.owner)) {
       const row = this.#rowAt(key)
-      if (row?.connection?.isTool !== false) continue
+      if (row?.connection === undefined) continue
       if (row.isEstablished || !isPresent || row.firstConnectMs <= userRow.firstConnectMs) return nameOf(key).id
     }
     return undefined
@@ -118,7 +122,7 @@ export class NamelessUser {
   get gap(): Omit<ListGap, 'device'> | undefined {
     const connected = this.connected.length
     const most = this.#most
-    const hasSubscribers = this.#remembers(this.#record.subscribedMs)
+    const { hasSubscribers } = this
     const wasSeen = most > 0 || hasSubscribers || (this.userRow && this.#remembers(lastContactMs(this.userRow)))
     if (this.isOneDevice ? connected < 2 : connected === 0 && !wasSeen) return undefined
     const dueMs = this.#context.runs.after(this.#record.mostMs, this.#silentAfterMs + this.#renewMs)

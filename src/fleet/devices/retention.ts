@@ -10,7 +10,6 @@ import { isValidRun } from './runs.ts'
 
 const dayMs = 86_400_000
 const tombstoneMs = 7 * dayMs
-const toolMs = 10 * 60_000
 /** A nameless connection that has ended, or a gateway without devices, stays until each node has scanned it. */
 const namelessMs = 2 * 60_000
 /** When the list is full, an established device gives way after this time without contact. */
@@ -40,18 +39,20 @@ export function worthOf(context: DeviceContext, key: string, row: DeviceRow, now
   if (isTombstone(row)) return nowMs - row.removedMs > tombstoneMs ? 'expired' : 'seen-once'
   if (connection ? runs.isLive(connection) : row.isEstablished && !report) return 'kept'
   if (row.isEstablished && nowMs - row.lastMessageMs < abandonedMs) return 'kept'
+  if (connection?.isTool && !row.isEstablished) return 'expired'
   const isAbsent = nowMs > absenceEndOf(context, row, nowMs)
   if (row.isEstablished) return isAbsent ? 'abandoned' : 'kept'
   if (!isAbsent) return 'seen-once'
-  return connection?.isTool === false && row.account !== '' ? 'last-of-user' : 'expired'
+  return connection && row.account !== '' ? 'last-of-user' : 'expired'
 }
 
 /** The row of a device or a user does not expire before this time. */
 export function expiryOf(context: DeviceContext, row: DeviceRow, nowMs: number): number {
   if (isTombstone(row)) return row.removedMs + tombstoneMs
   if (row.isEstablished || (row.connection && context.runs.isLive(row.connection))) return Infinity
+  if (row.connection?.isTool) return 0
   // This bound needs no more of the row, and holds for most new devices.
-  if (row.lastMessageMs + dayMs > nowMs && row.connection?.isTool !== true) return row.lastMessageMs + dayMs
+  if (row.lastMessageMs + dayMs > nowMs) return row.lastMessageMs + dayMs
   return absenceEndOf(context, row, nowMs)
 }
 
@@ -62,7 +63,7 @@ function absenceEndOf({ runs, settings }: DeviceContext, row: DeviceRow, nowMs: 
   const entry = report && entryFor(settings.topics, report.topic)
   // A device that sleeps between its reports must still be there at the second one.
   const waitMs = Math.max(dayMs, 2 * silenceOf(settings, connection?.groups ?? entry?.groups ?? [], entry))
-  const limitMs = row.isEstablished ? Math.max(abandonedMs, waitMs) : connection?.isTool ? toolMs : waitMs
+  const limitMs = row.isEstablished ? Math.max(abandonedMs, waitMs) : waitMs
   return contactMs + limitMs > nowMs ? contactMs + limitMs : runs.after(contactMs, limitMs)
 }
 

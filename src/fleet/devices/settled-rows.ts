@@ -7,7 +7,7 @@ import { kindOf, nameOf } from './keys.ts'
 import { LazyRow } from './lazy-row.ts'
 import { expiryOf } from './retention.ts'
 import { standingEndOf, Standings } from './standing.ts'
-import { type DeviceView, standsForUser } from './view.ts'
+import type { DeviceView } from './view.ts'
 
 /** A step settles 16 rows. The scan takes its own steps for the unsettled ones. */
 const work = { step: 256, settledRow: 16, other: 1 } as const
@@ -142,6 +142,6 @@ export class SettledRows {
     if (device === 'refused-user' || device.naming === 'assumed' || dueEventOf(device, row)) return undefined
     const untilMs = Math.min(expiryMs, standingEndOf(device, nowMs))
     const standing = untilMs > nowMs ? this.#standings.of(device, nowMs) : undefined
-    return standing && { standing, user: standsForUser(device) ? user : -1, untilMs }
+    return standing && { standing, user: device.naming === 'topic' ? -1 : user, untilMs }
   }
 }

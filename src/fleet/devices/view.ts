@@ -1,5 +1,5 @@
 import type { Rotation } from '../../peers/access/login/old-password.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import { finish, type Steps } from '../../base/util/steps.ts'
 import { valuesOf } from './attributes.ts'
 import type { BucketSummary } from './bucket-summary.ts'
 import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
@@ -165,6 +165,9 @@ export class DeviceView {
   /** See `Device.hasOtherIds`. Another id that is established, or has run beside it, shows that several devices share the user. */
   hasOtherIds(device: Device, row: DeviceRow): boolean {
     const { table, runs } = this.#context
+    // One test with the name of the user as the id takes the entry of a nameless device.
+    if (device.id === device.user && finish(new NamelessUser(this.#context, device).read(Infinity)).hasSubscribers)
+      return true
     let [compared, hasOther] = [0, false]
     for (const key of table.index.otherIdsOf(device)) {
       const other = nameOf(key).id === device.id ? undefined : table.get(key)
@@ -203,7 +206,7 @@ export class DeviceView {
     if (device === undefined) return
     if (device === 'refused-user') return void rest.refused.set(name.id, row)
     if (device.naming === 'assumed') return void rest.nameless.add(key)
-    if (number >= 0 && standsForUser(device)) rest.hasDevice[number] = 1
+    if (number >= 0 && device.naming !== 'topic') rest.hasDevice[number] = 1
     visitor.device(device, row.connection || device.naming === 'topic' ? key : undefined, row)
   }
 
@@ -308,11 +311,6 @@ export class DeviceView {
     const facts = { groups, listed, naming: isByUser ? 'user' : naming, nameless, silentAfterMs } as const
     return new ListedDevice(this, name, row, facts, Math.min(nowMs, this.frozenMs))
   }
-}
-
-/** Whether the user of a device no longer counts as never seen. */
-export function standsForUser(device: Device): boolean {
-  return device.naming !== 'topic' && !device.hasLeftForGood
 }
 
 /** A disconnect does not count, because the connection may have been half-open. */

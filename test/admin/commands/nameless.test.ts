@@ -1,11 +1,12 @@
 import { describe, expect, test } from 'vitest'
+import type { CommandRequest } from '../../../src/admin/api/commands.ts'
 import { selectDevices } from '../../../src/admin/commands/selection.ts'
 import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import { clock } from '../../../src/base/platform/host.ts'
 import { acknowledge, Plant } from '../../fleet/commands/delivery/kit.ts'
 
-function doubtsOf({ broker: { commands, devices } }: Plant) {
-  return selectDevices({ clock, commands, scans: new DeviceScans(devices, clock) }, { all: true }, () => {})
+function doubtsOf({ broker: { commands, devices } }: Plant, to: CommandRequest['to'] = { all: true }) {
+  return selectDevices({ clock, commands, scans: new DeviceScans(devices, clock) }, to, () => {})
 }
 
 function wake(plant: Plant, number: number) {
@@ -18,8 +19,35 @@ test('nameless clients that connect in turn get the remedies for one device and 
   const plant = new Plant()
   for (const number of [1, 2, 3]) wake(plant, number).close()
   expect(await doubtsOf(plant)).toEqual({
-    incomplete: [expect.stringMatching(/only the first client.*cannot tell.*identifyBy.*several.*fixed client id/)],
+    incomplete: [expect.stringMatching(/only the first client.*unconfirmed.*identifyBy.*several.*fixed client id/)],
     isMissingDevices: false,
+  })
+  expect((await doubtsOf(plant, { devices: ['pump'] })).incomplete).toEqual([])
+})
+
+describe('a test with the name of the user as the id', () => {
+  test.each(['connected', 'asleep'])('causes a warning while the nameless device is %s', async (state) => {
+    const plant = new Plant()
+    plant.visit('pump', 'pump')
+    plant.advance(20_000)
+    const named = () => doubtsOf(plant, { devices: ['pump'] })
+    expect((await named()).incomplete).toEqual([])
+    const client = wake(plant, 1)
+    if (state === 'asleep') {
+      client.close()
+      plant.advance(300_000)
+    }
+    expect(await named()).toEqual({
+      incomplete: [expect.stringMatching(/waits for the id "pump".*or none.*identifyBy: user/)],
+      isMissingDevices: false,
+    })
+  })
+
+  test('is not assumed while that id is connected', async () => {
+    const plant = new Plant()
+    plant.logIn('pump', 'pump')
+    wake(plant, 1)
+    expect((await doubtsOf(plant, { devices: ['pump'] })).incomplete).toEqual([])
   })
 })
 

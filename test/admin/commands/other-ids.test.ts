@@ -20,6 +20,17 @@ test('a waiting command says when the user of its device has begun to connect wi
   expect((await admin.showWithOtherIds(command)).incomplete).toEqual([expect.stringMatching(/"esp-58ad".*identifyBy/)])
 })
 
+test('a waiting command says when a nameless device has connected after a test with an id', async () => {
+  const plant = new Plant()
+  const { commands, devices } = plant.broker
+  const { store } = plant.broker.parts
+  const admin = new CommandAdmin({ commands, devices, store, clock }, new DeviceScans(devices, clock))
+  plant.visit('pump', 'pump')
+  const command = plant.command('off')
+  plant.logIn('', 'pump').subscribe('set/pump', 1)
+  expect((await admin.showWithOtherIds(command)).incomplete).toEqual([expect.stringMatching(/"pump".*identifyBy/)])
+})
+
 test('a device lists the command that was sent to its user before its client id was known', async () => {
   const plant = new Plant({ pump: {}, valve: {} })
   const { commands, devices } = plant.broker

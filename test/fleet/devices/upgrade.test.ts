@@ -4,13 +4,17 @@ import { textCodec } from '../../../src/store/tables/codecs.ts'
 import { acknowledge, Plant } from '../commands/delivery/kit.ts'
 import { listOf } from './kit.ts'
 
-/** Written by 0.6.0: two nameless devices with their own users, and a bridge. Each has an attribute and an open command. */
+/** Written by 0.6.0: two nameless devices with their own users, and a bridge. Each has an attribute and an open command. The row of a tool is added. */
 const tables = {
   devices: [
     ['u\u0001site', '\u0001f\u00011\u0001\u0001\u0001\u0001\u0001\u0001\u0001\u0001\u000112w\u0002floor\u0002=2'],
     [
       'd\u0001library',
       '\u0001f\u00011\u0001uk\u0001uk\u0001\u0001\u0001\u000112w\u0002uk\u0002\u0002\u0002\u0002\u0002mqttjs_0123abcd\u0002192.0.2.1:1\u0001uk\u0002192.0.2.1:1\u0002the client closed without DISCONNECT\u0001\u000112w\u0002floor\u0002=2',
+    ],
+    [
+      'd\u0001library\u0001godwit-sub-0123abcd',
+      '\u0001f\u0001\u0001rs\u0001rs\u0001\u0001\u0001\u000112w\u0002rs\u0002\u0002\u0002\u00021\u0002\u0002192.0.2.1:1\u0001rs\u0002192.0.2.1:1\u0002the client closed without DISCONNECT\u0001\u0001',
     ],
     ['r\u00010\u00010', '1400'],
     [

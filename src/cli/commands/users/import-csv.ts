@@ -25,6 +25,9 @@ import { checkKeepOld, noteKept, untilOf } from './old-passwords.ts'
 
 //   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
 
+/** Without the setting, commands that select such devices end as unconfirmed. */
+const identifyByAdvice = 'if each user is one device without a fixed client id, set devices.identifyBy: user'
+
 export type UsersByName = ReadonlyMap<string, StoredUser>
 
 /** The users file, or the store of a broker. */
@@ -107,6 +110,7 @@ export async function importCsv(
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
   else if (generate !== undefined) note(io, `each user has a password, so ${generate} is not written`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
+  if (planned.some(({ old }) => old === undefined)) note(io, identifyByAdvice)
   if (!rows.some((row) => row.attributes.size > 0)) return
   const changedRows = rows.filter(({ name }) => changed.has(name))
   const isDone = dryRun || compared.obstacle !== undefined

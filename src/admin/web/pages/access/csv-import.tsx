@@ -111,7 +111,8 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
       `The import has stopped after ${many(done, 'user')}: ${message.replace(/\.$/, '')}. Choose Import to continue${remedy}.`,
     )
   })
-  const text = `Imported ${many(rows.length, 'user')}.`
+  const advice = ' If each user is one device without a fixed client id, set devices.identifyBy: user.'
+  const text = `Imported ${many(rows.length, 'user')}.${rows.some(({ change }) => change === 'new') ? advice : ''}`
   if (passwords.length === 0) return text
   return (
     <>
