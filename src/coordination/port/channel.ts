@@ -38,6 +38,7 @@ export const ChannelKind = {
   lostSubscribers: 40,
   clocks: 41,
   kafkaTransactions: 42,
+  admissions: 47,
   // The announcements of these two are not stored.
   temporaryQueues: 45,
   temporaryBindings: 46,

@@ -15,6 +15,8 @@ export interface CommandDraft {
   readonly answerIf?: string | undefined
   /** A CEL condition. An answer that does not meet it is a failure. */
   readonly succeedsIf?: string | undefined
+  /** A device fails if it has not answered this long after the sending, or after its acknowledgement. */
+  readonly answerWithinSeconds?: number | undefined
   /** The command cancels itself when so many recipients have failed. */
   readonly stopAfter?: { readonly amount: number; readonly isPercent: boolean } | undefined
   readonly devicesPerMinute: number | undefined
@@ -159,8 +161,6 @@ export interface OpenRecipients {
   isOpenFor(recipient: Recipient, keys: DeviceKeys): boolean
   nameOf(recipient: Recipient): RecipientName | undefined
   progressOf(recipient: Recipient): Progress
-  /** The Unix time in milliseconds before which the rate of the command holds the recipient back. */
-  dueMs(recipient: Recipient): number
   /** Records what this node has seen. An earlier state than the present one is ignored. */
   advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void
   /** For a recipient to which the command was sent. */

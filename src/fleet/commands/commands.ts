@@ -7,6 +7,7 @@ import { sessionShareOf } from '../../base/quotas/quotas.ts'
 import { BackgroundWork } from '../../base/util/background-work.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { MiB } from '../../base/util/units.ts'
+import { Admissions } from './admissions.ts'
 import { CommandCatalog, overheadBytes, rowBytes } from './catalog.ts'
 import type {
   Command,
@@ -23,13 +24,14 @@ import type {
   RecipientName,
   RecipientSet,
 } from './command.ts'
-import { chunkRowsOf, delayMs, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
+import { chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
 import {
   chunkSize,
   type Circumstances,
   deriveProgress,
   isLate,
+  isReserved,
   marksOf,
   noWitness,
   outcomeOf,
@@ -41,10 +43,11 @@ import {
 } from './outcomes.ts'
 import { NewRecipients, type StoredName } from './recipient-names.ts'
 import { commandId, decodeAnswer, encodeAnswer, encodeHeader, rowKey, rowKinds } from './rows.ts'
+import { Silences, type Stall } from './silences.ts'
 import { commandLimits, type RecipientReason, type RecipientState, recipientStates } from './states.ts'
 import { type Chunk, emptyCounts } from './stored-command.ts'
 
-type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' | 'accounts'> & {
+type CommandParts = Pick<BrokerServices, 'host' | 'clock' | 'store' | 'cluster' | 'accounts' | 'wheel' | 'voters'> & {
   readonly memory: { readonly limitBytes: number }
   /** Empty: neither a file nor the store has the user. */
   readonly accountOf: (user: string) => string
@@ -67,10 +70,12 @@ const unwrittenAnswerBytes = 256
  */
 export class Commands implements CommandList, OpenRecipients {
   hasOpen = false
+  readonly admissions: Admissions
   readonly #parts: CommandParts
   readonly #circumstances: Circumstances
   readonly #catalog: CommandCatalog
   readonly #writer: OutcomeWriter
+  readonly #silences: Silences
   readonly #work: BackgroundWork
   readonly #listeners: ((command: Command) => void)[] = []
   readonly #startedMs: number
@@ -83,7 +88,7 @@ export class Commands implements CommandList, OpenRecipients {
     this.#startedMs = Math.floor(clock.wall())
     this.#work = new BackgroundWork(clock, slice, () => {
       const hasWritten = this.#writer.step()
-      return this.#catalog.step() || hasWritten
+      return this.#catalog.step() || this.#silences.step(clock.now()) || hasWritten
     })
     this.#circumstances = {
       wall: () => clock.wall(),
@@ -99,11 +104,37 @@ export class Commands implements CommandList, OpenRecipients {
       hasAllRows: () => this.#isCurrent() && this.#sync?.channel.reachesAll() !== false,
       isCatchingUp: () => this.#sync?.isCatchingUp === true,
       chunkChanged: (chunk) => this.#dropOldReasons(chunk),
-      opened: ({ header }) => this.#listeners.forEach((listener) => listener(header!)),
+      opened: (stored) => {
+        this.#silences.opened(stored)
+        for (const listener of this.#listeners) listener(stored.header!)
+      },
       openChanged: (hasOpen) => (this.hasOpen = hasOpen),
       wake: () => this.#work.wake(),
     })
     this.#writer = new OutcomeWriter(this.#catalog, store, clock, this.#circumstances, publish)
+    this.admissions = new Admissions({
+      ...parts,
+      catalog: this.#catalog,
+      circumstances: this.#circumstances,
+      record: (recipient, outcome) => {
+        const [chunk, offset] = this.#placeOf(recipient)
+        this.#writer.record(chunk!, offset, outcome)
+      },
+      whenPushed: (then) => {
+        this.#writer.whenWritten(() => {
+          this.#sync?.push()
+          then()
+        })
+        this.#work.wake()
+      },
+    })
+    this.#silences = new Silences({
+      ...this.#circumstances,
+      startedMs: this.#startedMs,
+      advance: (recipient, state, reason) => this.advance(recipient, state, reason),
+      leads: () => this.#leads(),
+      hasMajority: () => this.admissions.hasMajority,
+    })
   }
 
   /** An estimate of the memory that the commands take. */
@@ -115,6 +146,10 @@ export class Commands implements CommandList, OpenRecipients {
   get stopped(): Command[] {
     const wallMs = this.#parts.clock.wall()
     return [...this.#catalog.stopped].flatMap(({ header }) => (header && wallMs < header.expiresMs ? [header] : []))
+  }
+
+  get stalls(): Stall[] {
+    return this.#silences.stalls
   }
 
   /** Keeps the commands equal to those of the other nodes. Call it before the cluster is restored. */
@@ -372,26 +407,23 @@ export class Commands implements CommandList, OpenRecipients {
     return deriveProgress(outcomeOf('cancelled', recipient.command.createdMs), recipient.command, this.#circumstances)
   }
 
-  dueMs({ command, index }: Recipient): number {
-    // The clock of this node can be behind that of the node which has accepted the command.
-    const heldMs = delayMs(command, index)
-    return heldMs === 0 ? 0 : command.createdMs + heldMs
-  }
-
   advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined) return
     if (state === 'waiting') reason ??= 'offline'
     const [before, present] = [chunk.outcomeAt(offset), this.#progressAt(chunk, offset)]
     const lead = recipientStates.indexOf(state) - recipientStates.indexOf(present.state)
-    if (lead < 0 || (lead === 0 && present.result !== 'open')) return
+    // A reservation shows as waiting, and is stored as sent.
+    if (lead < 0 || (lead === 0 && (present.result !== 'open' || state !== stateOf(before)))) return
     const witness = state === 'waiting' && reason !== 'offline' ? this.#witness : marksOf(before)
     const isOfOtherNode = state === 'waiting' && witnessOf(before) !== noWitness && witnessOf(before) !== this.#witness
     // If the device has moved to another node, the end of its connection here says nothing.
     if (lead === 0 && (isOfOtherNode ? reason === 'offline' : reason === present.reason)) return
     // The wall clock can go back. A new outcome must still win, and must not look like one from before the start.
-    const atMs = Math.max(this.#parts.clock.wall(), this.#startedMs, lead === 0 ? timeOf(before) + 1 : 0)
-    this.#writer.record(chunk, offset, outcomeOf(state, atMs, reason, witness))
+    const atMs = Math.max(this.#parts.clock.wall(), this.#startedMs, state === stateOf(before) ? timeOf(before) + 1 : 0)
+    const outcome = outcomeOf(state, atMs, reason, witness)
+    const mayBeSent = reason === 'superseded' && isReserved(before)
+    this.#writer.record(chunk, offset, mayBeSent ? withMark(outcome, 'isOvertaken') : outcome)
     this.#catalog.review(chunk.owner)
   }
 
@@ -438,6 +470,7 @@ export class Commands implements CommandList, OpenRecipients {
 
   tick(nowMs: number): void {
     if (this.#isStopped || this.#catalog.rows.size === 0) return
+    this.admissions.tick(nowMs)
     this.#writer.tick(nowMs, this.#catalog.unstored.size > 0 && this.#leads())
     this.#work.run()
   }

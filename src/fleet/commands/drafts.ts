@@ -30,6 +30,8 @@ export function faultOfDraft(draft: CommandDraft): CommandRefusal | undefined {
     return invalid(`payload: a command may have ${commandLimits.payloadBytes} bytes at most`)
   if (!(expiresSeconds > 0 && expiresSeconds <= commandLimits.expiresSeconds))
     return invalid(`expires: a command can wait from 1 to ${commandLimits.expiresSeconds} seconds`)
+  if (draft.answerWithinSeconds !== undefined && !draft.expectsAnswer)
+    return invalid('answerWithin: the command expects no answer; give an answer topic')
   for (const field of conditionFields) {
     if (draft[field] === undefined) continue
     const fault = draft.expectsAnswer
@@ -63,6 +65,16 @@ export function failureLimitOf({ stopAfter, size }: Command): number | undefined
   return stopAfter?.isPercent ? Math.ceil((size * Math.round(stopAfter.amount * 1000)) / 100_000) : stopAfter?.amount
 }
 
+/** Whether the devices that have the command and have not succeeded are limited. See `StoredCommand.room`. */
+export function isBounded({ stopAfter, expectsAnswer }: CommandDraft): boolean {
+  return stopAfter !== undefined && expectsAnswer
+}
+
+/** Whether each device needs a turn for its first copy. */
+export function isPaced(draft: CommandDraft): boolean {
+  return draft.devicesPerMinute !== undefined || isBounded(draft)
+}
+
 function faultOfTopic(field: (typeof topicFields)[number], template: string): CommandRefusal | undefined {
   const isTooLong = (topic: string): boolean => Buffer.byteLength(topic) + longestName.length > maxTopicBytes
   if (isTooLong(template) || isTooLong(topicFor(template, longestName, longestName, longestName)!))
@@ -76,11 +88,6 @@ function faultOfTopic(field: (typeof topicFields)[number], template: string): Co
   }
 }
 
-/** How long the rate holds a recipient back. */
-export function delayMs({ devicesPerMinute = Infinity }: CommandDraft, index: number): number {
-  return Math.floor((index * 60_000) / devicesPerMinute)
-}
-
 /** The rows for the recipients of a new command. */
 export function* chunkRowsOf(
   draft: CommandDraft,
@@ -89,7 +96,7 @@ export function* chunkRowsOf(
 ): Steps<ChunkRows[] | CommandRefusal> {
   const { size } = recipients
   if (size === 0) return invalid('to: no device is selected')
-  const neededSeconds = Math.floor(delayMs(draft, size - 1) / 1000) + 1
+  const neededSeconds = Math.floor(((size - 1) * 60) / (draft.devicesPerMinute ?? Infinity)) + 1
   if (neededSeconds > Math.ceil(draft.expiresSeconds))
     return invalid(
       `devicesPerMinute: the command would expire before this rate reaches all ${size} devices; raise the rate, or set expires to at least ${neededSeconds}s`,

@@ -46,6 +46,11 @@ const reasonLetters: Record<RecipientReason, string> = {
   'reserved-topic': 't',
   'unsupported-gateway': 'y',
 }
+/**
+ * A reservation has the state `sent` with one of these letters, so that it wins over each reason for waiting. It shows as waiting.
+ * `reserved`: a node may have sent the command. `returned`: the node with that reservation has not.
+ */
+const reservationLetters = { reserved: 'h', returned: 'j' } as const
 /** A new command has these as reasons for waiting. They show as refused; the leading node stores that, and publishes the event. */
 const initialRefusals = new Set<RecipientReason | undefined>([
   'bad-name',
@@ -72,6 +77,24 @@ export function witnessFor(node: string): string {
 
 export function outcomeOf(state: RecipientState, atMs: number, reason?: RecipientReason, witness = noWitness): string {
   return [recipientStates.indexOf(state), timeText(atMs), reason ? reasonLetters[reason] : '-', witness].join('')
+}
+
+export function reservation(kind: keyof typeof reservationLetters, atMs: number): string {
+  return [recipientStates.indexOf('sent'), timeText(atMs), reservationLetters[kind], noWitness].join('')
+}
+
+export function isReserved(outcome: string): boolean {
+  return outcome.charAt(reasonAt) === reservationLetters.reserved
+}
+
+function isReturned(outcome: string): boolean {
+  return outcome.charAt(reasonAt) === reservationLetters.returned
+}
+
+/** Whether the device may have got the command, or has failed without it. It only holds until the command ends. */
+export function isReached(outcome: string): boolean {
+  if (reasonOf(outcome) === 'superseded') return (markBitsOf(outcome) & markBits.isOvertaken) !== 0
+  return stateOf(outcome) !== 'waiting' && !isReturned(outcome)
 }
 
 export function outcomeAt(row: string, offset: number): string {
@@ -159,7 +182,8 @@ export function deriveProgress(outcome: string, command: Command, circumstances:
 }
 
 function deriveState(outcome: string, command: Command, circumstances: Circumstances): Omit<Progress, keyof Marks> {
-  const [state, atMs] = [stateOf(outcome), timeOf(outcome)]
+  const hadTurn = isReserved(outcome) || isReturned(outcome)
+  const [state, atMs] = [hadTurn ? 'waiting' : stateOf(outcome), timeOf(outcome)]
   let reason = reasonOf(outcome)
   const result = resultOf(state, reason, command)
   if (result !== 'open') return { state, reason, result, atMs }
@@ -170,11 +194,13 @@ function deriveState(outcome: string, command: Command, circumstances: Circumsta
     return isExpired
       ? { state, reason: 'no-answer', result: 'failed', atMs: Math.max(expiresMs, atMs + 1) }
       : { state, reason, result, atMs }
-  if (state === 'waiting' && (reason === undefined || !circumstances.isPresent(witnessOf(outcome)))) reason = 'offline'
+  if (hadTurn) reason = 'rate'
+  else if (state === 'waiting' && (reason === undefined || !circumstances.isPresent(witnessOf(outcome))))
+    reason = 'offline'
   if (!isExpired && cancelledMs === Infinity) return { state, reason, result, atMs }
   return {
     state: cancelledMs < expiresMs ? 'cancelled' : 'expired',
-    reason: state === 'sent' ? 'no-acknowledgement' : reason,
+    reason: state === 'sent' || isReserved(outcome) ? 'no-acknowledgement' : reason,
     result: 'failed',
     atMs: Math.min(cancelledMs, expiresMs),
   }

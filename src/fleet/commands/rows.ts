@@ -115,16 +115,15 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const { topic, answerTopic, selection, expectsAnswer, devicesPerMinute, idempotency } = fields
     const { createdMs, expiresMs, expiresSeconds, size } = fields
     const { incomplete = noSentences, isMissingDevices = false, sender } = fields
-    const { answerIf, succeedsIf, stopAfter, usesGateways } = fields
+    const { answerIf, succeedsIf, stopAfter, usesGateways, answerWithinSeconds } = fields
     const texts = [topic, selection, fields.payload, ...incomplete]
     texts.push(...[answerTopic, answerIf, succeedsIf, sender].filter((text) => text !== undefined))
     if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
+    const limits = [devicesPerMinute ?? 1, stopAfter ? stopAfter.amount : 1, answerWithinSeconds ?? 1]
     const isValid =
       /^[0-9a-z]{9}\{/.test(row) &&
       texts.every((text) => typeof text === 'string') &&
-      [createdMs, expiresMs, expiresSeconds, devicesPerMinute ?? 1, stopAfter ? stopAfter.amount : 1].every(
-        (n) => Number.isFinite(n) && n >= 0 && n < 1e14,
-      ) &&
+      [createdMs, expiresMs, expiresSeconds, ...limits].every((n) => Number.isFinite(n) && n >= 0 && n < 1e14) &&
       Array.isArray(fields.incomplete ?? []) &&
       typeof expectsAnswer === 'boolean' &&
       typeof isMissingDevices === 'boolean' &&
@@ -144,6 +143,7 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       answerTopic: answerTopic && templateOf(answerTopic),
       answerIf,
       succeedsIf,
+      answerWithinSeconds,
       stopAfter,
       stop: stopOf(row),
       usesGateways,

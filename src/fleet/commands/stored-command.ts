@@ -1,10 +1,13 @@
+import { hashOf } from '../../base/util/hash.ts'
 import type { CommandCounts } from './command.ts'
+import { failureLimitOf, isBounded } from './drafts.ts'
 import type { OpenIndex } from './open-index.ts'
 import {
   chunkSize,
   type Circumstances,
   deriveProgress,
   isEnding,
+  isReached,
   isUnanswered,
   outcomeAt,
   outcomeChars,
@@ -38,6 +41,9 @@ export class StoredCommand {
   chargedBytes = 0
   /** The time of the latest outcome. */
   changedMs = 0
+  /** With a bound: a hash of the recipients for which `isReached` holds, and the time of their latest outcome. */
+  reachedDigest = 0
+  reachedMs = 0
   /**
    *   partial     rows are missing, or are not loaded
    *   open        a recipient is open
@@ -61,12 +67,28 @@ export class StoredCommand {
     return this.isInUse ? this.chunks[Math.floor(index / chunkSize)] : undefined
   }
 
-  count(outcome: string, change: 1 | -1): void {
+  outcomeOf(index: number): string | undefined {
+    return this.isInUse && index < this.header!.size ? this.chunkOf(index)?.outcomeAt(index % chunkSize) : undefined
+  }
+
+  count(index: number, outcome: string, change: 1 | -1): void {
     const kind = withoutTime(outcome)
     const count = (this.tally.get(kind) ?? 0) + change
     if (count === 0) this.tally.delete(kind)
     else this.tally.set(kind, count)
     if (change > 0) this.changedMs = Math.max(this.changedMs, timeOf(outcome))
+    if (!isBounded(this.header!) || !isReached(outcome)) return
+    this.reachedDigest ^= hashOf(`${index} ${this.id}`)
+    this.reachedMs = Math.max(this.reachedMs, timeOf(outcome))
+  }
+
+  /** How many more devices may get a command with a bound: the reached ones without a success are at most the limit plus the successes. */
+  room(circumstances: Circumstances): number {
+    let room = failureLimitOf(this.header!)!
+    for (const [kind, count] of this.tally)
+      if (isReached(kind))
+        room += deriveProgress(kind, this.header!, circumstances).result === 'succeeded' ? count : -count
+    return room
   }
 
   /** `open`: a recipient is open. `due`: an ending shows, and is not stored yet. */
@@ -131,7 +153,7 @@ export class Chunk {
     this.indexesUnanswered = owner.header!.expectsAnswer
     for (const [offset, name] of names.all().entries()) {
       const outcome = outcomeAt(row, offset)
-      owner.count(outcome, 1)
+      owner.count(number * chunkSize + offset, outcome, 1)
       if (!isEnding(outcome, owner.header!)) owner.unended++
       if (this.#isIndexed(outcome)) this.#setIndexed(name, true)
     }
@@ -180,8 +202,9 @@ export class Chunk {
 
   #changed(offset: number, before: string, outcome: string): void {
     const { owner } = this
-    owner.count(before, -1)
-    owner.count(outcome, 1)
+    const index = this.number * chunkSize + offset
+    owner.count(index, before, -1)
+    owner.count(index, outcome, 1)
     // A late acknowledgement opens a cancelled recipient again if an answer is expected.
     owner.unended += Number(isEnding(before, owner.header!)) - Number(isEnding(outcome, owner.header!))
     const isIndexed = this.#isIndexed(outcome)

@@ -56,9 +56,9 @@ export class Backlog {
     return this.#lines.size === 0
   }
 
-  /** Whether a command waits for something else than a subscription or permission. */
-  get hasReachable(): boolean {
-    return [...this.#lines.values()].some(({ reason }) => !isUnreachable(reason))
+  /** Whether a command waits for something else than a subscription, a permission or its turn. */
+  get needsSender(): boolean {
+    return [...this.#lines.values()].some(({ reason }) => !isUnreachable(reason) && reason !== 'rate')
   }
 
   /** The oldest command that is not held. */

@@ -11,6 +11,7 @@ import type { LocalSubscriber } from '../../../sessions/local-subscriber.ts'
 import { Session } from '../../../sessions/session.ts'
 import { BackgroundWork } from '../../../base/util/background-work.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
+import type { Admissions } from '../admissions.ts'
 import type { Command, CommandList, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
 import { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
@@ -21,9 +22,10 @@ import { GatewayCommands } from './gateway-commands.ts'
 import { CommandHistory } from './history.ts'
 import type { IdleState } from './idle-devices.ts'
 import { NewerMessages } from './newer-messages.ts'
+import { Turns } from './turns.ts'
 
 interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
-  readonly commands: OpenRecipients & Pick<CommandList, 'visit' | 'whenFinished'>
+  readonly commands: OpenRecipients & Pick<CommandList, 'visit' | 'whenFinished'> & { readonly admissions: Admissions }
   readonly devices: Pick<
     Devices,
     | 'clients'
@@ -41,8 +43,6 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
 
 /** A slice is short, because the commands that it sends cause acknowledgements and events in a later turn. */
 const slice = { ms: 1, steps: 2 * itemsPerStep } as const
-/** A device behind a gateway gets no sender while the rate holds it back for longer. A later round offers it again. */
-const rateLeadMs = 60_000
 
 /**
  * Sends commands to the devices that are connected to this node, themselves or by a gateway. Only a device with open commands has a `DeviceSender`.
@@ -55,6 +55,7 @@ export class CommandDelivery implements SenderOwner {
   /** A connected device has open commands. A field, because each PUBLISH and PUBACK reads it. */
   isActive = false
   readonly newer: NewerMessages
+  readonly turns: Turns
   readonly correlating = new WeakSet<Client>()
   readonly #parts: DeliveryParts
   readonly #work: BackgroundWork
@@ -71,6 +72,7 @@ export class CommandDelivery implements SenderOwner {
   constructor(parts: DeliveryParts) {
     this.#parts = parts
     this.newer = new NewerMessages(parts)
+    this.turns = new Turns(parts, (client, deviceId) => this.#senderFor(client, deviceId)?.due())
     this.#ofGateways = new GatewayCommands(parts, (name, recipient) => this.#offerToGateway(name, recipient))
     this.#work = new BackgroundWork(
       parts.clock,
@@ -142,11 +144,13 @@ export class CommandDelivery implements SenderOwner {
     if (this.#ofGateways.takeCleanUp() || rulesVersion !== this.#rulesVersion)
       for (const known of this.#clients.values()) this.#reviewSoon(known)
     this.#rulesVersion = rulesVersion
+    this.turns.tick()
     if (this.#ofGateways.isDue) this.#work.wake()
   }
 
   stop(): void {
     this.#work.stop()
+    this.turns.stop()
   }
 
   keysOf(client: Client, deviceId: string | undefined): DeviceKeys {
@@ -161,10 +165,10 @@ export class CommandDelivery implements SenderOwner {
   }
 
   historyOf(command: Command): CommandHistory {
-    const { commands, clock, wheel } = this.#parts
+    const { commands, clock } = this.#parts
     let history = this.#histories.get(command.id)
     if (history === undefined) {
-      this.#histories.set(command.id, (history = new CommandHistory(command, clock, wheel)))
+      this.#histories.set(command.id, (history = new CommandHistory(clock)))
       commands.whenFinished(command, () => this.#histories.delete(command.id))
     }
     return history
@@ -264,6 +268,7 @@ export class CommandDelivery implements SenderOwner {
   #noteOffline(recipient: Recipient): void {
     const { commands } = this.#parts
     const { reason } = commands.progressOf(recipient)
+    this.turns.leave(recipient)
     if (!isUnreachable(reason) && reason !== 'rate') commands.advance(recipient, 'waiting')
   }
 
@@ -302,7 +307,7 @@ export class CommandDelivery implements SenderOwner {
   }
 
   #offerToGateway(name: DeviceName, recipient: Recipient): void {
-    const { commands, devices, clock } = this.#parts
+    const { commands, devices } = this.#parts
     const client = devices.gatewayOf(name)
     if (client?.state !== 'connected') return this.#noteOffline(recipient)
     const sender = this.#clients.get(client)?.senders.get(name.id)
@@ -311,7 +316,6 @@ export class CommandDelivery implements SenderOwner {
       checkClient(client, () => sender.add(recipient))
       this.runSoon(sender)
     } else if (commands.progressOf(recipient).state !== 'waiting') this.#senderFor(client, name.id)?.due()
-    else if (commands.dueMs(recipient) > clock.wall() + rateLeadMs) commands.advance(recipient, 'waiting', 'rate')
     else {
       commands.advance(recipient, 'waiting', 'busy')
       this.#sendersOf(client).deferred.add(name.id)

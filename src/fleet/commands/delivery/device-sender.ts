@@ -20,6 +20,7 @@ import type { CommandHistory } from './history.ts'
 import type { IdleState } from './idle-devices.ts'
 import type { NewerMessages } from './newer-messages.ts'
 import { type Answer, Questions } from './questions.ts'
+import type { Turns } from './turns.ts'
 
 /** A device makes its subscriptions and reports its state in this time after CONNACK. */
 const startMs = 5000
@@ -39,6 +40,7 @@ export interface SenderParts extends Pick<
 /** What a sender needs from `CommandDelivery`. */
 export interface SenderOwner {
   readonly newer: NewerMessages
+  readonly turns: Turns
   /** The clients that have answered with correlation data, and so may have several open questions. */
   readonly correlating: WeakSet<Client>
   keysOf(client: Client, deviceId: string | undefined): DeviceKeys
@@ -111,7 +113,6 @@ export class DeviceSender implements Timed {
   #addedUntilLoad = 0
   /** Subscriptions, rules or the time may have changed, so the next run also looks at the commands that are held. */
   #needsReview = true
-  #rateOf: CommandHistory | undefined = undefined
   #isBusy = false
   #hasEnded = false
   #hasAcknowledged = false
@@ -140,7 +141,7 @@ export class DeviceSender implements Timed {
       const { id } = recipient.command
       const { state, reason, atMs } = commands.progressOf(recipient)
       if (state === 'sent' && reason !== 'qos-0') return { id, sinceMs: atMs }
-      if (reason === 'offline' || reason === 'busy') return { id, sinceMs: this.#firstDueMs(recipient) }
+      if (reason === 'offline' || reason === 'busy') return { id, sinceMs: recipient.command.createdMs }
     }
     return undefined
   }
@@ -148,12 +149,6 @@ export class DeviceSender implements Timed {
   due(): void {
     this.#needsReview = true
     this.#owner.runSoon(this)
-  }
-
-  /** `proceed`, also for the commands that are held. */
-  run(): void {
-    this.#needsReview = true
-    this.proceed()
   }
 
   /** Sends what can be sent, and records why the rest waits. */
@@ -228,7 +223,7 @@ export class DeviceSender implements Timed {
   /** Takes an answer without correlation data. A client that connects may first send messages from before the command. */
   answer(taker: Recipient, answer: Answer, message: Message): void {
     const { clock } = this.#parts
-    const predatesConnection = this.#firstDueMs(taker) < this.#connection.connectedMs
+    const predatesConnection = taker.command.createdMs < this.#connection.connectedMs
     if (predatesConnection && this.#client.bridge) return this.#answerAfterOutage(taker, answer, message)
     const copy = taker.command.answerIf === undefined ? this.#copyOf(taker) : undefined
     if (copy && message.retain && copy.sentMs < this.#startEndMs) copy.early = { answer, retainedMs: clock.now() }
@@ -246,7 +241,6 @@ export class DeviceSender implements Timed {
   end(): void {
     this.#hasEnded = true
     this.#parts.wheel.cancel(this)
-    this.#rateOf?.waiters.delete(this)
     for (const packetId of this.#inFlight.keys()) this.#connection.outbox.puback(packetId, 0)
   }
 
@@ -261,11 +255,6 @@ export class DeviceSender implements Timed {
     // All copies follow a command of an earlier connection, and must not take the place of its answer.
     if (commands.progressOf(taker).atMs < this.#connection.connectedMs) return
     questions.answer(taker, { ...answer, isError: false, isDoubtful: true })
-  }
-
-  /** The Unix time from which the device can get the command. */
-  #firstDueMs(recipient: Recipient): number {
-    return Math.max(recipient.command.createdMs, this.#parts.commands.dueMs(recipient))
   }
 
   #take(recipient: Recipient): void {
@@ -363,7 +352,7 @@ export class DeviceSender implements Timed {
 
   #releaseIfIdle(): void {
     // Loading many commands again would cost more than their sender does.
-    if (this.#inFlight.size > 0 || this.#known.size > leastAdded || this.#backlog.hasReachable) return
+    if (this.#inFlight.size > 0 || this.#known.size > leastAdded || this.#backlog.needsSender) return
     const awaited = [...this.#awaited.values()]
     if (awaited.some(({ questions }) => questions.hasRepeats)) return
     const filters = new Set(awaited.map(({ filter }) => filter))
@@ -419,11 +408,11 @@ export class DeviceSender implements Timed {
       return void commands.advance(recipient, 'refused', 'too-large')
     const isRepeat = progress.state === 'sent'
     // The pauses are for a device that reconnects. A connection from before the command neither causes one nor waits for one.
-    const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < this.#firstDueMs(recipient)
-    const waitMs = isRepeat ? history.pauseMs(recipient.index) : commands.dueMs(recipient) - clock.wall()
+    const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < recipient.command.createdMs
+    const waitMs = isRepeat ? history.pauseMs(recipient.index) : 0
     if (waitMs > 0 && !isParallel) {
       this.#runAt(clock.now() + waitMs)
-      return isRepeat ? 'no-acknowledgement' : 'rate'
+      return 'no-acknowledgement'
     }
     if (!isRepeat && this.#awaitsAnswer(recipient)) return 'earlier-question'
     // An older retained message must come first.
@@ -431,11 +420,7 @@ export class DeviceSender implements Timed {
     this.#isBusy =
       sender.congested || followsRetained || (delivery.qos > 0 && !session.canLend(this.#connection.outbox))
     if (this.#isBusy) return 'busy'
-    if (!isRepeat && !history.admits(this)) {
-      if (this.#rateOf !== history) this.#rateOf?.waiters.delete(this)
-      this.#rateOf = history
-      return 'rate'
-    }
+    if (!isRepeat && !this.#owner.turns.admits(recipient, this.#client, deviceId)) return 'rate'
     if (delivery.qos > 0 && !isParallel) history.sent(recipient.index, isRepeat)
     this.#questionsOf(recipient)?.asked(recipient, isRepeat)
     return void this.#send(recipient, history, message, delivery)

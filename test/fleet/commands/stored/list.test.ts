@@ -117,14 +117,6 @@ test('a device has its own recipients and those for any client of its user, the 
   )
 })
 
-test('the rate reaches connected devices first', () => {
-  const { broker, commands } = start()
-  const awake = sleeping('awake', { isConnected: true })
-  const { createdMs } = send(broker, [pump, sleeping('last'), awake], { devicesPerMinute: 6 })
-  const dueOf = (id: string): number => commands.dueMs(commands.openFor(keysOf(sleeping(id)))[0]!)
-  expect(['awake', 'pump', 'last'].map(dueOf)).toEqual([0, createdMs + 10_000, createdMs + 20_000])
-})
-
 test('a new user with the name of a deleted one gets nothing', () => {
   const { broker, commands } = start(Infinity, new Site({ pump: {} }))
   const command = send(broker, [pump])

@@ -1,0 +1,106 @@
+import type { Clock } from '../../../base/host.ts'
+import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import type { Admissions, Turn } from '../admissions.ts'
+import type { Command, OpenRecipients, Recipient } from '../command.ts'
+import { isPaced } from '../drafts.ts'
+
+/** The most recipients in one request. */
+const batchSize = 256
+/** A turn that is not used in this time, as on a busy connection, goes to another device. */
+const turnMs = 1000
+
+interface TurnParts {
+  readonly clock: Pick<Clock, 'now' | 'endOfTurn'>
+  readonly commands: Pick<OpenRecipients, 'progressOf'> & { readonly admissions: Admissions }
+}
+
+/** @param deviceId of a device behind the client */
+type Wake = (client: Client, deviceId: string | undefined) => void
+
+/** The recipients of one command that are connected to this node, by their index. */
+class Line {
+  /** The oldest first. */
+  readonly waiting = new Map<number, Parameters<Wake>>()
+  /** These need no room in the bound, so they must not wait behind others. */
+  readonly reserved = new Set<number>()
+  readonly granted = new Map<number, { readonly turn: Turn; untilMs: number }>()
+  isAsking = false
+}
+
+/** Asks `Admissions` for the turns of the devices that could get a command with a rate or a bound now. */
+export class Turns {
+  readonly #parts: TurnParts
+  readonly #wake: Wake
+  readonly #lines = new Map<Command, Line>()
+
+  constructor(parts: TurnParts, wake: Wake) {
+    this.#parts = parts
+    this.#wake = wake
+  }
+
+  /** True: the first copy must be sent at once. False: the device is woken when its turn has come, or is no longer needed. */
+  admits(recipient: Recipient, client: Client, deviceId: string | undefined): boolean {
+    const { command, index } = recipient
+    if (!isPaced(command)) return true
+    const line = this.#lines.get(command) ?? new Line()
+    this.#lines.set(command, line)
+    if (line.granted.delete(index)) return true
+    if (!line.waiting.has(index) && line.waiting.size < batchSize) this.#askSoon(command, line)
+    line.waiting.set(index, [client, deviceId])
+    if (this.#parts.commands.admissions.isReserved(recipient)) line.reserved.add(index)
+    return false
+  }
+
+  /** The connection of a device has ended. */
+  leave({ command, index }: Recipient): void {
+    const line = this.#lines.get(command)
+    line?.waiting.delete(index)
+    const grant = line?.granted.get(index)
+    if (grant) grant.untilMs = -Infinity
+  }
+
+  tick(): void {
+    for (const [command, line] of this.#lines) this.#askSoon(command, line)
+  }
+
+  stop(): void {
+    this.#lines.clear()
+  }
+
+  #askSoon(command: Command, line: Line): void {
+    if (!line.isAsking) this.#parts.clock.endOfTurn(() => this.#lines.has(command) && this.#ask(command, line))
+    line.isAsking = true
+  }
+
+  #ask(command: Command, line: Line): void {
+    const { clock, commands } = this.#parts
+    const { waiting, granted } = line
+    const returned = [...granted.values()].filter(({ untilMs }) => untilMs <= clock.now()).map(({ turn }) => turn)
+    for (const [index] of returned) granted.delete(index)
+    if (waiting.size + granted.size + returned.length === 0) return void this.#lines.delete(command)
+    commands.admissions.ask({ id: command.id, wanted: this.#wanted(command, line), returned }, (turns = []) => {
+      line.isAsking = false
+      for (const turn of turns) {
+        granted.set(turn[0], { turn, untilMs: waiting.has(turn[0]) ? clock.now() + turnMs : -Infinity })
+        this.#release(line, turn[0])
+      }
+      if (turns.length > 0) this.#askSoon(command, line)
+    })
+  }
+
+  #wanted(command: Command, line: Line): number[] {
+    const first = new Set<number>()
+    for (const index of line.reserved) if (!line.waiting.has(index)) line.reserved.delete(index)
+    for (const indexes of [line.reserved, line.waiting.keys()])
+      for (const index of indexes) if (first.add(index).size >= batchSize) break
+    for (const index of first)
+      if (this.#parts.commands.progressOf({ command, index }).state !== 'waiting') this.#release(line, index)
+    return [...first].filter((index) => line.waiting.get(index)?.[0].state === 'connected')
+  }
+
+  #release({ waiting }: Line, index: number): void {
+    const waiter = waiting.get(index)
+    waiting.delete(index)
+    if (waiter) this.#wake(...waiter)
+  }
+}
