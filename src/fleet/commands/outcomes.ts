@@ -45,6 +45,7 @@ const reasonLetters: Record<RecipientReason, string> = {
   'unnamed-device': 'i',
   'reserved-topic': 't',
   'unsupported-gateway': 'y',
+  'nameless-client': 'z',
 }
 /**
  * A reservation has the state `sent` with one of these letters, so that it wins over each reason for waiting. It shows as waiting.
@@ -222,11 +223,11 @@ export function statusOf(progress: Progress): RecipientStatus {
 
 function resultOf(state: RecipientState, reason: RecipientReason | undefined, command: Command): RecipientResult {
   if (reason === 'error-answer') return 'failed'
-  if (state === 'answered') return reason === 'ambiguous-answer' ? 'unconfirmed' : 'succeeded'
+  const ifDone = reason === undefined ? 'succeeded' : 'unconfirmed'
+  if (state === 'answered') return ifDone
   if (state === 'waiting') return 'open'
   if (reason === 'no-answer') return 'failed'
   if (state === 'sent') return reason === 'qos-0' && !command.expectsAnswer ? 'unconfirmed' : 'open'
   if (state !== 'acknowledged') return 'failed'
-  if (command.expectsAnswer) return 'open'
-  return reason === 'gateway-acknowledged' ? 'unconfirmed' : 'succeeded'
+  return command.expectsAnswer ? 'open' : ifDone
 }

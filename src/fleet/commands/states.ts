@@ -27,6 +27,8 @@ export const recipientReasons = {
   'ambiguous-answer': 'the answer may belong to another command with the same answer topic',
   'error-answer': 'the answer does not meet the condition for a success',
   'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have got it',
+  'nameless-client':
+    'a client without a fixed id has got the command, and may not be the device; if its user has one device, set devices.identifyBy: user',
   superseded: 'a newer message on the same topic would have reached the device first',
   disconnected: 'the client had no id of its own, and its connection has ended',
   'refused-by-device': 'the device has answered PUBACK with an error',
@@ -43,7 +45,8 @@ export type RecipientReason = keyof typeof recipientReasons
 /**
  *   open          the state can still advance
  *   succeeded     the device has acknowledged the command; or has answered it, if the command expects an answer
- *   unconfirmed   the command was sent with QoS 0 or to a gateway, and expects no answer; or its answer may belong to another command
+ *   unconfirmed   the command was sent with QoS 0 or to a gateway, and expects no answer; or its answer may belong to another command;
+ *                 or a selection has reached a nameless client
  *   failed        all other endings
  */
 export const recipientResults = ['open', 'succeeded', 'unconfirmed', 'failed'] as const
