@@ -40,6 +40,7 @@ export const alone: Cluster = {
   },
   retained: {
     retains: () => true,
+    latestStampMs: () => 0,
     forwarded() {},
     forwardedUnretained() {},
     subscribed() {},

@@ -84,7 +84,7 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   get readsMessages(): boolean {
-    return this.devices.readsMessages || this.delivery.isActive
+    return this.devices.readsMessages || this.delivery.isActive || this.commands.hasOpen
   }
 
   get reservesCertificates(): boolean {
@@ -139,6 +139,10 @@ export class Fleet implements ClientObserver, Feature {
   published(from: Peer | undefined, message: Message): void {
     if (this.devices.readsMessages) this.devices.published(from, message)
     if (this.delivery.isActive) this.delivery.published(from, message)
+  }
+
+  commandMsOf(message: Message): number {
+    return this.commands.hasOpen ? this.delivery.newer.commandMsOf(message) : 0
   }
 
   holds(client: Client, packetId: number): boolean {

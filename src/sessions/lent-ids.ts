@@ -13,7 +13,7 @@ export interface Borrower {
  */
 export class LentIds {
   borrowers: readonly Borrower[] = []
-  /** The `Entry` bits of the messages that have left the ring, by packet id, the oldest first. */
+  /** The `Entry` bits of the messages that have left the ring or were sent ahead of it, by packet id, the oldest first. */
   readonly aside = new Map<number, number>()
   /** The ring has no lent id before this sequence number. */
   searchedTo = 0

@@ -71,4 +71,6 @@ export interface OutboxOwner extends LosingSubscriber {
   /** Whether a large message may be read from the store. If not, the owner pumps again later. */
   admitsLarge?(): boolean
   sentLarge?(message: Message): void
+  /** Whether the next message must wait for an older command. If so, the owner pumps again later. */
+  waitsForCommand?(message: Message): boolean
 }

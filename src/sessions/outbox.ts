@@ -248,6 +248,22 @@ export class Outbox extends DeliveryQueue {
     this.trim()
   }
 
+  /** The free packet id that the queue needs last; 0: there is none. */
+  get sparePacketId(): number {
+    for (let offset = maxSpan; offset > this.cursor; offset--)
+      if (!this.isInFlight(packetIdOf(this.head + offset))) return packetIdOf(this.head + offset)
+    return 0
+  }
+
+  /** Sends the message of a `Borrower` before those that wait. @returns its packet id, which was `sparePacketId` */
+  sendAhead(message: Message, qos: 1 | 2, { subscriptionIds }: DeliveryOptions, sender: OutboxSender): number {
+    const packetId = this.sparePacketId
+    this.lent!.aside.set(packetId, flagsOf(qos, false, false) | sent)
+    this.unackedCount++
+    sender.send(message, qos, false, false, packetId, subscriptionIds)
+    return packetId
+  }
+
   lendTo(borrower: Borrower): void {
     const lent = (this.lent ??= new LentIds())
     lent.borrowers = [...lent.borrowers, borrower]
@@ -319,6 +335,8 @@ export class Outbox extends DeliveryQueue {
         this.cursor++
         continue
       }
+      // In a very long queue, `sendAhead` takes the id of a waiting message.
+      if (this.lent?.aside.has(packetIdOf(this.head + offset)) === true) break
       const lsn = this.page.lsn(slot)
       // A QoS 2 message must be durable before it is sent.
       if (lsn !== 0 && (entry & qos2) !== 0 && lsn >= store.durable) {
@@ -334,6 +352,7 @@ export class Outbox extends DeliveryQueue {
       }
       const message = copy?.message ?? this.messageIn(slot)
       assert(message !== undefined, 'a message to be sent is neither in memory nor in the store')
+      if (this.owner.waitsForCommand?.(message) === true) break
       const { subscriptionIds, shared } = copy ?? this.optionsIn(slot)!
       this.cursor++
       // A message that has been sent must be completed, even if it has expired [MQTT-4.3.3-7].

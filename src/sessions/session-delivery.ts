@@ -119,20 +119,18 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    */
   deliver(message: Message, delivery: Delivery<LocalSubscriber>, retain: boolean, skipsFullQueues?: boolean): boolean {
     if (this.deliveryFilter !== undefined && !this.deliveryFilter(message, delivery)) return false
-    return this.deliverUnfiltered(message, delivery, retain, true, true, skipsFullQueues)
+    return this.deliverUnfiltered(message, delivery, retain, true, skipsFullQueues)
   }
 
   /**
    * `deliver` for messages that may be repeated, or that `deliveryFilter` has accepted already.
    * @param isLimited false: the message already belongs to the client, so it is queued above the limits
-   * @param isNew the message has just been published
    */
   deliverUnfiltered(
     message: Message,
     delivery: Delivery<LocalSubscriber>,
     retain: boolean,
     isLimited = true,
-    isNew = false,
     skipsFullQueues?: boolean,
   ): boolean {
     if (this.propertyFilters !== undefined && delivery.group === undefined && this.excludes(message)) return false
@@ -144,7 +142,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
       return this.#drop('expired', message)
     if (message.qos > 0 && delivery.qos > 0)
-      return this.#deliverToOutbox(message, delivery, retain, isLimited, isNew, skipsFullQueues)
+      return this.#deliverToOutbox(message, delivery, retain, isLimited, skipsFullQueues)
     const connection = this.#connected()
     if (connection === undefined) return this.#drop('offline', message)
     if (connection.sender.congested && !this.#fitsDespiteCongestion(connection, message))
@@ -166,7 +164,6 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     delivery: Delivery<LocalSubscriber>,
     retain: boolean,
     isLimited: boolean,
-    isNew: boolean,
     skipsFullQueues?: boolean,
   ): boolean {
     const qos = (message.qos < delivery.qos ? message.qos : delivery.qos) as 1 | 2
@@ -174,21 +171,22 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
-    let seq = outbox.sendNow(message, qos, retain, delivery, group !== undefined, connection?.sender)
-    const waits = seq === PushResult.waits
-    if (waits) seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited, skipsFullQueues)
+    const isHeld = outbox.lent !== undefined && !outbox.hasUnsent && this.waitsForCommand(message)
+    let seq = outbox.sendNow(
+      message,
+      qos,
+      retain,
+      delivery,
+      group !== undefined,
+      isHeld ? undefined : connection?.sender,
+    )
+    if (seq === PushResult.waits)
+      seq = this.#enqueue(outbox, message, qos, delivery, retain, isLimited, skipsFullQueues)
     // The entry has the lsn of the next record, so that record must be open before a listener can change a table.
     if (seq > PushResult.kept) {
       const flags = (qos === 2 ? Entry.qos2 : 0) | (retain ? Entry.retain : 0) | (group ? Entry.shared : 0)
       this.context.store.recipient(message, this.number, seq, flags, delivery.subscriptionIds, group?.name)
     }
-    if (
-      (connection === undefined || outbox.lent !== undefined) &&
-      isNew &&
-      group === undefined &&
-      seq !== PushResult.refused
-    )
-      this.context.listeners.messageQueued(this, message, waits)
     if (seq >= PushResult.kept) this.retainedFeeds?.queued(message, qos)
     if (seq <= PushResult.kept) return false
     if (qos === 2 && connection !== undefined) this.context.scheduler.pumpWhenDurable(this)
@@ -314,9 +312,19 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
   }
 
-  /** Whether the window has space for a message of a `Borrower`. The messages of the session come first. */
-  canLend(outbox: Outbox): boolean {
-    const hasSpace = outbox.unacked < outbox.window && !outbox.hasUnsent && outbox.findPacketId()
+  waitsForCommand(message: Message): boolean {
+    const connection = message.origin.commandMs === 0 ? undefined : this.#connected()
+    return connection !== undefined && this.context.listeners.holdsBack(connection, message)
+  }
+
+  /**
+   * Whether the window has space for a message of a `Borrower`.
+   * @param passesQueue false: the messages of the session come first
+   */
+  canLend(outbox: Outbox, passesQueue = false): boolean {
+    const hasSpace =
+      outbox.unacked < outbox.window &&
+      (outbox.hasUnsent ? passesQueue && outbox.sparePacketId !== 0 : outbox.findPacketId())
     if (!hasSpace) this.adaptWindow(outbox)
     return hasSpace
   }
@@ -324,6 +332,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** Sends a message that a `Borrower` keeps. `canLend` must hold, and the client must take the message. @returns its packet id */
   sendLent(outbox: Outbox, message: Message, qos: 1 | 2, options: DeliveryOptions): number {
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
+    if (outbox.hasUnsent) return outbox.sendAhead(message, qos, options, this.connection!.sender)
     outbox.findPacketId()
     const packetId = packetIdOf(outbox.next)
     outbox.keepUntilAcked = false

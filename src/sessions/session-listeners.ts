@@ -1,4 +1,5 @@
 import type { Message } from '../base/message/message.ts'
+import type { Connection } from '../mqtt/connection.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
 
@@ -12,10 +13,10 @@ export class SessionListeners {
   /** A message of a shared subscription (`$share/group/filter`) was queued for an offline session. Its record is still open. */
   sharedQueued = (_key: string, _group: string): void => {}
   /**
-   * A newly published message has entered the queue of a session that is offline, or whose outbox has a `Borrower`. With `waits`
-   * false, it was sent at once. Its record is still open.
+   * A message with `Origin.commandMs` is the next one for a connected client. Its record may be open. True stops the queue at it,
+   * until the listener calls `pump`.
    */
-  messageQueued = (_session: LocalSubscriber, _message: Message, _waits: boolean): void => {}
+  holdsBack = (_connection: Connection<Session>, _message: Message): boolean => false
   /** A session ends, and still has its subscriptions. Not called when it moves to another node. */
   onEnd = (_session: Session): void => {}
   /** An abandoned session is removed to make room in the limit with this key. */

@@ -55,6 +55,8 @@ interface RoutingFacts {
   readonly earlierTopics: readonly string[]
   /** A queue has written the header `x-death` in `amqpProperties`, and no client. */
   readonly hasDeaths: boolean
+  /** It is newer than the commands for devices whose id has at most this time. 0: none was open on its topic. */
+  readonly commandMs: number
 }
 
 /** When and where a message has first reached an output. */
@@ -103,6 +105,7 @@ const notRouted: RoutingFacts = {
   routingKeys: [],
   earlierTopics: [],
   hasDeaths: false,
+  commandMs: 0,
 }
 
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */

@@ -153,11 +153,13 @@ export class MessageRouter {
     // Identify.
     if (publisherOrigins.isActive) publisherOrigins.setOriginAndBirth(message)
     const isFurther = (outcome & further) !== 0
+    const observer = parts.clientObserver?.readsMessages === true ? parts.clientObserver : undefined
     if (!isFurther) {
       // Before the next stage, in which a deletion removes the topic from this list again.
       if (activity.active) activity.record(message)
-      if (parts.clientObserver?.readsMessages === true) parts.clientObserver.published(publisher?.connection, message)
+      observer?.published(publisher?.connection, message)
     }
+    if (observer !== undefined) this.#followCommands(message, observer.commandMsOf(message))
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
     // Read only now, because a Sparkplug birth may have published other messages.
@@ -298,7 +300,7 @@ export class MessageRouter {
   /** Delivers a message that another node has forwarded. See `BrokerSide`. */
   deliverForwarded(forwarded: ForwardedMessage, onUnserved: (group: string) => void): Lsn {
     const { message, durability, plain, groups, awaited } = forwarded
-    const { tree, ledger, packetTrace, absentDestinations, deadLetters } = this.#parts
+    const { tree, ledger, packetTrace, absentDestinations, deadLetters, clientObserver } = this.#parts
     if (message.topic.name.startsWith(partitionPrefix)) {
       const address = wrappedFor(message)
       return address === undefined ? 0 : this.#partitionCopies.deliverForwarded(forwarded, address, onUnserved)
@@ -306,6 +308,10 @@ export class MessageRouter {
     const endTrace = packetTrace.active ? this.#beginTrace(message, undefined) : undefined
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#persists(durability))
+
+    // Identify. The first node may not know the commands yet, or may run release 0.7.0.
+    if (clientObserver?.readsMessages === true && message.origin.commandMs === 0)
+      this.#followCommands(message, clientObserver.commandMsOf(message))
 
     // Retain.
     const retains = message.retain && this.#retainForwarded(forwarded)
@@ -362,12 +368,23 @@ export class MessageRouter {
 
   // ── Stages of both ─────────────────────────────────────────────────────────────────────────────────────────────
 
+  /** The message keeps its order with the open commands wherever it is stored or sent. */
+  #followCommands(message: Message, commandMs: number): void {
+    if (commandMs === 0) return
+    // An MQTT message gets its publisher only while it has no other origin.
+    if (message.firstNode === undefined) this.#parts.publisherOrigins.setOriginForDestination(message)
+    message.origin = { ...message.origin, commandMs }
+  }
+
   /** False: not retained, because a limit is reached or another node has a newer message for the topic. */
   #retain(message: Message, publisher: PeerSession | undefined): boolean {
     const { retained, cluster } = this.#parts
     if (this.#clustered && !cluster.retained.retains(message)) return false
     // An empty payload removes the retained message [MQTT-3.3.1-6, -7].
     if (message.payloadLength === 0) return retained.clear(message.topic, message.stamp)
+    // A retained message keeps its stamp, but not its origin.
+    const { commandMs } = message.origin
+    if (commandMs !== 0 && !this.#clustered) message.stamp = { ms: commandMs, count: 0, node: '' }
     // Messages of other nodes and of the host program have no publisher here. The other node has checked the tenant's limits.
     const tenant = message.publisher?.tenant
     if (retained.set(message, tenant?.limits.retained)) return true

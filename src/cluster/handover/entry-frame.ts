@@ -1,7 +1,9 @@
 import { Message } from '../../base/message/message.ts'
+import { noOrigin } from '../../base/message/origin.ts'
 import type { TopicTable } from '../../base/message/topic.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
 import type { RecordReader, RecordWriter } from '../../store/records/codec.ts'
+import { writeOrigin } from '../../store/records/origin.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { DurabilityCode, PublishReader, PublishWriter } from '../forwarding/publish-frame.ts'
 
@@ -11,7 +13,7 @@ import { DurabilityCode, PublishReader, PublishWriter } from '../forwarding/publ
 //
 //   entry   the state and the flags of `Entry`, and 0x80 if there are subscription ids
 //
-// The seq of the message is that in the queue of the session.
+// The seq of the message is that in the queue of the session. Of its origin, only `commandMs` is sent.
 const withIds = 0x80
 
 export class EntryWriter {
@@ -44,6 +46,11 @@ export class EntryWriter {
       groups: shared === undefined ? [] : [shared],
     }
     this.#publish.write(writer, message, message.qos, false, position, recipients, nowMs)
+    const { commandMs } = message.origin
+    if (commandMs === 0) return
+    writer.text(message.firstNode ?? this.#self)
+    writer.varint(message.serial)
+    writeOrigin(writer, { ...noOrigin, commandMs })
   }
 }
 

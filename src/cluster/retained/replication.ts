@@ -140,6 +140,10 @@ export class RetainedReplication implements ClusterModule {
     this.#options.corrections?.interests.unsubscribed(session, filter)
   }
 
+  latestStampMs(): number {
+    return this.#clock.ms
+  }
+
   isCopying(): boolean {
     return this.#antiEntropy.awaitedNode() !== undefined
   }
@@ -148,8 +152,9 @@ export class RetainedReplication implements ClusterModule {
     return [...this.#options.members(), ...this.#flows.keys()].every((node) => this.#antiEntropy.hasAllOf(node, atMs))
   }
 
-  /** The stamp for a change that is made here, newer than the stamp of the current message. */
-  stampFor({ topic }: Message): Stamp {
+  /** The stamp for a change that is made here, newer than the stamp of the current message and than the commands on its topic. */
+  stampFor({ topic, origin }: Message): Stamp {
+    if (origin.commandMs !== 0) this.#clock.observe({ ms: origin.commandMs, count: 0, node: '' })
     return this.#clock.next(this.#options.retained.stampOf(topic.name))
   }
 

@@ -21,6 +21,11 @@ export class HybridClock {
     this.#clock = clock
   }
 
+  /** The time of the newest stamp that was made or observed. */
+  get ms(): number {
+    return this.#ms
+  }
+
   /**
    * The stamp for a new change.
    * @param after the stamp that it replaces, which may be too far ahead to be observed

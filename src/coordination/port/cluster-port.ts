@@ -291,6 +291,8 @@ export interface Cluster {
      * False: do not change the topic, because a newer change is known. If there is no space for the message, its stamp is removed.
      */
     retains(message: Message): boolean
+    /** The time of the newest stamp that this node has made or observed. */
+    latestStampMs(): number
     /**
      * Called for each message of another node with the retain flag, so that subscribers end with the retained message.
      * @param isDelivered it goes to the subscriptions that are not shared

@@ -63,7 +63,7 @@ export interface CommandAnswer {
 export interface Marks {
   /** An answer that another command has got may have been meant for this one. */
   readonly isContested: boolean
-  /** A newer message on the topic has followed, so the command must not be repeated. */
+  /** A newer message on the topic has followed, so the command is repeated only together with such a message. */
   readonly isOvertaken: boolean
 }
 
@@ -165,6 +165,8 @@ export interface OpenRecipients {
   advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void
   /** For a recipient to which the command was sent. */
   mark(recipient: Recipient, mark: keyof Marks): void
+  /** Writes the new states in the next turn, and not with the next batch. */
+  writeSoon(): void
   answered(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void
   /** Calls the listener when `openFor` has all recipients of a new command, also one from another node or from the store. */
   onOpened(listener: (command: Command) => void): void

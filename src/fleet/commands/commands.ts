@@ -216,7 +216,8 @@ export class Commands implements CommandList, OpenRecipients {
     const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
     if (!Array.isArray(chunks)) return chunks
     const { size } = recipients
-    catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1)
+    // The id also orders the command and the retained messages, whose node may have a clock that is ahead.
+    catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1, this.#parts.cluster.retained.latestStampMs() + 1)
     const id = commandId(catalog.latestIdMs, host.random.bytes(4))
     const expiresMs = createdMs + Math.ceil(draft.expiresSeconds * 1000)
     const header = encodeHeader({
@@ -432,6 +433,12 @@ export class Commands implements CommandList, OpenRecipients {
     if (chunk === undefined || this.#progressAt(chunk, offset)[mark]) return
     this.#writer.record(chunk, offset, withMark(chunk.outcomeAt(offset), mark))
     this.#catalog.review(chunk.owner)
+  }
+
+  writeSoon(): void {
+    if (!this.#writer.isBehind) return
+    this.#writer.whenWritten(() => {})
+    this.#work.wake()
   }
 
   answered(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void {

@@ -30,8 +30,7 @@ import { Gateways } from './gateways/gateways.ts'
 import type { BridgeSource, ReportSource } from './gateways/reporter.ts'
 import { TopicReports } from './gateways/topic-reports.ts'
 import { shortestSilenceMs } from './groups.ts'
-import { boundedName, deviceKey, gatewayKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
-import { gatewayIn } from './lazy-row.ts'
+import { boundedName, deviceKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
 import type { PendingCommand } from './problems.ts'
 import { noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
@@ -294,12 +293,6 @@ export class Devices implements DeviceList {
   /** The MQTT client of this node that speaks for a device by topic. It always has the user and the tenant of the device. */
   gatewayOf(name: DeviceName): Client | undefined {
     return this.#reports.gatewayOf(name)
-  }
-
-  /** The last client id of the gateway of a device by topic, also while it is not connected. */
-  gatewayIdOf(name: DeviceName): string | undefined {
-    const gateway = gatewayIn(this.#context.table.rows.get(deviceKey(name)))
-    return gateway === '' ? undefined : this.#changes.lastConnection(gatewayKey(name, gateway))?.client
   }
 
   /** Calls the listener when a report may have made a client the gateway of a device, which `gatewayOf` tells. */

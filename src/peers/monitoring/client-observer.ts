@@ -7,7 +7,7 @@ import type { RefusalReport } from './events.ts'
 
 /** All that the broker tells and asks the layer above it, which is the fleet. A broker also works without an observer. */
 export interface ClientObserver {
-  /** Whether to call `published` and `acknowledged`. Each PUBLISH and PUBACK reads it. */
+  /** Whether to call `published`, `commandMsOf` and `acknowledged`. Each PUBLISH and PUBACK reads it. */
   readonly readsMessages: boolean
   /** Clients may not publish the certificates of Sparkplug. */
   readonly reservesCertificates: boolean
@@ -31,6 +31,8 @@ export interface ClientObserver {
   /** A message is refused or kept for later. @param from undefined: a producer inside the broker */
   withheld(from: Peer | undefined, topic: Topic): void
   published(from: Peer | undefined, message: Message): void
+  /** The `Origin.commandMs` of a message that is routed now. */
+  commandMsOf(message: Message): number
 
   /** Whether the observer has sent the packet with this id. */
   holds(client: Client, packetId: number): boolean

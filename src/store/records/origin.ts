@@ -41,6 +41,7 @@ const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>
   earlierTopics: texts(23),
   isOfDelayedExchange: flag(24),
   isTransactionMarker: flag(25),
+  commandMs: float(26),
 }
 
 /** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */
@@ -158,6 +159,17 @@ function bytes(tag: number): Field<Uint8Array> {
 /** Its default must be false. */
 function flag(tag: number): Field<boolean> {
   return { tag, write: (writer) => writer.varint(0), read: () => true }
+}
+
+function float(tag: number): Field<number> {
+  return {
+    tag,
+    write(writer, value) {
+      writer.varint(Float64Array.BYTES_PER_ELEMENT)
+      writer.f64(value)
+    },
+    read: (reader) => reader.f64(),
+  }
 }
 
 function texts(tag: number): Field<readonly string[]> {

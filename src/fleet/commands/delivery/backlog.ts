@@ -66,12 +66,24 @@ export class Backlog {
     return this.#ready.size === 0 ? undefined : this.#ready.first.first
   }
 
+  lineOn(topic: string): Line | undefined {
+    return this.#lines.get(topic)
+  }
+
+  isHeld(line: Line): boolean {
+    return line.heap !== this.#ready
+  }
+
   add(topic: string, recipient: Recipient): void {
     const line = this.#lines.get(topic) ?? new Line(topic)
     this.#lines.set(topic, line)
     line.heap?.take(line.at)
     line.insert(recipient)
     this.#makeReady(line)
+  }
+
+  resumeLine(line: Line): void {
+    this.#makeReady(line.heap!.take(line.at))
   }
 
   /** Removes `first`. */

@@ -6,9 +6,8 @@ import type { Devices } from '../../devices/devices.ts'
 import { deviceKey } from '../../devices/keys.ts'
 import type { PendingCommand } from '../../devices/problems.ts'
 import type { Message } from '../../../base/message/message.ts'
-import { clientIdOf, tenantOf } from '../../../sessions/client-key.ts'
-import type { LocalSubscriber } from '../../../sessions/local-subscriber.ts'
-import { Session } from '../../../sessions/session.ts'
+import { tenantOf } from '../../../sessions/client-key.ts'
+import type { Session } from '../../../sessions/session.ts'
 import { BackgroundWork } from '../../../base/util/background-work.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import type { Admissions } from '../admissions.ts'
@@ -31,10 +30,8 @@ interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
     | 'clients'
     | 'clientsOf'
     | 'connectionOf'
-    | 'keyOfSession'
     | 'onKeysChanged'
     | 'gatewayOf'
-    | 'gatewayIdOf'
     | 'onGatewayChanged'
     | 'isStale'
     | 'recovered'
@@ -83,9 +80,7 @@ export class CommandDelivery implements SenderOwner {
     parts.commands.onOpened((command) => this.#opened(command))
     parts.devices.onKeysChanged((client) => this.#keysChanged(client))
     parts.devices.onGatewayChanged((name) => this.#gatewayChanged(name))
-    parts.sessions.listeners.messageQueued = (session, message, waits) => {
-      if (parts.commands.hasOpen) this.#queued(session, message, waits)
-    }
+    parts.sessions.listeners.holdsBack = (client, message) => this.#holdsBack(client, message)
   }
 
   /** A client has got CONNACK or SUBACK. Packets that it has sent already are handled before it gets a command. */
@@ -272,18 +267,12 @@ export class CommandDelivery implements SenderOwner {
     if (!isUnreachable(reason) && reason !== 'rate') commands.advance(recipient, 'waiting')
   }
 
-  #queued(session: LocalSubscriber, message: Message, waits: boolean): void {
-    if (!(session instanceof Session) || !(waits || session.persistent)) return
-    const keys = this.#ownSender(session.connection)?.keys
-    const isOffline = session.connection?.state !== 'connected'
-    if (keys !== undefined || isOffline) this.newer.queued(session, message, waits, keys)
-    if (this.#ofGateways.isEmpty) return
-    const clientId = clientIdOf(session.clientId)
-    for (const id of this.#ofGateways.devicesOn(message.topic.shown, session.username, clientId)) {
-      const name = nameBehind(session, id)
-      if (this.#parts.devices.gatewayIdOf(name) === clientId)
-        this.newer.queued(session, message, waits, { topicKey: deviceKey(name) })
-    }
+  /** See `SessionListeners.holdsBack`. */
+  #holdsBack(client: Client, message: Message): boolean {
+    // After a crash, a command must not be repeated behind this message because its outcome was lost.
+    this.#parts.commands.writeSoon()
+    const behind = this.#ofGateways.devicesOn(message.topic.shown, client.session!.username, client.clientId)
+    return [undefined, ...behind].some((deviceId) => this.#senderFor(client, deviceId)?.holdsBack(message))
   }
 
   #opened(command: Command): void {

@@ -12,6 +12,7 @@ import type { PendingCommand } from '../../devices/problems.ts'
 import type { Command, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
 import type { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
+import { timeOfId } from '../rows.ts'
 import type { RecipientReason } from '../states.ts'
 import { Backlog, isUnreachable } from './backlog.ts'
 import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
@@ -24,6 +25,8 @@ import type { Turns } from './turns.ts'
 
 /** A device makes its subscriptions and reports its state in this time after CONNACK. */
 const startMs = 5000
+/** A message waits at most this long for a command that itself waits for an answer, or for the decision on its turn. */
+const holdMs = 5000
 /** Rare changes, such as the end of an earlier command or a merge of sessions, are noticed within this time. */
 const reviewMs = { own: 5000, behindGateway: 30_000 } as const
 /** Loading the commands again drops those that have ended. It is due when as many were added as were loaded, and at least these. */
@@ -88,6 +91,14 @@ interface InFlight {
   early?: { readonly answer: Answer; readonly retainedMs?: number }
 }
 
+/** The message at which the queue of the session has stopped. */
+interface HeldMessage {
+  readonly topic: string
+  readonly commandMs: number
+  /** Monotonic. */
+  readonly untilMs: number
+}
+
 /** Sends the open commands of a device over one of its connections or that of its gateway, and takes its acknowledgements and answers. */
 export class DeviceSender implements Timed {
   dueMs = Infinity
@@ -113,6 +124,7 @@ export class DeviceSender implements Timed {
   #addedUntilLoad = 0
   /** Subscriptions, rules or the time may have changed, so the next run also looks at the commands that are held. */
   #needsReview = true
+  #held: HeldMessage | undefined = undefined
   #isBusy = false
   #hasEnded = false
   #hasAcknowledged = false
@@ -185,6 +197,21 @@ export class DeviceSender implements Timed {
     if (!isSame(keys, this.keys) || this.#addedUntilLoad-- === 0) this.load(keys)
     else if (!this.#known.has(recipient.command.id) && this.#parts.commands.isOpenFor(recipient, keys))
       this.#take(recipient)
+  }
+
+  /** Whether the next message of the session must wait for an older command on its topic. If not, it is sent now. */
+  holdsBack({ topic: { shown: topic }, origin: { commandMs } }: Message): boolean {
+    const { clock, commands } = this.#parts
+    const held = this.#held ?? { topic, commandMs, untilMs: clock.now() + holdMs }
+    this.#owner.runSoon(this)
+    if (this.#comesBefore(held)) {
+      this.#held = held
+      this.#backlog.resumeLine(this.#backlog.lineOn(held.topic)!)
+    }
+    if (this.#held === undefined && this.#session.persistent)
+      for (const { recipient } of this.#inFlight.values())
+        if (this.#topicsOf(recipient).topic === topic) commands.mark(recipient, 'isOvertaken')
+    return this.#held !== undefined
   }
 
   /** Call it after the outbox has handled a PUBACK. */
@@ -335,7 +362,12 @@ export class DeviceSender implements Timed {
         this.#resumeAfter(recipient)
       } else if (reason === 'earlier-question') backlog.hold(reason, this.#awaitedOf(recipient)!.key)
       // A rate or a pause can hold a command back for hours, in which the device must still get commands on other topics.
-      else if (isUnreachable(reason) || reason === 'rate' || this.#pausesLong(recipient)) {
+      else if (
+        isUnreachable(reason) ||
+        reason === 'rate' ||
+        this.#pausesLong(recipient) ||
+        (reason === 'busy' && !this.#isBusy)
+      ) {
         backlog.hold(reason)
         if (isUnreachable(reason)) this.#unreachable.add(recipient)
       } else {
@@ -344,10 +376,24 @@ export class DeviceSender implements Timed {
       }
     }
     backlog.explain()
+    const resumesQueue = this.#held !== undefined && !this.#comesBefore(this.#held)
+    if (resumesQueue) this.#held = undefined
+    if (this.#held && this.#parts.clock.now() < this.#held.untilMs) this.#runAt(this.#held.untilMs)
     if (this.#isBusy) this.#connection.busy.add(this)
     else if (this.#connection.busy.delete(this)) this.#owner.continueSoon(this.#client)
     if (this.#isDone()) this.#owner.release(this.#client, this)
-    else if (this.deviceId !== undefined) this.#releaseIfIdle()
+    else if (this.deviceId !== undefined && this.#held === undefined) this.#releaseIfIdle()
+    if (!resumesQueue) return
+    this.#session.pump()
+    this.#owner.continueSoon(this.#client)
+  }
+
+  /** Whether a command that is older than the message can be sent soon. */
+  #comesBefore({ topic, commandMs, untilMs }: HeldMessage): boolean {
+    const line = this.#backlog.lineOn(topic)
+    if (line === undefined || timeOfId(line.first.command.id) > commandMs) return false
+    if (line.reason === 'rate') return this.#owner.turns.isDeciding(line.first) && this.#parts.clock.now() < untilMs
+    return !this.#backlog.isHeld(line) || line.reason === 'busy' || line.reason === 'earlier-question'
   }
 
   #releaseIfIdle(): void {
@@ -387,7 +433,7 @@ export class DeviceSender implements Timed {
   /** Sends or refuses a command, unless it has ended or has arrived meanwhile. @returns why it must wait instead */
   #offer(recipient: Recipient): RecipientReason | undefined {
     const { commands, clock, retained } = this.#parts
-    const { newer } = this.#owner
+    const { outbox } = this.#connection
     const progress = commands.progressOf(recipient)
     if (progress.state !== 'waiting') this.#questionsOf(recipient)?.asked(recipient)
     if (isDelivered(progress) || !commands.isOpenFor(recipient, this.keys)) return undefined
@@ -400,7 +446,10 @@ export class DeviceSender implements Timed {
     const delivery = deliveryOf(message, session, deviceId !== undefined)
     if (delivery === undefined) return 'not-subscribed'
     const topic = message.topic.name
-    if (progress.isOvertaken || newer.isRetainedAfter(recipient.command, topic)) return void newer.supersede(recipient)
+    const held = this.#held && timeOfId(recipient.command.id) <= this.#held.commandMs ? this.#held : undefined
+    const isOutdated = progress.isOvertaken || this.#owner.newer.isRetainedAfter(recipient.command, topic)
+    // The command would undo a newer message, unless one follows it. The queue may have such a message further on.
+    if (isOutdated && held?.topic !== message.topic.shown) return outbox.hasUnsent ? 'busy' : this.#supersede(recipient)
     const history = this.#owner.historyOf(recipient.command)
     history.heldBackOn.delete(recipient.index)
     if (this.#awaitsSubscriptions(recipient)) return 'earlier-command'
@@ -414,16 +463,24 @@ export class DeviceSender implements Timed {
       this.#runAt(clock.now() + waitMs)
       return 'no-acknowledgement'
     }
-    if (!isRepeat && this.#awaitsAnswer(recipient)) return 'earlier-question'
-    // An older retained message must come first.
-    const followsRetained = retained.serialOf(topic) !== undefined && session.awaitsRetained(topic)
+    const mayWait = held === undefined || clock.now() < held.untilMs
+    if (!isRepeat && mayWait && this.#awaitsAnswer(recipient)) return 'earlier-question'
+    // An older retained message must come first, but those of a new subscription wait for the queue.
+    const followsRetained =
+      held === undefined && retained.serialOf(topic) !== undefined && session.awaitsRetained(topic)
     this.#isBusy =
-      sender.congested || followsRetained || (delivery.qos > 0 && !session.canLend(this.#connection.outbox))
+      sender.congested || followsRetained || (delivery.qos > 0 && !session.canLend(outbox, held !== undefined))
     if (this.#isBusy) return 'busy'
     if (!isRepeat && !this.#owner.turns.admits(recipient, this.#client, deviceId)) return 'rate'
     if (delivery.qos > 0 && !isParallel) history.sent(recipient.index, isRepeat)
     this.#questionsOf(recipient)?.asked(recipient, isRepeat)
     return void this.#send(recipient, history, message, delivery)
+  }
+
+  #supersede(recipient: Recipient): undefined {
+    const { commands } = this.#parts
+    if (commands.progressOf(recipient).state === 'sent') commands.mark(recipient, 'isOvertaken')
+    commands.advance(recipient, 'refused', 'superseded')
   }
 
   /** Whether a command waits, so that its answer cannot be confused with that to an earlier one. */

@@ -24,6 +24,8 @@ class Line {
   /** These need no room in the bound, so they must not wait behind others. */
   readonly reserved = new Set<number>()
   readonly granted = new Map<number, { readonly turn: Turn; untilMs: number }>()
+  /** Those that have not had a first reply. */
+  readonly unanswered = new Set<number>()
   isAsking = false
 }
 
@@ -45,10 +47,19 @@ export class Turns {
     const line = this.#lines.get(command) ?? new Line()
     this.#lines.set(command, line)
     if (line.granted.delete(index)) return true
-    if (!line.waiting.has(index) && line.waiting.size < batchSize) this.#askSoon(command, line)
+    if (!line.waiting.has(index) && line.waiting.size < batchSize) {
+      line.unanswered.add(index)
+      this.#askSoon(command, line)
+    }
     line.waiting.set(index, [client, deviceId])
     if (this.#parts.commands.admissions.isReserved(recipient)) line.reserved.add(index)
     return false
+  }
+
+  /** Whether a device may still get its turn at once. It is woken when that is decided. */
+  isDeciding({ command, index }: Recipient): boolean {
+    const line = this.#lines.get(command)
+    return line !== undefined && (line.unanswered.has(index) || line.granted.has(index))
   }
 
   /** The connection of a device has ended. */
@@ -78,13 +89,16 @@ export class Turns {
     const returned = [...granted.values()].filter(({ untilMs }) => untilMs <= clock.now()).map(({ turn }) => turn)
     for (const [index] of returned) granted.delete(index)
     if (waiting.size + granted.size + returned.length === 0) return void this.#lines.delete(command)
+    const asked = [...line.unanswered]
     commands.admissions.ask({ id: command.id, wanted: this.#wanted(command, line), returned }, (turns = []) => {
       line.isAsking = false
       for (const turn of turns) {
         granted.set(turn[0], { turn, untilMs: waiting.has(turn[0]) ? clock.now() + turnMs : -Infinity })
         this.#release(line, turn[0])
       }
-      if (turns.length > 0) this.#askSoon(command, line)
+      for (const index of asked)
+        if (line.unanswered.delete(index) && waiting.has(index)) this.#wake(...waiting.get(index)!)
+      if (turns.length + line.unanswered.size > 0) this.#askSoon(command, line)
     })
   }
 

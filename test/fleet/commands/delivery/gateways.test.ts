@@ -123,12 +123,19 @@ test.each([undefined, 'north'])('a later shared subscription counts (tenant %s)'
   expect(plant.outcomes(command)).toEqual(['sent'])
 })
 
-test('a newer message in the session of the gateway supersedes the command of that device only', () => {
+test('a newer message in the session of the gateway follows the command of its device', () => {
   const { plant, hub, send } = start(undefined, kept)
   hub.close()
-  const command = send()
+  send()
   plant.logIn('guest').publish('z/lamp/set', 'off', { qos: 1, messageId: 1 })
-  expect(plant.outcomes(command)).toEqual(['waiting offline', 'refused superseded'])
+  const returned = plant.connect({ ...kept, clientId: 'hub', username: 'home' })
+  plant.advance(200)
+  const got = messagesOf(returned)
+  expect(got.map(({ topic, payload }) => `${topic} ${String(payload)}`)).toEqual([
+    'z/lamp/set on',
+    'z/lamp/set off',
+    'z/fan/set on',
+  ])
 })
 
 test('the rate counts devices, not gateways', () => {

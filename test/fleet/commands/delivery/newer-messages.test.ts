@@ -1,11 +1,8 @@
 import { expect, test, vi } from 'vitest'
 import { isRemaining } from '../../../../src/fleet/commands/outcomes.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
-import { TestCluster } from '../../../cluster/support/test-cluster.ts'
-import { accept } from '../../../sim/commands/kit.ts'
-import { listOf } from '../../devices/kit.ts'
 import { InProcessBroker } from '../../../support/in-process-broker.ts'
-import { acknowledge, kept, payloadsOf, Plant } from './kit.ts'
+import { acknowledge, kept, messagesOf, payloadsOf, Plant, puback } from './kit.ts'
 
 function start() {
   const plant = new Plant({ pump: {}, app: {} })
@@ -16,7 +13,7 @@ function start() {
 }
 
 test.each([
-  [['command', 'message'], ['message'], 'refused superseded'],
+  [['command', 'message'], ['command', 'message'], 'acknowledged'],
   [['message', 'command'], ['message', 'command'], 'acknowledged'],
   [['command', 'other'], ['other', 'command'], 'acknowledged'],
 ])('a sleeping session for which %j wait gets %j', (steps, expected, outcome) => {
@@ -70,35 +67,36 @@ test('a command that waits for room on the connection does not follow a newer me
   publish('first')
   const command = plant.command('open')
   publish('close')
-  expect([1, 2, 3].flatMap(() => acknowledge(pump))).toEqual(['first', 'close'])
-  expect(plant.outcomes(command)).toEqual(['refused superseded'])
+  expect([1, 2, 3].flatMap(() => acknowledge(pump))).toEqual(['first', 'open', 'close'])
+  expect(plant.outcomes(command)).toEqual(['acknowledged'])
 })
 
-test.each([true, false])('a command that a message has followed is not repeated; acknowledged: %s', (acknowledges) => {
+test.each<[string[], string[], string]>([
+  [['open', 'close'], [], 'acknowledged'],
+  [[], ['open', 'close'], 'acknowledged'],
+  [['close'], [], 'refused superseded'],
+])('after a command and a message, a device that has acknowledged %j gets %j again', (acknowledged, again, outcome) => {
   const { plant, publish } = start()
   const pump = plant.connect(kept).subscribe('set/+', 1)
   const command = plant.command('open')
   publish('close')
-  plant.advance(200)
   const restarted = new InProcessBroker({ store: plant.store }).broker.commands
   finish(restarted.restore())
   expect(restarted.progressOf({ command, index: 0 })).toMatchObject({ state: 'sent', isOvertaken: true })
-  expect((acknowledges ? acknowledge : payloadsOf)(pump)).toEqual(['open', 'close'])
+  for (const message of messagesOf(pump)) if (acknowledged.includes(String(message.payload))) puback(pump, message)
   pump.close()
-  expect([acknowledge(plant.connect(kept)), plant.outcomes(command)]).toEqual(
-    acknowledges ? [[], ['acknowledged']] : [['close'], ['refused superseded']],
-  )
+  expect([acknowledge(plant.connect(kept)), plant.outcomes(command)]).toEqual([again, [outcome]])
 })
 
 test.each([false, true])('a superseded device stops a roll-out only if it got a copy: %s', (gotCopy) => {
   const { plant, publish } = start()
   const { commands } = plant.broker
   plant.connect({ clientId: 'spare' }).close()
-  const pump = plant.connect(kept).subscribe('set/+', 1)
+  const pump = plant.connect().subscribe('set/+', 1)
   if (!gotCopy) pump.close()
   const command = plant.command('update', { stopAfter: { amount: 1, isPercent: false } })
-  publish('status')
-  acknowledge(plant.connect(kept))
+  publish('status', undefined, true)
+  acknowledge(plant.connect().subscribe('set/+', 1))
   const progress = commands.progressOf({ command, index: plant.outcomes(command).indexOf('refused superseded') })
   expect([progress.reason, commands.stopped.length > 0, isRemaining(progress)]).toEqual([
     'superseded',
@@ -107,48 +105,80 @@ test.each([false, true])('a superseded device stops a roll-out only if it got a 
   ])
 })
 
-test('a queued message causes no search while no command is open', () => {
+test('only a message that may follow an open command is marked, and causes a search', () => {
+  const { plant, publish } = start()
+  plant.connect().close()
+  const { commands, sessions } = plant.broker
+  const holdsBack = vi.spyOn(sessions.listeners, 'holdsBack')
+  const recorder = () => plant.logIn('recorder', 'app', kept).subscribe('#', 1)
+  recorder().close()
+  publish('before')
+  const command = plant.command('open')
+  publish('other', 'data/pump')
+  publish('follows')
+  commands.cancel(command.id)
+  publish('after')
+  recorder()
+  expect(holdsBack.mock.calls.map(([, message]) => message.topic.name)).toEqual(['set/pump'])
+})
+
+test.each(['cancelled', 'expired', 'too-large'])('a command that is %s holds back nothing', (fault) => {
   const { plant, publish } = start()
   plant.connect(kept).subscribe('set/+', 1).close()
-  const searches = vi.spyOn(plant.broker.commands, 'openFor')
+  const command = plant.command('x'.repeat(500), { expiresSeconds: fault === 'expired' ? 1 : 100 })
   publish('close')
-  expect(searches).not.toHaveBeenCalled()
+  if (fault === 'cancelled') plant.broker.commands.cancel(command.id)
+  plant.advance(2000)
+  const pump = plant.connect({ ...kept, properties: { ...kept.properties, maximumPacketSize: 400 } })
+  expect(acknowledge(pump)).toEqual(['close'])
 })
 
-test.each([
-  ['modem', 'refused superseded'],
-  ['earlier-modem', 'waiting offline'],
-])('for a device that its user identifies, a message in the session %s gives "%s"', (clientId, outcome) => {
-  const plant = new Plant({ pump: {}, app: {} }, { identifyBy: 'user' })
-  for (const id of ['earlier-modem', 'modem']) {
-    plant
-      .connect({ ...kept, clientId: id })
-      .subscribe(id === clientId ? 'set/+' : 'other', 1)
-      .close()
-    plant.advance(200)
-  }
+test('a command without a subscription holds back nothing, and stays open', () => {
+  const { plant, publish } = start()
+  plant.connect(kept).subscribe('set/+', 1).close()
   const command = plant.command('open')
-  plant.logIn('app').publish('set/pump', 'close', { qos: 1, messageId: 1 })
-  expect(plant.outcomes(command)).toEqual([outcome])
+  publish('close')
+  const unsubscribe = { cmd: 'unsubscribe' as const, messageId: 1, unsubscriptions: ['set/+'] }
+  const pump = plant.open(5).send(plant.connectPacket(kept), unsubscribe)
+  expect([acknowledge(pump), plant.outcomes(command)]).toEqual([['close'], ['waiting not-subscribed']])
 })
 
-test('a message is delivered although a table changes while it supersedes a command', () => {
-  const cluster = new TestCluster(['a'], { logIns: true, joinsAll: true })
-  cluster.run(3000)
-  const { broker } = cluster.machine('a')
-  const connect = (id: string) => cluster.client('a', id, { username: id, clean: false, version: 4 })
-  for (const id of ['pump', 'valve']) {
-    const device = connect(id)
-    cluster.subscribe(device, `set/${id}`)
-    device.disconnect()
+test('a device whose turn has come keeps the order, and one that waits for the rate gets the message first', () => {
+  const { plant, publish } = start()
+  const connect = (clientId: string) => plant.connect({ ...kept, clientId })
+  for (const id of ['first', 'second']) connect(id).subscribe('set/+', 1).close()
+  plant.command('update', { devicesPerMinute: 1 })
+  publish('poll')
+  const [first, second] = [connect('first'), connect('second')]
+  expect([acknowledge(first), acknowledge(second)]).toEqual([['update', 'poll'], ['poll']])
+  plant.advance(61_000)
+  expect(acknowledge(second)).toEqual(['update'])
+})
+
+test.each([true, false])('a question that waits for an answer keeps its place; the answer comes: %s', (answers) => {
+  const { plant, publish } = start()
+  plant.connect(kept).subscribe('set/+', 1).close()
+  for (const text of ['one', 'two']) plant.command(text, { answerTopic: 'result' })
+  publish('poll')
+  const pump = plant.connect(kept)
+  expect(acknowledge(pump)).toEqual(['one'])
+  if (answers) pump.publish('result', 'done')
+  else plant.advance(5500)
+  expect(acknowledge(pump)).toEqual(['two', 'poll'])
+})
+
+test.each([1, 20])('commands and messages take turns with a window of %i', (receiveMaximum) => {
+  const { plant, publish } = start()
+  plant.connect(kept).subscribe('set/+', 1).close()
+  const sent = Array.from({ length: 200 }, (_, at) => String(at))
+  for (const [at, text] of sent.entries())
+    if (at % 3 === 0 || at % 7 === 0) plant.command(text)
+    else publish(text)
+  const pump = plant.connect({ ...kept, properties: { ...kept.properties, receiveMaximum } })
+  const rounds = sent.map(() => messagesOf(pump).map((message) => (puback(pump, message), message)))
+  expect(rounds.flat().map(({ payload }) => String(payload))).toEqual(sent)
+  for (const round of rounds) {
+    expect(round.length).toBeLessThanOrEqual(receiveMaximum)
+    expect(new Set(round.map(({ messageId }) => messageId)).size).toBe(round.length)
   }
-  cluster.run(3000)
-  accept(broker, listOf(broker), 'open', { topic: 'set/%u' })
-  const { commands } = broker
-  vi.spyOn(commands, 'advance').mockImplementationOnce(({ command }) => commands.cancel(command.id))
-  connect('app').publish('set/valve', 'close', 1)
-  cluster.run(3000)
-  const valve = connect('valve')
-  cluster.run(1000)
-  expect([commands.latest(1)[0]!.cancelledMs, valve.received.length]).toEqual([expect.any(Number), 1])
 })
