@@ -24,6 +24,9 @@ export class DeviceChange {
   presence: RowPresence | undefined = undefined
 }
 
+/** Names the optional fields too, so that a new one is not forgotten. */
+type Complete<T> = T & Record<keyof T, unknown>
+
 /** A waiting change takes about a quarter of this. */
 const limitBytesPerChange = 2000
 
@@ -127,7 +130,7 @@ export class PendingChanges {
   }
 
   /** It names each field, because a spread takes several times as long. */
-  #applied(row: DeviceRow, change: DeviceChange): Required<DeviceRow> {
+  #applied(row: DeviceRow, change: DeviceChange): Complete<DeviceRow> {
     const lastMessageMs = Math.max(row.lastMessageMs, change.lastMessageMs)
     const { connection, refusal } = change
     const hasReturned = connection && row.connection && !isSame(connection, row.connection)
