@@ -65,7 +65,19 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
   expect(waiting.map((row) => [row[0], row[4]])).toEqual([['deaf', containing('no subscription')]])
   expect(await run('cancel', id)).toMatchObject({ code: 0, err: containing('was cancelled: ') })
   const [, row] = cells((await run('ls')).out)
-  expect(row).toEqual([id, containing('T'), 'cancelled', '3', '0', '1', '1', '1', 'd/%c/set', 'all devices'])
+  expect(row).toEqual([
+    id,
+    containing('T'),
+    'cancelled',
+    '3',
+    '0',
+    '1',
+    '1',
+    '1',
+    'd/%c/set',
+    'all devices',
+    '1 succeeded, 1 unconfirmed, 1 not sent',
+  ])
   expect(JSON.parse((await run('send', '--failed-in', id, ...off, '--json')).out)).toMatchObject({ total: 1 })
   expect(await run('show', 'other')).toMatchObject({ code: 4, err: containing('no command "other"') })
 })
@@ -73,7 +85,7 @@ test('sends, shows, lists and cancels a command, and sends it again where it has
 test('--wait prints the outcome or the answer, and exits with 0 only if all have succeeded', async () => {
   const { run, start, pump, acknowledge } = await fleet()
   const [one] = await Promise.all([run('send', 'pump', ...off, '--wait'), acknowledge()])
-  expect(one).toMatchObject({ code: 0, out: '1 acknowledged\n' })
+  expect(one).toMatchObject({ code: 0, out: '1 succeeded\n' })
   const [two] = await Promise.all([run('send', 'pump', 'lamp', ...off, '--wait'), acknowledge()])
   expect(two).toMatchObject({ code: 1, err: containing('a QoS 0 subscriber cannot acknowledge') })
   expect(two.err).not.toContain('[')
@@ -100,7 +112,11 @@ test('a terminal shows a progress bar, and Ctrl-C ends only the wait', async () 
   const id = /commands show (\S+)/.exec(command.err.text)![1]!
   expect(JSON.parse((await run('show', id, '--json')).out)).toMatchObject({ cancelled: null, finished: false })
   await run('cancel', id)
-  expect(await run(...send)).toMatchObject({ code: 1, out: '1 cancelled\n', err: containing('failed for 1 device') })
+  expect(await run(...send)).toMatchObject({
+    code: 1,
+    out: '1 not sent\n',
+    err: containing('was not sent to 1 device'),
+  })
 })
 
 test('--dry-run counts the recipients, refuses what send refuses, and sends nothing', async () => {
@@ -150,6 +166,7 @@ test('an empty value keeps its meaning, with a warning', async () => {
 })
 
 test('an incomplete selection causes warnings, and fails --wait if devices are missing', async () => {
+  // As from a broker of 0.7.0, which has no statuses.
   const counts = { total: 2, connected: 2, states: { acknowledged: 2 }, results: { succeeded: 2 }, reasons: {} }
   let gaps = {}
   const server = createServer((_, response) =>
@@ -193,15 +210,15 @@ test.each([
   [['send', 'a', '-t', 't'], 'name a message'],
   [['send', 'a', '-m', 'x'], '--topic'],
   [['send', 'a', ...off, '--expires', '31d'], 'up to 30d'],
-  [['show', 'a', '--csv'], '--state'],
+  [['show', 'a', '--csv'], '--status'],
 ])('%j is a usage error', async (args, text) => {
   expect(await godwit(['commands', ...args])).toMatchObject({ code: 2, err: containing(text) })
 })
 
 test('the bar counts all recipients that are no longer open', () => {
-  const states = { acknowledged: 480, waiting: 15, expired: 5 }
-  expect(progressText({ total: 500, states, results: { open: 15 } } as CommandItem)).toBe(
-    '[###################-] 485 of 500: 480 acknowledged, 15 waiting, 5 expired',
+  const statuses = { succeeded: 480, waiting: 15, failed: 0, 'not-sent': 5 }
+  expect(progressText({ total: 500, statuses, results: { open: 15 } } as CommandItem)).toBe(
+    '[###################-] 485 of 500: 480 succeeded, 15 waiting, 5 not sent',
   )
 })
 
@@ -239,6 +256,20 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   const failed = async (...flags: string[]) =>
     (await run('show', sent.id, '--result', 'failed', ...flags)).out.match(/^(deaf|pump)/gm)
   expect([await failed(), await failed('--without-remaining')]).toEqual([['deaf', 'pump'], ['pump']])
+  expect(command.err.text).toMatch(/has failed for 1 device, and was not sent to 1: see .* --status failed\n$/)
+  const onTerminal = async (...args: string[]) => {
+    const shown = start(args, { terminal: true })
+    await shown.code
+    return shown.out.text
+  }
+  expect(await onTerminal('ls')).toMatch(/DEVICES +STATUS.* stopped +2 +1 failed, 1 not/s)
+  expect(await onTerminal('show', sent.id)).toMatch(/^status +1 failed, 1 not sent$.*^devices +2\nreason/ms)
+  expect(await onTerminal('show', sent.id, '--status', 'not-sent')).toMatch(/^DEVICE +STATUS .*\ndeaf +not sent /)
+  // A pipe keeps the columns of 0.7.0 in their places.
+  expect(cells((await run('show', sent.id, '--status', 'failed')).out)).toEqual([
+    ['DEVICE', 'STATE', 'RESULT', 'SINCE', 'WHY', 'USER', 'TENANT', 'ANSWER', 'STATUS'],
+    ['pump', 'answered', 'failed', containing('T'), containing('condition'), '-', '-', '{"ok":false}', 'failed'],
+  ])
   expect((await run('send', '--remaining-in', sent.id, ...off, '--dry-run')).out).toMatch(/1 device .* deaf/)
   await run('send', '--remaining-in', sent.id, ...off)
   expect(stopped()).toBe(0)

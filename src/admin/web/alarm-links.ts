@@ -89,7 +89,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
       : {
           text: 'Failed devices',
           page: 'command',
-          query: { id: names.command, result: 'failed', withoutRemaining: 'true' },
+          query: { id: names.command, status: 'failed' },
         },
   ],
   'users-missing': toReload,

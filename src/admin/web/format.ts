@@ -76,6 +76,10 @@ export function payloadText({
   return encoding === 'base64' ? `base64: ${payload}` : payload
 }
 
+export function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {
+  return partition === undefined ? String(offset) : `${partition}:${offset}`
+}
+
 export function sum<Item>(items: readonly Item[], value: (item: Item) => number): number {
   return items.reduce((total, item) => total + value(item), 0)
 }

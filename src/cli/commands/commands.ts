@@ -1,14 +1,14 @@
 import { type Command, Option } from 'commander'
 import type { RecipientFilter } from '../../admin/api/commands.ts'
 import { api } from '../../admin/api/index.ts'
-import { recipientResults, recipientStates } from '../../fleet/commands/states.ts'
+import { recipientResults, recipientStates, recipientStatuses } from '../../fleet/commands/states.ts'
 import { adminCommand, type AdminFlags, callAdmin } from '../support/admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
 import { commandGroup } from '../support/flags.ts'
 import { type Io, note, usageError } from '../support/io.ts'
-import { pairColumns, printJson, rowsText } from '../support/output.ts'
+import { isForScreen, pairColumns, printJson, rowsText } from '../support/output.ts'
 import { explainOldBroker, sendCommand } from './commands/send.ts'
-import { commandColumns, detailRows, recipientColumns, statesText } from './commands/text.ts'
+import { commandColumns, detailRows, recipientColumns, statusText } from './commands/text.ts'
 
 /** `godwit commands`: sends commands to devices, and shows the outcome for each device. */
 export function commandsCommand(io: Io): Command {
@@ -19,7 +19,18 @@ export function commandsCommand(io: Io): Command {
     .addCommand(cancelCommand(io))
 }
 
-const statesHelp = `
+const statusHelp = `
+Statuses:
+  waiting       the command has not been sent to the device yet
+  sent          it was sent, but the device has not confirmed that it has received it
+  delivered     the device has received it, and has not answered yet
+  succeeded     the device has acknowledged it; or has answered it, if the command expects an answer
+  failed        the device has answered with an error, has not responded in time, or cannot get the command
+  unconfirmed   the command has ended, and the broker cannot tell whether the device has succeeded
+  not-sent      it has stopped, expired, or was cancelled or superseded before it was sent to the device
+
+JSON, CSV and pipes also have the state and the result, from which the status is derived.
+
 States:
   waiting       the command has not been sent to the device yet
   sent          it was sent, but is not acknowledged; a QoS 0 subscriber cannot acknowledge it
@@ -30,37 +41,42 @@ States:
   refused       it cannot be delivered to this device
 
 Results:
-  open          the state can still advance
-  succeeded     acknowledged; or answered, if the command expects an answer
-  unconfirmed   sent with QoS 0, or acknowledged only by a gateway
-  failed        all other endings`
+  open          the status waiting, sent or delivered
+  succeeded     the status succeeded
+  unconfirmed   the status unconfirmed
+  failed        the status failed or not-sent`
 
 /** `godwit commands show ID`. */
 function showCommand(io: Io): Command {
-  const command = adminCommand('show', 'show the counts of a command by state and reason, or list its devices')
+  const command = adminCommand('show', 'show the counts of a command by status and reason, or list its devices')
     .argument('<id>', 'id of the command')
+    .addOption(new Option('--status <status>', 'list the devices with this status').choices(recipientStatuses))
     .addOption(new Option('--state <state>', 'list the devices in this state').choices(recipientStates))
     .addOption(new Option('--result <result>', 'list the devices with this result').choices(recipientResults))
     .option('--without-remaining', 'leave out the devices to which it was not sent before it ended')
   return listFlags(command)
-    .addHelpText('after', statesHelp)
+    .addHelpText('after', statusHelp)
     .action((id: string, flags: ListFlags & RecipientFilter) => show(id, flags, io).catch(explainOldBroker))
 }
 
 async function show(id: string, flags: ListFlags & RecipientFilter, io: Io): Promise<void> {
-  const { state, result, withoutRemaining, node } = flags
-  if (state ?? result ?? withoutRemaining)
-    return showList(api.commands.devices, { id, state, result, withoutRemaining }, recipientColumns, flags, io)
-  if (flags.csv || flags.limit) throw usageError('--csv and --limit are for a list of devices: add --state or --result')
+  const { status, state, result, withoutRemaining, node } = flags
+  const isScreen = isForScreen(flags, io)
+  if (status ?? state ?? result ?? withoutRemaining) {
+    const query = { id, status, state, result, withoutRemaining }
+    return showList(api.commands.devices, query, recipientColumns(isScreen), flags, io)
+  }
+  if (flags.csv || flags.limit) throw usageError('--csv and --limit are for a list of devices: add --status')
   const command = await callAdmin(flags, io, api.commands.show, { id, node })
   if (flags.json) return printJson(io, command)
-  io.stdout.write(rowsText(detailRows(command), pairColumns(), { headers: false }, io))
+  io.stdout.write(rowsText(detailRows(command, isScreen), pairColumns(), { headers: false }, io))
 }
 
 /** `godwit commands ls`. */
 function listCommand(io: Io): Command {
-  return listFlags(adminCommand('ls', 'list commands with their results, the latest first')).action(
-    (flags: ListFlags) => showList(api.commands.list, {}, commandColumns, flags, io).catch(explainOldBroker),
+  return listFlags(adminCommand('ls', 'list commands with their counts by status, the latest first')).action(
+    (flags: ListFlags) =>
+      showList(api.commands.list, {}, commandColumns(isForScreen(flags, io)), flags, io).catch(explainOldBroker),
   )
 }
 
@@ -74,6 +90,6 @@ function cancelCommand(io: Io): Command {
       const command = await callAdmin(flags, io, api.commands.cancel, { id }).catch(explainOldBroker)
       if (flags.json) return printJson(io, command)
       const what = command.cancelled === null ? 'had already finished' : 'was cancelled'
-      note(io, `command ${command.id} ${what}: ${statesText(command)}`)
+      note(io, `command ${command.id} ${what}: ${statusText(command)}`)
     })
 }

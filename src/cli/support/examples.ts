@@ -61,7 +61,7 @@ godwit commands send pump-7 -t 'devices/%u/get' -m status --answer-topic 'device
 godwit commands send --all -t 'devices/%u/update' -f update.json --rate 100 --expires 7d --key update-1.3
 godwit commands send --failed-in ID -t 'devices/%u/set' -m off
 godwit commands show ID
-godwit commands show ID --state waiting
+godwit commands show ID --status failed
 godwit commands ls
 godwit commands cancel ID
 source <(godwit completion bash)                                      # in ~/.bashrc

@@ -34,11 +34,7 @@ test.each<[AlarmKind, Partial<NodeAlarm>, string]>([
   ['limit', { reason: 'queue-full', names: { source: '$queue/jobs:1' } }, 'Queue jobs: queue name=jobs'],
   ['limit', { reason: 'limits.retainedBytes' }, 'Delete retained messages: retained'],
   ['limit', { reason: 'limits.transactions' }, 'Setting limits.transactions: configuration search=limits.transactions'],
-  [
-    'command-stopped',
-    { names: { command: 'c1' } },
-    'Failed devices: command id=c1 result=failed withoutRemaining=true',
-  ],
+  ['command-stopped', { names: { command: 'c1' } }, 'Failed devices: command id=c1 status=failed'],
   ['devices-silent', { names: { group: 'meters' } }, 'Silent devices: devices state=silent group=meters'],
   ['certificate', {}, 'Reload the configuration: configuration'],
   ['certificate', { node: 'b' }, 'Node b: cluster node=b'],

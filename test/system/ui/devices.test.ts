@@ -192,26 +192,23 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await shows(dialog.getByRole('alert'), 'already sent with your earlier input')
   await submit(dialog, 'Preview', { Payload: 'off' })
   await dialog.getByRole('button', { name: 'Send' }).dblclick()
-  await ui.inspect(
-    'command',
-    /p1 answered succeeded .*<img .* p2 refused failed .*PUBACK.* p3 waiting open .*not connected/,
-  )
+  await ui.inspect('command', /p1 succeeded .*<img .* p2 failed .*PUBACK.* p3 waiting .*not connected/)
   expect(await main.locator('img').count()).toBe(0)
-  await ui.card('States').getByTitle('1 waiting').click()
+  await ui.card('Status').getByTitle('1 waiting').click()
   await shows(rows(main).getByRole('link'), /^p3$/)
   pumps.push(await pump('p3'))
-  await shows(main, /State finished Results 2 succeeded, 1 failed .*No recipient is in this state/)
-  await ui.follow('Show those that failed')
+  await shows(main, /State finished Status 2 succeeded 1 failed .*No recipient has this status/)
+  await ui.card('Status').getByTitle('1 failed').click()
   await shows(rows(main).getByRole('link'), /^p2$/)
 
   await press(main, 'Send again')
   await shows(dialog, 'goes to 1 device (1 connected). The topic for p2 is p2/set.')
   await press(dialog, 'Send')
-  await shows(main, /State finished Results 1 succeeded Sel.* p2 answered/)
+  await shows(main, /State finished Status 1 succeeded Sel.* p2 succeeded/)
   expect(pumps.map(({ payloads }) => payloads)).toEqual([['off'], ['off'], ['off']])
 
   await ui.follow('Devices', 'p3')
-  await shows(rows(ui.card('Open and recent commands')), /^%u\/set the token .* answered succeeded/)
+  await shows(rows(ui.card('Open and recent commands')), /^%u\/set the token .* succeeded/)
 
   await ui.follow('Devices', 'ann')
   await press(ui.card('Device'), 'Send command')
@@ -219,11 +216,11 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await press(dialog, 'Send')
   await shows(ui.card('Command'), 'Payload base64: Af8=')
   await ui.act(main, 'Cancel command', 'The command was cancelled.', {}, 'Stop sending')
-  await shows(rows(main), /^ann cancelled failed/)
+  await shows(rows(main), /^ann not sent/)
 
   await logIn('read-token')
-  expect(await main.getByRole('button', { name: 'Send again' }).isDisabled()).toBe(true)
+  expect(await main.getByRole('button', { name: 'Send to the remaining' }).isDisabled()).toBe(true)
   await ui.follow('Commands')
-  await ui.inspect('commands', /app .* cancelled 1 failed 1 %u\/set .* finished 1 succeeded 1 %u\/set .*pumps/)
+  await ui.inspect('commands', /app .* cancelled 1 not sent 1 %u\/set .* finished 1 succeeded 1 %u\/set .*pumps/)
   expect(await rows(main).count()).toBe(3)
 })

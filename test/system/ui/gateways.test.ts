@@ -89,7 +89,10 @@ test('a silent sensor leads to its last message, which the offered stream has ke
   await submit(page.getByRole('dialog'), 'Preview', { Topic: 'zigbee2mqtt/%d/set' })
   await press(page.getByRole('dialog'), 'Send')
   await ui.follow('cellar')
-  await ui.inspect('sensor', /Its gateway hub is offline .*<img>.* zigbee2mqtt\/%d\/set the token .* waiting open/)
+  await ui.inspect(
+    'sensor',
+    /Its gateway hub is offline .*<img>.* zigbee2mqtt\/%d\/set the token .* waiting the device/,
+  )
 
   await press(page.getByRole('banner'), 'Log out')
   await submit(main, 'Log in', { Token: readFileSync(join(folder, 'read-token'), 'utf8').trim() })
@@ -135,22 +138,27 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
     'roll-out',
     /has stopped itself.* State stopped .*Succeeds if payload.ok .*"transaction":7,"ok":false/,
   )
-  await shows(ui.card('States'), '1 device answered with an error.')
-  await ui.follow('Show those that failed')
-  await shows(rows(ui.card('Recipients: failed, without the remaining')).locator('[data-label=State]'), /^answered$/)
+  await shows(ui.card('Status'), /0 succeeded .* 1 failed .* 1 not sent/)
+  await shows(ui.card('Command').locator('.badge.bad'), /^stopped 1 failed$/)
+  const failedPart = ui.card('Status').getByTitle('1 failed')
+  expect(await page.evaluate(`getComputedStyle(document.querySelector('[title="1 failed"]')).backgroundColor`)).toBe(
+    'rgb(201, 56, 44)',
+  )
+  await failedPart.click()
+  await shows(rows(ui.card('Recipients: failed')).locator('[data-label=Status]'), /^failed$/)
   await ui.act(main, 'End the alarm', 'The alarm was ended.')
 
   await press(main, 'Send to the remaining')
   await shows(dialog, 'goes to 1 device')
   await press(dialog, 'Send')
-  await shows(ui.card('Command'), /Results 1 succeeded .*== 7 Succeeds if payload.ok Stop after failures 1/)
+  await shows(ui.card('Command'), /Status 1 succeeded .*== 7 Succeeds if payload.ok Stop after failures 1/)
   expect(topics.sort()).toEqual(['zigbee2mqtt/cellar/set', 'zigbee2mqtt/door/set'])
 
   await ui.follow('Devices', 'door')
   await press(ui.card('Device'), 'Send command')
   await submit(dialog, 'Preview', { Topic: 'zigbee2mqtt/%d/set' })
   await press(dialog, 'Send')
-  await shows(ui.card('States'), 'For 1 device, only the gateway has confirmed the receipt.')
+  await shows(rows(ui.card('Recipients')), /^door unconfirmed .*only the gateway has acknowledged/)
 })
 
 test('a search says how it reads a bound, and a sensor behind a bridge links to that bridge', async () => {

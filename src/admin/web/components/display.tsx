@@ -55,9 +55,9 @@ const tones = {
   bad: 'no dead evicted full refused dropped deny denied unreachable fenced blocked failed stopped'.split(' '),
 }
 
-export function Badge({ state }: { state: string }): VNode {
+export function Badge({ state, count }: { state: string; count?: number }): VNode {
   const [tone = ''] = Object.entries(tones).find(([, states]) => states.includes(state)) ?? []
-  return <span class={`badge ${tone}`}>{words(state)}</span>
+  return <span class={`badge ${tone}`}>{count === undefined ? words(state) : `${number(count)} ${words(state)}`}</span>
 }
 
 export function Code({ text }: { text: string | undefined }): VNode {

@@ -1,7 +1,8 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ApiRoute } from '../../api/index.ts'
-import { number } from '../format.ts'
+import type { SearchReport } from '../../api/pages.ts'
+import { many, number, visible } from '../format.ts'
 import { type Pace, useAnswer } from '../polling.ts'
 import { Empty, isOnlyNode, Loaded, shown } from './display.tsx'
 
@@ -97,6 +98,7 @@ interface Page<Row> {
   readonly total?: number
   readonly isPartial?: boolean
   readonly next?: Cursor
+  readonly search?: SearchReport
 }
 
 interface ListProps<Input, Row> extends TableProps<NoInfer<Row>> {
@@ -116,9 +118,10 @@ export function PagedTable<Input extends object, Row>({ route, query, pace, ...t
   // The queue of a session is read with POST, and has positions instead of cursors.
   const start = route.method === 'POST' ? { from: cursor } : { cursor }
   const page = useAnswer(route, { ...query!, ...table.order, limit, ...start }, pace)
-  const { next, total, isPartial } = page.data ?? {}
+  const { next, total, isPartial, search } = page.data ?? {}
   return (
     <>
+      {search && <Untested {...search} />}
       <Loaded from={page}>
         {({ items }) =>
           isPartial && items.length === 0 && next !== undefined ? (
@@ -144,6 +147,22 @@ export function PagedTable<Input extends object, Row>({ route, query, pace, ...t
             Next
           </button>
         </div>
+      )}
+    </>
+  )
+}
+
+/** Says which messages may be missing from the result of a search. */
+function Untested({ unknownPublisher, unreadable, problem = '' }: SearchReport): VNode {
+  return (
+    <>
+      {unknownPublisher > 0 && (
+        <p class="notice warn">Left out: {many(unknownPublisher, 'message')} whose publisher is not known.</p>
+      )}
+      {unreadable > 0 && (
+        <p class="notice warn">
+          Left out: {many(unreadable, 'message')} that could not be tested: {visible(problem)}
+        </p>
       )}
     </>
   )

@@ -14,17 +14,19 @@ import { useLive } from '../live.tsx'
 import { useAnswer } from '../polling.ts'
 import { linkTo, type PageProps } from '../router.ts'
 
-type RecipientState = RecipientItem['state']
+type Status = RecipientItem['status']
 
-const meanings: Readonly<Record<RecipientState, string>> = {
-  answered: 'answer received',
-  acknowledged: 'receipt confirmed',
-  sent: 'not confirmed',
-  waiting: 'not sent yet',
-  expired: 'not confirmed in time',
-  refused: 'cannot be delivered',
-  cancelled: 'no longer sent',
+const meanings: Readonly<Record<Status, string>> = {
+  succeeded: 'confirmed by the device',
+  failed: 'error or no response',
+  unconfirmed: 'outcome not known',
+  delivered: 'answer outstanding',
+  sent: 'receipt not confirmed',
+  waiting: 'still to be sent',
+  'not-sent': 'never got the command',
 }
+
+const statuses = Object.keys(meanings) as readonly Status[]
 
 const commandColumns: Column<CommandItem>[] = [
   { head: 'Topic', cell: commandLink },
@@ -32,14 +34,13 @@ const commandColumns: Column<CommandItem>[] = [
   { head: 'Sender', cell: (row) => row.sender, wide: true },
   { head: 'Created', cell: (row) => time(row.created) },
   { head: 'State', cell: stateOf },
-  { head: 'Results', cell: (row) => countsText(row.results) },
+  { head: 'Status', cell: statusCounts },
   { head: 'Devices', cell: (row) => row.total, right: true, wide: true },
 ]
 
 const recipientColumns: Column<RecipientItem>[] = [
   { head: 'Device', cell: deviceLink },
-  { head: 'State', cell: (row) => row.state },
-  { head: 'Result', cell: (row) => <Badge state={row.result} /> },
+  { head: 'Status', cell: (row) => <Badge state={row.status} /> },
   { head: 'Since', cell: (row) => time(row.since) },
   { head: 'Why', cell: (row) => row.problem ?? row.detail },
 ]
@@ -53,8 +54,7 @@ const deviceColumns: Column<DeviceCommand>[] = [
   { head: 'Topic', cell: (row) => commandLink(row.command) },
   { head: 'Sender', cell: (row) => row.command.sender },
   { head: 'Created', cell: (row) => time(row.command.created) },
-  { head: 'State', cell: (row) => row.state },
-  { head: 'Result', cell: (row) => <Badge state={row.result} /> },
+  { head: 'Status', cell: (row) => <Badge state={row.status} /> },
   { head: 'Why', cell: (row) => row.problem ?? row.detail },
   answerColumn,
 ]
@@ -82,47 +82,27 @@ export function Commands(): VNode {
 
 export function Command({ query }: PageProps): VNode {
   const { id = '' } = query
-  const state = (Object.keys(meanings) as RecipientState[]).find((name) => name === query.state)
-  const result = query.result === 'failed' ? query.result : undefined
-  const withoutRemaining = result && query.withoutRemaining ? true : undefined
-  const filter = state ?? result
+  const status = statuses.find((name) => name === query.status)
   return (
     <Loaded from={useAnswer(api.commands.show, { id })}>
       {(command) => (
         <>
           <Summary command={command} />
-          <Card title="States" actions={<span class="total">{countsText(command.reasons)}</span>}>
-            <Incomplete sentences={caveatsOf(command)} />
+          <Card title="Status" actions={<span class="total">{countsText(command.reasons)}</span>}>
             <StateBar
               meanings={meanings}
-              counts={command}
-              linkOf={(state) => linkTo('command', { id, state })}
-              current={filter ?? 'all'}
+              counts={{ total: command.total, states: command.statuses }}
+              linkOf={(status) => linkTo('command', { id, status })}
+              current={status ?? 'all'}
             />
           </Card>
-          <Card
-            title={filter ? `Recipients: ${filter}${withoutRemaining ? ', without the remaining' : ''}` : 'Recipients'}
-            actions={
-              command.results.failed > 0 &&
-              !result && (
-                <a
-                  href={linkTo('command', {
-                    id,
-                    result: 'failed',
-                    withoutRemaining: command.stopped ? 'true' : undefined,
-                  })}
-                >
-                  Show those that failed
-                </a>
-              )
-            }
-          >
+          <Card title={status ? `Recipients: ${words(status)}` : 'Recipients'}>
             <PagedTable
               route={api.commands.devices}
-              query={{ id, state, result, withoutRemaining }}
+              query={{ id, status }}
               columns={command.answer ? [...recipientColumns, answerColumn] : recipientColumns}
             >
-              No recipient is in this state.
+              No recipient has this status.
             </PagedTable>
           </Card>
         </>
@@ -137,7 +117,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
   const hasAlarm = distinctAlarms(useLive().sample ?? { nodes: [] }).some(({ names }) => names?.command === id)
   const actions = (
     <>
-      {command.states.cancelled > 0 && (
+      {command.statuses['not-sent'] > 0 && (
         <SendCommand
           label="Send to the remaining"
           to={{ remainingIn: id }}
@@ -145,11 +125,11 @@ function Summary({ command }: { command: CommandItem }): VNode {
           earlier={command}
         />
       )}
-      {results.failed > 0 && (
+      {command.statuses.failed > 0 && (
         <SendCommand
           label="Send again"
           to={{ failedIn: id }}
-          whom="the devices for which this command has failed. Those with the reason 'no answer' or 'no acknowledgement' may have carried it out already"
+          whom="the devices for which this command has failed, and any to which it was not sent. Those with the reason 'no answer' or 'no acknowledgement' may have carried it out already"
           earlier={command}
         />
       )}
@@ -175,7 +155,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
   )
   const facts = {
     State: stateOf(command),
-    Results: countsText(results),
+    Status: statusCounts(command),
     Selection: command.selection,
     Topic: <Code text={command.topic} />,
     // The API leaves out the payload for the scope `read`.
@@ -200,13 +180,16 @@ function Summary({ command }: { command: CommandItem }): VNode {
   )
 }
 
-/** The bar shows these recipients in the colours of a success. */
-function caveatsOf({ reasons }: CommandItem): string[] {
-  const { 'error-answer': errors, 'gateway-acknowledged': byGateway } = reasons
-  return [
-    ...(errors ? [`${many(errors, 'device')} answered with an error.`] : []),
-    ...(byGateway ? [`For ${many(byGateway, 'device')}, only the gateway has confirmed the receipt.`] : []),
-  ]
+function statusCounts({ statuses: counts }: CommandItem): VNode {
+  return (
+    <span class="badges">
+      {statuses
+        .filter((status) => counts[status] > 0)
+        .map((status) => (
+          <Badge key={status} state={status} count={counts[status]} />
+        ))}
+    </span>
+  )
 }
 
 function commandLink({ id, topic }: CommandItem): VNode {
@@ -218,7 +201,7 @@ function stateOf({ stopped, cancelled, finished }: CommandItem): VNode {
   return <Badge state={cancelled !== null ? 'cancelled' : finished ? 'finished' : 'open'} />
 }
 
-/** Such as "480 succeeded, 5 failed". A line does not break after a number. */
+/** Such as "480 offline, 5 rate". A line does not break after a number. */
 function countsText(counts: Readonly<Partial<Record<string, number>>>): string {
   return Object.entries(counts)
     .flatMap(([name, count]) => (count ? [`${number(count)}\u00a0${words(name)}`] : []))

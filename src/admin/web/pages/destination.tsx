@@ -4,7 +4,6 @@ import type { DestinationKind } from '../../api/destination-settings.ts'
 import type {
   GroupSummary,
   SourceDetails,
-  DestinationItem,
   EarlierPart,
   PartitionSummary,
   SourceSummary,
@@ -17,9 +16,9 @@ import { Badge, Card, ClientLink, Code, Facts, Loaded } from '../components/disp
 import { Field, type Values } from '../components/form.tsx'
 import { SourceCharts } from '../components/history.tsx'
 import { LettersLink } from '../components/letters.tsx'
+import { StoredMessages } from '../components/stored-messages.tsx'
 import { type Column, PagedTable, Table } from '../components/table.tsx'
-import { atLeast, bytes, lacksMessages, many, payloadText, time, withLocalZone, filtersText } from '../format.ts'
-import { useScope } from '../login.tsx'
+import { atLeast, bytes, lacksMessages, many, offsetText, withLocalZone, filtersText } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import type { PageProps } from '../router.ts'
 
@@ -44,22 +43,10 @@ const partitionColumns: Column<Partial<PartitionSummary>>[] = [
   { head: 'Lag', cell: (row) => row.lag, right: true },
 ]
 
-function offsetText({ partition, offset }: { partition?: number | undefined; offset: number }): string {
-  return partition === undefined ? String(offset) : `${partition}:${offset}`
-}
-
 const earlierPartColumns: Column<EarlierPart>[] = [
   { head: 'Partition', cell: (row) => String(row.partition ?? 0) },
   { head: 'Node', cell: (row) => row.node },
   { head: 'Messages', cell: (row) => row.messages ?? <Badge state="unreachable" />, right: true },
-]
-
-const messageColumns: Column<DestinationItem>[] = [
-  { head: 'Offset', cell: offsetText },
-  { head: 'Time', cell: (row) => time(row.at) },
-  { head: 'Topic', cell: (row) => <Code text={row.topic} /> },
-  { head: 'Payload', cell: (row) => <Code text={payloadText(row)} /> },
-  { head: 'Size', cell: (row) => bytes(row.bytes), right: true },
 ]
 
 const origins = { configuration: 'the configuration file', api: 'an operator', client: 'a client' }
@@ -68,7 +55,6 @@ const origins = { configuration: 'the configuration file', api: 'an operator', c
 export function DestinationPage({ kind, query: { name = '' } }: PageProps & { kind: DestinationKind }): VNode {
   const routes = api[`${kind}s`]
   const address = `$${kind}/${name}`
-  const payload = useScope('inspect')
   return (
     <Loaded from={useAnswer(routes.show, { name })}>
       {(destination) => (
@@ -112,11 +98,7 @@ export function DestinationPage({ kind, query: { name = '' } }: PageProps & { ki
               No consumers. Subscribe to <Code text={address} />.
             </Table>
           </Card>
-          <Card title="Messages">
-            <PagedTable route={routes.peek} query={{ name, payload, newest: true }} columns={messageColumns}>
-              No messages. Publish to <Code text={destination.filter ?? address} />.
-            </PagedTable>
-          </Card>
+          <StoredMessages kind={kind} name={name} topic={destination.filter ?? address} />
         </>
       )}
     </Loaded>

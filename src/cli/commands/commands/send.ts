@@ -20,7 +20,7 @@ import {
   warnOfBounds,
   withChoiceFlags,
 } from '../devices/filter.ts'
-import { progressText, reasonLines, statesText } from './text.ts'
+import { progressText, reasonLines, statusText } from './text.ts'
 
 interface SendFlags extends FilterFlags, PayloadFlags {
   readonly all?: true
@@ -58,7 +58,7 @@ export function sendCommand(io: Io): Command {
     .argument('[devices...]', 'ids of devices')
     .optionsGroup('Devices:')
   filterFlags(command)
-    .option('--failed-in <id>', 'only the devices for which this command has failed')
+    .option('--failed-in <id>', 'only the devices for which this command has failed, or to which it was not sent')
     .option('--remaining-in <id>', 'only the devices to which this command was not sent before it ended')
     .option('--all', 'all devices')
     .optionsGroup('Command:')
@@ -237,7 +237,7 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   const answer = devices[0]?.answer
   if (flags.json) printJson(io, { ...command, devices })
   else if (answer) printAnswer(answer, io)
-  else io.stdout.write(`${statesText(command)}\n`)
+  else io.stdout.write(`${statusText(command)}\n`)
   warnOfGaps(command, io)
   if (results.succeeded === total) {
     if (command.isMissingDevices)
@@ -266,8 +266,18 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
       `the delivery to ${plural(results.unconfirmed, 'device')} is not confirmed: a QoS 0 subscriber cannot acknowledge ` +
         'a command; subscribe with QoS 1, or use --answer-topic',
     )
-  const list = `${io.invocation} commands show ${id} --result failed`
-  throw new CliError(Exit.failure, `the command has failed for ${plural(results.failed, 'device')}: see ${list}`)
+  throw new CliError(Exit.failure, failureText(command, `${io.invocation} commands show ${id}`))
+}
+
+/** @param show the command line that shows the command */
+function failureText({ statuses, results }: CommandItem, show: string): string {
+  // A broker of 0.7.0 does not count the devices that never got the command separately.
+  if (!(statuses as object | undefined))
+    return `the command has failed for ${plural(results.failed, 'device')}: see ${show} --result failed`
+  const { failed, 'not-sent': notSent } = statuses
+  if (failed === 0) return `the command was not sent to ${plural(notSent, 'device')}: see ${show} --status not-sent`
+  const others = notSent > 0 ? `, and was not sent to ${countText(notSent)}` : ''
+  return `the command has failed for ${plural(failed, 'device')}${others}: see ${show} --status failed`
 }
 
 /** A pipe gets the bytes as they are, and a line feed after a text. */

@@ -10,26 +10,44 @@ import { countText, plural } from '../../support/text.ts'
 
 // How `godwit commands` shows commands and their recipients.
 
-export const commandColumns: readonly Column<CommandItem>[] = [
-  'id',
-  'created',
-  { head: 'STATE', plain: stateOf },
-  numbers('DEVICES', ({ total }) => total),
-  ...recipientResults.map((result) => numbers(result.toUpperCase(), ({ results }: CommandItem) => results[result])),
-  shortened('TOPIC', ({ topic }) => topic),
-  shortened('TO', ({ selection }) => selection),
-]
+/** A terminal shows the status in place of the states and results. Scripts rely on the order of the columns of 0.7.0. */
+export function commandColumns(isForScreen: boolean): readonly Column<CommandItem>[] {
+  const status: Column<CommandItem> = { head: 'STATUS', plain: statusText }
+  const results = recipientResults.map((result) =>
+    numbers(result.toUpperCase(), ({ results }: CommandItem) => results[result]),
+  )
+  return [
+    'id',
+    'created',
+    { head: 'STATE', plain: stateOf },
+    numbers('DEVICES', ({ total }) => total),
+    ...(isForScreen ? [status] : results),
+    shortened('TOPIC', ({ topic }) => topic),
+    shortened('TO', ({ selection }) => selection),
+    ...(isForScreen ? [] : [status]),
+  ]
+}
 
-export const recipientColumns: readonly Column<RecipientItem>[] = [
-  shortened('DEVICE', ({ id }) => id),
-  'state',
-  'result',
-  'since',
-  { head: 'WHY', plain: ({ problem, detail }) => problem ?? detail ?? '-' },
-  shortened('USER', ({ user }) => user),
-  { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
-  shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),
-]
+/** See `commandColumns`. */
+export function recipientColumns(isForScreen: boolean): readonly Column<RecipientItem>[] {
+  // A broker of 0.7.0 sends no status.
+  const plain = ({ state, status }: { state: string; status?: string }): string => status ?? state
+  const status: Column<RecipientItem> = { head: 'STATUS', plain, shown: (row) => wordsOf(plain(row)) }
+  return [
+    shortened('DEVICE', ({ id }) => id),
+    ...(isForScreen ? [status] : (['state', 'result'] as const)),
+    'since',
+    { head: 'WHY', plain: ({ problem, detail }) => problem ?? detail ?? '-' },
+    shortened('USER', ({ user }) => user),
+    { head: 'TENANT', plain: ({ tenant }) => tenant ?? '-' },
+    shortened('ANSWER', ({ answer }) => answer && payloadText(answer)),
+    ...(isForScreen ? [] : [status]),
+  ]
+}
+
+function wordsOf(status: string): string {
+  return status.replace('-', ' ')
+}
 
 function stateOf({ cancelled, stopped, finished }: CommandItem): string {
   if (stopped) return 'stopped'
@@ -45,13 +63,16 @@ const shownPayloadChars = 200
 
 type FieldRow = readonly [field: string, value: string]
 
-export function detailRows(command: CommandItem): readonly FieldRow[] {
+/** Scripts also get a row for each state. */
+export function detailRows(command: CommandItem, isForScreen: boolean): readonly FieldRow[] {
   const { answerTopic, devicesPerMinute, states } = command
+  const countedStates = isForScreen ? [] : recipientStates.filter((state) => states[state] > 0)
   const payload = payloadText(command)
   const isLong = payload !== undefined && payload.length > shownPayloadChars
   const fields: readonly (readonly [string, string | undefined])[] = [
     ['command', command.id],
     ['state', stateOf(command)],
+    ['status', statusText(command)],
     ['to', command.selection],
     // A broker of 0.6.0 does not send this field.
     ...((command as Partial<CommandItem>).incomplete ?? []).map((sentence) => ['incomplete', sentence] as const),
@@ -66,18 +87,18 @@ export function detailRows(command: CommandItem): readonly FieldRow[] {
     ['expires', command.expires],
     ['cancelled at', command.cancelled ?? undefined],
     ['devices', String(command.total)],
-    ...recipientStates.filter((state) => states[state] > 0).map((state) => [state, String(states[state])] as const),
+    ...countedStates.map((state) => [state, String(states[state])] as const),
     ...reasonLines(command).map((line) => ['reason', line] as const),
   ]
   return fields.filter((field): field is FieldRow => field[1] !== undefined)
 }
 
-/** `480 acknowledged, 15 waiting, 5 expired`: the most frequent state first. */
-export function statesText({ states }: CommandItem): string {
-  return recipientStates
-    .filter((state) => states[state] > 0)
-    .sort((a, b) => states[b] - states[a])
-    .map((state) => `${countText(states[state])} ${state}`)
+/** `480 succeeded, 15 waiting, 5 not sent`: the most frequent status first. A broker of 0.7.0 counts only states. */
+export function statusText({ statuses, states }: CommandItem): string {
+  return Object.entries((statuses as Record<string, number> | undefined) ?? states)
+    .filter(([, count]) => count > 0)
+    .sort(([, a], [, b]) => b - a)
+    .map(([status, count]) => `${countText(count)} ${wordsOf(status)}`)
     .join(', ')
 }
 
@@ -91,10 +112,10 @@ export function reasonLines({ reasons }: CommandItem): string[] {
 
 const barWidth = 20
 
-/** `[##########----------] 250 of 500: 250 acknowledged, 250 waiting`. */
+/** `[##########----------] 250 of 500: 250 succeeded, 250 waiting`. */
 export function progressText(command: CommandItem): string {
   const { total, results } = command
   const ended = total - results.open
   const bar = '#'.repeat(Math.floor((barWidth * ended) / total)).padEnd(barWidth, '-')
-  return `[${bar}] ${countText(ended)} of ${countText(total)}: ${statesText(command)}`
+  return `[${bar}] ${countText(ended)} of ${countText(total)}: ${statusText(command)}`
 }
