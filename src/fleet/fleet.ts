@@ -138,7 +138,8 @@ export class Fleet implements ClientObserver, Feature {
 
   published(from: Peer | undefined, message: Message): void {
     if (this.devices.readsMessages) this.devices.published(from, message)
-    if (this.delivery.isActive) this.delivery.published(from, message)
+    if (this.delivery.isActive || (this.devices.readsMessages && this.commands.hasOpenOrLate))
+      this.delivery.published(from, message)
   }
 
   commandMsOf(message: Message): number {

@@ -8,7 +8,7 @@ import type { Command } from './command.ts'
 import { failureLimitOf } from './drafts.ts'
 import { IdOrder } from './id-order.ts'
 import { OpenIndex } from './open-index.ts'
-import { answerWaitMs, chunkSize, type Circumstances, outcomeChars } from './outcomes.ts'
+import { chunkSize, type Circumstances, lastAnswerMs, outcomeChars } from './outcomes.ts'
 import { NameLookup } from './recipient-names.ts'
 import {
   cancelledHeader,
@@ -191,7 +191,7 @@ export class CommandCatalog {
     if (left > size) return true
     this.#setPhase(stored, 'finished')
     this.review(stored)
-    if (stored.phase === 'open') this.#context.opened(stored)
+    if (stored.phase === 'open' || stored.indexed > 0) this.#context.opened(stored)
     return true
   }
 
@@ -351,8 +351,8 @@ export class CommandCatalog {
 }
 
 /** When a settled command leaves the index, because no late answer is expected any more; after that, when it is forgotten. */
-function nextStepMs({ changedMs, indexed }: StoredCommand): number {
-  return changedMs + (indexed > 0 ? answerWaitMs : keptMs)
+function nextStepMs({ header, changedMs, indexed }: StoredCommand): number {
+  return Math.min(changedMs + keptMs, indexed > 0 ? lastAnswerMs(header!) : Infinity)
 }
 
 function byId(one: StoredCommand, other: StoredCommand): number {

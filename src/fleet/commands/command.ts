@@ -153,9 +153,11 @@ export interface CommandList {
 export interface OpenRecipients {
   /** Whether any recipient is open. A field, because each connect and subscription reads it. */
   readonly hasOpen: boolean
+  /** False: `openFor` and `lateFor` find nothing. */
+  readonly hasOpenOrLate: boolean
   /** The open recipients of a connection, the oldest command first. @param isWanted selects by the topic with its placeholders */
   openFor(keys: DeviceKeys, isWanted?: (topic: string) => boolean): readonly Recipient[]
-  /** The recipients of a connection that have just ended without their answer, which may still come. */
+  /** The recipients of a connection that have ended without their answer, which may still come. */
   lateFor(keys: DeviceKeys): readonly Recipient[]
   /** Whether `openFor` has this recipient. */
   isOpenFor(recipient: Recipient, keys: DeviceKeys): boolean
@@ -168,6 +170,6 @@ export interface OpenRecipients {
   /** Writes the new states in the next turn, and not with the next batch. */
   writeSoon(): void
   answered(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void
-  /** Calls the listener when `openFor` has all recipients of a new command, also one from another node or from the store. */
+  /** Calls the listener when `openFor` or `lateFor` has all recipients of a new command, also one from another node or from the store. */
   onOpened(listener: (command: Command) => void): void
 }

@@ -363,23 +363,35 @@ export class Commands implements CommandList, OpenRecipients {
 
   // ── `OpenRecipients` ───────────────────────────────────────────────────────────────────────────────────────────
 
+  get hasOpenOrLate(): boolean {
+    return this.#catalog.index.size > 0
+  }
+
   openFor(keys: DeviceKeys, isWanted?: (topic: string) => boolean): readonly Recipient[] {
     return this.#find(keys, isWanted).filter((recipient) => this.isOpenFor(recipient, keys))
   }
 
   lateFor(keys: DeviceKeys): readonly Recipient[] {
     const wallMs = this.#parts.clock.wall()
-    return this.#find(keys).filter((one) => one.command.expectsAnswer && isLate(this.progressOf(one), wallMs))
+    return this.#find(keys).filter(
+      (one) =>
+        one.command.expectsAnswer && isLate(this.progressOf(one), one.command, wallMs) && !this.#hasLostUser(one),
+    )
   }
 
   isOpenFor(recipient: Recipient, keys: DeviceKeys): boolean {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || this.#progressAt(chunk, offset).result !== 'open') return false
-    const stored = chunk.names.at(offset)
-    if (!isNamed(stored, keys)) return false
-    if (stored.account === '' || !this.#parts.accounts.hasEnded(stored.name.user, stored.account)) return true
+    if (!isNamed(chunk.names.at(offset), keys)) return false
+    if (!this.#hasLostUser(recipient)) return true
     this.advance(recipient, 'refused', 'user-deleted')
     return false
+  }
+
+  #hasLostUser(recipient: Recipient): boolean {
+    const [chunk, offset] = this.#placeOf(recipient)
+    const { name, account } = chunk!.names.at(offset)
+    return account !== '' && this.#parts.accounts.hasEnded(name.user, account)
   }
 
   /** The recipients in the index, the oldest command first. Within a command, that of `key` comes first. */

@@ -15,7 +15,7 @@ export const chunkSize = 256
 export const timeChars = 9
 export const outcomeChars = 14
 export const noWitness = '---'
-/** How long a question waits for the answer to an earlier one, and how long an answer may follow the end of its command. */
+/** How long a question waits for the answer to an earlier one, and how long an answer may follow the expiry of its command. */
 export const answerWaitMs = 60_000
 const markBits: Record<keyof Marks, number> = { isContested: 1, isOvertaken: 2 }
 const reasonAt = 1 + timeChars
@@ -160,9 +160,14 @@ export function isUnanswered(outcome: string): boolean {
   return mayBeAnswered(reasonOf(outcome), (markBitsOf(outcome) & markBits.isOvertaken) !== 0)
 }
 
-/** Whether a recipient has ended so recently that its answer is still expected. */
-export function isLate({ result, reason, isOvertaken, atMs }: Progress, wallMs: number): boolean {
-  return result === 'failed' && mayBeAnswered(reason, isOvertaken) && wallMs < atMs + answerWaitMs
+/** The Unix time after which no answer counts. A cancellation does not change it, because a device may be restarting. */
+export function lastAnswerMs({ expiresMs }: Command): number {
+  return expiresMs + answerWaitMs
+}
+
+/** Whether a recipient has ended without its answer, which can still count. */
+export function isLate({ result, reason, isOvertaken }: Progress, command: Command, wallMs: number): boolean {
+  return result === 'failed' && mayBeAnswered(reason, isOvertaken) && wallMs < lastAnswerMs(command)
 }
 
 function mayBeAnswered(reason: RecipientReason | undefined, isOvertaken: boolean): boolean {

@@ -24,7 +24,7 @@ export const recipientReasons = {
   'qos-0': 'the device has subscribed with QoS 0, so it cannot acknowledge the command',
   'no-acknowledgement': 'the command was sent, but the device has not acknowledged it',
   'no-answer': 'the device has acknowledged the command, but has not answered in time',
-  'ambiguous-answer': 'the answer may belong to another command with the same answer topic',
+  'ambiguous-answer': 'the answer may be older than the command, or belong to another command',
   'error-answer': 'the answer does not meet the condition for a success',
   'gateway-acknowledged': 'only the gateway has acknowledged the command, so the device may not have got it',
   'nameless-client':
@@ -45,7 +45,7 @@ export type RecipientReason = keyof typeof recipientReasons
 /**
  *   open          the state can still advance
  *   succeeded     the device has acknowledged the command; or has answered it, if the command expects an answer
- *   unconfirmed   the command was sent with QoS 0 or to a gateway, and expects no answer; or its answer may belong to another command;
+ *   unconfirmed   the command was sent with QoS 0 or to a gateway, and expects no answer; or its answer is ambiguous;
  *                 or a selection has reached a nameless client
  *   failed        all other endings
  */

@@ -8,7 +8,6 @@ import { recordOf } from '../conditions.ts'
 import { type Correlation, correlationOf, reservedAnswerTopic } from './command-message.ts'
 import type { AwaitedAnswers, DeviceSender, SenderConnection, SenderOwner, SenderParts } from './device-sender.ts'
 import { FilterIndex } from './filter-index.ts'
-import { IdleDevices } from './idle-devices.ts'
 import type { Answer } from './questions.ts'
 
 /**
@@ -20,7 +19,8 @@ export class ClientSenders implements SenderConnection, Borrower {
   readonly senders = new Map<string | undefined, DeviceSender>()
   /** Devices that get their sender when the connection has space, which saves memory. */
   readonly deferred = new Set<string>()
-  readonly idle = new IdleDevices()
+  /** Devices that have no sender while they cannot get their commands, with the ids of those. */
+  readonly idle = new Map<string, readonly string[]>()
   readonly byPacketId = new Map<number, DeviceSender>()
   readonly busy = new Set<DeviceSender>()
   readonly awaited = new FilterIndex<AwaitedAnswers>()
@@ -43,7 +43,7 @@ export class ClientSenders implements SenderConnection, Borrower {
   }
 
   get isEmpty(): boolean {
-    return this.senders.size + this.deferred.size + this.idle.states.size === 0
+    return this.senders.size + this.deferred.size + this.idle.size === 0
   }
 
   holds(packetId: number): boolean {
@@ -61,11 +61,9 @@ export class ClientSenders implements SenderConnection, Borrower {
   published(message: Message): void {
     const topic = message.topic.shown
     const isReserved = topic === reservedAnswerTopic
-    for (const deviceId of this.idle.byFilter.find(topic)) this.#owner.activate(this.client, deviceId)
     let matching = this.awaited.find(topic)
     if (matching.length === 0 && !isReserved) return
     const correlation = correlationOf(message)
-    if (isReserved && correlation?.deviceId !== undefined) this.#owner.activate(this.client, correlation.deviceId)
     if (isReserved) matching = this.senders.get(correlation?.deviceId)?.awaitedOn(topic) ?? []
     matching = matching.filter(
       ({ sender }) => sender.deviceId === undefined || !this.#parts.devices.isStale(this.client, message),
@@ -102,7 +100,7 @@ export class ClientSenders implements SenderConnection, Borrower {
     claims.sort((one, other) => (one.taker.command.id < other.taker.command.id ? 1 : -1))
     const selective = claims.filter(({ taker }) => taker.command.answerIf !== undefined)
     const [latest, ...rivals] = selective.length > 0 ? selective : claims
-    latest?.sender.answer(latest.taker, this.#answerTo(latest.taker.command, record, rivals.length > 0), record.message)
+    latest?.sender.answer(latest.taker, this.#answerTo(latest.taker.command, record, rivals.length > 0))
     for (const { taker } of rivals) this.#parts.commands.mark(taker, 'isContested')
   }
 

@@ -1,5 +1,5 @@
 import type { BrokerServices } from '../../../peers/broker-services.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient, type Peer } from '../../../peers/connections/peer.ts'
 import type { DeviceName } from '../../devices/device.ts'
 import type { Devices } from '../../devices/devices.ts'
@@ -16,10 +16,10 @@ import { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
 import { isUnreachable } from './backlog.ts'
 import { ClientSenders } from './client-senders.ts'
+import { correlationOf, reservedAnswerTopic } from './command-message.ts'
 import { DeviceSender, type SenderOwner, type SenderParts } from './device-sender.ts'
 import { GatewayCommands } from './gateway-commands.ts'
 import { CommandHistory } from './history.ts'
-import type { IdleState } from './idle-devices.ts'
 import { NewerMessages } from './newer-messages.ts'
 import { Turns } from './turns.ts'
 
@@ -109,6 +109,7 @@ export class CommandDelivery implements SenderOwner {
 
   /** A message of a peer is accepted, and may be an answer. */
   published(peer: Peer | undefined, message: Message): void {
+    if (peer && isMqttClient(peer)) this.#expectAnswer(peer, message)
     this.#clients.get(peer)?.published(message)
   }
 
@@ -184,17 +185,25 @@ export class CommandDelivery implements SenderOwner {
     if (known) this.runSoon(known)
   }
 
-  release(client: Client, sender: DeviceSender, idle?: IdleState): void {
+  release(client: Client, sender: DeviceSender, idleIds?: readonly string[]): void {
     const known = this.#clients.get(client)
     if (known === undefined) return
     known.senders.delete(sender.deviceId)
     sender.end()
-    if (idle) known.idle.add(sender.deviceId!, idle)
+    if (idleIds) known.idle.set(sender.deviceId!, idleIds)
     if (known.isEmpty) this.#end(client)
   }
 
-  activate(client: Client, deviceId: string): void {
-    if (this.#clients.get(client)?.idle.states.has(deviceId)) this.#senderFor(client, deviceId)?.due()
+  /** Gives a sender to each device behind the client that may be answering. */
+  #expectAnswer(client: Client, message: Message): void {
+    const { commands } = this.#parts
+    const topic = message.topic.shown
+    if (topic === reservedAnswerTopic) return this.#senderFor(client, correlationOf(message)?.deviceId)?.due()
+    for (const id of this.#ofGateways.answerTopics.devicesOn(topic, client)) {
+      const keys = { topicKey: deviceKey(nameBehind(client.session!, id)) }
+      const wasSent = commands.openFor(keys).some((recipient) => commands.progressOf(recipient).state !== 'waiting')
+      if (wasSent || commands.lateFor(keys).length > 0) this.#senderFor(client, id)?.due()
+    }
   }
 
   #end(client: Client): void {
@@ -208,16 +217,16 @@ export class CommandDelivery implements SenderOwner {
     return this.#clients.get(peer)?.senders.get(undefined)
   }
 
-  /** Undefined: there is no open command. @param deviceId of a device behind the client */
+  /** Undefined: no command is open or can get a late answer. @param deviceId of a device behind the client */
   #senderFor(client: Client, deviceId?: string): DeviceSender | undefined {
     const { commands } = this.#parts
     const known = this.#clients.get(client)?.senders.get(deviceId)
     if (known !== undefined || client.state !== 'connected') return known
-    const wasIdle = deviceId !== undefined && this.#clients.get(client)?.idle.delete(deviceId) === true
-    if (!commands.hasOpen && !wasIdle) return undefined
+    if (deviceId !== undefined) this.#clients.get(client)?.idle.delete(deviceId)
+    if (!commands.hasOpenOrLate) return undefined
     const keys = this.keysOf(client, deviceId)
     const open = commands.openFor(keys)
-    if (open.length === 0 && !wasIdle) return undefined
+    if (open.length === 0 && commands.lateFor(keys).length === 0) return undefined
     const connection = this.#sendersOf(client)
     const sender = new DeviceSender(connection, deviceId, this.#parts, this)
     connection.senders.set(deviceId, sender)
@@ -243,7 +252,7 @@ export class CommandDelivery implements SenderOwner {
 
   #keysChanged(client: Client): void {
     this.#ownSender(client)?.due()
-    if (this.#parts.commands.hasOpen) this.runSoon(client)
+    if (this.#parts.commands.hasOpenOrLate) this.runSoon(client)
     this.#clientsChanged()
   }
 
@@ -300,11 +309,13 @@ export class CommandDelivery implements SenderOwner {
     const client = devices.gatewayOf(name)
     if (client?.state !== 'connected') return this.#noteOffline(recipient)
     const sender = this.#clients.get(client)?.senders.get(name.id)
-    if (sender?.knows(recipient) ?? this.#clients.get(client)?.idle.knows(name.id, recipient.command)) return
+    if (sender?.knows(recipient) ?? this.#clients.get(client)?.idle.get(name.id)?.includes(recipient.command.id)) return
+    const progress = commands.progressOf(recipient)
+    if (!sender && (progress.result !== 'open' || isDelivered(progress))) return
     if (sender) {
       checkClient(client, () => sender.add(recipient))
       this.runSoon(sender)
-    } else if (commands.progressOf(recipient).state !== 'waiting') this.#senderFor(client, name.id)?.due()
+    } else if (progress.state !== 'waiting') this.#senderFor(client, name.id)?.due()
     else {
       commands.advance(recipient, 'waiting', 'busy')
       this.#sendersOf(client).deferred.add(name.id)
@@ -327,7 +338,7 @@ export class CommandDelivery implements SenderOwner {
     const { client, senders, deferred, busy } = known
     if (this.#clients.get(client) !== known) return
     if (known.needsReview) for (const sender of senders.values()) sender.due()
-    if (known.needsReview) for (const deviceId of known.idle.states.keys()) deferred.add(deviceId)
+    if (known.needsReview) for (const deviceId of known.idle.keys()) deferred.add(deviceId)
     known.needsReview = false
     if (busy.size > 0) return known.wake()
     const [deviceId] = deferred

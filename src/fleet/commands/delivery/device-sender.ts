@@ -2,7 +2,6 @@ import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
-import { isCopyOf } from '../../../routing/bridge-id.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Session } from '../../../sessions/session.ts'
@@ -18,12 +17,11 @@ import { Backlog, isUnreachable } from './backlog.ts'
 import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
 import type { FilterIndex } from './filter-index.ts'
 import type { CommandHistory } from './history.ts'
-import type { IdleState } from './idle-devices.ts'
 import type { NewerMessages } from './newer-messages.ts'
 import { type Answer, Questions } from './questions.ts'
 import type { Turns } from './turns.ts'
 
-/** A device makes its subscriptions and reports its state in this time after CONNACK. */
+/** A device makes its subscriptions in this time after CONNACK. */
 const startMs = 5000
 /** A message waits at most this long for a command that itself waits for an answer, or for the decision on its turn. */
 const holdMs = 5000
@@ -53,10 +51,8 @@ export interface SenderOwner {
   runSoon(sender: DeviceSender): void
   /** Lets the senders that wait for space on the connection proceed in later slices. */
   continueSoon(client: Client): void
-  /** The sender has nothing left to do, or is idle. */
-  release(client: Client, sender: DeviceSender, idle?: IdleState): void
-  /** Gives an idle device its sender again. */
-  activate(client: Client, deviceId: string): void
+  /** The sender has nothing left to do, or is idle. @param idleIds the commands of an idle device */
+  release(client: Client, sender: DeviceSender, idleIds?: readonly string[]): void
 }
 
 /** What the senders of one connection share. Each keeps its own entries up to date. */
@@ -82,13 +78,12 @@ export interface AwaitedAnswers {
   readonly questions: Questions
 }
 
-/** A copy that awaits PUBACK. Times are monotonic. */
+/** A copy that awaits PUBACK. */
 interface InFlight {
   readonly recipient: Recipient
   readonly history: CommandHistory
-  readonly sentMs: number
-  /** The last message on the answer topic, which the device may have published before it got the command. */
-  early?: { readonly answer: Answer; readonly retainedMs?: number }
+  /** The last message that `mayBeOlder`. It must not end the command before PUBACK, because the device may still need a repeat. */
+  unproven?: Answer
 }
 
 /** The message at which the queue of the session has stopped. */
@@ -218,8 +213,8 @@ export class DeviceSender implements Timed {
   acknowledged(packetId: number, reason: number): void {
     const copy = this.#inFlight.get(packetId)
     if (copy === undefined) return
-    const { commands, clock } = this.#parts
-    const { recipient, history, sentMs, early } = copy
+    const { commands } = this.#parts
+    const { recipient, history, unproven } = copy
     this.#inFlight.delete(packetId)
     this.#connection.byPacketId.delete(packetId)
     history.acknowledged(recipient.index)
@@ -230,13 +225,9 @@ export class DeviceSender implements Timed {
       commands.advance(recipient, 'refused', 'refused-by-device')
       return this.#resumeAfter(recipient)
     }
+    if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
     commands.advance(recipient, 'acknowledged', this.deviceId === undefined ? undefined : 'gateway-acknowledged')
-    if (early === undefined) return
-    const { answer, retainedMs } = early
-    // An answer comes just before PUBACK, whereas a state that has crossed the command comes just after that was sent.
-    if (retainedMs !== undefined && retainedMs - sentMs < clock.now() - retainedMs) return
-    this.#questionsOf(recipient)!.answer(recipient, answer)
-    this.#resumeAfter(recipient)
+    if (unproven) this.#resumeAfter(recipient)
   }
 
   isInFlight(recipient: Recipient): boolean {
@@ -247,15 +238,11 @@ export class DeviceSender implements Timed {
     return [...this.#awaited.values()].filter((awaited) => awaited.filter === filter)
   }
 
-  /** Takes an answer without correlation data. A client that connects may first send messages from before the command. */
-  answer(taker: Recipient, answer: Answer, message: Message): void {
-    const { clock } = this.#parts
-    const predatesConnection = taker.command.createdMs < this.#connection.connectedMs
-    if (predatesConnection && this.#client.bridge) return this.#answerAfterOutage(taker, answer, message)
-    const copy = taker.command.answerIf === undefined ? this.#copyOf(taker) : undefined
-    if (copy && message.retain && copy.sentMs < this.#startEndMs) copy.early = { answer, retainedMs: clock.now() }
-    else if (copy && predatesConnection) copy.early = { answer }
-    else this.#questionsOf(taker)!.answer(taker, answer)
+  /** Takes an answer without correlation data. */
+  answer(taker: Recipient, answer: Answer): void {
+    const [questions, copy] = [this.#questionsOf(taker)!, this.#copyOf(taker)]
+    if (copy && questions.mayBeOlder(taker)) copy.unproven = answer
+    else questions.answer(taker, answer)
   }
 
   /** Gives the next of these questions its turn. */
@@ -269,19 +256,6 @@ export class DeviceSender implements Timed {
     this.#hasEnded = true
     this.#parts.wheel.cancel(this)
     for (const packetId of this.#inFlight.keys()) this.#connection.outbox.puback(packetId, 0)
-  }
-
-  /** A Mosquitto bridge that returns sends its backlog, and several copies of each retained message. */
-  #answerAfterOutage(taker: Recipient, answer: Answer, message: Message): void {
-    // It acknowledges a command before the device can answer.
-    if (this.isInFlight(taker)) return
-    const { commands, retained } = this.#parts
-    const questions = this.#questionsOf(taker)!
-    const known = message.retain ? retained.peek(message.topic.name) : undefined
-    if (known === undefined || !isCopyOf(known, message)) return questions.answer(taker, answer)
-    // All copies follow a command of an earlier connection, and must not take the place of its answer.
-    if (commands.progressOf(taker).atMs < this.#connection.connectedMs) return
-    questions.answer(taker, { ...answer, isError: false, isDoubtful: true })
   }
 
   #take(recipient: Recipient): void {
@@ -314,7 +288,7 @@ export class DeviceSender implements Timed {
     const key = command.answerIf === undefined ? filter : `${filter}\0${command.answerIf}`
     const known = this.#awaited.get(key)
     if (known) return known
-    const questions = new Questions(this.#parts.commands, this.#parts.clock)
+    const questions = new Questions(this.#parts.commands, this.#parts.clock, this.#connection)
     const awaited = { sender: this, key, filter, example: command, questions }
     this.#awaited.set(key, awaited)
     if (filter !== reservedAnswerTopic) this.#connection.awaited.add(filter, awaited)
@@ -400,11 +374,9 @@ export class DeviceSender implements Timed {
     // Loading many commands again would cost more than their sender does.
     if (this.#inFlight.size > 0 || this.#known.size > leastAdded || this.#backlog.needsSender) return
     const awaited = [...this.#awaited.values()]
-    if (awaited.some(({ questions }) => questions.hasRepeats)) return
-    const filters = new Set(awaited.map(({ filter }) => filter))
-    filters.delete(reservedAnswerTopic)
+    if (awaited.some(({ questions }) => questions.mayGetSecondAnswer)) return
     for (const one of awaited) this.#forget(one)
-    this.#owner.release(this.#client, this, { commandIds: [...this.#known], answerFilters: [...filters] })
+    this.#owner.release(this.#client, this, this.#backlog.isEmpty ? undefined : [...this.#known])
   }
 
   #review(): void {
@@ -511,7 +483,7 @@ export class DeviceSender implements Timed {
   }
 
   #send(recipient: Recipient, history: CommandHistory, message: Message, delivery: Delivery<Session>): void {
-    const { commands, clock, ledger, packetTrace } = this.#parts
+    const { commands, ledger, packetTrace } = this.#parts
     const session = this.#session
     const qos = delivery.qos === 0 ? 0 : 1
     const endTrace = packetTrace.active ? packetTrace.beginCopy(session, message, qos, 'command') : undefined
@@ -523,7 +495,7 @@ export class DeviceSender implements Timed {
       ledger.delivered++
     } else {
       const packetId = session.sendLent(this.#connection.outbox, message, 1, delivery)
-      this.#inFlight.set(packetId, { recipient, history, sentMs: clock.now() })
+      this.#inFlight.set(packetId, { recipient, history })
       this.#connection.byPacketId.set(packetId, this)
     }
     endTrace?.()

@@ -1,14 +1,14 @@
 import type { Clock } from '../../../base/host.ts'
 import type { Steps } from '../../../base/util/steps.ts'
 import type { Command, CommandList, OpenRecipients, Recipient, RecipientName } from '../command.ts'
-import { answerWaitMs } from '../outcomes.ts'
 import { deviceIn, namesDevice } from '../topic-template.ts'
+import { AnswerTopics } from './answer-topics.ts'
 
 /** The pause after a round grows with its size, so that rounds take a small part of the time. */
-const pause = { msPerRecipient: 0.2, idleMs: 5000 } as const
+const pause = { msPerRecipient: 0.2, idleMs: 5000, cleanUpMs: 60_000 } as const
 
 interface GatewayCommandParts {
-  readonly clock: Pick<Clock, 'now'>
+  readonly clock: Pick<Clock, 'now' | 'wall'>
   readonly commands: Pick<OpenRecipients, 'nameOf'> & Pick<CommandList, 'visit' | 'whenFinished'>
 }
 
@@ -17,6 +17,7 @@ interface GatewayCommandParts {
  * other nodes come late. So the open recipients are offered to their gateways again in rounds.
  */
 export class GatewayCommands {
+  readonly answerTopics = new AnswerTopics()
   readonly #parts: GatewayCommandParts
   readonly #offer: (name: RecipientName, recipient: Recipient) => void
   // By their topic: those with placeholders, and the others.
@@ -24,8 +25,7 @@ export class GatewayCommands {
   readonly #byTopic = new Map<string, Set<Command>>()
   #round: Steps<void> | undefined = undefined
   #pauseEndMs = 0
-  /** When a command has last finished, and when the idle devices are next looked at. */
-  #finishedMs = -Infinity
+  /** When the idle devices are next looked at, because a command has finished. */
   #cleanUpMs = Infinity
   #haveClientsChanged = false
 
@@ -46,19 +46,20 @@ export class GatewayCommands {
     const groups = command.topic.includes('%') ? this.#byTemplate : this.#byTopic
     const group = groups.get(command.topic) ?? new Set()
     groups.set(command.topic, group.add(command))
+    this.answerTopics.add(command, this.#parts.commands.nameOf({ command, index: 0 })?.id)
     this.#parts.commands.whenFinished(command, () => {
       group.delete(command)
-      this.#finishedMs = this.#parts.clock.now()
-      this.#cleanUpMs = Math.min(this.#cleanUpMs, this.#finishedMs + answerWaitMs)
+      this.#cleanUpMs = Math.min(this.#cleanUpMs, this.#parts.clock.now() + pause.cleanUpMs)
       if (group.size === 0) groups.delete(command.topic)
     })
   }
 
-  /** True once after the time for late answers to a command, and at most once in that time. */
+  /** True once after a command has finished, and at most once a minute. */
   takeCleanUp(): boolean {
-    const nowMs = this.#parts.clock.now()
-    if (nowMs <= this.#cleanUpMs) return false
-    this.#cleanUpMs = nowMs > this.#finishedMs + answerWaitMs ? Infinity : nowMs + answerWaitMs
+    const { clock } = this.#parts
+    if (clock.now() <= this.#cleanUpMs) return false
+    this.#cleanUpMs = Infinity
+    this.answerTopics.forgetExpired(clock.wall())
     return true
   }
 

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/host.ts'
+import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import type { OpenRecipients, Progress, Recipient } from '../command.ts'
 import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
 
@@ -7,8 +8,13 @@ export interface Answer {
   readonly payload: Uint8Array
   /** It does not meet `succeedsIf`. */
   readonly isError: boolean
-  /** A command with another answer topic or another `answerIf` would have taken it too, or it may be an old copy. */
+  /** A command with another answer topic or another `answerIf` would have taken it too. */
   readonly isDoubtful: boolean
+}
+
+interface Connection {
+  readonly client: Pick<Client, 'bridge'>
+  readonly connectedMs: number
 }
 
 interface Outstanding {
@@ -20,15 +26,15 @@ interface Outstanding {
  * The commands of a device with the same answer topic and `answerIf`. It decides which of them an answer belongs to. All that it
  * needs of earlier connections is in the outcomes, so the rules also hold after a restart and on another node.
  *
- * 1. A question is outstanding from its sending until its answer, or until `answerWaitMs` after its expiry or cancellation.
- * 2. An answer with correlation data belongs to the question that it names.
- * 3. Another answer goes to the question that was sent last. If other questions are outstanding, it is ambiguous, and so is
- *    the answer that each of those gets later.
- * 4. A device may answer both copies of a repeated question, which therefore stays outstanding for `answerWaitMs` after its answer.
+ * 1. An answer that identifies its question, by correlation data or `answerIf`, counts from the first sending until `lastAnswerMs`.
+ * 2. Another message counts if the device has the question. It is ambiguous if it `mayBeOlder` than the question.
+ * 3. A message that fits several questions goes to the one that was sent last. It is ambiguous, and so is the answer that each of the
+ *    others gets later. A device may answer both copies of a repeated question, which therefore still fits after its first answer.
  */
 export class Questions {
   readonly #commands: OpenRecipients
   readonly #clock: Pick<Clock, 'wall'>
+  readonly #connection: Connection
   /** By the id of the command. */
   readonly #unasked = new Map<string, Recipient>()
   /** In the order of their sending. */
@@ -36,8 +42,11 @@ export class Questions {
   readonly #repeated = new Set<string>()
   /** The Unix time of the first answer to a repeated question, while a second one may come. */
   #firstAnswerMs = -Infinity
+  /** If that message was not the answer, the real one may go to the next question. */
+  #tookOldMessage = false
 
-  constructor(commands: OpenRecipients, clock: Pick<Clock, 'wall'>) {
+  constructor(commands: OpenRecipients, clock: Pick<Clock, 'wall'>, connection: Connection) {
+    this.#connection = connection
     this.#commands = commands
     this.#clock = clock
   }
@@ -62,15 +71,15 @@ export class Questions {
   }
 
   /** Whether a second answer may come, which the outcomes do not tell. */
-  get hasRepeats(): boolean {
-    return this.#repeated.size > 0 || this.#expectsSecondAnswer
+  get mayGetSecondAnswer(): boolean {
+    return this.#repeated.size > 0 || this.#tookOldMessage || this.#expectsSecondAnswer
   }
 
   /** Whether no answer can come any more. */
   isDone(): boolean {
     this.#followOutcomes()
     for (const [id, recipient] of this.#asked) {
-      if (this.#mayGetAnswer(this.#commands.progressOf(recipient))) return false
+      if (this.#mayGetAnswer(recipient, this.#commands.progressOf(recipient))) return false
       this.#forget(id)
     }
     return this.#unasked.size === 0 && !this.#expectsSecondAnswer
@@ -98,15 +107,23 @@ export class Questions {
     this.#firstAnswerMs = -Infinity
   }
 
-  /**
-   * The question that an answer without correlation data goes to.
-   * @param isInFlight an unacknowledged copy of an earlier connection may never have arrived, and takes no answer
-   */
+  /** The question that an answer without correlation data goes to. */
   takerOf(isInFlight: (recipient: Recipient) => boolean): Recipient | undefined {
-    const takers = this.#outstanding().filter(
-      ({ recipient, progress }) => isDelivered(progress) || progress.reason === 'no-answer' || isInFlight(recipient),
-    )
+    const takers = this.#outstanding().filter((one) => {
+      const { recipient, progress } = one
+      if (recipient.command.answerIf !== undefined) return true
+      if (progress.result !== 'open' && !this.#competes(one)) return false
+      // An unacknowledged copy of an earlier connection may never have arrived.
+      return isDelivered(progress) || progress.reason === 'no-answer' || isInFlight(recipient)
+    })
     return (takers.findLast((one) => this.#competes(one)) ?? takers.at(-1))?.recipient
+  }
+
+  /** A client that connects may first send what it has kept. The backlog of a bridge can also follow its PUBACK. */
+  mayBeOlder(taker: Recipient): boolean {
+    const { client, connectedMs } = this.#connection
+    if (taker.command.answerIf !== undefined || taker.command.createdMs >= connectedMs) return false
+    return this.#commands.progressOf(taker).state !== 'acknowledged' || client.bridge === true || this.#tookOldMessage
   }
 
   /** Takes an answer without correlation data. */
@@ -114,12 +131,15 @@ export class Questions {
     const commands = this.#commands
     const { id } = taker.command
     const others = this.#outstanding().filter(({ recipient }) => recipient.command.id !== id)
+    const mayBeOlder = this.mayBeOlder(taker)
     const isAmbiguous =
+      mayBeOlder ||
       isDoubtful ||
       commands.progressOf(taker).isContested ||
       this.#expectsSecondAnswer ||
       others.some((one) => this.#competes(one))
-    commands.answered(taker, payload, isError ? 'error-answer' : isAmbiguous ? 'ambiguous-answer' : undefined)
+    commands.answered(taker, payload, isAmbiguous ? 'ambiguous-answer' : isError ? 'error-answer' : undefined)
+    this.#tookOldMessage ||= mayBeOlder
     for (const { recipient } of others) commands.mark(recipient, 'isContested')
     if (this.#repeated.has(id)) this.#firstAnswerMs = this.#clock.wall()
     this.#forget(id)
@@ -129,13 +149,14 @@ export class Questions {
     return this.#clock.wall() < this.#firstAnswerMs + answerWaitMs
   }
 
-  /** A cancelled question that the device has acknowledged stays open, but must not make answers ambiguous until it expires. */
-  #competes({ recipient }: Outstanding): boolean {
-    return this.#clock.wall() < (recipient.command.cancelledMs ?? Infinity) + answerWaitMs
+  /** A question that was cancelled or has failed must not make the answers to later ones ambiguous until it expires. */
+  #competes({ recipient, progress }: Outstanding): boolean {
+    const endMs = progress.result === 'open' ? (recipient.command.cancelledMs ?? Infinity) : progress.atMs
+    return this.#clock.wall() < endMs + answerWaitMs
   }
 
-  #mayGetAnswer(progress: Progress): boolean {
-    return progress.result === 'open' || isLate(progress, this.#clock.wall())
+  #mayGetAnswer({ command }: Recipient, progress: Progress): boolean {
+    return progress.result === 'open' || isLate(progress, command, this.#clock.wall())
   }
 
   #outstanding(): Outstanding[] {
@@ -143,7 +164,7 @@ export class Questions {
     const found: Outstanding[] = []
     for (const [id, recipient] of this.#asked) {
       const progress = this.#commands.progressOf(recipient)
-      if (this.#mayGetAnswer(progress)) found.push({ recipient, progress })
+      if (this.#mayGetAnswer(recipient, progress)) found.push({ recipient, progress })
       else this.#forget(id)
     }
     return found

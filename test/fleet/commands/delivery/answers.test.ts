@@ -183,25 +183,9 @@ describe.each([4, 5] as const)('on the answer topic, with MQTT version %i', (ver
     expect(plant.outcomes(command)).toEqual(['sent'])
   })
 
-  test.each([
-    ['crosses the command', 5, 80, 'acknowledged'],
-    ['comes just before PUBACK', 80, 5, 'answered state'],
-  ])('a retained message that %s is judged at PUBACK', (_, beforeMs, afterMs, outcome) => {
-    const plant = new Plant()
-    const command = plant.command('off', onState)
-    const pump = plant.connect({}, version).subscribe('set/pump', 1)
-    plant.advance(beforeMs)
-    pump.publish('state/pump', 'state', retain)
-    plant.advance(afterMs)
-    expect(plant.outcomes(command)).toEqual(['sent'])
-    acknowledge(pump)
-    expect(plant.outcomes(command)).toEqual([outcome])
-  })
-
-  test('a retained message counts before PUBACK once the device has started', () => {
+  test('a retained message of a connected device counts before PUBACK', () => {
     const plant = new Plant()
     const pump = plant.connect({}, version).subscribe('set/pump', 1)
-    plant.advance(5000)
     const command = plant.command('off', onState)
     pump.publish('state/pump', 'off', retain)
     expect(plant.outcomes(command)).toEqual(['answered off'])

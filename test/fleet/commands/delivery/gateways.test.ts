@@ -178,7 +178,7 @@ test('the copy of an old retained message that a bridge sends after it has conne
   const command = plant.command('on', { topic: 'z/%d/set', ...onState }, ({ id }) => id === 'lamp')
   plant.advance(1000)
   connect().publish('z/lamp', 'on', { retain: true })
-  expect(plant.outcomes(command)).toEqual(['answered on'])
+  expect(plant.outcomes(command)).toEqual(['answered on ambiguous-answer'])
 })
 
 test('a command outlasts a restart of all nodes, and follows its gateway to another node', () => {
