@@ -149,6 +149,7 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       usesGateways,
       devicesPerMinute,
       selection,
+      isSelection: fields.isSelection,
       incomplete,
       isMissingDevices,
       sender,

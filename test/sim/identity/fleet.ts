@@ -117,6 +117,10 @@ export class RealClient {
     this.#isPersistent = this.fixedId !== undefined && random.chance(0.5)
   }
 
+  get isNameless(): boolean {
+    return this.profile.kind === 'empty' || this.profile.kind === 'library'
+  }
+
   get isAwake(): boolean {
     return this.#client !== undefined
   }

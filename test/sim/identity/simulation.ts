@@ -82,6 +82,7 @@ export class IdentitySimulation {
     this.#runAll(settleMs)
     this.#checkSuccesses()
     for (const sent of this.#sent) this.#checkEnd(sent)
+    for (const sent of this.#sent) this.#checkNameless(sent)
     this.#noteReports()
     assert(this.#sent.length > 0, 'no command was sent')
     return this.#reports
@@ -151,9 +152,9 @@ export class IdentitySimulation {
     const doubts = await this.#until(selectDevices(parts, to, (device) => selected.push(device)))
     this.#log(`${node} sends ${text}: ${selected.map(({ id }) => id).join(', ')} ${JSON.stringify(doubts)}`)
     for (const device of meant) device.missed.set(text, 0)
+    const draft = { topic: commandTopic, isSelection: to.devices === undefined, ...doubts }
     // The admin API refuses a command without recipients.
-    if (selected.length > 0)
-      this.#sent.push({ text, meant, command: accept(broker, selected, text, { topic: commandTopic, ...doubts }) })
+    if (selected.length > 0) this.#sent.push({ text, meant, command: accept(broker, selected, text, draft) })
     this.#cluster.run(deliveryMs)
     for (const device of meant) {
       const isDue = device.isAwake && !device.awaitsRepeat
@@ -190,6 +191,17 @@ export class IdentitySimulation {
     assert.deepEqual(command.incomplete, [], `${text} has a doubt: ${command.incomplete.join(' ')}`)
     for (const { commands } of this.#brokers)
       assert.equal(commands.countsOf(commands.get(command.id)!).results.succeeded, meant.length, `${text} is not done`)
+  }
+
+  /** A success of a selection needs a client with a chosen id, and only a nameless client causes a doubt. */
+  #checkNameless({ text, command }: SentCommand): void {
+    const takers = this.#clients.filter(({ received }) => received.has(text))
+    for (const { name, reason, result } of this.#brokers.flatMap((broker) => outcomesOf(broker, command.id))) {
+      const ofUser = takers.filter(({ profile }) => profile.user === name.user)
+      const [hasNameless, hasChosen] = [true, false].map((is) => ofUser.some(({ isNameless }) => isNameless === is))
+      if (reason === 'nameless-client') assert(hasNameless && command.isSelection, `${text} doubts ${name.id}`)
+      if (result === 'succeeded') assert(hasChosen, `${text} has succeeded for ${name.id} by a nameless client`)
+    }
   }
 
   #noteReports(): void {

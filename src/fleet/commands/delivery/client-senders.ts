@@ -84,7 +84,7 @@ export class ClientSenders implements SenderConnection, Borrower {
     for (const { sender, questions } of matching) {
       const recipient = sender.deviceId === deviceId ? questions.withId(commandId) : undefined
       if (recipient === undefined) continue
-      questions.answerById(recipient, this.#answerTo(recipient.command, record, false))
+      questions.answerById(recipient, this.#answerTo(sender, recipient.command, record, false))
       this.#owner.correlating.add(this.client)
     }
   }
@@ -100,12 +100,13 @@ export class ClientSenders implements SenderConnection, Borrower {
     claims.sort((one, other) => (one.taker.command.id < other.taker.command.id ? 1 : -1))
     const selective = claims.filter(({ taker }) => taker.command.answerIf !== undefined)
     const [latest, ...rivals] = selective.length > 0 ? selective : claims
-    latest?.sender.answer(latest.taker, this.#answerTo(latest.taker.command, record, rivals.length > 0))
+    latest?.sender.answer(latest.taker, this.#answerTo(latest.sender, latest.taker.command, record, rivals.length > 0))
     for (const { taker } of rivals) this.#parts.commands.mark(taker, 'isContested')
   }
 
-  #answerTo(command: Command, record: OutputRecord, isDoubtful: boolean): Answer {
+  #answerTo(sender: DeviceSender, command: Command, record: OutputRecord, isDoubtful: boolean): Answer {
     const isError = !this.#owner.conditionsOf(command).holds('succeedsIf', record)
-    return { payload: Uint8Array.from(record.message.payload()), isError, isDoubtful }
+    const reason = isError ? 'error-answer' : sender.doubtOf(command)
+    return { payload: Uint8Array.from(record.message.payload()), reason, isDoubtful }
   }
 }

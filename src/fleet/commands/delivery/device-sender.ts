@@ -35,7 +35,7 @@ export interface SenderParts extends Pick<
   'clock' | 'wheel' | 'topics' | 'ledger' | 'packetTrace' | 'retained' | 'formats'
 > {
   readonly commands: OpenRecipients
-  readonly devices: Pick<Devices, 'isStale' | 'recovered'>
+  readonly devices: Pick<Devices, 'connectionOf' | 'isStale' | 'recovered'>
 }
 
 /** What a sender needs from `CommandDelivery`. */
@@ -226,8 +226,18 @@ export class DeviceSender implements Timed {
       return this.#resumeAfter(recipient)
     }
     if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
-    commands.advance(recipient, 'acknowledged', this.deviceId === undefined ? undefined : 'gateway-acknowledged')
+    commands.advance(
+      recipient,
+      'acknowledged',
+      this.deviceId === undefined ? this.doubtOf(recipient.command) : 'gateway-acknowledged',
+    )
     if (unproven) this.#resumeAfter(recipient)
+  }
+
+  /** Why an acknowledgement or answer on this connection does not prove a success. */
+  doubtOf({ isSelection }: Command): 'nameless-client' | undefined {
+    if (!isSelection || this.deviceId !== undefined) return undefined
+    return this.#parts.devices.connectionOf(this.#client)?.isNameless ? 'nameless-client' : undefined
   }
 
   isInFlight(recipient: Recipient): boolean {

@@ -6,8 +6,8 @@ import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
 /** A message that a command takes as its answer. */
 export interface Answer {
   readonly payload: Uint8Array
-  /** It does not meet `succeedsIf`. */
-  readonly isError: boolean
+  /** Why it is no success, whichever question it belongs to. */
+  readonly reason: 'error-answer' | 'nameless-client' | undefined
   /** A command with another answer topic or another `answerIf` would have taken it too. */
   readonly isDoubtful: boolean
 }
@@ -97,8 +97,8 @@ export class Questions {
   }
 
   /** Takes an answer with correlation data. */
-  answerById(recipient: Recipient, { payload, isError }: Answer): void {
-    this.#commands.answered(recipient, payload, isError ? 'error-answer' : undefined)
+  answerById(recipient: Recipient, { payload, reason }: Answer): void {
+    this.#commands.answered(recipient, payload, reason)
     this.#forget(recipient.command.id)
   }
 
@@ -127,7 +127,7 @@ export class Questions {
   }
 
   /** Takes an answer without correlation data. */
-  answer(taker: Recipient, { payload, isError, isDoubtful }: Answer): void {
+  answer(taker: Recipient, { payload, reason, isDoubtful }: Answer): void {
     const commands = this.#commands
     const { id } = taker.command
     const others = this.#outstanding().filter(({ recipient }) => recipient.command.id !== id)
@@ -138,7 +138,7 @@ export class Questions {
       commands.progressOf(taker).isContested ||
       this.#expectsSecondAnswer ||
       others.some((one) => this.#competes(one))
-    commands.answered(taker, payload, isAmbiguous ? 'ambiguous-answer' : isError ? 'error-answer' : undefined)
+    commands.answered(taker, payload, isAmbiguous ? 'ambiguous-answer' : reason)
     this.#tookOldMessage ||= mayBeOlder
     for (const { recipient } of others) commands.mark(recipient, 'isContested')
     if (this.#repeated.has(id)) this.#firstAnswerMs = this.#clock.wall()
