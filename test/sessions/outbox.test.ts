@@ -472,3 +472,31 @@ test.each([1, 65_533, 65_534])('a new connection gets PUBREL for a merged messag
   expect(sender.sent).toMatchObject([{ message: undefined }])
   expect(outbox.pubcomp(sender.sent[0]!.packetId)).toBe(true)
 })
+
+test.each([
+  ['later', 1],
+  ['waiting', 66_000],
+])('no %s message uses the packet id of one that was sent ahead of the queue', (_, waiting) => {
+  const outbox = new Outbox({ clientId: 'c', number: 0 }, outboxContext({ queueMessages: 1e6, queueBytes: 1e9 }))
+  const sender = new FakeSender()
+  const copy = message(1)
+  const push = (count: number) => {
+    for (let n = 0; n < count; n++) outbox.push(copy, 1, false, terms, false, undefined)
+  }
+  const drain = () => {
+    const ids: number[] = []
+    for (outbox.pump(sender, 0); sender.sent.length > 0; outbox.pump(sender, 0))
+      for (const { packetId } of sender.sent.splice(0)) if (outbox.puback(packetId, 0)) ids.push(packetId)
+    return ids
+  }
+  push(waiting)
+  outbox.resume(100, sender)
+  const lentId = outbox.sparePacketId
+  outbox.lendTo({ holds: (packetId) => packetId === lentId, wake() {} })
+  outbox.sendAhead(copy, 1, terms, sender)
+  expect(sender.sent.pop()).toMatchObject({ packetId: lentId })
+  push(66_000 - waiting)
+  const before = drain()
+  expect([before.includes(lentId), outbox.puback(lentId, 0)]).toEqual([false, true])
+  expect([before.length + drain().length, outbox.pending, outbox.unacked]).toEqual([66_000, 0, 0])
+})
