@@ -99,7 +99,7 @@ function faultOf(
   if (user.generated && !/^[0-9a-f]{32}$/.test(user.password ?? ''))
     return `the password of "${name}" is marked as generated, but has another form`
   if (user.password === undefined && !body.generate && !hasSecret(plan.old))
-    return `"${name}" has no password: add one, or choose to generate passwords`
+    return `"${name}" has no password: add one, or choose to generate passwords; import a device behind a gateway after its first report`
   if (!isChange(plan)) return undefined
   if (plan.old && !body.replace)
     return `"${name}" exists already with another password, tenant or groups: remove the row, or choose to replace existing users`

@@ -28,7 +28,7 @@ const filterFields = {
     .describe(
       'Attributes that must all match, such as `firmware=1.2,site!=north`. `*` in a value stands for any characters, ' +
         'an empty value for a missing attribute, and `\\,` for a comma. `<`, `<=`, `>` and `>=` compare whole numbers ' +
-        'and versions, or decimal numbers if the bound has a sign.',
+        'and versions, or decimal numbers if the bound has a sign. A value may have a decimal comma.',
     ),
 }
 
@@ -100,7 +100,9 @@ const counts = z.object({
 const incomplete = z
   .array(z.string())
   .optional()
-  .describe('Only if nameless clients cannot be told apart: sentences that say whose devices may be missing.')
+  .describe(
+    'Sentences that say which devices may be missing: nameless clients, or those with a value that `where` cannot read.',
+  )
 
 const summary = counts.extend({
   incomplete,

@@ -69,6 +69,10 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
         .max(1000)
         .optional()
         .describe('In place of `users`: sets the attributes that differ.'),
+      inventory: z
+        .boolean()
+        .optional()
+        .describe('`devices` means only devices behind gateways. Other rows are ignored without a warning.'),
       replace: z.boolean().default(false).describe('Change users who exist already.'),
       generate: z
         .boolean()
@@ -83,6 +87,8 @@ export const userCsvContract = contractOf(paths.userCsv, () => ({
       preview: preview.optional(),
       changedDevices: z.array(z.string()).optional().describe('For `devices`: the ids of those that have changed.'),
       unknownDevices: int.optional().describe('For `devices`: the number of rows whose device is not in the list.'),
+      deviceLines: z.array(int).optional().describe('For `inventory`: the rows that name a device behind a gateway.'),
+      userLines: z.array(int).optional().describe('For `inventory`: the rows that name an existing user.'),
       warnings: z.array(lineProblem).optional().describe('For `devices`: the rows and cells that were skipped.'),
     }),
   },

@@ -9,7 +9,14 @@ import { inSlices, type Steps, visitInSteps } from '../../base/util/steps.ts'
 import { isComparison } from '../devices/comparison.ts'
 import { gapTest } from '../devices/gaps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
-import { choicesText, conditionsIn, type DeviceTest, deviceTest, isOwnedBy } from '../devices/selection.ts'
+import {
+  choicesText,
+  conditionsIn,
+  type DeviceTest,
+  deviceTest,
+  isOwnedBy,
+  SkippedValues,
+} from '../devices/selection.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 import { TextPattern } from '../text-pattern.ts'
@@ -37,7 +44,8 @@ export async function selectDevices(
   if (!all && devices === undefined && (failedIn ?? remainingIn) === undefined && !hasCondition(filter))
     throw malformed('to: it has no condition; name devices or a group, or set all to true')
   const { where = '', ...others } = filter
-  const meetsWhere = filterTest({ where }, parts.clock.wall())
+  const skipped = new SkippedValues()
+  const meetsWhere = filterTest({ where }, parts.clock.wall(), skipped)
   const meetsOthers = filterTest(others, parts.clock.wall())
   const named = devices && (await inSlices(NamedDevices.of(devices), parts.clock))
   const ofCommands: DeviceTest[] = []
@@ -76,7 +84,8 @@ export async function selectDevices(
   if (name !== undefined)
     throw malformed(`to.where: no device has the attribute ${quoted(name)}; correct or remove its condition`)
   for (const spelling of spellings) spelling.check()
-  return doubts.result
+  const { result } = doubts
+  return { ...result, incomplete: [...skipped.sentences, ...result.incomplete] }
 }
 
 /** Finds a value that the devices have only in another letter case: `site!=north` would include those in `North`. */
@@ -116,9 +125,9 @@ function hasCondition({ where = '', ...others }: DeviceFilter): boolean {
   return /[^,]/.test(where) || Object.values(others).some((value) => value !== undefined)
 }
 
-function filterTest(filter: DeviceFilter, wallMs: number): DeviceTest {
+function filterTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValues): DeviceTest {
   try {
-    return deviceTest(filter, wallMs)
+    return deviceTest(filter, wallMs, skipped)
   } catch (error) {
     throw error instanceof AdminProblem ? malformed(`to.${error.message}`) : error
   }

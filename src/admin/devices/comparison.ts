@@ -9,6 +9,8 @@ const comparisons = {
 type Comparison = keyof typeof comparisons
 
 const decimal = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i
+/** A decimal number as many spreadsheets save it. In `1,200`, the comma may separate thousands instead. */
+const withComma = /^[+-]?(?![1-9]\d{0,2},\d{3}$)\d+,\d+$/
 /** The numbers, a pre-release, and a build such as `+7` or `(tasmota)`. */
 const versionPattern = /^v?(\d+(?:\.\d+)*)(?:(?:-|(?=[a-z]))([\w.-]+))?(?:[+( ].*)?$/i
 
@@ -24,18 +26,34 @@ export function isComparison(operator: string): operator is Comparison {
 /**
  * Compares values with a bound. 1.10 is above 1.9 as a version, and below it as a number, so the bound decides: with a sign it is a
  * decimal number, and otherwise a version. Both agree for a whole number. A value that is neither meets no comparison.
+ * No version has a comma, so a comma in the bound or the value makes both decimal numbers.
+ * @param skip gets each value with a comma between digits that cannot be compared
  * @returns undefined if the bound is neither
  */
-export function comparisonTest(operator: Comparison, bound: string): ((value: string) => boolean) | undefined {
+export function comparisonTest(
+  operator: Comparison,
+  given: string,
+  skip: (value: string) => void,
+): ((value: string) => boolean) | undefined {
   const holds = comparisons[operator]
-  const version = versionOf(bound)
+  const bound = withPoint(given)
+  const version = versionOf(given)
   if (version === undefined && !decimal.test(bound)) return undefined
   const isNumber = version === undefined || /^\d+$/.test(bound)
   return (value) => {
+    if (/\d,\d/.test(value) && !versionOf(value)) {
+      if (withComma.test(value) && decimal.test(bound)) return holds(Number(withPoint(value)) - Number(bound))
+      skip(value)
+      return false
+    }
     if (decimal.test(value) && (isNumber || /^[+-]/.test(value))) return holds(Number(value) - Number(bound))
     const own = version && versionOf(value)
     return own !== undefined && holds(versionOrder(own, version!))
   }
+}
+
+function withPoint(text: string): string {
+  return withComma.test(text) ? text.replace(',', '.') : text
 }
 
 function versionOf(text: string): Version | undefined {

@@ -18,7 +18,7 @@ import type { AdminServices } from '../services.ts'
 import { DeviceCounts } from './counts.ts'
 import { gapTest, GapTexts } from './gaps.ts'
 import type { DeviceReader, DeviceScans } from './scans.ts'
-import { choicesText, deviceTest, isOwnedBy } from './selection.ts'
+import { choicesText, deviceTest, isOwnedBy, SkippedValues } from './selection.ts'
 
 export type DeviceServices = Pick<AdminServices, 'devices' | 'clock' | 'store'>
 
@@ -44,10 +44,11 @@ export class DeviceAdmin {
     request: PageRequest & DeviceFilter & { readonly sort: DeviceOrder; readonly descending: boolean },
   ): Promise<ListPage<DeviceItem> & Incomplete> {
     const { clock } = this.#services
-    const isSelected = deviceTest(request, clock.wall())
+    const skipped = new SkippedValues()
+    const isSelected = deviceTest(request, clock.wall(), skipped)
     const valueOf = sortValues[request.sort]
     const selection = new PageSelection<Device>(request)
-    const incomplete = await this.#read(request, {
+    const incomplete = await this.#read(request, skipped, {
       visit(device) {
         if (!isSelected(device)) return
         selection.total++
@@ -62,9 +63,12 @@ export class DeviceAdmin {
 
   async summary(request: DeviceFilter & { readonly by?: string | undefined }): Promise<DeviceSummary> {
     const { clock } = this.#services
-    const isSelected = deviceTest(request, clock.wall())
+    const skipped = new SkippedValues()
+    const isSelected = deviceTest(request, clock.wall(), skipped)
     const counts = new DeviceCounts(request.by)
-    const incomplete = await this.#read(request, { visit: (device) => void (isSelected(device) && counts.add(device)) })
+    const incomplete = await this.#read(request, skipped, {
+      visit: (device) => void (isSelected(device) && counts.add(device)),
+    })
     return { ...(await inSlices(counts.summary(), clock)), ...incomplete }
   }
 
@@ -103,10 +107,10 @@ export class DeviceAdmin {
     return item
   }
 
-  async #read(filter: DeviceFilter, reader: DeviceReader): Promise<Incomplete> {
+  async #read(filter: DeviceFilter, skipped: SkippedValues, reader: DeviceReader): Promise<Incomplete> {
     const [gaps, concerns] = [new GapTexts(), gapTest(filter)]
     await this.#scans.read({ ...reader, visitGap: (gap) => void (concerns(gap) && gaps.add(gap)) })
-    const incomplete = gaps.sentences('list')
+    const incomplete = [...gaps.sentences('list'), ...skipped.sentences]
     return incomplete.length === 0 ? {} : { incomplete }
   }
 

@@ -11,17 +11,26 @@ import { choicesText, isOwnedBy } from './selection.ts'
 
 /**
  * Sets the attributes that differ in the rows of an export of the list. It changes no user.
+ * @param inventory the rows mean only devices behind gateways
  * @throws AdminProblem for the first fault, unless it is a dry run
  */
 export async function importDevices(
   services: DeviceServices,
   scans: DeviceScans,
   rows: readonly CsvDeviceRow[],
-  dryRun: boolean,
+  { inventory, dryRun }: { readonly inventory: boolean; readonly dryRun: boolean },
 ): Promise<DeviceImportOutcome> {
   const { devices, clock, store } = services
-  const byId = new Map(rows.map(({ id }) => [id, [] as Device[]]))
-  await scans.read({ names: [...byId.keys()], visit: (device) => void byId.get(device.id)?.push(device) })
+  const idsOf = ({ id }: CsvDeviceRow): string[] => (inventory ? spellingsOf(id) : [id])
+  const byId = new Map(rows.flatMap(idsOf).map((id) => [id, [] as Device[]]))
+  await scans.read({
+    names: [...byId.keys()],
+    visit(device) {
+      // A device that logs in with its own name inherits the attributes of that user.
+      if (!inventory || (device.naming === 'topic' && device.id !== device.user)) byId.get(device.id)?.push(device)
+    },
+  })
+  const deviceLines: number[] = []
   const faults: LineProblem[] = []
   const warnings: LineProblem[] = []
   const planned: (readonly [line: number, Device, AttributeChanges])[] = []
@@ -29,11 +38,14 @@ export async function importDevices(
   function* plan(): Steps<void> {
     for (const row of rows) {
       const { line, id } = row
-      const found = byId.get(id)!.filter((device) => isOwnedBy(device, row))
+      const candidates = idsOf(row).map((one) => byId.get(one)!.filter((device) => isOwnedBy(device, row)))
+      const found = candidates.find(({ length }) => length > 0) ?? []
+      if (found.length > 0) deviceLines.push(line)
       if (found.length > 1) faults.push({ line, message: choicesText(found) })
       else if (found[0] === undefined) {
         unknownDevices++
-        warnings.push({ line, message: `the row is skipped, as the list has no device ${JSON.stringify(id)}` })
+        if (!inventory)
+          warnings.push({ line, message: `the row is skipped, as the list has no device ${JSON.stringify(id)}` })
       } else {
         const changes = changesOf(services, found[0], row, warnings)
         const { attributes } = found[0]
@@ -64,7 +76,12 @@ export async function importDevices(
     await inSlices(write(), clock)
     await untilConfirmed(services)
   }
-  return { changedDevices: planned.map(([, { id }]) => id), faults, warnings, unknownDevices }
+  return { changedDevices: planned.map(([, { id }]) => id), faults, warnings, unknownDevices, deviceLines }
+}
+
+/** The label of a device has its hexadecimal id in upper case, and most gateways write it in lower case. */
+function spellingsOf(id: string): string[] {
+  return /^(0x)?[\da-f:-]{12,}$/i.test(id) ? [id, id.toLowerCase(), id.toUpperCase()] : [id]
 }
 
 function changesOf(

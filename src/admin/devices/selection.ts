@@ -1,18 +1,38 @@
 import { type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
 import type { Device } from '../../fleet/devices/device.ts'
+import { cutText } from '../../base/message/own-text.ts'
 import { malformed } from '../http/problem.ts'
 import { TextPattern } from '../text-pattern.ts'
 import { comparisonTest, isComparison } from './comparison.ts'
 
 export type DeviceTest = (device: Device) => boolean
 
+const maxQuotedChars = 40
+
+/** Remembers one value that a comparison could not read. */
+export class SkippedValues {
+  #example: string | undefined
+
+  add(name: string, value: string): void {
+    this.#example ??= JSON.stringify(cutText(`${name}=${value}`, maxQuotedChars))
+  }
+
+  get sentences(): string[] {
+    if (this.#example === undefined) return []
+    return [
+      `Devices with values such as ${this.#example} are skipped, because the comparison cannot read their comma. ` +
+        'Write these values with a decimal point, and without units or separators of thousands.',
+    ]
+  }
+}
+
 /**
  * Whether a device meets all conditions of a filter. The test runs for all devices, so only comparisons allocate.
  * @param wallMs the present Unix time
  * @throws AdminProblem when `where` is invalid
  */
-export function deviceTest(filter: DeviceFilter, wallMs: number): DeviceTest {
+export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValues): DeviceTest {
   const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, oldPassword, where = '' } = filter
   const tests: DeviceTest[] = []
   if (state !== undefined) tests.push((device) => device.state === state)
@@ -28,7 +48,7 @@ export function deviceTest(filter: DeviceFilter, wallMs: number): DeviceTest {
   if (reportedSeconds !== undefined)
     tests.push((device) => (device.lastMessageMs ?? -Infinity) > wallMs - reportedSeconds * 1000)
   if (oldPassword !== undefined) tests.push((device) => (device.oldPasswordUntil !== undefined) === oldPassword)
-  tests.push(...conditionsIn(where).map(attributeTest))
+  tests.push(...conditionsIn(where).map((condition) => attributeTest(condition, skipped)))
   return (device) => {
     for (const test of tests) if (!test(device)) return false
     return true
@@ -63,9 +83,9 @@ function conditionOf(text: string): AttributeCondition {
   return condition
 }
 
-function attributeTest({ name, operator, value }: AttributeCondition): DeviceTest {
+function attributeTest({ name, operator, value }: AttributeCondition, skipped: SkippedValues | undefined): DeviceTest {
   if (isComparison(operator)) {
-    const holds = comparisonTest(operator, value)
+    const holds = comparisonTest(operator, value, (own) => skipped?.add(name, own))
     if (holds === undefined)
       throw malformed(`where: ${operator} needs a number or a version, not ${JSON.stringify(value)}`)
     return (device) => holds(device.attribute(name) ?? '')

@@ -31,7 +31,12 @@ export function userCsvRoutes(parts: CsvImportParts, services: AdminServices, sc
     async import({ body, call }) {
       if (body.devices === undefined) return importCsvRows(parts, body, call, clock.wall())
       if (body.users.length > 0) throw malformed('devices: give either users or devices')
-      return { users: [], ...(await importDevices(services, scans, body.devices, body.dryRun)) }
+      const { devices: rows, inventory = false, dryRun } = body
+      const { deviceLines, ...outcome } = await importDevices(services, scans, rows, { inventory, dryRun })
+      if (!inventory) return { users: [], ...outcome }
+      const { users, mosquitto, stored } = parts.access()
+      const ofUsers = rows.filter(({ id }) => users?.has(id) || mosquitto?.has(id) || stored.users.get(id))
+      return { users: [], ...outcome, deviceLines, userLines: ofUsers.map(({ line }) => line) }
     },
   })
 }

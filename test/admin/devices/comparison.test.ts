@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { deviceTest } from '../../../src/admin/devices/selection.ts'
+import { deviceTest, SkippedValues } from '../../../src/admin/devices/selection.ts'
 import type { Device } from '../../../src/fleet/devices/device.ts'
 
 test.each([
@@ -13,6 +13,8 @@ test.each([
   ['a<=20', ['9', '20.0', '-30', '1e-7', '19.9.1'], ['100', '20.01', '1e21', '']],
   ['a<+3.25', ['3.2', '3.125', '-4'], ['3.3', '3.25', '3.1.0']],
   ['a>-70,a<-9.5', ['-69.9', '-10'], ['-70', '-9.25', '0']],
+  ['a<3.25', ['3,2', '0,125', '-4,5'], ['3,3', '3,25', '1234,567']],
+  ['a>=3\\,2', ['3,2', '3.25', '4'], ['3,19', '3.125', 'v4']],
   ['a=x<1', ['x<1'], ['0']],
 ])('%s', (where, matching, others) => {
   const matches = deviceTest({ where }, 0)
@@ -20,9 +22,26 @@ test.each([
   expect(found).toEqual(matching)
 })
 
-test.each(['a<', 'a<1.*', 'a<>1', 'a<==1', '<1', 'a>1 and a<3', 'a>1 and a<=3'])('%s is refused', (where) => {
-  expect(() => deviceTest({ where }, 0)).toThrow(/^where: /)
+test.each([
+  ['a<5', '1,200', true],
+  ['a>5', '1,200', true],
+  ['a>5', '1.234,5', true],
+  ['a<+5', '3,2 V', true],
+  ['a<v1.10', '1,9', true],
+  ['a<1', '3,2', false],
+  ['a<1', 'unknown', false],
+])('%s does not select %s, and says that it has skipped it: %s', (where, value, isSaid) => {
+  const skipped = new SkippedValues()
+  expect(deviceTest({ where }, 0, skipped)({ attribute: (_) => value } as Device)).toBe(false)
+  expect(skipped.sentences).toEqual(isSaid ? [expect.stringContaining(`"a=${value}" are skipped`)] : [])
 })
+
+test.each(['a<1\\,200', 'a<', 'a<1.*', 'a<>1', 'a<==1', '<1', 'a>1 and a<3', 'a>1 and a<=3'])(
+  '%s is refused',
+  (where) => {
+    expect(() => deviceTest({ where }, 0)).toThrow(/^where: /)
+  },
+)
 
 test.each(['a>b', '<a', 'volts<3 V'])('an attribute may have the name %s', (name) => {
   const device = { attribute: (asked) => (asked === name ? 'yes' : undefined) } as Device

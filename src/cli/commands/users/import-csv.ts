@@ -8,7 +8,7 @@ import type { StoredUser } from '../../../peers/access/stored-access.ts'
 import { passwordsCsv } from '../../../admin/api/csv-text.ts'
 import { faultText } from '../../../node/config/files.ts'
 import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../../fleet/devices/csv/plan.ts'
-import { type CsvUser, parseCsvUsers } from '../../../fleet/devices/csv/reader.ts'
+import { type CsvUser, type CsvUsers, parseCsvUsers } from '../../../fleet/devices/csv/reader.ts'
 import { sync } from '../../../base/platform/files/file-system.ts'
 import { random } from '../../../base/platform/host.ts'
 import { digests } from '../../../base/platform/passwords/digests.ts'
@@ -20,7 +20,7 @@ import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
 import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
-import { importDevices } from './import-devices.ts'
+import { importDevices, importInventory, inventoryOf } from './import-devices.ts'
 import { checkKeepOld, noteKept, untilOf } from './old-passwords.ts'
 
 //   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
@@ -54,17 +54,32 @@ export async function importCsv(
   flags: ImportUsersFlags,
   io: Io,
 ): Promise<void> {
-  const { generate, dryRun } = flags
+  const { generate } = flags
   const read = parseCsvUsers(text, (generate ?? flags.endOld) !== undefined)
-  const { users: rows, attributes, faults, warnings } = read
+  const { users, faults, warnings } = read
   if (faults.length > 0) reportLines(path, faults, warnings, io)
   if (read.devices) return importDevices(path, read, flags, io)
-  const target = await open(new Set(rows.map(({ name }) => name)))
+  const target = await open(new Set(users.map(({ name }) => name)))
+  const inventory = await inventoryOf(users, target.attributes, generate !== undefined)
+  const rows = users.filter(({ line }) => !inventory.takenLines.has(line))
+  const remedy = 'add one, or use --generate FILE; import a device behind a gateway after its first report'
   const withoutPassword = rows
     .filter(({ name, password }) => (password ?? generate) === undefined && !hasSecret(target.users.get(name)))
-    .map(({ line, name }) => ({ line, message: `"${name}" has no password: add one, or use --generate FILE` }))
-  reportLines(path, withoutPassword, warnings, io)
+    .map(({ line, name }) => ({ line, message: `"${name}" has no password: ${remedy}` }))
+  reportLines(path, [...inventory.faults, ...withoutPassword], [...warnings, ...inventory.warnings], io)
+  if (rows.length > 0) await importUsers(path, { ...read, users: rows }, target, flags, io)
+  else if (generate !== undefined) note(io, `no user is added, so ${generate} is not written`)
+  await importInventory(inventory, target.attributes, flags, io)
+}
 
+async function importUsers(
+  path: string,
+  { users: rows, attributes }: CsvUsers,
+  target: UsersTarget,
+  flags: ImportUsersFlags,
+  io: Io,
+): Promise<void> {
+  const { generate, dryRun } = flags
   const regenerates = flags.replace === true && generate !== undefined
   const endsOld = ({ name }: CsvUser) => flags.endOld === true && target.users.get(name)?.oldPassword !== undefined
   const plan = (row: CsvUser) => {

@@ -1,11 +1,12 @@
-import { importDeviceRows } from '../../../admin/api/device-import.ts'
-import type { CsvUsers } from '../../../fleet/devices/csv/reader.ts'
+import { importDeviceRows, type Inventory, noInventory, readInventory } from '../../../admin/api/device-import.ts'
+import type { CsvUser, CsvUsers } from '../../../fleet/devices/csv/reader.ts'
 import { storeCalls } from '../../support/access/store.ts'
 import { AdminRefusal } from '../../support/admin/client.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
-import { plural } from '../../support/text.ts'
+import { countText, plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { reportLines } from './import.ts'
+import type { AttributeTarget } from './import-attributes.ts'
 
 /** `godwit users import` for an export of the list of devices. @throws CliError */
 export async function importDevices(
@@ -22,6 +23,38 @@ export async function importDevices(
     throw new CliError(Exit.notFound, 'the list has none of these devices; to add their users, use --generate FILE')
   const { changedDevices } = flags.dryRun ? tried : await importDeviceRows(call, rows, false)
   note(io, `${flags.dryRun ? 'would change' : 'changed'} the attributes of ${plural(changedDevices.length, 'device')}`)
+}
+
+/** Asks the broker which rows of a list of users name devices behind gateways. @throws CliError */
+export async function inventoryOf(
+  rows: readonly CsvUser[],
+  target: AttributeTarget,
+  generates: boolean,
+): Promise<Inventory> {
+  if (rows.every(({ attributes }) => attributes.size === 0)) return noInventory
+  try {
+    const given = rows.map((row) => ({ ...row, attributes: Object.fromEntries(row.attributes) }))
+    return await readInventory(await target.connect(), given, generates)
+  } catch (error) {
+    // A broker of 0.7.0 does not know the field `inventory`, and one of 0.5.0 not the route.
+    const isOld = error instanceof AdminRefusal && (error.error === 'malformed' || error.exit === Exit.notFound)
+    if (isOld || (error instanceof CliError && target.isOptional)) return noInventory
+    throw error
+  }
+}
+
+/** Gives the devices behind gateways the attributes of their rows. @throws CliError */
+export async function importInventory(
+  inventory: Inventory,
+  target: AttributeTarget,
+  { dryRun }: ImportUsersFlags,
+  io: Io,
+): Promise<void> {
+  const { devices } = inventory
+  if (devices.length === 0) return
+  const { changedDevices } = dryRun ? inventory : await importDeviceRows(await target.connect(), devices, false, true)
+  const count = `${countText(changedDevices.length)} of ${plural(devices.length, 'device')}`
+  note(io, `${dryRun ? 'would change' : 'changed'} the attributes of ${count} behind gateways, which need no user`)
 }
 
 /** A broker of 0.6.0 misses the field `users`. @throws CliError */

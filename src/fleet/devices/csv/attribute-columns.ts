@@ -1,6 +1,8 @@
+import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
 import { hasHasherPrefix } from '../../../peers/access/login/password-hash.ts'
 import { closest } from '../../../base/platform/text/spelling.ts'
 import { attributeLimits } from '../states.ts'
+import { damageOf, missingValue } from './cells.ts'
 
 // Which further columns of a list of users become attributes. Each token with the scope read can see attributes, so a
 // column that may hold secrets is left out.
@@ -64,4 +66,23 @@ export function whyIgnored({ heading, cells }: FurtherColumn, taken: readonly st
   if (name.length > attributeLimits.nameChars) return `its name has more than ${attributeLimits.nameChars} characters`
   if (taken.includes(name)) return 'an earlier column has the same name'
   return taken.length < attributeLimits.count ? undefined : `a user has at most ${attributeLimits.count} attributes`
+}
+
+/** A cell that cannot be used leaves the attribute as it is, and does not keep its row from being imported. */
+export function attributesOf(
+  line: number,
+  places: ReadonlyMap<string, number>,
+  valueAt: (at: number) => string | undefined,
+  warnings: LineError[],
+): Map<string, string> {
+  const { valueChars } = attributeLimits
+  const attributes = new Map<string, string>()
+  for (const [name, at] of places) {
+    const value = valueAt(at)
+    if (!value) continue
+    const fault = value.length > valueChars ? `has more than ${valueChars} characters` : damageOf(value)
+    if (fault === undefined) attributes.set(name, value)
+    else if (fault !== missingValue) warnings.push({ line, message: `${name} is not imported, as it ${fault}` })
+  }
+  return attributes
 }

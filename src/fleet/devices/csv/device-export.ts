@@ -1,8 +1,8 @@
 import type { LineError } from '../../../peers/access/login/mosquitto-passwords.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
 import { attributeLimits } from '../states.ts'
-import { whyIgnored } from './attribute-columns.ts'
-import { cellValue, type CsvRow, damageOf, missingValue } from './cells.ts'
+import { attributesOf, whyIgnored } from './attribute-columns.ts'
+import { cellValue, type CsvRow } from './cells.ts'
 
 // An export of the list of devices, as `godwit devices ls --csv` writes it. Its rows are devices, of which several can share
 // a user or have none. Its own headings are in upper case, which tells them from attributes such as `address` or `user`.
@@ -75,12 +75,20 @@ export function* devicesOf(
     const [id, user, tenant] = ['DEVICE', 'USER', 'TENANT'].map((heading) =>
       headings.includes(heading) ? textAt(row, headings.indexOf(heading)) : undefined,
     )
+    const valueAt = (at: number): string => textAt(row, at).trim()
     const key = JSON.stringify([id, user, tenant])
     if (row.cells.length > headings.length)
       faults.push({ line, message: 'has more cells than the header: put a value with a separator in quotes' })
     else if (!id) faults.push({ line, message: 'the device is empty' })
     else if (lines.has(key)) faults.push({ line, message: `"${id}" is also on line ${lines.get(key)}` })
-    else devices.push({ line, id, user, tenant, attributes: attributesOf(row, places, warnings) })
+    else
+      devices.push({
+        line,
+        id,
+        user,
+        tenant,
+        attributes: Object.fromEntries(attributesOf(line, places, valueAt, warnings)),
+      })
     lines.set(key, line)
   }
   if (rows.length === 0) faults.push({ line: header.line, message: 'no device follows the header' })
@@ -103,20 +111,6 @@ function* attributePlaces(header: CsvRow, rows: readonly CsvRow[], warnings: Lin
     yield
   }
   return places
-}
-
-function attributesOf(row: CsvRow, places: ReadonlyMap<string, number>, warnings: LineError[]): Record<string, string> {
-  const { valueChars } = attributeLimits
-  const attributes = new Map<string, string>()
-  for (const [name, at] of places) {
-    const value = textAt(row, at).trim()
-    if (value === '') continue
-    const fault = value.length > valueChars ? `has more than ${valueChars} characters` : damageOf(value)
-    if (fault === undefined) attributes.set(name, value)
-    else if (fault !== missingValue)
-      warnings.push({ line: row.line, message: `${name} is not imported, as it ${fault}` })
-  }
-  return Object.fromEntries(attributes)
 }
 
 /** The export writes control characters as escapes. */

@@ -5,8 +5,7 @@ import { hasHasherPrefix, parseHash } from '../../../peers/access/login/password
 import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.ts'
 import { closest } from '../../../base/platform/text/spelling.ts'
 import { finish, itemsPerStep, type Steps } from '../../../base/util/steps.ts'
-import { attributeLimits } from '../states.ts'
-import { attributeName, whyIgnored } from './attribute-columns.ts'
+import { attributeName, attributesOf, whyIgnored } from './attribute-columns.ts'
 import { cellValue, type CsvCell, type CsvRow, damageOf, missingValue, withoutTextFormula } from './cells.ts'
 import { type CsvDevice, devicesOf, isExport, ownPlaces } from './device-export.ts'
 import { CsvLimitError, type CsvLimits } from './limits.ts'
@@ -131,7 +130,10 @@ export function* readCsvUsers(text: string, needsUsers = false, limits = unlimit
   warnings.push(...roundedNames(found))
   const complete: CsvUser[] = []
   for (const { cells, ...user } of found) {
-    const attributes = attributesOf({ line: user.line, cells }, header, further, warnings)
+    // A row that a quote has swallowed contains a password.
+    const valueAt = (at: number): string | undefined =>
+      cells[at] && !containsRow(cells[at], header) ? nameIn(cells[at])?.replace(/\p{Cc}+/gu, ' ') : undefined
+    const attributes = attributesOf(user.line, further, valueAt, warnings)
     if (complete.push({ ...user, attributes }) % itemsPerStep === 0) yield
   }
   return {
@@ -175,26 +177,6 @@ function* attributeColumns(
     yield
   }
   return found
-}
-
-/** A cell that cannot be used leaves the attribute as it is, and does not keep its user from being imported. */
-function attributesOf(
-  { line, cells }: CsvRow,
-  header: CsvHeader,
-  places: ReadonlyMap<string, number>,
-  warnings: LineError[],
-): Map<string, string> {
-  const { valueChars } = attributeLimits
-  const attributes = new Map<string, string>()
-  for (const [name, at] of places) {
-    const value = nameIn(cells[at])?.replace(/\p{Cc}+/gu, ' ')
-    // A row that a quote has swallowed contains a password.
-    if (value === undefined || containsRow(cells[at]!, header)) continue
-    const fault = value.length > valueChars ? `has more than ${valueChars} characters` : damageOf(value)
-    if (fault === undefined) attributes.set(name, value)
-    else if (fault !== missingValue) warnings.push({ line, message: `${name} is not imported, as it ${fault}` })
-  }
-  return attributes
 }
 
 function furtherPlaces(header: CsvRow, columns: CsvColumns): number[] {

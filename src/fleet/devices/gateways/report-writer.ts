@@ -92,9 +92,8 @@ export class ReportWriter {
 
   /** A device that reports for several entries keeps the settings of the first. */
   #rankOf(topic: string): number {
-    const { topics } = this.#context.settings
-    const entry = entryFor(topics, topic)
-    return entry ? topics.indexOf(entry) : Infinity
+    const rank = this.#context.settings.topics.findIndex((entry) => entry.matches(topic))
+    return rank < 0 ? Infinity : rank
   }
 
   /** The key of a device of another user that has the same name at the same place. */

@@ -142,7 +142,12 @@ export class TopicReports {
     if (recent.foreignKey !== undefined) this.#checkOwner(recent, recent.foreignKey)
     if (known === undefined) this.#announce(recent)
     else if (!isRepeat) this.#move(recent, reporter)
-    else if (!reporter.hasRepeated) this.#firstRepeat(recent)
+    else if (!reporter.hasRepeated) {
+      // From now on the client can take devices from a connected gateway.
+      reporter.hasRepeated = true
+      if (reporter.held.size === 0) this.#urgent.add(recent)
+      this.#announce(recent)
+    }
   }
 
   #add(reporter: Reporter, { topic }: Message, entry: DeviceTopic): RecentReport | undefined {
@@ -180,13 +185,6 @@ export class TopicReports {
     if (!recent.hasMoved || recent.reporter.ending) this.#urgent.add(recent)
     recent.hasMoved ||= recent.reporter.ending === undefined
     recent.reporter = reporter
-    this.#announce(recent)
-  }
-
-  /** From now on the client can take devices from a connected gateway. */
-  #firstRepeat(recent: RecentReport): void {
-    recent.reporter.hasRepeated = true
-    if (recent.reporter.held.size === 0) this.#urgent.add(recent)
     this.#announce(recent)
   }
 

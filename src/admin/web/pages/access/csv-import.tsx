@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { affectsClients, previewLines, sumOfPreviews } from '../../../api/access-changes.ts'
 import { passwordsCsv } from '../../../api/csv-text.ts'
-import { importDeviceRows } from '../../../api/device-import.ts'
+import { importDeviceRows, noInventory, readInventory } from '../../../api/device-import.ts'
 import { api } from '../../../api/index.ts'
 import type { CsvDeviceRow, CsvUserOutcome, CsvUserRow, LineProblem } from '../../../api/user-csv.ts'
 import { call } from '../../api.ts'
@@ -20,7 +20,14 @@ interface CheckedRow extends CsvUserRow {
 
 /** The changed rows of the preview that is shown, with their generated passwords. */
 let previewed:
-  { readonly rows: readonly CheckedRow[]; readonly devices?: readonly CsvDeviceRow[]; isSaved?: true } | undefined
+  | {
+      readonly rows: readonly CheckedRow[]
+      /** The rows of an export. */
+      readonly devices?: readonly CsvDeviceRow[]
+      readonly behindGateways?: readonly CsvDeviceRow[]
+      isSaved?: true
+    }
+  | undefined
 let previews = 0
 
 /** Checks all rows, and changes nothing. @throws Error with the lines that cannot be used */
@@ -52,9 +59,12 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
   }
   const options = { replace: replace !== undefined, generate: generate !== undefined, keepOld, dryRun: true }
   const rows: CheckedRow[] = []
-  const faults: LineProblem[] = []
+  const given = read.users.map(({ line, name, user }) => ({ ...user, line, name, attributes: user.attributes ?? {} }))
+  const inventory = read.attributes.length > 0 ? await readInventory(call, given, options.generate) : noInventory
+  const userRows = read.users.filter(({ line }) => !inventory.takenLines.has(line))
+  const faults = [...inventory.faults]
   let effects = sumOfPreviews([])
-  await inBatches(read.users, bar, async (users) => {
+  await inBatches(userRows, bar, async (users) => {
     if (turn !== previews || !bar.isConnected) throw new Error('The preview was cancelled.')
     const answer = await call(api.userCsv.import, { users, ...options })
     faults.push(...answer.faults)
@@ -68,12 +78,14 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
       )
   })
   refuse(faults)
-  if (turn === previews) previewed = { rows }
+  if (turn === previews) previewed = { rows, behindGateways: inventory.devices }
   const generated = rows.filter(({ user }) => user.generated).length
-  const skipped = read.users.length - rows.length
+  const skipped = userRows.length - rows.length
+  const ofDevices = `Changes the attributes of ${many(inventory.changedDevices.length, 'device')} behind gateways.`
   return (
     <>
-      {warnings()}
+      {warnings(inventory.warnings)}
+      {inventory.devices.length > 0 && <p class="notice good">{ofDevices}</p>}
       <Notices kind="good" texts={changeTexts(rows, skipped, read.attributes)} />
       {generated > 0 && <p class="notice good">The import saves {many(generated, 'generated password')} as a file.</p>}
       <Notices
@@ -87,11 +99,13 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
 /** Makes the changes of the preview. After a failure, another call continues with the same passwords. */
 export async function run({ replace, keepOld }: Values): Promise<string | VNode> {
   const plan = previewed!
-  const { rows, devices } = plan
+  const { rows, devices, behindGateways = [] } = plan
   if (devices) {
     const { changedDevices } = await importDeviceRows(call, devices, false)
     return `Changed the attributes of ${many(changedDevices.length, 'device')}.`
   }
+  const { changedDevices } = await importDeviceRows(call, behindGateways, false, true)
+  const ofDevices = `Changed the attributes of ${many(changedDevices.length, 'device')} behind gateways.`
   const passwords = rows.flatMap(({ name, user }) =>
     user.generated ? [{ ...user, name, password: user.password! }] : [],
   )
@@ -112,7 +126,7 @@ export async function run({ replace, keepOld }: Values): Promise<string | VNode>
     )
   })
   const advice = ' If each user is one device without a fixed client id, set devices.identifyBy: user.'
-  const text = `Imported ${many(rows.length, 'user')}.${rows.some(({ change }) => change === 'new') ? advice : ''}`
+  const text = `${behindGateways.length > 0 ? `${ofDevices} ` : ''}Imported ${many(rows.length, 'user')}.${rows.some(({ change }) => change === 'new') ? advice : ''}`
   if (passwords.length === 0) return text
   return (
     <>
