@@ -1,4 +1,13 @@
-import type { Steps } from '../../base/util/steps.ts'
+import { finish, type Steps } from '../../base/util/steps.ts'
+import type { Rotation } from '../../peers/access/login/old-password.ts'
+import { valuesOf } from './attributes.ts'
+import type { DeviceContext, DirectoryUser } from './context.ts'
+import { entryFor } from './gateways/device-topic.ts'
+import { gatewayKey, nameOf, userKey } from './keys.ts'
+import type { LazyRow } from './lazy-row.ts'
+import { NamelessUser } from './nameless-user.ts'
+import { problemOf, recoveredAfterMs } from './problems.ts'
+import { type DeviceRow, emptyRow, lastContactMs } from './row.ts'
 import type { DeviceState } from './states.ts'
 
 export interface DeviceOwner {
@@ -63,50 +72,6 @@ export interface DeviceRefusal extends DeviceDisconnect {
   readonly remedy: string | undefined
 }
 
-/** A device as all nodes show it. Times are Unix times in milliseconds. */
-export interface Device extends DeviceName {
-  readonly state: DeviceState
-  readonly naming: DeviceNaming
-  /** Its client id is still to be seen: its user has never connected, or has only tried its password. */
-  readonly mayHaveAnyId: boolean
-  /** It is a nameless connection, and the name of its user means no other device. */
-  readonly hasNameOfUser: boolean
-  /** It is offline, and its user connects with other ids or none, as a device with a random id does. Costs some lookups. */
-  readonly hasOtherIds: boolean
-  readonly groups: readonly string[]
-  /** Only for a device by topic. The fields about connections are then those of the gateway. */
-  readonly gateway?: DeviceGateway
-  /** Only for a device by topic: the filters for its reports. The first is one that it has used. */
-  readonly topics?: readonly string[]
-  /** The client id of the last connection, or of the last report for a device by topic. */
-  readonly client: string | undefined
-  readonly isConnected: boolean
-  /** The node of the last connection. Undefined without a cluster. */
-  readonly node: string | undefined
-  /** Address and port of the last connection. */
-  readonly remote: string | undefined
-  readonly firstConnectMs: number | undefined
-  readonly lastConnectMs: number | undefined
-  readonly lastMessageMs: number | undefined
-  /** When its silence has reached the limit, also if the device is refused. Undefined: the limit is not reached. */
-  readonly silentSinceMs: number | undefined
-  /** False: its id was seen only once and briefly, as that of a command line tool. Such a device raises no alarm. */
-  readonly isEstablished: boolean
-  readonly lastDisconnect: DeviceDisconnect | undefined
-  readonly lastRefusal: DeviceRefusal | undefined
-  /** When the old password of its user ends. Undefined: none is valid, or the last log-in of the device has used the new one. */
-  readonly oldPasswordUntil: string | undefined
-  /** The attributes of the device, and those of its user for which the device has no value. */
-  readonly attributes: ReadonlyMap<string, string>
-  /** One of `attributes`, which is faster to read. */
-  attribute(name: string): string | undefined
-}
-
-export interface TimedDevice extends Device {
-  /** Its silence does not reach the limit before this time. */
-  readonly silenceDueMs: number
-}
-
 /** How many periods ago a device fell silent, as `Census` explains. Undefined: it does not count for outages. */
 export type Period = number | 'reporting' | undefined
 
@@ -155,4 +120,240 @@ export interface DeviceList {
   remove(device: DeviceName): void
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had a second for it. */
   whenConfirmed(then: () => void): void
+}
+
+/** What applies to a device besides its row. */
+interface Circumstances {
+  readonly groups: readonly string[]
+  /** Its user, if a file or the store has that. */
+  readonly listed?: DirectoryUser | undefined
+  readonly naming: DeviceNaming
+  readonly nameless?: NamelessUser | undefined
+  readonly silentAfterMs: number
+}
+
+/** So many other ids of a user are compared with that of a device. */
+const maxComparedIds = 16
+
+/**
+ * A device as all nodes show it. The getters compute what a walk needs only for few devices. Times are Unix times in milliseconds.
+ * A device by topic has the connection of its gateway, but not the groups of that user.
+ */
+export class Device implements DeviceName {
+  readonly id: string
+  readonly user: string | undefined
+  readonly tenant: string | undefined
+  readonly state: DeviceState
+  readonly naming: DeviceNaming
+  readonly groups: readonly string[]
+  /** Its silence does not reach the limit before this time. A time that has come is exact. */
+  readonly silenceDueMs: number
+  /** When its silence has reached the limit, also if the device is refused. Undefined: the limit is not reached. */
+  readonly silentSinceMs: number | undefined
+  /** False: its id was seen only once and briefly, as that of a command line tool. Such a device raises no alarm. */
+  readonly isEstablished: boolean
+  readonly #context: DeviceContext
+  readonly #row: LazyRow
+  readonly #rotation: Rotation | undefined
+  readonly #nameless: NamelessUser | undefined
+  /** As it was when the device was read. Undefined for a device by topic. */
+  readonly #isConnected: boolean | undefined
+  #gatewayRow: DeviceRow | undefined = undefined
+
+  constructor(
+    context: DeviceContext,
+    { id, user, tenant }: DeviceName,
+    row: LazyRow,
+    { groups, listed, naming, nameless, silentAfterMs }: Circumstances,
+    nowMs: number,
+  ) {
+    this.#context = context
+    this.#row = row
+    this.#rotation = listed?.rotation
+    this.#nameless = nameless
+    this.id = id
+    this.user = user
+    this.tenant = tenant
+    this.groups = groups
+    this.naming = naming
+    // The configuration says that a topic names a device, so one report is enough.
+    const isConfigured = naming === 'topic' || (listed !== undefined && id === user)
+    this.isEstablished = naming !== 'connection' && (row.isEstablished || isConfigured)
+    this.#isConnected = naming === 'topic' ? undefined : this.#isLive(row)
+    this.silenceDueMs = this.#findSilence(silentAfterMs, nowMs)
+    this.silentSinceMs = this.silenceDueMs > nowMs ? undefined : this.silenceDueMs
+    this.state = this.#findState()
+  }
+
+  get isConnected(): boolean {
+    return this.#isConnected ?? this.#isLive(this.#connectionRow)
+  }
+
+  /** The client id of the last connection, or of the last report for a device by topic. */
+  get client(): string | undefined {
+    const { connection, report } = this.#row
+    return this.naming === 'topic' ? report!.client : connection && (connection.client || this.id)
+  }
+
+  /** Only for a device by topic. */
+  get gateway(): DeviceGateway | undefined {
+    if (this.naming !== 'topic') return undefined
+    const report = this.#row.report!
+    const client = this.#connectionRow.connection?.client ?? report.client
+    const devices = this.#context.table.gateways.devicesOf(gatewayKey(this, report.gateway))
+    return { client, isConnected: this.isConnected, kind: report.kind, devices }
+  }
+
+  /** Only for a device by topic: the filters for its reports. The first is one that it has used. */
+  get topics(): readonly string[] | undefined {
+    if (this.naming !== 'topic') return undefined
+    const { topics } = this.#context.settings
+    const { topic } = this.#row.report!
+    const own = entryFor(topics, topic)
+    const sorted = topics.toSorted((one, other) => Number(other === own) - Number(one === own))
+    return sorted.map((entry) => entry.filterFor(this.id, topic))
+  }
+
+  /** Its client id is still to be seen: its user has never connected, or has only tried its password. */
+  get mayHaveAnyId(): boolean {
+    if (this.id !== this.user || this.naming === 'topic') return false
+    return this.#row.connection === undefined || (this.naming === 'assumed' && this.#nameless?.isProven === false)
+  }
+
+  /** It is a nameless connection, and the name of its user means no other device. */
+  get hasNameOfUser(): boolean {
+    return this.naming === 'connection' && this.#nameless!.hasNameOfUser
+  }
+
+  /**
+   * It is offline, and its user connects with other ids or none, as a device with a random id does. Another id that is established, or
+   * has run beside it, shows that several devices share the user. Costs some lookups.
+   */
+  get hasOtherIds(): boolean {
+    const [context, row] = [this.#context, this.#row]
+    if (this.naming !== 'id' || this.user === undefined || this.isConnected || row.connection === undefined)
+      return false
+    // One test with the name of the user as the id takes the entry of a nameless device.
+    if (this.id === this.user && finish(new NamelessUser(context, this).read(Infinity)).hasSubscribers) return true
+    let [compared, hasOther] = [0, false]
+    for (const key of context.table.index.otherIdsOf(this)) {
+      const other = nameOf(key).id === this.id ? undefined : context.table.get(key)
+      if (other?.connection === undefined) continue
+      const isLater = other.firstConnectMs >= lastContactMs(row)
+      const hasOutlasted = this.#isLive(other) || row.firstConnectMs < lastHeardMs(other)
+      if ((other.isEstablished && !isLater) || (hasOutlasted && other.firstConnectMs < lastHeardMs(row))) return false
+      hasOther ||= isLater || !row.isEstablished
+      if (++compared === maxComparedIds) break
+    }
+    return hasOther
+  }
+
+  /** The node of the last connection. Undefined without a cluster. */
+  get node(): string | undefined {
+    return this.#connectionRow.connection?.node || undefined
+  }
+
+  /** Address and port of the last connection. A bridge has none. */
+  get remote(): string | undefined {
+    return this.#connectionRow.connection?.remote || undefined
+  }
+
+  get firstConnectMs(): number | undefined {
+    return this.#row.firstConnectMs || undefined
+  }
+
+  get lastConnectMs(): number | undefined {
+    return this.#connectionRow.connection?.atMs
+  }
+
+  get lastMessageMs(): number | undefined {
+    return this.#row.lastMessageMs || undefined
+  }
+
+  get lastDisconnect(): DeviceDisconnect | undefined {
+    const row = this.#connectionRow
+    const { connection } = row
+    if (!connection?.isOpen || this.isConnected) return row.disconnects[0]
+    // The node of the connection could not record its end.
+    return {
+      atMs: Math.max(this.#context.runs.endOf(connection), lastContactMs(row)),
+      remote: connection.remote,
+      reason: connection.node === '' ? 'the broker has stopped' : `node ${connection.node} was lost or has restarted`,
+    }
+  }
+
+  get lastRefusal(): DeviceRefusal | undefined {
+    const { refusal } = this.#row
+    return refusal && { atMs: refusal.atMs, remote: refusal.remote, reason: refusal.reason, remedy: refusal.remedy }
+  }
+
+  /** When the old password of its user ends. Undefined: none is valid, or the last log-in of the device has used the new one. */
+  get oldPasswordUntil(): string | undefined {
+    const rotation = this.#rotation
+    if (rotation === undefined || this.#row.connection?.newPasswordOf === rotation.id) return undefined
+    return this.#context.users.isValid?.(this.user!, rotation) ? rotation.until : undefined
+  }
+
+  /** The attributes of the device, and those of its user for which the device has no value. */
+  get attributes(): ReadonlyMap<string, string> {
+    return valuesOf(this.#row, this.#inheritedAttributes())
+  }
+
+  /** One of `attributes`, which is faster to read. */
+  attribute(name: string): string | undefined {
+    return this.#row.attribute(name) ?? this.#inheritedAttributes()?.get(name)
+  }
+
+  /** Its own row, or that of its gateway, which the scan in the background needs only for silent devices. */
+  get #connectionRow(): DeviceRow {
+    if (this.naming !== 'topic') return this.#row
+    this.#gatewayRow ??= this.#context.table.gateways.rowOf(gatewayKey(this, this.#row.report!.gateway)) ?? emptyRow
+    return this.#gatewayRow
+  }
+
+  #isLive({ connection }: DeviceRow): boolean {
+    return connection !== undefined && this.#context.runs.isLive(connection)
+  }
+
+  /** A nameless connection also has the attributes that were set on the row of its user. Values from payloads may be another's. */
+  #inheritedAttributes(): Map<string, string> | undefined {
+    const { table, settings } = this.#context
+    const row = table.hasUserRows && this.user !== undefined ? table.get(userKey(this.user, this.tenant)) : undefined
+    const values = row && valuesOf(row)
+    const shared = this.naming === 'connection' ? new NamelessUser(this.#context, this) : undefined
+    if (shared?.userRow === undefined) return values
+    const isOwn = (attribute: { name: string }): boolean =>
+      shared.isOneDevice || !settings.attributes.some(({ name }) => name === attribute.name)
+    return valuesOf({ attributes: shared.userRow.attributes.filter(isOwn) }, values)
+  }
+
+  #findSilence(silentAfterMs: number, nowMs: number): number {
+    const row = this.#row
+    // A client that only subscribes is silent when it has been away for the time.
+    const heardMs = row.lastMessageMs || row.firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
+    if (heardMs === undefined) return Infinity
+    return heardMs + silentAfterMs > nowMs ? heardMs + silentAfterMs : this.#context.runs.after(heardMs, silentAfterMs)
+  }
+
+  #findState(): DeviceState {
+    if (this.naming === 'topic') return this.silentSinceMs === undefined ? 'active' : 'silent'
+    const row = this.#row
+    const { connection, refusal } = row
+    const state = connection === undefined ? 'never-seen' : this.silentSinceMs === undefined ? 'active' : 'silent'
+    if (refusal === undefined) return state
+    // A refusal on the last accepted connection was that of a message.
+    const isOfMessage =
+      refusal.remote === connection?.remote && refusal.atMs >= Math.max(connection.atMs, row.lastMessageMs)
+    if (isOfMessage && (state === 'silent' || (row.lastMessageMs === 0 && row.firstDeniedMs > 0))) return 'refused'
+    // A node of 0.7.0 does not record a recovery, but it records messages.
+    if (this.isConnected)
+      return problemOf(row) && row.lastMessageMs < connection!.atMs + recoveredAfterMs ? 'refused' : state
+    const wasLast = refusal.atMs >= Math.max(lastContactMs(row), this.lastDisconnect?.atMs ?? 0)
+    return wasLast && (refusal.isOwn || state !== 'active') ? 'refused' : state
+  }
+}
+
+/** A disconnect does not count, because the connection may have been half-open. */
+function lastHeardMs({ connection, lastMessageMs }: DeviceRow): number {
+  return Math.max(connection?.atMs ?? 0, lastMessageMs)
 }

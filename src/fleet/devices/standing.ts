@@ -1,4 +1,4 @@
-import type { Device, Period, Standing, TimedDevice } from './device.ts'
+import type { Device, Period, Standing } from './device.ts'
 
 /** A gateway counts as lost for at least this time after the last of its devices has fallen silent. */
 const lostGatewayMs = 86_400_000
@@ -50,7 +50,7 @@ export function isRecentlySilent(device: Device, nowMs: number): boolean {
 }
 
 /** Before this time, only a change of its row gives a device another state or period. */
-export function standingEndOf(device: TimedDevice, nowMs: number): number {
+export function standingEndOf(device: Device, nowMs: number): number {
   const { silentSinceMs } = device
   if (silentSinceMs === undefined) return device.silenceDueMs
   if (device.naming === 'topic' && isRecentlySilent(device, nowMs)) return nowMs

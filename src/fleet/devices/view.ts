@@ -1,18 +1,13 @@
-import type { Rotation } from '../../peers/access/login/old-password.ts'
-import { finish, type Steps } from '../../base/util/steps.ts'
-import { valuesOf } from './attributes.ts'
+import type { Steps } from '../../base/util/steps.ts'
 import type { BucketSummary } from './bucket-summary.ts'
 import { type DeviceContext, type DirectoryUser, hasEnded } from './context.ts'
-import type { Device, DeviceName, DeviceNaming, ListGap, Standing, TimedDevice } from './device.ts'
+import { Device, type DeviceName, type DeviceNaming, type ListGap, type Standing } from './device.ts'
 import { entryFor } from './gateways/device-topic.ts'
-import { TopicDevice } from './gateways/topic-device.ts'
 import { settingsFor, silenceOf } from './groups.ts'
-import { boundedName, kindOf, nameOf, userDeviceKey, userKey } from './keys.ts'
+import { boundedName, kindOf, nameOf, userDeviceKey } from './keys.ts'
 import { LazyRow } from './lazy-row.ts'
-import { ListedDevice } from './listed-device.ts'
 import { NamelessUser } from './nameless-user.ts'
-import { type DeviceRow, isByTopic, isTombstone, lastContactMs } from './row.ts'
-import type { Runs } from './runs.ts'
+import { type DeviceRow, isByTopic, isTombstone } from './row.ts'
 import { UserIndex } from './user-index.ts'
 
 export interface ListVisitor {
@@ -32,8 +27,6 @@ export interface CountingVisitor extends ListVisitor {
 /** Counting a user takes far less time than visiting it. */
 const countedUsersPerStep = 256
 const emptyRow = new LazyRow('')
-/** So many other ids of a user are compared with that of a device. */
-const maxComparedIds = 16
 
 /** What a walk has to finish after it has passed all rows. */
 class Remainder {
@@ -133,52 +126,12 @@ export class DeviceView {
     row: LazyRow,
     listed: DirectoryUser | undefined,
     nowMs: number,
-  ): TimedDevice | 'refused-user' | undefined {
+  ): Device | 'refused-user' | undefined {
     const { id, user } = name
     if (isTombstone(row) || (!listed && hasEnded(this.#context, user, row.account))) return undefined
     if (isByTopic(row)) return this.#deviceByTopic(name, row, nowMs)
     if (listed && id === user && !row.connection) return 'refused-user'
     return this.#deviceOf(name, row, listed, nowMs, id === user && row.connection?.client ? 'assumed' : 'id')
-  }
-
-  get runs(): Runs {
-    return this.#context.runs
-  }
-
-  isValid(user: string, rotation: Rotation): boolean {
-    return this.#context.users.isValid?.(user, rotation) === true
-  }
-
-  /** A nameless connection also has the attributes that were set on the row of its user. Values from payloads may be another's. */
-  inheritedAttributes(name: DeviceName, naming: DeviceNaming): Map<string, string> | undefined {
-    const { table, settings } = this.#context
-    const { user, tenant } = name
-    const row = table.hasUserRows && user !== undefined ? table.get(userKey(user, tenant)) : undefined
-    const values = row && valuesOf(row)
-    const shared = naming === 'connection' ? new NamelessUser(this.#context, name) : undefined
-    if (shared?.userRow === undefined) return values
-    const isOwn = (attribute: { name: string }): boolean =>
-      shared.isOneDevice || !settings.attributes.some(({ name }) => name === attribute.name)
-    return valuesOf({ attributes: shared.userRow.attributes.filter(isOwn) }, values)
-  }
-
-  /** See `Device.hasOtherIds`. Another id that is established, or has run beside it, shows that several devices share the user. */
-  hasOtherIds(device: Device, row: DeviceRow): boolean {
-    const { table, runs } = this.#context
-    // One test with the name of the user as the id takes the entry of a nameless device.
-    if (device.id === device.user && finish(new NamelessUser(this.#context, device).read(Infinity)).hasSubscribers)
-      return true
-    let [compared, hasOther] = [0, false]
-    for (const key of table.index.otherIdsOf(device)) {
-      const other = nameOf(key).id === device.id ? undefined : table.get(key)
-      if (other?.connection === undefined) continue
-      const isLater = other.firstConnectMs >= lastContactMs(row)
-      const hasOutlasted = runs.isLive(other.connection) || row.firstConnectMs < lastHeardMs(other)
-      if ((other.isEstablished && !isLater) || (hasOutlasted && other.firstConnectMs < lastHeardMs(row))) return false
-      hasOther ||= isLater || !row.isEstablished
-      if (++compared === maxComparedIds) break
-    }
-    return hasOther
   }
 
   *#rowsOf(names: readonly string[]): Iterable<[key: string, text: string | undefined]> {
@@ -211,11 +164,13 @@ export class DeviceView {
   }
 
   /** A device whose topic matches no entry any more is left out. */
-  #deviceByTopic(name: DeviceName, row: LazyRow, nowMs: number): TimedDevice | undefined {
+  #deviceByTopic(name: DeviceName, row: LazyRow, nowMs: number): Device | undefined {
     const context = this.#context
     const entry = entryFor(context.settings.topics, row.report!.topic)
     if (entry === undefined || !settingsFor(context.settings, entry.groups).isListed) return undefined
-    return new TopicDevice(context, this, name, row, entry, Math.min(nowMs, this.frozenMs))
+    const { groups } = entry
+    const facts = { groups, naming: 'topic', silentAfterMs: silenceOf(context.settings, groups, entry) } as const
+    return new Device(context, name, row, facts, Math.min(nowMs, this.frozenMs))
   }
 
   *#visitNamelessUsers(visitor: ListVisitor, users: UserIndex, rest: Remainder, itemsPerStep: number): Steps<void> {
@@ -298,7 +253,7 @@ export class DeviceView {
     nowMs: number,
     naming: DeviceNaming,
     nameless?: NamelessUser,
-  ): TimedDevice | undefined {
+  ): Device | undefined {
     const { settings } = this.#context
     const ofUser = (listed ?? row.connection ?? nameless)?.groups ?? []
     const { isListed, identifyBy, silentAfterMs: ofUserMs } = settingsFor(settings, ofUser)
@@ -309,11 +264,6 @@ export class DeviceView {
     const isByUser = identifyBy === 'user' && name.user !== undefined
     if (!isListed || (isByUser && name.id !== name.user)) return undefined
     const facts = { groups, listed, naming: isByUser ? 'user' : naming, nameless, silentAfterMs } as const
-    return new ListedDevice(this, name, row, facts, Math.min(nowMs, this.frozenMs))
+    return new Device(this.#context, name, row, facts, Math.min(nowMs, this.frozenMs))
   }
-}
-
-/** A disconnect does not count, because the connection may have been half-open. */
-function lastHeardMs({ connection, lastMessageMs }: DeviceRow): number {
-  return Math.max(connection?.atMs ?? 0, lastMessageMs)
 }

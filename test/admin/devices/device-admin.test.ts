@@ -42,7 +42,7 @@ function device(id: string, more: Partial<Device> = {}, attributes: Record<strin
       return this.attributes.get(name)
     },
     ...more,
-  }
+  } as Device
 }
 
 /** The routes on a fixed list. Each reading of the clock ends a time slice. */
