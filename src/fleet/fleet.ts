@@ -34,15 +34,11 @@ export class Fleet implements ClientObserver, Feature {
 
   /** @param broker is still being built, and is not read before the first message */
   constructor(parts: BrokerServices, broker: Broker, settings: FleetSettings) {
-    const { host, clock, topics } = parts
+    const { clock, topics } = parts
     const announce = (event: Message): void => void broker.publishing.submit('presence', event)
-    this.births = new SparkplugBirths({
-      ...parts,
-      publish: (message) => broker.publishing.submit('certificate', message),
-      publishCommand: (message) => broker.publishing.submit('rebirth', message),
-    })
+    this.births = new SparkplugBirths(parts, (source, message) => void broker.publishing.submit(source, message))
     this.devices = new Devices(
-      { ...parts, secret: () => host.random.below(0x1_0000_0000) },
+      parts,
       (event, device) => announce(deviceEventMessage(event, device, topics, clock.wall())),
       settings.devices,
     )

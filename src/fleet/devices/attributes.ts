@@ -1,6 +1,6 @@
 import { type DeviceContext, hasEnded } from './context.ts'
 import type { AttributeChanges, DeviceName } from './device.ts'
-import { deviceKey, nameOf, userKey } from './keys.ts'
+import { deviceKey, nameOf } from './keys.ts'
 import { sortedByName } from './merge.ts'
 import { type DeviceRow, emptyRow, type RowAttribute, rowText } from './row.ts'
 import { attributeLimits } from './states.ts'
@@ -42,26 +42,6 @@ export function meansUser({ table }: DeviceContext, name: DeviceName): boolean {
   return connection === undefined && report === undefined
 }
 
-/** See `DeviceList.setAttributes`. */
-export function setAttributes(context: DeviceContext, name: DeviceName, changes: AttributeChanges): string | undefined {
-  const key = deviceKey(name)
-  return change(context, meansUser(context, name) ? userKey(name.id, name.tenant) : key, changes)
-}
-
-/** See `DeviceList.setUserAttributes`. */
-export function setUserAttributes(
-  context: DeviceContext,
-  user: string,
-  tenant: string | undefined,
-  changes: AttributeChanges,
-): string | undefined {
-  return change(context, userKey(user, tenant), changes)
-}
-
-export function userAttributes(context: DeviceContext, user: string, tenant: string | undefined): Map<string, string> {
-  return valuesOf(currentRow(context, userKey(user, tenant)))
-}
-
 /** The row to build on. A new user inherits nothing from a deleted one with its name. */
 export function currentRow(context: DeviceContext, key: string): DeviceRow {
   const row = context.table.get(key)
@@ -69,7 +49,8 @@ export function currentRow(context: DeviceContext, key: string): DeviceRow {
   return hasEnded(context, nameOf(key).user, row.account) ? context.table.tombstoneOf(row) : row
 }
 
-function change(context: DeviceContext, key: string, changes: AttributeChanges): string | undefined {
+/** See `Devices.setAttributes`. */
+export function changeAttributes(context: DeviceContext, key: string, changes: AttributeChanges): string | undefined {
   const { table, users } = context
   const row = currentRow(context, key)
   const problem = problemOf(valuesOf(row), changes)

@@ -115,10 +115,6 @@ export class DeviceConnections {
     this.#changes = changes
   }
 
-  get size(): number {
-    return this.#clients.size
-  }
-
   get clients(): ReadonlyMap<Client, unknown> {
     return this.#clients
   }

@@ -11,7 +11,7 @@ import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { Session } from '../../sessions/session.ts'
 import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { TlsFailure } from '../../base/message/tls-failure.ts'
-import { meansUser, setAttributes, setUserAttributes, userAttributes } from './attributes.ts'
+import { changeAttributes, currentRow, meansUser, valuesOf } from './attributes.ts'
 import { PendingChanges } from './changes.ts'
 import { type DeviceConnection, DeviceConnections, maxPeriodMs, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
@@ -19,7 +19,6 @@ import type {
   AttributeChanges,
   Device,
   DeviceDisconnect,
-  DeviceList,
   DeviceName,
   DeviceObserver,
   DeviceRefusal,
@@ -44,21 +43,6 @@ import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
 import { DeviceView } from './view.ts'
 
-type DeviceParts = Pick<
-  BrokerServices,
-  | 'clock'
-  | 'store'
-  | 'cluster'
-  | 'collections'
-  | 'accounts'
-  | 'identities'
-  | 'memory'
-  | 'ledger'
-  | 'host'
-  | 'wheel'
-  | 'retained'
-> & { readonly secret: () => number }
-
 /** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
 const busy = { connections: 20, copies: 500 } as const
 /** The background work pauses for this long when the ticks become busy. */
@@ -78,10 +62,10 @@ const warningPauseMs = 3_600_000
  *   sweep of the connected clients ┘                         └─▶ DeviceView ─▶ admin API; DeviceScan ─▶ events, observers
  *   message that matches `devices.topics` ─▶ TopicReports ─▶ DeviceTable
  */
-export class Devices implements DeviceList {
+export class Devices {
   /** `published` has work. A field, because each PUBLISH reads it. */
   readsMessages = false
-  readonly #parts: DeviceParts
+  readonly #parts: BrokerServices
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
   readonly #connections: DeviceConnections
@@ -103,7 +87,7 @@ export class Devices implements DeviceList {
   #takesRefusals = true
   #isStopped = false
 
-  constructor(parts: DeviceParts, publish: DeviceEvents['publish'], settings: DeviceSettings | undefined) {
+  constructor(parts: BrokerServices, publish: DeviceEvents['publish'], settings: DeviceSettings | undefined) {
     const { clock, store, accounts, identities, memory } = (this.#parts = parts)
     const table = new DeviceTable(store, clock, memory)
     const runs = new Runs(table, clock)
@@ -127,7 +111,7 @@ export class Devices implements DeviceList {
       sweep: new Rounds(
         clock,
         () => connections.sweep('due'),
-        () => connections.size,
+        () => connections.clients.size,
       ),
       write: new Rounds(
         clock,
@@ -216,6 +200,7 @@ export class Devices implements DeviceList {
     this.#connections.recovered(client)
   }
 
+  /** The fault that has ended the last connections of a device, unless it has recovered. */
   problemOf(device: DeviceName): DeviceRefusal | undefined {
     return this.#changes.problemOf(deviceKey(device))
   }
@@ -300,12 +285,14 @@ export class Devices implements DeviceList {
     this.#reports.listeners.push(listener)
   }
 
-  // ── `DeviceList` ───────────────────────────────────────────────────────────────────────────────────────────────
+  // ── admin API ──────────────────────────────────────────────────────────────────────────────────────────────────
 
+  /** The list may lack new devices, because its memory is used up. */
   get isFull(): boolean {
     return this.#context.table.fill >= fills.seenOnce || this.#parts.clock.now() < this.#crowdedUntilMs
   }
 
+  /** Brings the list up to date with the clients of this node. Run it before reading. @param names as in `visit` */
   *refresh(names?: readonly string[]): Steps<void> {
     if (names === undefined) return yield* this.#catchUp('values')
     yield* this.#writeConnections()
@@ -314,11 +301,16 @@ export class Devices implements DeviceList {
     yield* this.#writeConnections()
   }
 
+  /** Fetches the recent connects and disconnects of the other nodes. @param then gets the nodes that have not answered */
   fetchConnections(then: (silentNodes: readonly string[]) => void): void {
     if (this.#calls) this.#calls.fetch(then)
     else then([])
   }
 
+  /**
+   * Visits each device once, in no order, including the users that have never connected. The visitor may keep a device.
+   * @param names devices that have none of them as id or user may be left out, and then cost no time
+   */
   visit(visitor: (device: Device) => void, names?: readonly string[], gap?: (gap: ListGap) => void): Steps<void> {
     return this.#view.walk({ device: (device) => visitor(device), gap }, itemsPerStep, names)
   }
@@ -327,23 +319,28 @@ export class Devices implements DeviceList {
     this.#scan.observers.push(observer)
   }
 
+  /** @returns why the attributes are refused, beginning with the name of the attribute; undefined: they are set */
   setAttributes(device: DeviceName, changes: AttributeChanges): string | undefined {
     this.#changes.write(deviceKey(device))
-    return setAttributes(this.#context, device, changes)
+    const key = meansUser(this.#context, device) ? userKey(device.id, device.tenant) : deviceKey(device)
+    return changeAttributes(this.#context, key, changes)
   }
 
+  /** As `setAttributes`, for all present and future devices of a user. An unchanged value causes no write. */
   setUserAttributes(user: string, tenant: string | undefined, changes: AttributeChanges): string | undefined {
-    return setUserAttributes(this.#context, user, tenant, changes)
+    return changeAttributes(this.#context, userKey(user, tenant), changes)
   }
 
   userAttributes(user: string, tenant: string | undefined): ReadonlyMap<string, string> {
-    return userAttributes(this.#context, user, tenant)
+    return valuesOf(currentRow(this.#context, userKey(user, tenant)))
   }
 
+  /** Whether `devices.attributes` reads this attribute from payloads. */
   isReported(attribute: string): boolean {
     return this.#context.settings.attributes.some(({ name }) => name === attribute)
   }
 
+  /** Forgets a device with its attributes. The device is listed again when it connects, or at once if it is connected. */
   remove(device: DeviceName): void {
     const { table } = this.#context
     const key = deviceKey(device)
@@ -357,6 +354,7 @@ export class Devices implements DeviceList {
     }
   }
 
+  /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had a second for it. */
   whenConfirmed(then: () => void): void {
     const { store } = this.#parts
     let left = 2

@@ -16,26 +16,14 @@ import { rowText } from './row.ts'
 const separator = '\u0001'
 export const maxNameChars = 256
 
-export type KeyKind = 'device' | 'gateway' | 'nameless' | 'nameless-user' | 'user' | 'run'
+const kinds = { d: 'device', g: 'gateway', n: 'nameless', s: 'nameless-user', u: 'user', r: 'run' } as const
+type KeyKind = (typeof kinds)[keyof typeof kinds]
+const kindsByCode: KeyKind[] = []
+for (const [letter, kind] of Object.entries(kinds)) kindsByCode[letter.charCodeAt(0)] = kind
 
 /** Undefined: the key comes from a later release. */
 export function kindOf(key: string): KeyKind | undefined {
-  switch (key.charAt(0)) {
-    case 'd':
-      return 'device'
-    case 'g':
-      return 'gateway'
-    case 'n':
-      return 'nameless'
-    case 's':
-      return 'nameless-user'
-    case 'u':
-      return 'user'
-    case 'r':
-      return 'run'
-    default:
-      return undefined
-  }
+  return kindsByCode[key.charCodeAt(0)]
 }
 
 /** A long name ends with its fingerprint, so that it stays different from others. */

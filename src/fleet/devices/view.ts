@@ -59,7 +59,7 @@ export class DeviceView {
     })
   }
 
-  /** Takes a step for every `itemsPerStep` rows and users. @param names as in `DeviceList.visit` */
+  /** Takes a step for every `itemsPerStep` rows and users. @param names as in `Devices.visit` */
   *walk(visitor: ListVisitor, itemsPerStep: number, names?: readonly string[]): Steps<void> {
     const { table, clock } = this.#context
     const { users } = this

@@ -17,27 +17,9 @@ import { levelsOf, maxLevels, maxTopicBytes, type Topic, topicMatches } from '..
 import { defaultOwner, publishingOwner, relayedOwner } from '../../retain/owners.ts'
 import { BirthStore } from './birth-store.ts'
 import { BridgedBirths, certifiedBirth, type LeftBirths } from './bridged-births.ts'
-import { type RebirthParts, RebirthRequests } from './rebirth-requests.ts'
+import { RebirthRequests } from './rebirth-requests.ts'
 
-interface BirthParts
-  extends
-    RebirthParts,
-    Pick<
-      BrokerServices,
-      | 'store'
-      | 'sessions'
-      | 'memory'
-      | 'formats'
-      | 'cluster'
-      | 'retained'
-      | 'topics'
-      | 'hooks'
-      | 'clock'
-      | 'gate'
-      | 'publisherOrigins'
-    > {
-  readonly publish: (certificate: Message) => void
-}
+type Publish = (source: 'certificate' | 'rebirth', message: Message) => void
 
 /** Where the births of an edge node have come from. */
 interface BirthSource {
@@ -68,7 +50,8 @@ const appliesFromAnyone = (edge: EdgeNode, { kind, device }: SparkplugTopic): bo
 export class SparkplugBirths {
   /** `formats` has an entry for Sparkplug. */
   isOn = false
-  readonly #parts: BirthParts
+  readonly #parts: BrokerServices
+  readonly #publish: Publish
   readonly #store: BirthStore
   readonly #bridged: BridgedBirths
   readonly #rebirths: RebirthRequests
@@ -76,13 +59,15 @@ export class SparkplugBirths {
   readonly #late = new WeakSet<Message>()
   readonly #duplicates = new WeakSet<Message>()
 
-  constructor(parts: BirthParts) {
+  constructor(parts: BrokerServices, publish: Publish) {
     this.#parts = parts
+    this.#publish = publish
     this.#store = new BirthStore(parts, (edge) => this.#connectionOf(edge)?.state === 'connected')
     this.#bridged = new BridgedBirths(parts, this.#store.edges)
-    this.#rebirths = new RebirthRequests(parts)
+    this.#rebirths = new RebirthRequests(parts, (command) => publish('rebirth', command))
     this.#store.restore((edge, { client, session }) => this.#setSource(edge, undefined, client, session))
-    if (!parts.cluster.alone) this.#removeAll()
+    const { edges } = this.#store
+    if (!parts.cluster.alone) for (const edge of edges.all.values()) edges.remove(edge)
     this.configure()
   }
 
@@ -312,7 +297,7 @@ export class SparkplugBirths {
 
   /** Sparkplug 3.0, 10.1.4: an aware server retains each NBIRTH and DBIRTH under a topic of its own. */
   #certify(birth: Message): void {
-    const { topics, retained, publish } = this.#parts
+    const { topics, retained } = this.#parts
     const name = certificateTopic(birth.topic.name)
     if (Buffer.byteLength(name) > maxTopicBytes || levelsOf(name) > maxLevels) return
     const retain = (payload: Uint8Array): void => {
@@ -328,7 +313,7 @@ export class SparkplugBirths {
         birth.publisher,
       )
       certificate.origin = birth.origin
-      publish(certificate.keep())
+      this.#publish('certificate', certificate.keep())
     }
     retain(birth.payload())
     // If a limit keeps the new certificate out, the earlier one must not stay.
@@ -360,9 +345,5 @@ export class SparkplugBirths {
       resumed.interrupt(this.#parts.clock.wall(), true)
     }
     return topic
-  }
-
-  #removeAll(): void {
-    for (const edge of this.#store.edges.all.values()) this.#store.edges.remove(edge)
   }
 }

@@ -7,27 +7,25 @@ import { Message } from '../../base/message/message.ts'
 import { RecordWriter } from '../../store/records/codec.ts'
 import { fnv } from '../../base/util/hash.ts'
 
-export interface RebirthParts extends Pick<BrokerServices, 'formats' | 'topics' | 'clock'> {
-  readonly publishCommand: (command: Message) => void
-}
-
 /** Births can be large, and a new one may not help. */
 const pauseMs = 30_000
 const maxEdges = 100_000
 
 /** Sends the command Node Control/Rebirth to edge nodes whose data cannot be named. */
 export class RebirthRequests {
-  readonly #parts: RebirthParts
+  readonly #parts: BrokerServices
+  readonly #publish: (command: Message) => void
   /** The time of the last request, the oldest first. The key is the hash of the edge node's name, which can be long. */
   readonly #sentMs = new Map<number, number>()
 
-  constructor(parts: RebirthParts) {
+  constructor(parts: BrokerServices, publish: (command: Message) => void) {
     this.#parts = parts
+    this.#publish = publish
   }
 
   /** Takes a new NDATA or DDATA. @param edge `SparkplugTopic.edge` @param birthNote its `Origin.birth` */
   check(data: Message, edge: string, birthNote: string): void {
-    const { formats, topics, clock, publishCommand } = this.#parts
+    const { formats, topics, clock } = this.#parts
     if (formats.ruleOf(data.topic.name)?.requestsRebirth !== true) return
     const [key, nowMs] = [fnv(edge), clock.now()]
     if (nowMs < (this.#sentMs.get(key) ?? -Infinity) + pauseMs || !lacksDefinitions(data.payload(), birthNote)) return
@@ -37,7 +35,7 @@ export class RebirthRequests {
     }
     this.#sentMs.set(key, nowMs)
     // Sparkplug 3.0 demands QoS 0 and no retain flag [tck-id-payloads-ncmd-qos, tck-id-payloads-ncmd-retain].
-    publishCommand(new Message(topics.named(commandTopic(edge)), 0, false, rebirthPayload(Math.floor(clock.wall()))))
+    this.#publish(new Message(topics.named(commandTopic(edge)), 0, false, rebirthPayload(Math.floor(clock.wall()))))
   }
 }
 

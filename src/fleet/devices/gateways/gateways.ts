@@ -1,5 +1,5 @@
+import type { BrokerServices } from '../../../peers/broker-services.ts'
 import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
-import type { RetainedStore } from '../../../retain/retained.ts'
 import type { PendingChanges } from '../changes.ts'
 import { type DeviceConnections, reasonText } from '../connections.ts'
 import type { DeviceContext } from '../context.ts'
@@ -20,8 +20,7 @@ export class Gateways {
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
   readonly #connections: DeviceConnections
-  readonly #retained: RetainedStore
-  readonly #secret: () => number
+  readonly #parts: BrokerServices
   #seed: number | undefined = undefined
   #count = 0
   readonly #reporters = new Map<ReportSource, Reporter>()
@@ -37,13 +36,12 @@ export class Gateways {
     context: DeviceContext,
     changes: PendingChanges,
     connections: DeviceConnections,
-    { retained, secret }: { readonly retained: RetainedStore; readonly secret: () => number },
+    parts: BrokerServices,
   ) {
     this.#context = context
     this.#changes = changes
     this.#connections = connections
-    this.#retained = retained
-    this.#secret = secret
+    this.#parts = parts
     context.table.rows.onChange(({ key, row }) => {
       if (row !== undefined && kindOf(key) === 'gateway') this.#rowChanged(key)
     })
@@ -121,14 +119,9 @@ export class Gateways {
 
   #begin(source: ReportSource): Reporter {
     const atMs = source instanceof BridgeSource || !isMqttClient(source) ? undefined : this.#connections.startOf(source)
-    const seed = (this.#seed ??= this.#secret())
-    const reporter = new Reporter(
-      source,
-      ++this.#count,
-      atMs ?? Math.floor(this.#context.clock.wall()),
-      seed,
-      this.#retained,
-    )
+    const { host, clock, retained } = this.#parts
+    this.#seed ??= host.random.below(0x1_0000_0000)
+    const reporter = new Reporter(source, ++this.#count, atMs ?? Math.floor(clock.wall()), this.#seed, retained)
     this.#reporters.set(source, reporter)
     return reporter
   }
