@@ -1,9 +1,11 @@
 import { ReplicatedTable } from '../../coordination/tables/table.ts'
 import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
+import { addCount } from '../../base/util/add-count.ts'
 import { Heap } from '../../base/util/heap.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { MiB } from '../../base/util/units.ts'
+import { textBytes } from '../devices/table.ts'
 import type { Command } from './command.ts'
 import { failureLimitOf } from './drafts.ts'
 import { IdOrder } from './id-order.ts'
@@ -28,7 +30,6 @@ import { Chunk, StoredCommand } from './stored-command.ts'
 
 /** Estimates of the memory besides the texts: for a row, for the objects of a command, and for an entry of the index. */
 export const overheadBytes = { row: 250, command: 800, open: 48 } as const
-const twoByteCharacter = /[\u0100-\uffff]/
 const keptMs = commandLimits.keptSeconds * 1000
 /** No node has a command for longer. */
 const lifetimeMs = commandLimits.expiresSeconds * 1000 + keptMs
@@ -53,7 +54,7 @@ export interface CatalogContext extends Circumstances {
 }
 
 export function rowBytes(row: string | undefined): number {
-  return row === undefined ? 0 : overheadBytes.row + (twoByteCharacter.test(row) ? 2 : 1) * row.length
+  return row === undefined ? 0 : overheadBytes.row + textBytes(row)
 }
 
 /** Follows the table: loads the commands whose rows are complete, keeps their phases, and forgets them. */
@@ -212,7 +213,8 @@ export class CommandCatalog {
   /** Each node decides this for itself, so a command also stops in a part of the cluster that has no leader. */
   #hasTooManyFailures(stored: StoredCommand): boolean {
     const limit = stored.header!.cancelledMs === undefined ? failureLimitOf(stored.header!) : undefined
-    return limit !== undefined && stored.failures(this.#context) >= limit
+    // The recipients that were not sent the command say nothing about it, and do not count.
+    return limit !== undefined && stored.counts(this.#context).statuses.failed >= limit
   }
 
   #setPhase(stored: StoredCommand, phase: StoredCommand['phase']): void {
@@ -232,13 +234,10 @@ export class CommandCatalog {
   }
 
   #charge(stored: StoredCommand): void {
-    const sender = stored.header?.sender
     const isKept = stored.phase === 'open' || stored.phase === 'finished'
     const bytes = isKept ? stored.bytes + stored.indexed * overheadBytes.open : 0
-    const ofSender = this.bytesOf(sender) + bytes - stored.chargedBytes
+    addCount(this.#senderBytes, stored.header?.sender, bytes - stored.chargedBytes)
     stored.chargedBytes = bytes
-    if (ofSender > 0) this.#senderBytes.set(sender, ofSender)
-    else this.#senderBytes.delete(sender)
   }
 
   #schedule(stored: StoredCommand, atMs: number): void {

@@ -1,3 +1,4 @@
+import { addCount } from '../../base/util/add-count.ts'
 import { hashOf } from '../../base/util/hash.ts'
 
 /** A map of 200,000 entries would block for milliseconds when it grows. */
@@ -60,9 +61,7 @@ export class OpenIndex<T extends object> {
   #count(groups: Groups<T>, value: T, change: 1 | -1): void {
     const group = this.#groupOf(value)
     const values = groups.get(group) ?? new Map<T, number>()
-    const count = (values.get(value) ?? 0) + change
-    if (count > 0) values.set(value, count)
-    else values.delete(value)
+    addCount(values, value, change)
     if (values.size > 0) groups.set(group, values)
     else groups.delete(group)
   }

@@ -1,3 +1,4 @@
+import { addCount } from '../../base/util/add-count.ts'
 import { hashOf } from '../../base/util/hash.ts'
 import type { CommandCounts } from './command.ts'
 import { failureLimitOf, isBounded } from './drafts.ts'
@@ -72,10 +73,7 @@ export class StoredCommand {
   }
 
   count(index: number, outcome: string, change: 1 | -1): void {
-    const kind = withoutTime(outcome)
-    const count = (this.tally.get(kind) ?? 0) + change
-    if (count === 0) this.tally.delete(kind)
-    else this.tally.set(kind, count)
+    addCount(this.tally, withoutTime(outcome), change)
     if (change > 0) this.changedMs = Math.max(this.changedMs, timeOf(outcome))
     if (!isBounded(this.header!) || !isReached(outcome)) return
     this.reachedDigest ^= hashOf(`${index} ${this.id}`)
@@ -101,11 +99,6 @@ export class StoredCommand {
       )
         return true
     return false
-  }
-
-  /** The failed recipients that count for `stopAfter`. The remaining ones say nothing about the command. */
-  failures(circumstances: Circumstances): number {
-    return this.counts(circumstances).statuses.failed
   }
 
   counts(circumstances: Circumstances): CommandCounts {
@@ -160,7 +153,7 @@ export class Chunk {
   }
 
   get size(): number {
-    return Math.min(chunkSize, this.owner.header!.size - this.number * chunkSize)
+    return this.names.size
   }
 
   outcomeAt(offset: number): string {

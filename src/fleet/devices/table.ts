@@ -103,6 +103,7 @@ function bytesOf(key: string, row: string | undefined): number {
   return (kindOf(key) === 'gateway' ? gatewayBytes : overheadBytes) + textBytes(key) + textBytes(row)
 }
 
-function textBytes(text: string): number {
+/** V8 takes two bytes for each character of a text that is not in Latin-1. */
+export function textBytes(text: string): number {
   return twoByteCharacter.test(text) ? 2 * text.length : text.length
 }

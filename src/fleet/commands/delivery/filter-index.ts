@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/util/add-count.ts'
 import { topicMatches } from '../../../base/message/topic.ts'
 
 const none: readonly never[] = []
@@ -42,10 +43,6 @@ export class FilterIndex<T> {
   }
 
   #count(filter: string, change: 1 | -1): void {
-    if (!/[+#]/.test(filter)) return
-    const shape = filter.replace(/[^/+#]/g, '')
-    const count = (this.#shapes.get(shape) ?? 0) + change
-    if (count > 0) this.#shapes.set(shape, count)
-    else this.#shapes.delete(shape)
+    if (/[+#]/.test(filter)) addCount(this.#shapes, filter.replace(/[^/+#]/g, ''), change)
   }
 }

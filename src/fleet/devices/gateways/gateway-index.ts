@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/util/add-count.ts'
 import { MultiMap } from '../../../base/util/multi-map.ts'
 import type { DeviceOwner } from '../device.ts'
 import { gatewayKey, kindOf, nameOf, userDeviceKey } from '../keys.ts'
@@ -62,8 +63,8 @@ export class GatewayIndex {
     const to = gatewayIn(row)
     if (from === to && (to === '' || bytes === bytesBefore)) return
     const owner = nameOf(key)
-    if (from !== '') add(this.#deviceCounts, gatewayKey(owner, from), -1)
-    if (to !== '') add(this.#deviceCounts, gatewayKey(owner, to), 1)
+    if (from !== '') addCount(this.#deviceCounts, gatewayKey(owner, from), -1)
+    if (to !== '') addCount(this.#deviceCounts, gatewayKey(owner, to), 1)
     this.#use(owner, (to === '' ? 0 : bytes) - (from === '' ? 0 : bytesBefore))
   }
 
@@ -79,13 +80,7 @@ export class GatewayIndex {
   }
 
   #use(owner: DeviceOwner, bytes: number): void {
-    add(this.#userBytes, userDeviceKey(owner), bytes)
-    if (owner.tenant !== undefined) add(this.#tenantBytes, owner.tenant, bytes)
+    addCount(this.#userBytes, userDeviceKey(owner), bytes)
+    if (owner.tenant !== undefined) addCount(this.#tenantBytes, owner.tenant, bytes)
   }
-}
-
-function add(sums: Map<string, number>, key: string, change: number): void {
-  const sum = (sums.get(key) ?? 0) + change
-  if (sum === 0) sums.delete(key)
-  else sums.set(key, sum)
 }
