@@ -321,6 +321,15 @@ groups:
             godwit status names the command, and godwit commands show ID --result failed lists the answers. All nodes
             of a cluster report the same command.
 
+      - alert: GodwitCommandStalled
+        expr: godwit_alarms{kind="command-stalled"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A command with a limit of failures stands still, as {{ $labels.instance }} reports'
+          description: >-
+            godwit status names the command, and says how to continue it. godwit commands show ID lists the devices
+            that have it and have not succeeded.
+
       - alert: GodwitUsersMissing
         expr: godwit_alarms{kind="users-missing"} > 0
         labels: { severity: warning }

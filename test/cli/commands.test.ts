@@ -275,6 +275,19 @@ test('a roll-out stops itself, and sending to the remaining devices ends its ala
   expect(stopped()).toBe(0)
 })
 
+test('--answer-within fails a silent device, and a limit without --answer-if gets a warning', async () => {
+  const { run, start, acknowledge } = await fleet()
+  const flags = ['--answer-topic', 'r', '--answer-within', '1s', '--stop-after-failures', '1']
+  const command = start(['send', 'pump', ...off, ...flags, '--wait', '--json'])
+  await acknowledge()
+  expect(await command.code).toBe(1)
+  const sent = JSON.parse(command.out.text) as CommandItem
+  expect(sent).toMatchObject({ answerWithin: 1, reasons: { 'no-answer': 1 } })
+  expect(command.err.text).toMatch(/warning: .*--answer-if/)
+  expect((await run('show', sent.id)).out).toMatch(/answer within\s+1s/)
+  expect((await run('send', 'pump', ...off, '--answer-within', '1s')).err).toContain('--answer-within: ')
+})
+
 test('a command and its device show the remedy if the device never acknowledges', async () => {
   const broker = await startAdministered({ config: { durability: 'memory' } })
   const connect = () => RawClient.connect(broker, 5, { clientId: 'pump' })

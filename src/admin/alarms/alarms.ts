@@ -16,7 +16,7 @@ import { type AlarmCause, maxPerKind } from './alarm.ts'
 import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
-import { commandAlarms } from './commands.ts'
+import { commandAlarms, stallAlarms } from './commands.ts'
 import { deviceAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
@@ -93,6 +93,7 @@ export class Alarms {
       { problems: () => gatewayAlarms(this.census.lostGateways) },
       { problems: () => namelessAlarms(this.census.overdue) },
       { problems: () => commandAlarms(node.broker.commands.stopped) },
+      { problems: () => stallAlarms(node.broker.commands.stalls) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },
       { problems: () => logInDatabaseAlarms(node.logIns?.sqlFault) },
       { problems: () => settingsAlarms(node.settings) },

@@ -35,6 +35,10 @@ export const alarmKinds = {
   'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
   'devices-silent': { severity: 'warning', summary: 'an unusual part of a group of devices has fallen silent' },
   'command-stopped': { severity: 'warning', summary: 'a command for devices has stopped after too many failures' },
+  'command-stalled': {
+    severity: 'warning',
+    summary: 'a command with a limit of failures cannot go to further devices',
+  },
   'users-missing': { severity: 'warning', summary: 'users have disappeared from a file, and will be deleted' },
   'settings-differ': {
     severity: 'warning',

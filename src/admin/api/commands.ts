@@ -71,9 +71,14 @@ const request = z.strictObject({
     ),
   answerIf: z.string().optional().describe('A CEL condition. Only a message that meets it is the answer.'),
   succeedsIf: z.string().optional().describe('A CEL condition. An answer that does not meet it is a failure.'),
+  answerWithin: duration(1, commandLimits.expiresSeconds)
+    .optional()
+    .describe('A device fails if it has not answered this long after it got the command.'),
   stopAfterFailures: failures
     .optional()
-    .describe('Stop at this number of failed recipients, or at a part of all, such as `5%`.'),
+    .describe(
+      'Stop at this number of failed recipients, or at a part of all, such as `5%`. If an answer is expected, the devices that have the command and have not succeeded are at most this number plus those that have succeeded.',
+    ),
   devicesPerMinute: wholeNumber(1, 10_000_000).optional(),
   idempotencyKey: z.string().min(1).max(200).optional().describe('A repeated request returns the first command.'),
   wait: duration(0, commandLimits.waitSeconds).optional().describe('Answer when it has finished, or after this time.'),
@@ -115,6 +120,7 @@ const command = z.object({
   answerTopic: z.string().optional(),
   answerIf: z.string().optional().describe('Needs the scope `inspect`.'),
   succeedsIf: z.string().optional().describe('Needs the scope `inspect`.'),
+  answerWithin: int.optional().describe('In seconds.'),
   devicesPerMinute: int.optional(),
   stopAfterFailures: z.union([int, z.string()]).optional(),
   stopped: z.boolean().optional().describe('With `stopAfterFailures`: the failures have cancelled the command.'),
@@ -131,6 +137,9 @@ const command = z.object({
 
 const sent = command.extend({
   repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
+  warnings: z
+    .array(z.string())
+    .describe('Sentences that say why its rate or its limit of failures may not protect the devices.'),
   devices: z
     .array(recipient)
     .optional()

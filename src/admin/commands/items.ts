@@ -28,6 +28,7 @@ export function commandItem(command: Command, counts: CommandCounts): CommandIte
     ...(devicesPerMinute !== undefined && { devicesPerMinute }),
     ...(answerIf !== undefined && { answerIf }),
     ...(succeedsIf !== undefined && { succeedsIf }),
+    ...(command.answerWithinSeconds !== undefined && { answerWithin: command.answerWithinSeconds }),
     ...(stopAfter && {
       stopAfterFailures: stopAfter.isPercent ? `${stopAfter.amount}%` : stopAfter.amount,
       stopped: command.stop !== undefined,

@@ -12,6 +12,7 @@ import { payloadOf } from '../messages/messages.ts'
 import { storeFull } from '../messages/publishing.ts'
 import type { CommandAdmin, CommandServices } from './command-admin.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
+import { warningsOf } from './warnings.ts'
 
 interface SenderParts extends CommandServices, SelectionParts {
   readonly admin: CommandAdmin
@@ -53,12 +54,13 @@ export class CommandSender {
       if (earlier?.stop === 'new') commands.cancel(earlier.id)
     }
     await this.#untilConfirmed(command)
-    if (wait === undefined) return { ...admin.show(command), repeated }
+    const warnings = warningsOf(command, commands.admissions.olderNodes)
+    if (wait === undefined) return { ...admin.show(command), repeated, warnings }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
     // The counts are read first, so that a finished command lists no open recipient.
     const shown = await admin.showWithOtherIds(command)
     const { items } = await admin.devices(command, firstRecipients)
-    return { ...shown, repeated, devices: [...items] }
+    return { ...shown, repeated, warnings, devices: [...items] }
   }
 
   /** @throws AdminProblem as `send` does, but not for an empty selection */
@@ -151,6 +153,7 @@ function draftOf(request: CommandRequest): CommandDraft {
     answerIf,
     succeedsIf,
     stopAfter,
+    answerWithinSeconds: request.answerWithin,
   }
   // The schema has put the fields of `to` into a fixed order. A repeat may have another `wait` or encoding.
   const idempotency =

@@ -92,6 +92,11 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
           query: { id: names.command, status: 'failed' },
         },
   ],
+  'command-stalled': ({ names }) => [
+    names?.command === undefined
+      ? { text: 'All commands', page: 'commands' }
+      : { text: 'The command', page: 'command', query: { id: names.command } },
+  ],
   'users-missing': toReload,
   'settings-differ': toReload,
   'clocks-differ': ({ names }) => [node(names?.node)],

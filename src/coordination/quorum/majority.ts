@@ -4,6 +4,7 @@
 //   work                        half of the voters is enough if
 //   admitting a voter           never, because that half would become a majority while the other one goes on
 //   creating a destination      it has the voter with the first name
+//   a turn in a roll-out        it has the voter with the first name
 //   Kafka offsets               it has the node of the partition. Only voters with a Kafka listener count, because they have the copies
 //   running outputs             never, because the operator may evict either half. But a voter whose process has ended is left out
 

@@ -117,6 +117,8 @@ export interface CommandRefusal {
 
 /** The commands of the cluster, as the admin API uses them. */
 export interface CommandList {
+  /** `olderNodes`: the reachable nodes of 0.7.0. */
+  readonly admissions: { readonly olderNodes: readonly string[] }
   /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
   check(draft: CommandDraft): Command | CommandRefusal | undefined
   newRecipients(): RecipientSet

@@ -6,7 +6,7 @@ import type { StoredCommand } from './stored-command.ts'
 
 const roundPauseMs = 1000
 /** A roll-out stands still if it has been held back for this long, beyond the time for an answer. */
-const stallMs = 60_000
+const stallMs = 30_000
 
 /** A roll-out that can send to none of its waiting devices. */
 export interface Stall {

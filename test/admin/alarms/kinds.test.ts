@@ -132,6 +132,19 @@ const causes: Record<AlarmKind, Cause> = {
     const { id } = node.broker.node.broker.commands.latest(1)[0]!
     return { node, names: { command: id }, end: () => godwit(['commands', 'cancel', id, '--data', node.data]) }
   },
+  async 'command-stalled'(pass) {
+    const node = await adminNode()
+    for (const clientId of ['pump', 'fan'])
+      await (await RawClient.connect(node.broker, 5, { clientId })).subscribe('set', 0)
+    const request = { to: { all: true }, topic: 'set', payload: '', answer: true, stopAfterFailures: 1 }
+    await node.ask('POST', '/v1/commands', request)
+    const { commands } = node.broker.node.broker
+    const command = commands.latest(1)[0]!
+    await expect.poll(() => commands.countsOf(command).states.sent, patient).toBe(1)
+    pass(31)
+    const { id } = command
+    return { node, names: { command: id }, end: () => godwit(['commands', 'cancel', id, '--data', node.data]) }
+  },
   async 'log-in-database'() {
     const files = new AuthFiles()
     const url = `postgres://mqtt@127.0.0.1:${await freePort()}/plant`

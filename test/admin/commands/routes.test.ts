@@ -55,6 +55,8 @@ test('a bad request names its field, and sends nothing', async () => {
     [{ topic: 'd/%u/set' }, 400, /^topic: /],
     [{ answerTopic: 'd/#/e' }, 400, /^answerTopic: /],
     [{ succeedsIf: 'true' }, 400, /^succeedsIf: the command expects no answer/],
+    [{ answerWithin: '1m' }, 400, /^answerWithin: the command expects no answer/],
+    [{ answer: true, answerWithin: 0 }, 400, /^answerWithin: /],
     [{ stopAfterFailures: '0%' }, 400, /^stopAfterFailures: /],
     [{ stopAfterFailures: '101%' }, 400, /^stopAfterFailures: /],
     [{ stopAfterFailures: 0.1 }, 400, /^stopAfterFailures: /],
@@ -71,6 +73,17 @@ test('a bad request names its field, and sends nothing', async () => {
   vi.spyOn(parts.commands, 'check').mockReturnValueOnce({ kind: 'full', text: 'no room' })
   expect(await ask('POST', '/v1/commands', off)).toMatchObject({ status: 409, error: 'full', detail: 'no room' })
   expect(await commands.list()).toEqual({ items: [], total: 0 })
+})
+
+test('a limit of failures gets a warning unless the answer identifies the command, and all nodes keep to it', async () => {
+  const { commands, parts } = await fleet()
+  const send = (more: object) => commands.send({ ...off, stopAfterFailures: 1, ...more })
+  expect((await send({})).warnings).toEqual([containing('expects no answer')])
+  expect((await send({ answerTopic: 'r' })).warnings).toEqual([containing('--answer-if')])
+  expect((await send({ answerTopic: 'r', answerIf: 'payload.id == 7' })).warnings).toEqual([])
+  expect(await send({ answer: true, answerWithin: '2m' })).toMatchObject({ warnings: [], answerWithin: 120 })
+  vi.spyOn(parts.commands.admissions, 'olderNodes', 'get').mockReturnValue(['b'])
+  expect((await send({ answer: true })).warnings).toEqual([containing('nodes are upgraded: b')])
 })
 
 test('a preview counts the recipients, and sends nothing', async () => {

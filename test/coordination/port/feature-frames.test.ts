@@ -16,6 +16,7 @@ import { topicCall } from '../../../src/protocols/kafka/admin/topic-call.ts'
 import { transactionCall } from '../../../src/protocols/kafka/transactions/calls.ts'
 import { offsetCall } from '../../../src/protocols/kafka/groups/offset-call.ts'
 import { readFrame } from '../../../src/broker/publish/deduplication/frames.ts'
+import { admissionCall } from '../../../src/fleet/commands/admissions.ts'
 import { CorruptRecordError, type RecordWriter } from '../../../src/store/records/codec.ts'
 
 function hexOf(write: (writer: RecordWriter) => void): string {
@@ -30,6 +31,14 @@ test('items until the end have no count, and unnamed fields keep their order', (
     [2, ''],
   ])
   expect([hexOf(write), field.read(readerOf(write)).flat()]).toEqual(['0101610200', [1, 'a', 2, '']])
+})
+
+test.each([
+  [{ type: 'ask', id: 'i', wanted: [3, 4], returned: [[5, 1]] }, '0001690203040105000000000000f03f'],
+  [{ type: 'confirm', id: 'i', digest: 1 }, '010169000000000000f03f'],
+] as const)('a call for the turns of a command keeps its bytes: %j', (call, hex) => {
+  const write = writing(admissionCall, call)
+  expect([hexOf(write), admissionCall.read(readerOf(write))]).toEqual([hex, call])
 })
 
 test('an encoded frame does not change with its value', () => {

@@ -48,7 +48,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       stopAfterFailures,
       idempotencyKey,
     } = values
-    const { id, total } = await call(api.commands.send, {
+    const { id, total, warnings } = await call(api.commands.send, {
       to,
       topic,
       ...(earlier ? { payload: earlier.payload!, encoding: earlier.encoding } : contentOf(values)),
@@ -58,6 +58,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       answerTopic,
       answerIf,
       succeedsIf,
+      answerWithin: secondsOf('Answer within', values.answerWithin),
       stopAfterFailures,
       idempotencyKey,
     }).catch((error: Error) => {
@@ -65,7 +66,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
       throw new Error('The command was already sent with your earlier input. You find it under Commands.')
     })
     await goTo(linkTo('command', { id }))
-    return `The command for ${many(total, 'device')} was accepted.`
+    return [`The command for ${many(total, 'device')} was accepted.`, ...warnings].join(' ')
   }
   return (
     <Action
@@ -127,7 +128,7 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
         name="stopAfterFailures"
         defaultValue={earlier?.stopAfterFailures?.toString()}
         placeholder="e.g. 5, or 10%"
-        hint="Limit the devices per minute too, or all connected devices get the command at once."
+        hint="If you expect an answer, so many devices get the command first, and two more for each success."
       />
       <details open={earlier?.answer}>
         <summary>Expect an answer</summary>
@@ -152,6 +153,13 @@ function Fields({ earlier }: Pick<SendProps, 'earlier'>): VNode {
             placeholder="e.g. payload.ok == true"
           />
         </div>
+        <Field
+          label="Answer within"
+          name="answerWithin"
+          defaultValue={earlier?.answerWithin === undefined ? undefined : formatDuration(earlier.answerWithin)}
+          placeholder="e.g. 10m"
+          hint="A device that is silent for longer has failed."
+        />
       </details>
     </>
   )

@@ -2,6 +2,7 @@ import type { VNode } from 'preact'
 import type { CommandItem, DeviceCommand, RecipientItem } from '../../api/commands.ts'
 import type { DeviceItem } from '../../api/devices.ts'
 import { api } from '../../api/index.ts'
+import { formatDuration } from '../../api/units.ts'
 import { call } from '../api.ts'
 import { Action } from '../components/action.tsx'
 import { distinctAlarms } from '../components/alarms.tsx'
@@ -168,6 +169,7 @@ function Summary({ command }: { command: CommandItem }): VNode {
     ...(answerTopic !== undefined && { 'Answer topic': <Code text={answerTopic} /> }),
     ...(answerIf !== undefined && { 'Answer if': <Code text={answerIf} /> }),
     ...(succeedsIf !== undefined && { 'Succeeds if': <Code text={succeedsIf} /> }),
+    ...(command.answerWithin !== undefined && { 'Answer within': formatDuration(command.answerWithin) }),
     ...(stopAfterFailures !== undefined && { 'Stop after failures': stopAfterFailures }),
     ...(devicesPerMinute !== undefined && { 'Devices per minute': devicesPerMinute }),
   }

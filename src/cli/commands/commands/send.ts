@@ -32,6 +32,7 @@ interface SendFlags extends FilterFlags, PayloadFlags {
   readonly answerTopic?: string
   readonly answerIf?: string
   readonly succeedsIf?: string
+  readonly answerWithin?: number
   readonly stopAfterFailures?: string
   readonly rate?: number
   readonly key?: string
@@ -79,7 +80,15 @@ export function sendCommand(io: Io): Command {
     )
     .option('--answer-if <expression>', "only such a message is the answer: 'payload.id == 7'")
     .option('--succeeds-if <expression>', "any other answer is a failure: 'payload.ok'")
-    .option('--stop-after-failures <devices>', 'stop when so many have failed, such as 3 or 5%; use it with --rate')
+    .option(
+      '--answer-within <time>',
+      'a device fails if it has not answered this long after it got the command',
+      duration(commandLimits.expiresSeconds / 86_400),
+    )
+    .option(
+      '--stop-after-failures <devices>',
+      'stop when so many have failed, such as 3 or 5%; with an answer, so many get it first, and two more for each success',
+    )
     .addOption(new Option('--rate <devices>', 'send it to so many devices a minute').argParser(integer(1, 10_000_000)))
     .option('--key <text>', 'idempotency key: a repeated call with this key sends nothing twice')
     .option('--dry-run', 'check the selection and the topic, and count the recipients, but send nothing')
@@ -118,8 +127,8 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
   if (flags.answer && flags.answerTopic === undefined)
     note(io, 'only devices with MQTT 5 can answer it; those with MQTT 3.1.1 need --answer-topic')
-  if (flags.stopAfterFailures !== undefined && flags.rate === undefined)
-    note(io, 'warning: without --rate, all connected devices get the command before a failure can stop it')
+  // A broker of 0.7.0 sends no warnings.
+  for (const text of (sent as Partial<SentCommand>).warnings ?? []) note(io, `warning: ${escapeControls(text)}`)
   warnOfGaps(sent, io)
   if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
   if (flags.json) printJson(io, sent)
@@ -148,7 +157,7 @@ function recipientsText({ total, connected, example }: CommandPreview): string {
 /** @throws CliError */
 async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Promise<SendRequest> {
   const { all, failedIn, topic, expires, answer, answerTopic, rate: devicesPerMinute, key: idempotencyKey } = flags
-  const { remainingIn, answerIf, succeedsIf, stopAfterFailures } = flags
+  const { remainingIn, answerIf, succeedsIf, answerWithin, stopAfterFailures } = flags
   const to = { ...filterOf(flags), devices: ids.length > 0 ? ids : undefined, failedIn, remainingIn, all }
   if (Object.values(to).every((value) => value === undefined))
     throw usageError('select devices: by their ids, with conditions such as --group, or with --all')
@@ -168,6 +177,7 @@ async function requestOf(ids: readonly string[], flags: SendFlags, io: Io): Prom
     answerTopic,
     answerIf,
     succeedsIf,
+    answerWithin,
     stopAfterFailures,
     devicesPerMinute,
     idempotencyKey,
@@ -184,6 +194,7 @@ const flagsByField: ReadonlyMap<string, string> = new Map([
   ['answerTopic', '--answer-topic: '],
   ['answerIf', '--answer-if: '],
   ['succeedsIf', '--succeeds-if: '],
+  ['answerWithin', '--answer-within: '],
   ['stopAfterFailures', '--stop-after-failures: '],
   ['expires', '--expires: '],
   ['devicesPerMinute', '--rate: '],

@@ -1,4 +1,5 @@
 import type { CommandItem, RecipientItem } from '../../../admin/api/commands.ts'
+import { formatDuration } from '../../../admin/api/units.ts'
 import {
   type RecipientReason,
   recipientReasons,
@@ -81,6 +82,7 @@ export function detailRows(command: CommandItem, isForScreen: boolean): readonly
     ['answer', answerTopic ?? (command.answer ? 'by correlation data' : undefined)],
     ['answer if', command.answerIf],
     ['succeeds if', command.succeedsIf],
+    ['answer within', command.answerWithin === undefined ? undefined : formatDuration(command.answerWithin)],
     ['stop after failures', command.stopAfterFailures?.toString()],
     ['rate', devicesPerMinute === undefined ? undefined : `${plural(devicesPerMinute, 'device')} a minute`],
     ['created', command.created],

@@ -26,6 +26,8 @@ class Line {
   readonly granted = new Map<number, { readonly turn: Turn; untilMs: number }>()
   /** Those that have not had a first reply. */
   readonly unanswered = new Set<number>()
+  /** Unused turns, until the leader has taken them back. */
+  returned: Turn[] = []
   isAsking = false
 }
 
@@ -85,13 +87,15 @@ export class Turns {
 
   #ask(command: Command, line: Line): void {
     const { clock, commands } = this.#parts
-    const { waiting, granted } = line
-    const returned = [...granted.values()].filter(({ untilMs }) => untilMs <= clock.now()).map(({ turn }) => turn)
-    for (const [index] of returned) granted.delete(index)
+    const { waiting, granted, returned } = line
+    for (const [index, { turn, untilMs }] of granted)
+      if (untilMs <= clock.now() && granted.delete(index)) returned.push(turn)
     if (waiting.size + granted.size + returned.length === 0) return void this.#lines.delete(command)
     const asked = [...line.unanswered]
-    commands.admissions.ask({ id: command.id, wanted: this.#wanted(command, line), returned }, (turns = []) => {
+    commands.admissions.ask({ id: command.id, wanted: this.#wanted(command, line), returned }, (reply) => {
+      const turns = reply ?? []
       line.isAsking = false
+      if (reply) line.returned = []
       for (const turn of turns) {
         granted.set(turn[0], { turn, untilMs: waiting.has(turn[0]) ? clock.now() + turnMs : -Infinity })
         this.#release(line, turn[0])
@@ -103,13 +107,18 @@ export class Turns {
   }
 
   #wanted(command: Command, line: Line): number[] {
+    const { commands } = this.#parts
     const first = new Set<number>()
     for (const index of line.reserved) if (!line.waiting.has(index)) line.reserved.delete(index)
     for (const indexes of [line.reserved, line.waiting.keys()])
       for (const index of indexes) if (first.add(index).size >= batchSize) break
     for (const index of first)
-      if (this.#parts.commands.progressOf({ command, index }).state !== 'waiting') this.#release(line, index)
-    return [...first].filter((index) => line.waiting.get(index)?.[0].state === 'connected')
+      if (
+        line.waiting.get(index)![0].state !== 'connected' ||
+        commands.progressOf({ command, index }).state !== 'waiting'
+      )
+        this.#release(line, index)
+    return [...first].filter((index) => line.waiting.has(index))
   }
 
   #release({ waiting }: Line, index: number): void {

@@ -70,7 +70,7 @@ test.each([[['a']], [['a', 'b', 'c']]])(
     cluster.until(() => nodes.every((node) => cluster.machine(node).ready))
     const dead = new Set(reached)
     for (const node of nodes) wake(node, (id) => !dead.has(id))
-    cluster.run(65_000)
+    cluster.run(35_000)
     expect([reached.size, on('a').commands.stalls.length]).toEqual([3, 1])
   },
 )
@@ -94,7 +94,7 @@ test('in a network split only the majority sends, and the others follow when it 
   send(bounded)
   cluster.partition(['a'], ['b', 'c'])
   for (const node of ['a', 'b', 'c']) wake(node)
-  cluster.run(65_000)
+  cluster.run(35_000)
   expect(
     [...reached]
       .map((id) => id[0])

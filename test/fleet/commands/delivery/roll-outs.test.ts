@@ -35,7 +35,7 @@ describe('a limit of failures with an expected answer', () => {
     const { plant, pumps, reached, commands } = start(10)
     const command = plant.command('deadly', { ...update, ...limit(3) })
     expect(reached().map((at) => pumps[at]!.close())).toHaveLength(3)
-    expect([reached(58_000), commands.stalls]).toEqual([[], []])
+    expect([reached(28_000), commands.stalls]).toEqual([[], []])
     expect([reached(3000), commands.stalls]).toEqual([[], [{ command, lacksMajority: false }]])
     expect(plant.outcomes(command).filter((outcome) => outcome === 'waiting rate')).toHaveLength(7)
     commands.cancel(command.id)
@@ -66,6 +66,23 @@ describe('a limit of failures with an expected answer', () => {
     expect(reached()).toHaveLength(1)
     plant.broker.commands.cancel(command.id)
     expect(plant.outcomes(command)[first]).toBe('cancelled rate')
+  })
+
+  test('returns an unused turn again if the leader has not answered', () => {
+    const { plant, pumps, reached, commands } = start(2)
+    const ask = commands.admissions.ask.bind(commands.admissions)
+    let lost = 0
+    vi.spyOn(commands.admissions, 'ask').mockImplementation((request, then) => {
+      if (request.returned.length > 0 && lost++ === 0) return then(undefined)
+      ask(request, (turns = []) => {
+        const leaving =
+          lost === 0 && turns[0] && commands.nameOf({ command: commands.get(request.id)!, index: turns[0][0] })
+        if (leaving) pumps[Number(leaving.id.slice(1))]!.close()
+        then(turns)
+      })
+    })
+    plant.command('update', { ...update, ...limit(1) })
+    expect([reached().length, lost]).toEqual([1, 2])
   })
 
   test('counts each device behind a gateway', () => {
