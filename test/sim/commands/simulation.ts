@@ -7,7 +7,8 @@ import { listOf } from '../../fleet/devices/kit.ts'
 import { ClusterFaults } from '../drain/faults.ts'
 import { SimulationRandom } from '../random.ts'
 import { CommandChecker, type SentCommand } from './checker.ts'
-import { type DeviceEnvironment, type DeviceProfile, SimulatedDevice } from './device.ts'
+import type { DeviceProfile } from './connecting-device.ts'
+import { type DeviceEnvironment, SimulatedDevice } from './device.ts'
 import { accept, outcomesOf } from './kit.ts'
 
 /** The filters of several clients match each topic, so a command that is routed reaches a wrong client. */
@@ -59,8 +60,7 @@ export class CommandSimulation implements DeviceEnvironment {
     const cluster = (this.#cluster = new TestCluster(['a', 'b', 'c'], options, seed))
     this.#checker = new CommandChecker(() => cluster.time.wall())
     this.#devices = Object.values(profiles).map((profile) => new SimulatedDevice(profile, this))
-    const crashed = (node: string): void => this.#devices.forEach((device) => device.crashed(node))
-    this.#faults = new ClusterFaults(cluster, random, { clockErrorsMs: [], crashed, log: this.log })
+    this.#faults = new ClusterFaults(cluster, random, { clockErrorsMs: [], log: this.log })
   }
 
   /** @returns the number of acknowledged deliveries @throws when a guarantee is broken */

@@ -7,7 +7,7 @@ interface FaultOptions {
   /** The values that a step of the wall clocks can give their error. Empty: the clocks are not stepped. */
   readonly clockErrorsMs: readonly number[]
   /** Called before a node crashes. */
-  readonly crashed: (node: string) => void
+  readonly crashed?: (node: string) => void
   readonly log: (line: string) => void
 }
 
@@ -61,7 +61,7 @@ export class ClusterFaults {
 
   crash(node: string, how: 'kill' | 'power'): void {
     if (this.#draining?.name === node) this.#draining = undefined
-    this.#options.crashed(node)
+    this.#options.crashed?.(node)
     this.#cluster.crash(node, how)
   }
 
