@@ -16,5 +16,7 @@
  *   12  rows of nameless clients; further reasons of commands; the messages for sessions that a node has lost;
  *       devices behind gateways; conditions on answers; the publishers of stored messages; Kafka transactions;
  *       policies, CC, and delayed and hash exchanges of AMQP
+ *   13  reservations, times for answers and the reason `nameless-client` of commands; messages name the command that they follow;
+ *       dead letters of delayed messages
  */
-export const format = 12
+export const format = 13
