@@ -100,7 +100,7 @@ export type Urgency = 'due' | 'values' | 'all'
 export class DeviceConnections {
   /** Counts the connects and disconnects. */
   events = 0
-  /** They are called when `of` may have another result for a client. */
+  /** They are called when `of` may have another result for a client, or it has succeeded a gateway. They must only queue work. */
   readonly keyListeners: ((client: Client) => void)[] = []
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
@@ -115,6 +115,7 @@ export class DeviceConnections {
     this.#changes = changes
   }
 
+  /** The keys are the MQTT clients that have got CONNACK. */
   get clients(): ReadonlyMap<Client, unknown> {
     return this.#clients
   }

@@ -13,7 +13,7 @@ import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { TlsFailure } from '../../base/message/tls-failure.ts'
 import { changeAttributes, currentRow, meansUser, valuesOf } from './attributes.ts'
 import { PendingChanges } from './changes.ts'
-import { type DeviceConnection, DeviceConnections, maxPeriodMs, type Urgency } from './connections.ts'
+import { DeviceConnections, maxPeriodMs, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
 import type {
   AttributeChanges,
@@ -65,12 +65,12 @@ const warningPauseMs = 3_600_000
 export class Devices {
   /** `published` has work. A field, because each PUBLISH reads it. */
   readsMessages = false
+  readonly connections: DeviceConnections
+  readonly reports: TopicReports
   readonly #parts: BrokerServices
   readonly #context: DeviceContext
   readonly #changes: PendingChanges
-  readonly #connections: DeviceConnections
   readonly #gateways: Gateways
-  readonly #reports: TopicReports
   readonly #view: DeviceView
   readonly #scan: DeviceScan
   readonly #rounds: Record<'sweep' | 'write' | 'reports' | 'scan', Rounds>
@@ -94,9 +94,9 @@ export class Devices {
     const context = { clock, store, accounts, identities, table, runs, settings: defaultDeviceSettings, users: noUsers }
     this.#context = context
     const changes = (this.#changes = new PendingChanges(context))
-    const connections = (this.#connections = new DeviceConnections(context, changes))
+    const connections = (this.connections = new DeviceConnections(context, changes))
     this.#gateways = new Gateways(context, changes, connections, parts)
-    const reports = (this.#reports = new TopicReports(context, changes, this.#gateways))
+    const reports = (this.reports = new TopicReports(context, changes, this.#gateways))
     this.#view = new DeviceView(context)
     parts.collections.of('stored-users').onChange((user) => {
       this.#view.users.changed(user)
@@ -184,20 +184,15 @@ export class Devices {
   /** A client has got CONNACK. */
   connected(client: Client): void {
     if (this.#isStopped) return
-    this.#connections.connected(client)
+    this.connections.connected(client)
     this.sourceConnected(client)
   }
 
   /** @param command the oldest one that the client has failed to acknowledge */
   closed(client: Client, reason: string, error: Error | undefined, command: PendingCommand | undefined): void {
     const tls = error instanceof TlsFailure ? error : undefined
-    this.#connections.closed(client, reason, tls || command ? { tls, command } : undefined)
+    this.connections.closed(client, reason, tls || command ? { tls, command } : undefined)
     this.sourceClosed(client, reason)
-  }
-
-  /** The client has acknowledged a command from before its connection. */
-  recovered(client: Client): void {
-    this.#connections.recovered(client)
   }
 
   /** The fault that has ended the last connections of a device, unless it has recovered. */
@@ -205,52 +200,28 @@ export class Devices {
     return this.#changes.problemOf(deviceKey(device))
   }
 
-  /** The keys are the MQTT clients that have got CONNACK. */
-  get clients(): ReadonlyMap<Client, unknown> {
-    return this.#connections.clients
-  }
-
-  connectionOf(client: Client): DeviceConnection | undefined {
-    return this.#connections.of(client)
-  }
-
-  /** The connected clients that have this `deviceKey`. For the key of a user, all clients of that user. */
-  clientsOf(key: string): Iterable<Client> {
-    return this.#connections.withKey(key)
-  }
-
-  /** Calls the listener when a connected client may have become another device, or has succeeded a gateway. It must only queue work. */
-  onKeysChanged(listener: (client: Client) => void): void {
-    this.#connections.keyListeners.push(listener)
-  }
-
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
     if (!this.#takesRefusals || this.#parts.cluster.draining || !isMqttClient(peer)) return
-    if (report.packet === 'PUBLISH') this.#connections.refused(peer, report)
+    if (report.packet === 'PUBLISH') this.connections.refused(peer, report)
     else noteRefusal(this.#context, this.#changes, peer, report, reason)
   }
 
   /** A message of a peer is accepted. Call it only while `readsMessages`. */
   published(peer: Peer | undefined, message: Message): void {
-    if (peer === undefined || this.#reports.published(peer, message)) return
+    if (peer === undefined || this.reports.published(peer, message)) return
     const { attributes } = this.#context.settings
     const values = attributes.length > 0 && readValues(attributes, message)
-    if (values && isMqttClient(peer)) for (const [name, value] of values) this.#connections.reported(peer, name, value)
+    if (values && isMqttClient(peer)) for (const [name, value] of values) this.connections.reported(peer, name, value)
   }
 
   /** The last disconnects of the client of a session, the latest first. */
-  disconnectsOf(session: SessionName): readonly DeviceDisconnect[] {
-    const name = nameOfSession(session)
-    const keys = [namelessKey(name), this.keyOfSession(session)]
-    return keys.map((key) => this.#changes.disconnectsOf(key)).find(({ length }) => length > 0) ?? []
-  }
-
-  /** The `deviceKey` of the user if the last connection of that user was to this session, and else that of the client id. */
-  keyOfSession(session: SessionName): string {
-    const name = nameOfSession(session)
+  disconnectsOf({ clientId, username }: Pick<Session, 'clientId' | 'username'>): readonly DeviceDisconnect[] {
+    const name = { id: clientIdOf(clientId), user: username || undefined, tenant: tenantOf(clientId) }
     const ofUser = userDeviceKey(name)
+    // The row of the user applies only if the last connection of that user was to this session.
     const isLast = name.user !== undefined && this.#changes.lastConnection(ofUser)?.client === boundedName(name.id)
-    return isLast ? ofUser : deviceKey(name)
+    const keys = [namelessKey(name), isLast ? ofUser : deviceKey(name)]
+    return keys.map((key) => this.#changes.disconnectsOf(key)).find(({ length }) => length > 0) ?? []
   }
 
   // ── gateways ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -272,17 +243,7 @@ export class Devices {
   /** A bridge of this broker has brought a message that is no copy of a retained one. Call it only while `readsMessages`. */
   imported(source: BridgeSource, message: Message): void {
     source.lastSeenMs = this.#parts.clock.now()
-    this.#reports.published(source, message)
-  }
-
-  /** The MQTT client of this node that speaks for a device by topic. It always has the user and the tenant of the device. */
-  gatewayOf(name: DeviceName): Client | undefined {
-    return this.#reports.gatewayOf(name)
-  }
-
-  /** Calls the listener when a report may have made a client the gateway of a device, which `gatewayOf` tells. */
-  onGatewayChanged(listener: (name: DeviceName, client: Client) => void): void {
-    this.#reports.listeners.push(listener)
+    this.reports.published(source, message)
   }
 
   // ── admin API ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -347,7 +308,7 @@ export class Devices {
     // `setAttributes` gives the attributes of a user that has never connected to the user.
     const isUser = meansUser(this.#context, device)
     this.#changes.discard(key)
-    this.#reports.discard(key)
+    this.reports.discard(key)
     for (const one of isUser ? [key, userKey(device.id, device.tenant)] : [key]) {
       const row = table.get(one)
       if (row && !isTombstone(row)) table.set(one, table.tombstoneOf(row))
@@ -429,28 +390,28 @@ export class Devices {
     const changes = this.#changes
     this.#updateTimes()
     yield* inGroups(changes.writeAll())
-    for (const _ of inGroups(this.#connections.sweep(urgency))) {
+    for (const _ of inGroups(this.connections.sweep(urgency))) {
       if (changes.fill > 0.5) yield* inGroups(changes.writeAll())
       yield
     }
     yield* inGroups(this.#writeWaiting())
-    yield* inGroups(this.#reports.sweep(urgency))
+    yield* inGroups(this.reports.sweep(urgency))
     this.#updateTimes()
   }
 
   *#writeWaiting(): Steps<void> {
     yield* this.#changes.writeAll()
-    yield* this.#reports.writeUrgent()
+    yield* this.reports.writeUrgent()
   }
 
   *#catchUpWith(names: readonly string[]): Steps<void> {
     const seen = new Set<Client>()
     for (const key of this.#context.table.index.keysOf(names)) {
-      const clients = [...this.clientsOf(deviceKey(nameOf(key)))].filter((client) => !seen.has(client))
+      const clients = [...this.connections.withKey(deviceKey(nameOf(key)))].filter((client) => !seen.has(client))
       for (const client of clients) seen.add(client)
-      yield* this.#connections.sweep('values', clients)
+      yield* this.connections.sweep('values', clients)
       this.#changes.write(key)
-      this.#reports.write(key)
+      this.reports.write(key)
       yield
     }
   }
@@ -459,12 +420,12 @@ export class Devices {
   *#writeConnections(): Steps<void> {
     if (this.#isStopped) return
     this.#updateTimes()
-    for (const _ of inGroups(this.#connections.beginAll())) {
+    for (const _ of inGroups(this.connections.beginAll())) {
       if (this.#changes.fill > 0.5) yield* inGroups(this.#changes.writeAll())
       yield
     }
     yield* inGroups(this.#changes.writeConnections())
-    yield* inGroups(this.#reports.writeUrgent())
+    yield* inGroups(this.reports.writeUrgent())
     this.#updateTimes()
   }
 
@@ -493,9 +454,9 @@ export class Devices {
   }
 
   #warnIfCrowded(nowMs: number): void {
-    const owner = this.#reports.crowded
+    const owner = this.reports.crowded
     if (owner === undefined || nowMs < this.#crowdedUntilMs) return
-    this.#reports.crowded = undefined
+    this.reports.crowded = undefined
     this.#crowdedUntilMs = nowMs + warningPauseMs
     this.#parts.host.log.warn(
       { ...owner },
@@ -506,7 +467,7 @@ export class Devices {
   #wasBusy(): boolean {
     const before = this.#counted
     const { connections, copies } = (this.#counted = {
-      connections: this.#connections.events,
+      connections: this.connections.events,
       copies: this.#parts.ledger.copies,
     })
     return connections - before.connections > busy.connections || copies - before.copies > busy.copies
@@ -520,12 +481,6 @@ export class Devices {
     const others = sync.channel.members().filter(({ isReachable }) => isReachable)
     return cluster.ready && isLeader(cluster, sync.channel) && others.every(({ node }) => sync.hasRowsOf(node))
   }
-}
-
-type SessionName = Pick<Session, 'clientId' | 'username'>
-
-function nameOfSession({ clientId: key, username }: SessionName): DeviceName {
-  return { id: clientIdOf(key), user: username || undefined, tenant: tenantOf(key) }
 }
 
 /** Joins small steps. */

@@ -149,7 +149,7 @@ test('alerts on different nodes are one problem, which ends on a third', () => {
   const { cluster, connect, lampOn } = start(nodes, { skewMs: 3000 })
   const wake = (node: string, error?: Error) => {
     connect(node, 'lamp')
-    for (const client of cluster.machine(node).broker.devices.clients.keys()) client.closed(error)
+    for (const client of cluster.machine(node).broker.devices.connections.clients.keys()) client.closed(error)
     cluster.run(15_000)
     return new Set(nodes.map((name) => lampOn(name)!.state))
   }

@@ -54,7 +54,7 @@ describe('who is nameless', () => {
     ]
     expect(site.states).toEqual({ home: 'never-seen' })
     for (const { connection } of tools)
-      expect(site.broker.devices.connectionOf(connection)).toMatchObject({ key: undefined, takesAnyClient: false })
+      expect(site.broker.devices.connections.of(connection)).toMatchObject({ key: undefined, takesAnyClient: false })
   })
 })
 
@@ -120,7 +120,7 @@ describe('nameless clients stand for their user', () => {
     site.visit(id, 'home')
     site.advance(3000)
     const watcher = site.logIn(idOf(1), 'home').subscribe('#', 1)
-    const connection = site.broker.devices.connectionOf(watcher.connection)
+    const connection = site.broker.devices.connections.of(watcher.connection)
     expect(connection).toMatchObject({ userKey: undefined, takesAnyClient: false })
     expect(site.states).toEqual({ [id]: 'active', [idOf(1)]: 'active+' })
     watcher.close()
@@ -240,7 +240,7 @@ test('a watcher does not take the row of a device that has the name of its user 
   const site = home()
   site.logIn(idOf(1), 'home', alive)
   // Any lookup notes the watcher's connection. That change is still unwritten when the device leaves.
-  site.broker.devices.clientsOf('')
+  site.broker.devices.connections.withKey('')
   const connect = connectPacket(5, { clientId: 'home', username: 'home', password: Buffer.from('right') })
   site.open(5, '192.0.2.7:1').send(connect).close()
   site.advance(20_000)

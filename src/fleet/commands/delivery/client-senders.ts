@@ -6,15 +6,16 @@ import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Command, Recipient } from '../command.ts'
 import { recordOf } from '../conditions.ts'
 import { type Correlation, correlationOf, reservedAnswerTopic } from './command-message.ts'
-import type { AwaitedAnswers, DeviceSender, SenderConnection, SenderOwner, SenderParts } from './device-sender.ts'
+import type { CommandDelivery, DeliveryParts } from './delivery.ts'
+import type { AwaitedAnswers, DeviceSender } from './device-sender.ts'
 import { FilterIndex } from './filter-index.ts'
 import type { Answer } from './questions.ts'
 
 /**
  * The senders of one connection: its own, and one for each device with open commands whose gateway it is. It passes each PUBACK
- * and each answer to the right one, in a time that does not depend on their number.
+ * and each answer to the right one, in a time that does not depend on their number. Each sender keeps its own entries up to date.
  */
-export class ClientSenders implements SenderConnection, Borrower {
+export class ClientSenders implements Borrower {
   /** By the id of the device behind the gateway; undefined for the client itself. */
   readonly senders = new Map<string | undefined, DeviceSender>()
   /** Devices that get their sender when the connection has space, which saves memory. */
@@ -22,19 +23,22 @@ export class ClientSenders implements SenderConnection, Borrower {
   /** Devices that have no sender while they cannot get their commands, with the ids of those. */
   readonly idle = new Map<string, readonly string[]>()
   readonly byPacketId = new Map<number, DeviceSender>()
+  /** The senders that wait for space in the window or the socket, the oldest first. */
   readonly busy = new Set<DeviceSender>()
+  /** Without `reservedAnswerTopic`, where the correlation data names the sender. */
   readonly awaited = new FilterIndex<AwaitedAnswers>()
   readonly outbox: Outbox
   /** The subscriptions or rules have changed since the senders were last told. */
   needsReview = false
-  readonly #parts: SenderParts
-  readonly #owner: SenderOwner
+  readonly #parts: DeliveryParts
+  readonly #owner: CommandDelivery
 
   constructor(
     readonly client: Client,
+    /** The Unix time of CONNACK. */
     readonly connectedMs: number,
-    parts: SenderParts,
-    owner: SenderOwner,
+    parts: DeliveryParts,
+    owner: CommandDelivery,
   ) {
     this.#parts = parts
     this.#owner = owner

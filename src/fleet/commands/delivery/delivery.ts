@@ -10,32 +10,22 @@ import { tenantOf } from '../../../sessions/client-key.ts'
 import type { Session } from '../../../sessions/session.ts'
 import { BackgroundWork } from '../../../base/util/background-work.ts'
 import { itemsPerStep, type Steps } from '../../../base/util/steps.ts'
-import type { Admissions } from '../admissions.ts'
-import type { Command, CommandList, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
+import type { Command, DeviceKeys, Recipient } from '../command.ts'
+import type { Commands } from '../commands.ts'
 import { AnswerConditions } from '../conditions.ts'
 import { isDelivered } from '../outcomes.ts'
 import { isUnreachable } from './backlog.ts'
 import { ClientSenders } from './client-senders.ts'
 import { correlationOf, reservedAnswerTopic } from './command-message.ts'
-import { DeviceSender, type SenderOwner, type SenderParts } from './device-sender.ts'
+import { DeviceSender } from './device-sender.ts'
 import { GatewayCommands } from './gateway-commands.ts'
 import { CommandHistory } from './history.ts'
 import { NewerMessages } from './newer-messages.ts'
 import { Turns } from './turns.ts'
 
-interface DeliveryParts extends SenderParts, Pick<BrokerServices, 'sessions'> {
-  readonly commands: OpenRecipients & Pick<CommandList, 'visit' | 'whenFinished'> & { readonly admissions: Admissions }
-  readonly devices: Pick<
-    Devices,
-    | 'clients'
-    | 'clientsOf'
-    | 'connectionOf'
-    | 'onKeysChanged'
-    | 'gatewayOf'
-    | 'onGatewayChanged'
-    | 'isStale'
-    | 'recovered'
-  >
+export interface DeliveryParts extends BrokerServices {
+  readonly commands: Commands
+  readonly devices: Devices
 }
 
 /** A slice is short, because the commands that it sends cause acknowledgements and events in a later turn. */
@@ -48,11 +38,12 @@ const slice = { ms: 1, steps: 2 * itemsPerStep } as const
  *   first report through a gateway, GatewayCommands ┤
  *   new command ─▶ the clients of its recipients ───┘
  */
-export class CommandDelivery implements SenderOwner {
+export class CommandDelivery {
   /** A connected device has open commands. A field, because each PUBLISH and PUBACK reads it. */
   isActive = false
   readonly newer: NewerMessages
   readonly turns: Turns
+  /** The clients that have answered with correlation data, and so may have several open questions. */
   readonly correlating = new WeakSet<Client>()
   readonly #parts: DeliveryParts
   readonly #work: BackgroundWork
@@ -78,8 +69,8 @@ export class CommandDelivery implements SenderOwner {
     )
     this.#rulesVersion = parts.sessions.rulesVersion
     parts.commands.onOpened((command) => this.#opened(command))
-    parts.devices.onKeysChanged((client) => this.#keysChanged(client))
-    parts.devices.onGatewayChanged((name) => this.#gatewayChanged(name))
+    parts.devices.connections.keyListeners.push((client) => this.#keysChanged(client))
+    parts.devices.reports.listeners.push((name) => this.#gatewayChanged(name))
     parts.sessions.listeners.holdsBack = (client, message) => this.#holdsBack(client, message)
   }
 
@@ -125,7 +116,7 @@ export class CommandDelivery implements SenderOwner {
     if (this.isActive) this.#end(client)
     if (!commands.hasOpen) return
     this.#clientsChanged()
-    const connection = devices.connectionOf(client)
+    const connection = devices.connections.of(client)
     if (connection?.endsWithConnection)
       for (const recipient of commands.openFor({ key: connection.key })) {
         const progress = commands.progressOf(recipient)
@@ -152,9 +143,9 @@ export class CommandDelivery implements SenderOwner {
   keysOf(client: Client, deviceId: string | undefined): DeviceKeys {
     if (deviceId !== undefined) {
       const name = nameBehind(client.session!, deviceId)
-      return this.#parts.devices.gatewayOf(name) === client ? { topicKey: deviceKey(name) } : {}
+      return this.#parts.devices.reports.gatewayOf(name) === client ? { topicKey: deviceKey(name) } : {}
     }
-    const { key, userKey, takesAnyClient } = this.#parts.devices.connectionOf(client) ?? {}
+    const { key, userKey, takesAnyClient } = this.#parts.devices.connections.of(client) ?? {}
     const user = takesAnyClient ? client.session!.username : undefined
     const anyClientKey = user ? deviceKey({ id: user, user, tenant: client.topicPrefix?.tenant }) : undefined
     return { key, userKey, anyClientKey }
@@ -175,16 +166,19 @@ export class CommandDelivery implements SenderOwner {
     return this.#conditions.get(command)!
   }
 
+  /** Lets the sender proceed in a later slice. */
   runSoon(task: Client | DeviceSender | ClientSenders): void {
     this.#toRun.add(task)
     this.#work.wake()
   }
 
+  /** Lets the senders that wait for space on the connection proceed in later slices. */
   continueSoon(client: Client): void {
     const known = this.#clients.get(client)
     if (known) this.runSoon(known)
   }
 
+  /** The sender has nothing left to do, or is idle. @param idleIds the commands of an idle device */
   release(client: Client, sender: DeviceSender, idleIds?: readonly string[]): void {
     const known = this.#clients.get(client)
     if (known === undefined) return
@@ -238,7 +232,7 @@ export class CommandDelivery implements SenderOwner {
   #sendersOf(client: Client): ClientSenders {
     let known = this.#clients.get(client)
     if (known === undefined) {
-      const connectedMs = this.#parts.devices.connectionOf(client)?.atMs ?? 0
+      const connectedMs = this.#parts.devices.connections.of(client)?.atMs ?? 0
       this.#clients.set(client, (known = new ClientSenders(client, connectedMs, this.#parts, this)))
       this.isActive = true
     }
@@ -289,11 +283,11 @@ export class CommandDelivery implements SenderOwner {
     this.newer.opened(command)
     if (command.usesGateways) this.#ofGateways.add(command)
     // Later clients find their commands when they connect.
-    if (devices.clients.size === 0) return
+    if (devices.connections.clients.size === 0) return
     this.#searches.add(
       commands.visit(command, (name, _, index) => {
         if (name.isByTopic) this.#offerToGateway(name, { command, index })
-        else for (const client of devices.clientsOf(deviceKey(name))) this.#offer(client, { command, index })
+        else for (const client of devices.connections.withKey(deviceKey(name))) this.#offer(client, { command, index })
       }),
     )
     this.#work.wake()
@@ -306,7 +300,7 @@ export class CommandDelivery implements SenderOwner {
 
   #offerToGateway(name: DeviceName, recipient: Recipient): void {
     const { commands, devices } = this.#parts
-    const client = devices.gatewayOf(name)
+    const client = devices.reports.gatewayOf(name)
     if (client?.state !== 'connected') return this.#noteOffline(recipient)
     const sender = this.#clients.get(client)?.senders.get(name.id)
     if (sender?.knows(recipient) ?? this.#clients.get(client)?.idle.get(name.id)?.includes(recipient.command.id)) return

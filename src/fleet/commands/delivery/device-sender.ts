@@ -1,25 +1,20 @@
-import type { BrokerServices } from '../../../peers/broker-services.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
-import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
-import type { Devices } from '../../devices/devices.ts'
 import type { PendingCommand } from '../../devices/problems.ts'
-import type { Command, DeviceKeys, OpenRecipients, Recipient } from '../command.ts'
-import type { AnswerConditions } from '../conditions.ts'
+import type { Command, DeviceKeys, Recipient } from '../command.ts'
 import { isDelivered } from '../outcomes.ts'
 import { timeOfId } from '../rows.ts'
 import type { RecipientReason } from '../states.ts'
 import { Backlog, isUnreachable } from './backlog.ts'
+import type { ClientSenders } from './client-senders.ts'
 import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
-import type { FilterIndex } from './filter-index.ts'
+import type { CommandDelivery, DeliveryParts } from './delivery.ts'
 import type { CommandHistory } from './history.ts'
-import type { NewerMessages } from './newer-messages.ts'
 import { type Answer, Questions } from './questions.ts'
-import type { Turns } from './turns.ts'
 
 /** A device makes its subscriptions in this time after CONNACK. */
 const startMs = 5000
@@ -29,44 +24,6 @@ const holdMs = 5000
 const reviewMs = { own: 5000, behindGateway: 30_000 } as const
 /** Loading the commands again drops those that have ended. It is due when as many were added as were loaded, and at least these. */
 const leastAdded = 16
-
-export interface SenderParts extends Pick<
-  BrokerServices,
-  'clock' | 'wheel' | 'topics' | 'ledger' | 'packetTrace' | 'retained' | 'formats'
-> {
-  readonly commands: OpenRecipients
-  readonly devices: Pick<Devices, 'connectionOf' | 'isStale' | 'recovered'>
-}
-
-/** What a sender needs from `CommandDelivery`. */
-export interface SenderOwner {
-  readonly newer: NewerMessages
-  readonly turns: Turns
-  /** The clients that have answered with correlation data, and so may have several open questions. */
-  readonly correlating: WeakSet<Client>
-  keysOf(client: Client, deviceId: string | undefined): DeviceKeys
-  historyOf(command: Command): CommandHistory
-  conditionsOf(command: Command): AnswerConditions
-  /** Lets the sender proceed in a later slice. */
-  runSoon(sender: DeviceSender): void
-  /** Lets the senders that wait for space on the connection proceed in later slices. */
-  continueSoon(client: Client): void
-  /** The sender has nothing left to do, or is idle. @param idleIds the commands of an idle device */
-  release(client: Client, sender: DeviceSender, idleIds?: readonly string[]): void
-}
-
-/** What the senders of one connection share. Each keeps its own entries up to date. */
-export interface SenderConnection {
-  readonly client: Client
-  /** The Unix time of CONNACK. */
-  readonly connectedMs: number
-  readonly outbox: Outbox
-  readonly byPacketId: Map<number, DeviceSender>
-  /** The senders that wait for space in the window or the socket, the oldest first. */
-  readonly busy: Set<DeviceSender>
-  /** Without `reservedAnswerTopic`, where the correlation data names the sender. */
-  readonly awaited: FilterIndex<AwaitedAnswers>
-}
 
 /** The questions of a device that take the same messages as answers. */
 export interface AwaitedAnswers {
@@ -101,9 +58,9 @@ export class DeviceSender implements Timed {
   keys: DeviceKeys = {}
   readonly #client: Client
   readonly #session: Session
-  readonly #connection: SenderConnection
-  readonly #parts: SenderParts
-  readonly #owner: SenderOwner
+  readonly #connection: ClientSenders
+  readonly #parts: DeliveryParts
+  readonly #owner: CommandDelivery
   /** Monotonic. */
   readonly #startEndMs: number
   readonly #inFlight = new Map<number, InFlight>()
@@ -126,10 +83,10 @@ export class DeviceSender implements Timed {
 
   /** @param deviceId of a device behind a gateway; undefined: the commands are for the client itself */
   constructor(
-    connection: SenderConnection,
+    connection: ClientSenders,
     readonly deviceId: string | undefined,
-    parts: SenderParts,
-    owner: SenderOwner,
+    parts: DeliveryParts,
+    owner: CommandDelivery,
   ) {
     const { client, connectedMs } = (this.#connection = connection)
     this.#client = client
@@ -219,7 +176,8 @@ export class DeviceSender implements Timed {
     this.#connection.byPacketId.delete(packetId)
     history.acknowledged(recipient.index)
     this.#hasAcknowledged = true
-    if (recipient.command.createdMs < this.#connection.connectedMs) this.#parts.devices.recovered(this.#client)
+    if (recipient.command.createdMs < this.#connection.connectedMs)
+      this.#parts.devices.connections.recovered(this.#client)
     this.#owner.runSoon(this)
     if (reason >= 0x80) {
       commands.advance(recipient, 'refused', 'refused-by-device')
@@ -237,7 +195,7 @@ export class DeviceSender implements Timed {
   /** Why an acknowledgement or answer on this connection does not prove a success. */
   doubtOf({ isSelection }: Command): 'nameless-client' | undefined {
     if (!isSelection || this.deviceId !== undefined) return undefined
-    return this.#parts.devices.connectionOf(this.#client)?.isNameless ? 'nameless-client' : undefined
+    return this.#parts.devices.connections.of(this.#client)?.isNameless ? 'nameless-client' : undefined
   }
 
   isInFlight(recipient: Recipient): boolean {

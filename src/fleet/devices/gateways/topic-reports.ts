@@ -70,7 +70,7 @@ export class TopicReports {
     return false
   }
 
-  /** See `Devices.gatewayOf`. */
+  /** The MQTT client of this node that speaks for a device by topic. It always has the user and the tenant of the device. */
   gatewayOf(name: DeviceName): Client | undefined {
     const key = deviceKey(name)
     const known = new LazyRow(this.#context.table.rows.get(key) ?? '').report

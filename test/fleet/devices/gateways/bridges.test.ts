@@ -56,7 +56,7 @@ test.each(['laptop', 'door', '$bridge/site'])('the anonymous client %s does not 
   const report = () => devices.imported(bridge, new Message(parts.topics.named('t/door'), 0, false, Buffer.from('x')))
   const expectDoor = (state: string): void => {
     const door = site.device('door')!
-    expect([door, devices.gatewayOf(door)]).toMatchObject([{ state, gateway: { kind: 'bridge' } }, undefined])
+    expect([door, devices.reports.gatewayOf(door)]).toMatchObject([{ state, gateway: { kind: 'bridge' } }, undefined])
   }
   report()
   site.advance(5000)

@@ -21,5 +21,5 @@ test('a gateway with a new id gets all its devices after a start with a late clo
   process.stepWall(-1_800_000)
   report('new', ['door'])
   const sensors = listOf(broker).filter(({ naming }) => naming === 'topic')
-  expect(sensors.map((one) => broker.devices.gatewayOf(one)?.clientId)).toEqual(['new', 'new'])
+  expect(sensors.map((one) => broker.devices.reports.gatewayOf(one)?.clientId)).toEqual(['new', 'new'])
 })

@@ -91,7 +91,7 @@ function run(seed: number): void {
       // A new client id gets the devices of an earlier one only with a report.
       const isHeld = gateway !== undefined && (device.state === 'active' || gateway.id === device.gateway!.client)
       expect(device.isConnected, where).toBe(isHeld)
-      expect(broker.devices.gatewayOf(device)?.clientId, where).toBe(
+      expect(broker.devices.reports.gatewayOf(device)?.clientId, where).toBe(
         isHeld && gateway.node === node ? gateway.id : undefined,
       )
     }

@@ -29,7 +29,7 @@ function start(settings: Partial<DeviceSettings> = {}) {
     devices,
     connect: (id: string, user = 'ann') => site.logIn(id, user).subscribe('z/+/set'),
     sensors: () => listOf(site.broker).filter(({ naming }) => naming === 'topic'),
-    gatewayOf: (id: string) => devices.gatewayOf(site.device(id)!)?.clientId,
+    gatewayOf: (id: string) => devices.reports.gatewayOf(site.device(id)!)?.clientId,
     alarms: () => causes().map(({ text }) => text),
     report: (client: InProcessClient, names: readonly string[], seconds = 3): InProcessClient => {
       for (let second = 0; second < seconds; second++) {
@@ -146,7 +146,7 @@ describe('a device by topic', () => {
     connect('south', 'bob').publish('app/2/meter/up', 'x')
     expect(
       sensors()
-        .map((one) => `${one.user} ${devices.gatewayOf(one)?.clientId}`)
+        .map((one) => `${one.user} ${devices.reports.gatewayOf(one)?.clientId}`)
         .sort(),
     ).toEqual(['ann north', 'bob south'])
   })
