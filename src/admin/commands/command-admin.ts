@@ -2,7 +2,8 @@ import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from 
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import type { Command, CommandList, Progress, Recipient } from '../../fleet/commands/command.ts'
 import { isRemaining, statusOf } from '../../fleet/commands/outcomes.ts'
-import type { Device, DeviceList, DeviceName } from '../../fleet/devices/device.ts'
+import type { Device, DeviceName } from '../../fleet/devices/device.ts'
+import type { Devices } from '../../fleet/devices/devices.ts'
 import { deviceKey } from '../../fleet/devices/keys.ts'
 import { inSlices, serial, type Steps } from '../../base/util/steps.ts'
 import type { DeviceScans } from '../devices/scans.ts'
@@ -16,7 +17,7 @@ import { commandItem, payloadFields, recipientItem } from './items.ts'
 
 export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
   readonly commands: CommandList
-  readonly devices: DeviceList
+  readonly devices: Devices
 }
 
 interface ListedRecipient {

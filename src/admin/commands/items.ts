@@ -3,7 +3,8 @@ import type { CommandItem, RecipientItem } from '../api/commands.ts'
 import type { Command, CommandAnswer, CommandCounts, Progress } from '../../fleet/commands/command.ts'
 import { statusOf } from '../../fleet/commands/outcomes.ts'
 import { recipientReasons } from '../../fleet/commands/states.ts'
-import type { DeviceList, DeviceName } from '../../fleet/devices/device.ts'
+import type { DeviceName } from '../../fleet/devices/device.ts'
+import type { Devices } from '../../fleet/devices/devices.ts'
 import { timeText } from '../../base/platform/host.ts'
 
 // Commands and their recipients as the admin API shows them.
@@ -46,7 +47,7 @@ export function recipientItem(
   { id, user, tenant }: DeviceName,
   progress: Progress,
   answer: CommandAnswer | undefined,
-  devices: Pick<DeviceList, 'problemOf'>,
+  devices: Pick<Devices, 'problemOf'>,
 ): RecipientItem {
   const { state, result, reason, atMs } = progress
   const problem = result === 'open' ? devices.problemOf({ id, user, tenant }) : undefined

@@ -1,4 +1,5 @@
-import type { Device, DeviceList, ListGap } from '../../fleet/devices/device.ts'
+import type { Device, ListGap } from '../../fleet/devices/device.ts'
+import type { Devices } from '../../fleet/devices/devices.ts'
 import { inSlices, serial, type SliceClock, type Steps } from '../../base/util/steps.ts'
 import { counted } from '../alarms/alarm.ts'
 
@@ -12,7 +13,7 @@ export interface DeviceReader {
   between?(): Steps<unknown> | undefined
 }
 
-type ScannedList = Pick<DeviceList, 'refresh' | 'visit' | 'fetchConnections' | 'isFull'>
+type ScannedList = Pick<Devices, 'refresh' | 'visit' | 'fetchConnections' | 'isFull'>
 
 /** Keeps a step of the scan short. */
 const maxReaders = 32

@@ -1,4 +1,4 @@
-import { finish, type Steps } from '../../base/util/steps.ts'
+import { finish } from '../../base/util/steps.ts'
 import type { Rotation } from '../../peers/access/login/old-password.ts'
 import { valuesOf } from './attributes.ts'
 import type { DeviceContext, DirectoryUser } from './context.ts'
@@ -90,36 +90,6 @@ export interface DeviceObserver {
   counted(standing: Standing, count: number): void
   foundGap?(gap: ListGap): void
   scanEnded(): void
-}
-
-/** The list of devices, as the admin API uses it. */
-export interface DeviceList {
-  /** The list may lack new devices, because its memory is used up. */
-  readonly isFull: boolean
-  /** Brings the list up to date with the clients of this node. Run it before reading. @param names as in `visit` */
-  refresh(names?: readonly string[]): Steps<void>
-  /** Fetches the recent connects and disconnects of the other nodes. @param then gets the nodes that have not answered */
-  fetchConnections(then: (silentNodes: readonly string[]) => void): void
-  /**
-   * Visits each device once, in no order, including the users that have never connected. The visitor may keep a device.
-   * @param names devices that have none of them as id or user may be left out, and then cost no time
-   */
-  visit(visitor: (device: Device) => void, names?: readonly string[], visitGap?: (gap: ListGap) => void): Steps<void>
-  /** The fault that has ended the last connections of a device, unless it has recovered. */
-  problemOf(device: DeviceName): DeviceRefusal | undefined
-  observe(observer: DeviceObserver): void
-  /** @returns why the attributes are refused, beginning with the name of the attribute; undefined: they are set */
-  setAttributes(device: DeviceName, changes: AttributeChanges): string | undefined
-  /** As `setAttributes`, for all present and future devices of a user. An unchanged value causes no write. */
-  setUserAttributes(user: string, tenant: string | undefined, changes: AttributeChanges): string | undefined
-  /** The attributes that `setUserAttributes` has set. */
-  userAttributes(user: string, tenant: string | undefined): ReadonlyMap<string, string>
-  /** Whether `devices.attributes` reads this attribute from payloads. */
-  isReported(attribute: string): boolean
-  /** Forgets a device with its attributes. The device is listed again when it connects, or at once if it is connected. */
-  remove(device: DeviceName): void
-  /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had a second for it. */
-  whenConfirmed(then: () => void): void
 }
 
 /** What applies to a device besides its row. */
