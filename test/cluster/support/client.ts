@@ -153,11 +153,18 @@ export class TestClient {
     topic: string,
     payload: string,
     qos: 0 | 1 | 2 = 1,
-    more: { retain?: boolean; dup?: boolean; expiry?: number; userProperties?: UserProperties } = {},
+    more: {
+      retain?: boolean
+      dup?: boolean
+      expiry?: number
+      userProperties?: UserProperties
+      correlationData?: Buffer
+    } = {},
   ): number {
     const messageId = qos === 0 ? 0 : this.#nextId++
     const properties = {
       ...(more.expiry !== undefined && { messageExpiryInterval: more.expiry }),
+      ...(more.correlationData && { correlationData: more.correlationData }),
       ...(more.userProperties && { userProperties: more.userProperties }),
     }
     const { retain = false, dup = false } = more
