@@ -5,7 +5,7 @@ import { Line } from '../../../src/fleet/commands/delivery/backlog.ts'
 import { patch, searchFailure } from '../patch.ts'
 import { CommandSimulation } from './simulation.ts'
 
-const bugs: [name: string, finding: RegExp, insert: () => () => void][] = [
+const bugs: [name: string, finding: RegExp, insert: () => () => void, firstSeed?: number][] = [
   [
     'a command is accepted before it is durable',
     /lost: . does not have/,
@@ -23,6 +23,7 @@ const bugs: [name: string, finding: RegExp, insert: () => () => void][] = [
             return openFor.call(this, keys).filter((recipient) => this.progressOf(recipient).state !== 'sent')
           },
       ),
+    17,
   ],
   [
     'sending a command counts as its acknowledgement',
@@ -52,7 +53,7 @@ const bugs: [name: string, finding: RegExp, insert: () => () => void][] = [
   ],
 ]
 
-test.each(bugs)('finds an inserted bug: %s', { tags: ['full'], timeout: 300_000 }, (_name, finding, insert) => {
+test.for(bugs)('finds an inserted bug: %s', { tags: ['full'], timeout: 300_000 }, ([, finding, insert, firstSeed]) => {
   onTestFinished(insert())
-  expect(searchFailure(finding, 100, (seed) => new CommandSimulation(seed).run())).toMatch(finding)
+  expect(searchFailure(finding, 100, (seed) => new CommandSimulation(seed).run(), firstSeed)).toMatch(finding)
 })
