@@ -1,6 +1,7 @@
 import type { CommandItem, DeviceCommand, RecipientItem, RecipientFilter } from '../api/commands.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
-import type { Command, CommandList, Progress, Recipient } from '../../fleet/commands/command.ts'
+import type { Command, Progress, Recipient } from '../../fleet/commands/command.ts'
+import type { Commands } from '../../fleet/commands/commands.ts'
 import { isRemaining, statusOf } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceName } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
@@ -16,7 +17,7 @@ import { withOtherIds } from './doubts.ts'
 import { commandItem, payloadFields, recipientItem } from './items.ts'
 
 export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
-  readonly commands: CommandList
+  readonly commands: Commands
   readonly devices: Devices
 }
 

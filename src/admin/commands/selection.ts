@@ -1,7 +1,8 @@
 import type { AttributeCondition } from '../api/attribute-conditions.ts'
 import type { CommandRequest } from '../api/commands.ts'
 import type { DeviceFilter } from '../api/devices.ts'
-import type { CommandList, Progress } from '../../fleet/commands/command.ts'
+import type { Progress } from '../../fleet/commands/command.ts'
+import type { Commands } from '../../fleet/commands/commands.ts'
 import { isRemaining } from '../../fleet/commands/outcomes.ts'
 import type { Device, DeviceName, ListGap } from '../../fleet/devices/device.ts'
 import { ShardedMap } from '../../base/util/sharded-map.ts'
@@ -26,7 +27,7 @@ type Selection = CommandRequest['to']
 type GivenName = NonNullable<Selection['devices']>[number]
 
 export interface SelectionParts extends Pick<AdminServices, 'clock'> {
-  readonly commands: CommandList
+  readonly commands: Commands
   readonly scans: DeviceScans
 }
 

@@ -1,5 +1,6 @@
 import type { CommandPreview, CommandRequest, SentCommand } from '../api/commands.ts'
-import type { Command, CommandDraft, CommandRefusal, RecipientSet } from '../../fleet/commands/command.ts'
+import type { Command, CommandDraft, CommandRefusal } from '../../fleet/commands/command.ts'
+import type { NewRecipients } from '../../fleet/commands/recipient-names.ts'
 import { commandLimits } from '../../fleet/commands/states.ts'
 import { topicFor } from '../../fleet/commands/topic-template.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
@@ -106,7 +107,7 @@ export class CommandSender {
     )
   }
 
-  async #accept(draft: CommandDraft, recipients: RecipientSet): Promise<Acceptance> {
+  async #accept(draft: CommandDraft, recipients: NewRecipients): Promise<Acceptance> {
     const { commands, store, clock, waits } = this.#parts
     if (recipients.size === 0) {
       const why = draft.incomplete.length > 0 ? `. ${draft.incomplete.join(' ')}` : ''

@@ -1,5 +1,4 @@
-import type { Device, DeviceName } from '../devices/device.ts'
-import type { Steps } from '../../base/util/steps.ts'
+import type { DeviceName } from '../devices/device.ts'
 import type { RecipientReason, RecipientResult, RecipientState, RecipientStatus } from './states.ts'
 
 /** What a sender decides. `%u`, `%c` and `%d` in the topics stand for the user, the client id and the device, and `%%` for a percent sign. */
@@ -102,78 +101,8 @@ export interface CommandCounts {
   readonly reasons: Partial<Record<RecipientReason, number>>
 }
 
-/** Collects the recipients of a new command, in a compact form. */
-export interface RecipientSet {
-  readonly size: number
-  /** Add each device once. */
-  add(device: Device): void
-}
-
 export interface CommandRefusal {
   /** `invalid`: the text begins with the name of a field. `key-reused`: another request had the idempotency key. */
   readonly kind: 'invalid' | 'key-reused' | 'full'
   readonly text: string
-}
-
-/** The commands of the cluster, as the admin API uses them. */
-export interface CommandList {
-  /** `olderNodes`: the reachable nodes of 0.7.0. */
-  readonly admissions: { readonly olderNodes: readonly string[] }
-  /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
-  check(draft: CommandDraft): Command | CommandRefusal | undefined
-  newRecipients(): RecipientSet
-  /** Checks that a recipient can get the command, and stores nothing. */
-  checkRecipients(draft: CommandDraft, recipients: RecipientSet): Steps<CommandRefusal | undefined>
-  /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
-  accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal>
-  /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */
-  cancel(id: string): void
-  /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
-  whenConfirmed(then: () => void): void
-  get(id: string): Command | undefined
-  /** The number of commands. */
-  readonly size: number
-  /** The latest first. @param beforeId only earlier commands */
-  latest(count: number, beforeId?: string): Command[]
-  /** Fast enough to be called for each command of a page. */
-  countsOf(command: Command): CommandCounts
-  /** Visits the recipients in the order of their index. @param leastIndex earlier ones may be left out */
-  visit(
-    command: Command,
-    visitor: (name: RecipientName, progress: Progress, index: number) => void,
-    leastIndex?: number,
-  ): Steps<void>
-  /** Visits the recipients with these keys in all commands, also in finished ones, which have no index. */
-  visitDevice(
-    keys: DeviceKeys,
-    visitor: (name: RecipientName, progress: Progress, recipient: Recipient) => void,
-  ): Steps<void>
-  answerOf(recipient: Recipient): CommandAnswer | undefined
-  /** Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait */
-  whenFinished(command: Command, then: () => void): () => void
-}
-
-/** The commands of the cluster, as their delivery uses them. */
-export interface OpenRecipients {
-  /** Whether any recipient is open. A field, because each connect and subscription reads it. */
-  readonly hasOpen: boolean
-  /** False: `openFor` and `lateFor` find nothing. */
-  readonly hasOpenOrLate: boolean
-  /** The open recipients of a connection, the oldest command first. @param isWanted selects by the topic with its placeholders */
-  openFor(keys: DeviceKeys, isWanted?: (topic: string) => boolean): readonly Recipient[]
-  /** The recipients of a connection that have ended without their answer, which may still come. */
-  lateFor(keys: DeviceKeys): readonly Recipient[]
-  /** Whether `openFor` has this recipient. */
-  isOpenFor(recipient: Recipient, keys: DeviceKeys): boolean
-  nameOf(recipient: Recipient): RecipientName | undefined
-  progressOf(recipient: Recipient): Progress
-  /** Records what this node has seen. An earlier state than the present one is ignored. */
-  advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void
-  /** For a recipient to which the command was sent. */
-  mark(recipient: Recipient, mark: keyof Marks): void
-  /** Writes the new states in the next turn, and not with the next batch. */
-  writeSoon(): void
-  answered(recipient: Recipient, payload: Uint8Array, reason?: RecipientReason): void
-  /** Calls the listener when `openFor` or `lateFor` has all recipients of a new command, also one from another node or from the store. */
-  onOpened(listener: (command: Command) => void): void
 }

@@ -14,15 +14,12 @@ import type {
   CommandAnswer,
   CommandCounts,
   CommandDraft,
-  CommandList,
   CommandRefusal,
   DeviceKeys,
   Marks,
-  OpenRecipients,
   Progress,
   Recipient,
   RecipientName,
-  RecipientSet,
 } from './command.ts'
 import { chunkRowsOf, faultOfDraft, faultOfReservedTopics } from './drafts.ts'
 import { type CommandEvent, OutcomeWriter } from './outcome-writer.ts'
@@ -68,7 +65,8 @@ const unwrittenAnswerBytes = 256
  *   advance, answered ─▶ OutcomeWriter ───┴─▶ table ◀─▶ other nodes
  *                             └─▶ events        └─▶ CommandCatalog ─▶ openFor, countsOf, visit
  */
-export class Commands implements CommandList, OpenRecipients {
+export class Commands {
+  /** Whether any recipient is open. A field, because each connect and subscription reads it. */
   hasOpen = false
   readonly admissions: Admissions
   readonly #parts: CommandParts
@@ -190,8 +188,9 @@ export class Commands implements CommandList, OpenRecipients {
     else then()
   }
 
-  // ── `CommandList` ──────────────────────────────────────────────────────────────────────────────────────────────
+  // ── admin API ──────────────────────────────────────────────────────────────────────────────────────────────────
 
+  /** Checks what does not depend on the recipients. @returns the earlier command if the draft repeats its request */
   check(draft: CommandDraft): Command | CommandRefusal | undefined {
     const earlier = draft.idempotency && this.#catalog.byKey.get(draft.idempotency.key)?.header
     if (earlier === undefined) return faultOfDraft(draft) ?? faultOfReservedTopics(draft, this.#parts.isOrdinaryTopic)
@@ -199,23 +198,24 @@ export class Commands implements CommandList, OpenRecipients {
     return { kind: 'key-reused', text: `idempotencyKey: another request has used this key for command ${earlier.id}` }
   }
 
-  newRecipients(): RecipientSet {
+  newRecipients(): NewRecipients {
     return new NewRecipients(this.#parts.accountOf)
   }
 
-  *checkRecipients(draft: CommandDraft, recipients: RecipientSet): Steps<CommandRefusal | undefined> {
-    const chunks = yield* chunkRowsOf(draft, recipients as NewRecipients, 0)
+  /** Checks that a recipient can get the command, and stores nothing. */
+  *checkRecipients(draft: CommandDraft, recipients: NewRecipients): Steps<CommandRefusal | undefined> {
+    const chunks = yield* chunkRowsOf(draft, recipients, 0)
     return Array.isArray(chunks) ? undefined : chunks
   }
 
-  *accept(draft: CommandDraft, recipients: RecipientSet): Steps<Command | CommandRefusal> {
+  /** Stores a command with all its recipients, or nothing. It repeats `check`. Await `whenConfirmed` before answering the sender. */
+  *accept(draft: CommandDraft, recipients: NewRecipients): Steps<Command | CommandRefusal> {
     const { clock, host } = this.#parts
     const catalog = this.#catalog
     const createdMs = Math.floor(clock.wall())
-    const { usesGateways } = recipients as NewRecipients
-    const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients as NewRecipients, createdMs))
+    const chunks = this.check(draft) ?? (yield* chunkRowsOf(draft, recipients, createdMs))
     if (!Array.isArray(chunks)) return chunks
-    const { size } = recipients
+    const { size, usesGateways } = recipients
     // The id also orders the command and the retained messages, whose node may have a clock that is ahead.
     catalog.latestIdMs = Math.max(createdMs, catalog.latestIdMs + 1, this.#parts.cluster.retained.latestStampMs() + 1)
     const id = commandId(catalog.latestIdMs, host.random.bytes(4))
@@ -264,12 +264,14 @@ export class Commands implements CommandList, OpenRecipients {
     }
   }
 
+  /** Nothing more is sent. A recipient that already has the command can still acknowledge and answer it. A `stop` becomes `handled`. */
   cancel(id: string): void {
     const stored = this.#catalog.byId.get(id)
     if (stored?.isInUse && stored.header!.stop === 'new') this.#catalog.cancel(stored, 'handled')
     else if (stored?.phase === 'open') this.#catalog.cancel(stored)
   }
 
+  /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
   whenConfirmed(then: () => void): void {
     let left = 2
     const done = (): void => void (--left === 0 && then())
@@ -292,14 +294,17 @@ export class Commands implements CommandList, OpenRecipients {
     return isRepeat ? first.header : stored.header
   }
 
+  /** The number of commands. */
   get size(): number {
     return this.#catalog.order.size
   }
 
+  /** The latest first. @param beforeId only earlier commands */
   latest(count: number, beforeId?: string): Command[] {
     return this.#catalog.order.latest(count, beforeId).map((id) => this.#catalog.byId.get(id)!.header!)
   }
 
+  /** Fast enough to be called for each command of a page. */
   countsOf({ id, size }: Command): CommandCounts {
     const stored = this.#catalog.byId.get(id)
     if (stored !== undefined && stored.phase !== 'partial') return stored.counts(this.#circumstances)
@@ -309,6 +314,7 @@ export class Commands implements CommandList, OpenRecipients {
     return counts
   }
 
+  /** Visits the recipients in the order of their index. @param leastIndex earlier ones may be left out */
   *visit(
     command: Command,
     visitor: (name: RecipientName, progress: Progress, index: number) => void,
@@ -322,6 +328,7 @@ export class Commands implements CommandList, OpenRecipients {
     }
   }
 
+  /** Visits the recipients with these keys in all commands, also in finished ones, which have no index. */
   *visitDevice(
     keys: DeviceKeys,
     visitor: (name: RecipientName, progress: Progress, recipient: Recipient) => void,
@@ -352,6 +359,7 @@ export class Commands implements CommandList, OpenRecipients {
     return row === undefined && this.#writer.hasRoomFor(2 * commandLimits.answerBytes) ? undefined : decodeAnswer(row)
   }
 
+  /** Calls `then` once, when no recipient is open or the command is gone. @returns a function that ends the wait */
   whenFinished({ id }: Command, then: () => void): () => void {
     const stored = this.#catalog.byId.get(id)
     const waiter = (): void => then()
@@ -361,16 +369,19 @@ export class Commands implements CommandList, OpenRecipients {
     return () => void waiters?.delete(waiter)
   }
 
-  // ── `OpenRecipients` ───────────────────────────────────────────────────────────────────────────────────────────
+  // ── delivery ───────────────────────────────────────────────────────────────────────────────────────────────────
 
+  /** False: `openFor` and `lateFor` find nothing. */
   get hasOpenOrLate(): boolean {
     return this.#catalog.index.size > 0
   }
 
+  /** The open recipients of a connection, the oldest command first. @param isWanted selects by the topic with its placeholders */
   openFor(keys: DeviceKeys, isWanted?: (topic: string) => boolean): readonly Recipient[] {
     return this.#find(keys, isWanted).filter((recipient) => this.isOpenFor(recipient, keys))
   }
 
+  /** The recipients of a connection that have ended without their answer, which may still come. */
   lateFor(keys: DeviceKeys): readonly Recipient[] {
     const wallMs = this.#parts.clock.wall()
     return this.#find(keys).filter(
@@ -379,6 +390,7 @@ export class Commands implements CommandList, OpenRecipients {
     )
   }
 
+  /** Whether `openFor` has this recipient. */
   isOpenFor(recipient: Recipient, keys: DeviceKeys): boolean {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || this.#progressAt(chunk, offset).result !== 'open') return false
@@ -420,6 +432,7 @@ export class Commands implements CommandList, OpenRecipients {
     return deriveProgress(outcomeOf('cancelled', recipient.command.createdMs), recipient.command, this.#circumstances)
   }
 
+  /** Records what this node has seen. An earlier state than the present one is ignored. */
   advance(recipient: Recipient, state: RecipientState, reason?: RecipientReason): void {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined) return
@@ -440,6 +453,7 @@ export class Commands implements CommandList, OpenRecipients {
     this.#catalog.review(chunk.owner)
   }
 
+  /** For a recipient to which the command was sent. */
   mark(recipient: Recipient, mark: keyof Marks): void {
     const [chunk, offset] = this.#placeOf(recipient)
     if (chunk === undefined || this.#progressAt(chunk, offset)[mark]) return
@@ -447,6 +461,7 @@ export class Commands implements CommandList, OpenRecipients {
     this.#catalog.review(chunk.owner)
   }
 
+  /** Writes the new states in the next turn, and not with the next batch. */
   writeSoon(): void {
     if (!this.#writer.isBehind) return
     this.#writer.whenWritten(() => {})
@@ -463,6 +478,7 @@ export class Commands implements CommandList, OpenRecipients {
     this.advance(recipient, 'answered', reason)
   }
 
+  /** Calls the listener when `openFor` or `lateFor` has all recipients of a new command, also one from another node or from the store. */
   onOpened(listener: (command: Command) => void): void {
     this.#listeners.push(listener)
   }

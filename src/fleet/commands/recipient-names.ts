@@ -1,7 +1,7 @@
 import type { Device } from '../devices/device.ts'
 import { deviceKey, nameOf } from '../devices/keys.ts'
 import { rowText } from '../devices/row.ts'
-import type { RecipientName, RecipientSet } from './command.ts'
+import type { RecipientName } from './command.ts'
 
 // A row of names has this text for each recipient, with U+0002 for each dot:
 //
@@ -115,7 +115,8 @@ function markOf({ id, user, client, naming, mayHaveAnyId }: Device): string {
   return id !== user || client === id ? marks.byClient : marks.byUser
 }
 
-export class NewRecipients implements RecipientSet, Iterable<StoredName> {
+/** Collects the recipients of a new command, in a compact form. */
+export class NewRecipients implements Iterable<StoredName> {
   size = 0
   usesGateways = false
   /** The keys of the devices whose gateway is no MQTT client. */
@@ -128,6 +129,7 @@ export class NewRecipients implements RecipientSet, Iterable<StoredName> {
     this.#accountOf = accountOf
   }
 
+  /** Add each device once. */
   add(device: Device): void {
     const { user, gateway } = device
     const mark = markOf(device)

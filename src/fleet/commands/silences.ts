@@ -1,5 +1,6 @@
 import type { Steps } from '../../base/util/steps.ts'
-import type { Command, OpenRecipients } from './command.ts'
+import type { Command } from './command.ts'
+import type { Commands } from './commands.ts'
 import { isBounded } from './drafts.ts'
 import { chunkSize, type Circumstances, deriveProgress, isDelivered, isReached } from './outcomes.ts'
 import type { StoredCommand } from './stored-command.ts'
@@ -15,7 +16,7 @@ export interface Stall {
   readonly lacksMajority: boolean
 }
 
-interface SilenceParts extends Circumstances, Pick<OpenRecipients, 'advance'> {
+interface SilenceParts extends Circumstances, Pick<Commands, 'advance'> {
   /** Unix time. No device could answer this node before. */
   readonly startedMs: number
   leads(): boolean

@@ -2,7 +2,8 @@ import { expect, test } from 'vitest'
 import { selectDevices, type SelectionParts, selectionText } from '../../../src/admin/commands/selection.ts'
 import { DeviceScans } from '../../../src/admin/devices/scans.ts'
 import type { CommandRequest } from '../../../src/admin/api/commands.ts'
-import type { CommandList, Progress, RecipientName } from '../../../src/fleet/commands/command.ts'
+import type { Progress, RecipientName } from '../../../src/fleet/commands/command.ts'
+import type { Commands } from '../../../src/fleet/commands/commands.ts'
 import type { Device } from '../../../src/fleet/devices/device.ts'
 import type { Clock } from '../../../src/base/host.ts'
 import { visitInSteps } from '../../../src/base/util/steps.ts'
@@ -41,7 +42,7 @@ async function select(to: To): Promise<string> {
     fetchConnections: (then: (nodes: string[]) => void) => then([]),
     visit: (visitor: (one: Device) => void) => visitInSteps(fleet, fleet.length, visitor),
   }
-  const commands: Pick<CommandList, 'get' | 'visit'> = {
+  const commands: Pick<Commands, 'get' | 'visit'> = {
     get: (id) => (id === 'old' ? ({} as never) : undefined),
     visit: (_, visitor) =>
       visitInSteps(recipients, recipients.length, ([name, result]) => visitor(name, { result } as Progress, 0)),

@@ -1,5 +1,6 @@
 import { Heap } from '../../../base/util/heap.ts'
-import type { OpenRecipients, Recipient } from '../command.ts'
+import type { Recipient } from '../command.ts'
+import type { Commands } from '../commands.ts'
 import type { RecipientReason } from '../states.ts'
 
 /** The unsent commands of a connection for one topic, the oldest first. */
@@ -40,7 +41,7 @@ export class Line {
  *               └──── resume ─────────┘
  */
 export class Backlog {
-  readonly #commands: Pick<OpenRecipients, 'advance'>
+  readonly #commands: Pick<Commands, 'advance'>
   readonly #lines = new Map<string, Line>()
   readonly #ready = newHeap()
   /** By the key of the `Questions` for which they wait; empty for other reasons. */
@@ -48,7 +49,7 @@ export class Backlog {
   /** Lines whose recipients may show an outdated reason. */
   readonly #changed = new Set<Line>()
 
-  constructor(commands: Pick<OpenRecipients, 'advance'>) {
+  constructor(commands: Pick<Commands, 'advance'>) {
     this.#commands = commands
   }
 

@@ -1,6 +1,7 @@
 import type { Clock } from '../../../base/host.ts'
 import type { Steps } from '../../../base/util/steps.ts'
-import type { Command, CommandList, OpenRecipients, Recipient, RecipientName } from '../command.ts'
+import type { Command, Recipient, RecipientName } from '../command.ts'
+import type { Commands } from '../commands.ts'
 import { deviceIn, namesDevice } from '../topic-template.ts'
 import { AnswerTopics } from './answer-topics.ts'
 
@@ -9,7 +10,7 @@ const pause = { msPerRecipient: 0.2, idleMs: 5000, cleanUpMs: 60_000 } as const
 
 interface GatewayCommandParts {
   readonly clock: Pick<Clock, 'now' | 'wall'>
-  readonly commands: Pick<OpenRecipients, 'nameOf'> & Pick<CommandList, 'visit' | 'whenFinished'>
+  readonly commands: Commands
 }
 
 /**

@@ -1,7 +1,8 @@
 import type { Message } from '../../../base/message/message.ts'
 import { maxAheadMs } from '../../../coordination/collections/hybrid-clock.ts'
 import type { BrokerServices } from '../../../peers/broker-services.ts'
-import type { Command, CommandList } from '../command.ts'
+import type { Command } from '../command.ts'
+import type { Commands } from '../commands.ts'
 import { timeOfId } from '../rows.ts'
 import { topicFor } from '../topic-template.ts'
 
@@ -10,7 +11,7 @@ const maxComparedTemplates = 32
 const mark = '\u0001'
 
 interface NewerMessageParts extends Pick<BrokerServices, 'clock' | 'retained'> {
-  readonly commands: Pick<CommandList, 'whenFinished'>
+  readonly commands: Pick<Commands, 'whenFinished'>
 }
 
 /** The open commands with one topic, which has this text before its first placeholder and after its last one. */

@@ -1,6 +1,7 @@
 import type { Clock } from '../../../base/host.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
-import type { OpenRecipients, Progress, Recipient } from '../command.ts'
+import type { Progress, Recipient } from '../command.ts'
+import type { Commands } from '../commands.ts'
 import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
 
 /** A message that a command takes as its answer. */
@@ -32,7 +33,7 @@ interface Outstanding {
  *    others gets later. A device may answer both copies of a repeated question, which therefore still fits after its first answer.
  */
 export class Questions {
-  readonly #commands: OpenRecipients
+  readonly #commands: Commands
   readonly #clock: Pick<Clock, 'wall'>
   readonly #connection: Connection
   /** By the id of the command. */
@@ -45,7 +46,7 @@ export class Questions {
   /** If that message was not the answer, the real one may go to the next question. */
   #tookOldMessage = false
 
-  constructor(commands: OpenRecipients, clock: Pick<Clock, 'wall'>, connection: Connection) {
+  constructor(commands: Commands, clock: Pick<Clock, 'wall'>, connection: Connection) {
     this.#connection = connection
     this.#commands = commands
     this.#clock = clock

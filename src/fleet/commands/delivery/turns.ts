@@ -1,7 +1,8 @@
 import type { Clock } from '../../../base/host.ts'
 import type { Client } from '../../../peers/connections/mqtt-client.ts'
-import type { Admissions, Turn } from '../admissions.ts'
-import type { Command, OpenRecipients, Recipient } from '../command.ts'
+import type { Turn } from '../admissions.ts'
+import type { Command, Recipient } from '../command.ts'
+import type { Commands } from '../commands.ts'
 import { isPaced } from '../drafts.ts'
 
 /** The most recipients in one request. */
@@ -11,7 +12,7 @@ const turnMs = 1000
 
 interface TurnParts {
   readonly clock: Pick<Clock, 'now' | 'endOfTurn'>
-  readonly commands: Pick<OpenRecipients, 'progressOf'> & { readonly admissions: Admissions }
+  readonly commands: Commands
 }
 
 /** @param deviceId of a device behind the client */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import type { FleetBroker } from '../../../../src/fleet/fleet-broker.ts'
-import type { Command, CommandDraft, CommandRefusal, RecipientSet } from '../../../../src/fleet/commands/command.ts'
+import type { Command, CommandDraft, CommandRefusal } from '../../../../src/fleet/commands/command.ts'
+import type { NewRecipients } from '../../../../src/fleet/commands/recipient-names.ts'
 import type { Device } from '../../../../src/fleet/devices/device.ts'
 import { finish } from '../../../../src/base/util/steps.ts'
 
@@ -29,7 +30,7 @@ export function draftOf(more: Partial<CommandDraft> = {}): CommandDraft {
   }
 }
 
-export function setOf({ commands }: FleetBroker, devices: readonly Device[]): RecipientSet {
+export function setOf({ commands }: FleetBroker, devices: readonly Device[]): NewRecipients {
   const recipients = commands.newRecipients()
   for (const device of devices) recipients.add(device)
   return recipients
