@@ -64,7 +64,7 @@ export class CommandCatalog {
   /** By idempotency key. */
   readonly byKey = new Map<string, StoredCommand>()
   /** By the key of a device: the chunks in which its outcome is no ending, or in which its answer may be late. */
-  readonly index = new OpenIndex<Chunk>(({ owner }) => owner.header!.topic)
+  readonly index = new OpenIndex<Chunk>()
   readonly order = new IdOrder((id) => this.byId.get(id)?.isInUse === true)
   /** The commands with endings that show and are not stored, each with the time since when that is so. */
   readonly unstored = new Map<StoredCommand, number>()

@@ -376,9 +376,9 @@ export class Commands {
     return this.#catalog.index.size > 0
   }
 
-  /** The open recipients of a connection, the oldest command first. @param isWanted selects by the topic with its placeholders */
-  openFor(keys: DeviceKeys, isWanted?: (topic: string) => boolean): readonly Recipient[] {
-    return this.#find(keys, isWanted).filter((recipient) => this.isOpenFor(recipient, keys))
+  /** The open recipients of a connection, the oldest command first. */
+  openFor(keys: DeviceKeys): readonly Recipient[] {
+    return this.#find(keys).filter((recipient) => this.isOpenFor(recipient, keys))
   }
 
   /** The recipients of a connection that have ended without their answer, which may still come. */
@@ -407,12 +407,12 @@ export class Commands {
   }
 
   /** The recipients in the index, the oldest command first. Within a command, that of `key` comes first. */
-  #find(keys: DeviceKeys, isWanted?: (topic: string) => boolean): Recipient[] {
+  #find(keys: DeviceKeys): Recipient[] {
     const found: Recipient[] = []
     if (this.#catalog.index.size === 0) return found
     for (const key of new Set([keys.key, keys.userKey, keys.anyClientKey, keys.topicKey])) {
       if (key === undefined) continue
-      for (const { owner, names, number } of this.#catalog.index.find(key, isWanted)) {
+      for (const { owner, names, number } of this.#catalog.index.find(key)) {
         const place = owner.isInUse ? names.find(key) : undefined
         if (place && isNamed(place.name, keys))
           found.push({ command: owner.header!, index: number * chunkSize + place.offset })
