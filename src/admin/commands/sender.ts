@@ -166,6 +166,7 @@ function draftOf(request: CommandRequest): CommandDraft {
     ...content,
     payload: new Uint8Array(payload),
     selection: selectionText(to),
+    isSelection: to.devices === undefined,
     incomplete: [],
     isMissingDevices: false,
     idempotency,

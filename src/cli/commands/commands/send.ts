@@ -262,8 +262,15 @@ async function report(client: AdminClient, command: SentCommand, flags: SendFlag
   if (results.failed === 0 && ambiguous)
     throw new CliError(
       Exit.failure,
-      `the answer of ${plural(ambiguous, 'device')} may belong to another command: an earlier one on this answer topic is unanswered, ` +
-        'or a bridge has repeated a retained answer',
+      `the answer of ${plural(ambiguous, 'device')} may be older than the command, or belong to another command: ` +
+        'put an id into the command, and test it with --answer-if',
+    )
+  const nameless = command.reasons['nameless-client']
+  if (results.failed === 0 && nameless)
+    throw new CliError(
+      Exit.failure,
+      `the delivery to ${plural(nameless, 'device')} without a fixed client id is not confirmed: if each user is one device, ` +
+        'set devices.identifyBy: user; otherwise give each device a fixed client id',
     )
   const behindGateways = command.reasons['gateway-acknowledged']
   if (results.failed === 0 && behindGateways)
