@@ -25,6 +25,7 @@ export const tinySizes = {
   admin: { runs: ['--sessions 200 --rounds 1'] },
   amqp: { runs: [oneQueue], needs: compiler },
   'amqp-backlog': { runs: ['--payload 1000 --megabytes 1'] },
+  'amqp-burst': { runs: ['--queues 2 --messages 100'] },
   'amqp-delayed': { runs: ['--messages 1000 --seconds 3'] },
   availability: {
     runs: ['--brokers godwit --runs 1 --megabytes 2 --only crash,partition,rate --baseline dist/main.js'],

@@ -318,7 +318,7 @@ groups:
         annotations:
           summary: 'A command for devices has stopped after too many failures, as {{ $labels.instance }} reports'
           description: >-
-            godwit status names the command, and godwit commands show ID --result failed lists the answers. All nodes
+            godwit status names the command, and godwit commands show ID --status failed lists the answers. All nodes
             of a cluster report the same command.
 
       - alert: GodwitCommandStalled
