@@ -54,7 +54,7 @@ export class OperatorGuide {
       this.#subscribers.push([subscriber, printed])
       return
     }
-    const [, variable, inner] = /^(\w+)=\$\((.*)\)$/.exec(command) ?? []
+    const [, variable, inner] = /^(\w+)=\$\((.*)\)$/s.exec(command) ?? []
     const { code, out, err } = await (await this.#spawn(inner ?? command)).ended()
     expect(code, `${line}\n${out}${err}`).toBe(Number(/^exits with (\d+)/.exec(comment)?.[1] ?? 0))
     expect(out, line).toContain(printed)

@@ -32,12 +32,7 @@ export class Gateways {
   #lastSource: ReportSource | undefined = undefined
   #lastReporter: Reporter | undefined = undefined
 
-  constructor(
-    context: DeviceContext,
-    changes: PendingChanges,
-    connections: DeviceConnections,
-    parts: BrokerServices,
-  ) {
+  constructor(context: DeviceContext, changes: PendingChanges, connections: DeviceConnections, parts: BrokerServices) {
     this.#context = context
     this.#changes = changes
     this.#connections = connections
