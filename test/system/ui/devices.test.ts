@@ -176,7 +176,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await submit(dialog, 'Preview', { Topic: '%u/#' })
   await shows(dialog.getByRole('alert'), /^topic/)
   expect(await dialog.getByRole('button', { name: 'Send' }).isDisabled()).toBe(true)
-  await dialog.getByText('Expect an answer').click()
+  await dialog.getByText('Expect an answer', { exact: true }).click()
   await submit(dialog, 'Preview', { Topic: '%u/set', Payload: 'off', 'On this topic (also MQTT 3.1.1)': '%u/result' })
   await ui.inspect(
     'send-command',

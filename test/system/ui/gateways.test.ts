@@ -123,7 +123,7 @@ test('a roll-out stops at an error in an answer, and is sent to the remaining se
   await submit(main, 'Search', { Group: 'sensors' })
   await shows(ui.card('States'), '2 devices')
   await press(main, 'Send command')
-  await dialog.getByText('Expect an answer').click()
+  await dialog.getByText('Expect an answer', { exact: true }).click()
   await submit(dialog, 'Preview', {
     Topic: 'zigbee2mqtt/%d/set',
     'Devices per minute': '1',
