@@ -197,7 +197,8 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await ui.card('Status').getByTitle('1 waiting').click()
   await shows(rows(main).getByRole('link'), /^p3$/)
   pumps.push(await pump('p3'))
-  await shows(main, /State finished Status 2 succeeded 1 failed .*No recipient has this status/)
+  // The command has waited for this connection, and mqtt.js sends the answer before PUBACK.
+  await shows(main, /State finished Status 1 succeeded 1 failed 1 unconfirmed .*No recipient has this status/)
   await ui.card('Status').getByTitle('1 failed').click()
   await shows(rows(main).getByRole('link'), /^p2$/)
 
@@ -208,7 +209,7 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   expect(pumps.map(({ payloads }) => payloads)).toEqual([['off'], ['off'], ['off']])
 
   await ui.follow('Devices', 'p3')
-  await shows(rows(ui.card('Open and recent commands')), /^%u\/set the token .* succeeded/)
+  await shows(rows(ui.card('Open and recent commands')), /^%u\/set the token .* unconfirmed/)
 
   await ui.follow('Devices', 'ann')
   await press(ui.card('Device'), 'Send command')
