@@ -199,6 +199,8 @@ test('wait returns the answer, which the scope read does not see', async () => {
 
 test('waiting requests leave room for other requests, and are answered at a shutdown', async () => {
   const { ask, broker, parts } = await fleet()
+  // The delivery watches a new command too, so only the repeats of its request are counted.
+  await ask('POST', '/v1/commands', { ...off, idempotencyKey: 'k' })
   const watches = vi.spyOn(parts.commands, 'whenFinished')
   const waiting: Promise<object>[] = []
   for (const count of [35, 70]) {
