@@ -21,8 +21,12 @@ export interface Random {
   below(below: number): number
 }
 
-/** A client's certificate, as Node's `tls` shows it. */
-export interface PeerCertificate {
+/** What the broker knows of a client's certificate. */
+export type PeerCertificate = TlsCertificate | ProxiedCertificate
+
+/** A certificate that the broker has received itself, as Node's `tls` shows it. */
+export interface TlsCertificate {
+  readonly isProxied?: undefined
   readonly subject?: Readonly<Record<string, string | readonly string[] | undefined>>
   /** `DNS:a.example, URI:urn:b`. */
   readonly subjectaltname?: string
@@ -34,6 +38,14 @@ export interface PeerCertificate {
   readonly valid_to: string
   /** TLS has verified the chain, the validity and the revocation lists. */
   readonly authorized: boolean
+}
+
+/** A certificate that a proxy has received. The PROXY header has only its common name: no dates, issuer or fingerprint. */
+export interface ProxiedCertificate extends Partial<Record<'raw' | 'serialNumber' | 'subjectaltname', undefined>> {
+  readonly isProxied: true
+  readonly subject: { readonly CN?: string }
+  /** A certificate that the proxy has not verified is left out. */
+  readonly authorized: true
 }
 
 /** One peer's byte stream, as the core uses it. */

@@ -3,12 +3,12 @@ import { webcrypto, X509Certificate } from 'node:crypto'
 import * as x509 from '@peculiar/x509'
 import { describe, expect, test } from 'vitest'
 import { CertificateAuthenticator, type CertificateName } from '../../../src/peers/access/login/certificate.ts'
-import type { PeerCertificate } from '../../../src/base/host.ts'
+import type { TlsCertificate } from '../../../src/base/host.ts'
 import { makeCertificates } from '../../support/certificates.ts'
 import { credentialsOf } from './kit.ts'
 
 const nowMs = Date.parse('2026-11-21T08:00:00Z')
-const certificate: PeerCertificate = {
+const certificate: TlsCertificate = {
   subject: { CN: 'device 7', O: 'x' },
   subjectaltname: 'DNS:d7.example, email:d7@example.org, URI:urn:d7, IP Address:192.0.2.7',
   valid_from: 'Nov 20 08:00:00 2026 GMT',
@@ -16,7 +16,7 @@ const certificate: PeerCertificate = {
   authorized: true,
 }
 
-function ask(name: CertificateName, more: Partial<PeerCertificate> = {}): unknown {
+function ask(name: CertificateName, more: Partial<TlsCertificate> = {}): unknown {
   const answer = new CertificateAuthenticator(name, () => nowMs).authenticate(
     credentialsOf('whoever', undefined, { certificate: { ...certificate, ...more } }),
   )
@@ -82,7 +82,7 @@ test('reads a certificate that Node.js has parsed', async () => {
   const { clientCert } = await makeCertificates()
   const { subject, validFrom, validTo } = new X509Certificate(clientCert)
   expect(subject).toBe('CN=device')
-  const legacy = new X509Certificate(clientCert).toLegacyObject() as unknown as PeerCertificate
+  const legacy = new X509Certificate(clientCert).toLegacyObject() as unknown as TlsCertificate
   const answer = new CertificateAuthenticator('cn', () => Date.parse(validFrom) + 1000).authenticate(
     credentialsOf(undefined, undefined, { certificate: { ...legacy, authorized: true } }),
   )
@@ -90,7 +90,7 @@ test('reads a certificate that Node.js has parsed', async () => {
 })
 
 describe('reads unusual certificates as Node.js returns them', () => {
-  async function made(name: x509.JsonName, names: x509.JsonGeneralNames): Promise<PeerCertificate> {
+  async function made(name: x509.JsonName, names: x509.JsonGeneralNames): Promise<TlsCertificate> {
     x509.cryptoProvider.set(webcrypto)
     const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
     const certificate = await x509.X509CertificateGenerator.createSelfSigned({
@@ -101,7 +101,7 @@ describe('reads unusual certificates as Node.js returns them', () => {
       notAfter: new Date(nowMs + 1000),
       ...(names.length > 0 && { extensions: [new x509.SubjectAlternativeNameExtension(names)] }),
     })
-    const legacy = new X509Certificate(Buffer.from(certificate.rawData)).toLegacyObject() as unknown as PeerCertificate
+    const legacy = new X509Certificate(Buffer.from(certificate.rawData)).toLegacyObject() as unknown as TlsCertificate
     return { ...legacy, authorized: true }
   }
 

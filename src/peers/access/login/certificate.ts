@@ -1,4 +1,4 @@
-import type { PeerCertificate } from '../../../base/host.ts'
+import type { PeerCertificate, ProxiedCertificate, TlsCertificate } from '../../../base/host.ts'
 import { parseJson } from '../../../base/util/attempt.ts'
 import { subjectOf } from '../../../base/platform/identity/subject.ts'
 import { type AuthenticationResult, type Authenticator, type Credentials, isName } from '../identity.ts'
@@ -24,18 +24,27 @@ export class CertificateAuthenticator implements Authenticator {
 
   authenticate({ certificate }: Credentials): AuthenticationResult {
     if (!certificate) return 'not-mine'
-    if (!certificate.authorized) return { denied: 'certificate: TLS verification has failed' }
-    const [from, to] = [Date.parse(certificate.valid_from), Date.parse(certificate.valid_to)]
-    // A resumed TLS session does not check the dates again.
-    if (!(from <= this.#now() && this.#now() < to))
-      return { denied: 'certificate: it has expired, or is not valid yet' }
+    const fault = certificate.isProxied ? proxyFault(certificate) : tlsFault(certificate, this.#now())
+    if (fault !== undefined) return { denied: `certificate: ${fault}` }
     const names = namesOf(certificate, this.#name)
     if (names === undefined) return { denied: 'certificate: its names cannot be read' }
     if (names.length !== 1) return { denied: `certificate: ${names.length} names of the kind ${this.#name}` }
     const [user] = names
     if (!isName(user)) return { denied: `certificate: its ${this.#name} is not a valid user name` }
-    return { identity: { user, source: 'certificate', expiresAt: Math.floor(to / 1000) } }
+    const expiry = certificate.isProxied ? {} : { expiresAt: Math.floor(Date.parse(certificate.valid_to) / 1000) }
+    return { identity: { user, source: 'certificate', ...expiry } }
   }
+}
+
+function tlsFault({ authorized, valid_from, valid_to }: TlsCertificate, nowMs: number): string | undefined {
+  if (!authorized) return 'TLS verification has failed'
+  // A resumed TLS session does not check the dates again.
+  const isValid = Date.parse(valid_from) <= nowMs && nowMs < Date.parse(valid_to)
+  return isValid ? undefined : 'it has expired, or is not valid yet'
+}
+
+function proxyFault({ subject }: ProxiedCertificate): string | undefined {
+  return subject.CN === undefined ? 'the PROXY header has no common name (HAProxy: send-proxy-v2-ssl-cn)' : undefined
 }
 
 function namesOf(certificate: PeerCertificate, kind: CertificateName): readonly string[] | undefined {
