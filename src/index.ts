@@ -11,6 +11,7 @@ import { startNode } from './node/node.ts'
 import { availableMemory } from './base/platform/process/memory.ts'
 import { readText } from './base/platform/files/read-file.ts'
 
+export type { ClientCertificate } from './peers/connections/certificate-facts.ts'
 export { Denied } from './peers/connections/hooks.ts'
 export type {
   ClientInfo,

@@ -486,7 +486,8 @@ export function needsLogIn(
   // A client may have chosen its tenant before the broker had log-ins.
   if (!allowAnonymous || topicPrefix !== undefined) return true
   if (!trustUserNames) return username !== undefined || hasPassword || transport.certificate !== undefined
-  return methods.some((method) => (method === 'certificate' ? transport.certificate : username) !== undefined)
+  if (username !== undefined && methods.some((method) => method !== 'certificate')) return true
+  return methods.some((method) => method === 'certificate' || method === 'http') && transport.certificate !== undefined
 }
 
 function credentialsOf(

@@ -2,6 +2,7 @@ import { type Attempt, Attempts, type Claim } from '../../peers/access/login/att
 import { Backoff } from '../../peers/access/login/backoff.ts'
 import { EarlyChecks } from '../../peers/access/login/early-checks.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
+import { certificateOf } from '../../peers/connections/certificate-facts.ts'
 import { addressOf, type Applicant, holdUntilAnswered, type Peer } from '../../peers/connections/peer.ts'
 import type { Bytes } from '../../base/host.ts'
 import type { Watchdog } from '../../peers/limits/watchdog.ts'
@@ -84,12 +85,14 @@ export class LogInDelays {
   }
 
   attemptOf(client: Peer, user: string, clientId: string, password: Claim['password']): Attempt {
+    const certificate = certificateOf(client.transport)
     return this.#attempts.of({
       address: addressOf(client),
       authName: client.listener.authName,
       user,
       clientId,
       password,
+      certificate: certificate?.fingerprint ?? certificate?.subject,
     })
   }
 

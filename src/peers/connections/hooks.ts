@@ -1,6 +1,7 @@
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import type { QoS } from '../../base/message/topic.ts'
 import { remedies } from '../../base/message/remedies.ts'
+import type { ClientCertificate } from './certificate-facts.ts'
 
 /** The client that a request comes from. */
 export interface ClientInfo {
@@ -13,6 +14,8 @@ export interface ClientInfo {
   /** Address and port. */
   readonly remote: string
   readonly version: 3 | 4 | 5
+  /** Undefined: the client has no verified certificate, or the request is for a will or a message that it has left earlier. */
+  readonly certificate?: ClientCertificate | undefined
 }
 
 export interface PublishRequest {

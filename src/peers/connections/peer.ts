@@ -1,4 +1,5 @@
 import { addressKey, hostOf } from './address.ts'
+import { certificateOf } from './certificate-facts.ts'
 import type { ClientInfo } from './hooks.ts'
 import type { ByteStream } from '../../base/host.ts'
 import type { Allowance } from '../../base/message/allowance.ts'
@@ -120,12 +121,20 @@ function isPeerSession(publisher: Publisher | undefined): publisher is PeerSessi
 }
 
 /** What rules and hooks need to know about a peer. */
-export type ClientFacts = Pick<Peer, 'clientId' | 'username' | 'topicPrefix' | 'remote' | 'version' | 'session'>
+export interface ClientFacts extends Pick<
+  Peer,
+  'clientId' | 'username' | 'topicPrefix' | 'remote' | 'version' | 'session'
+> {
+  readonly transport: Pick<ByteStream, 'certificate'>
+}
 
 /** What hooks learn about a client. A shared id gets a suffix, so that it gains nothing that a hook allows the owner of the id. */
-export function clientInfo({ clientId, username, topicPrefix, remote, version, session }: ClientFacts): ClientInfo {
+export function clientInfo(client: ClientFacts): ClientInfo {
+  const { clientId, username, topicPrefix, remote, version, session } = client
   const id = session?.sharesId ? `${clientId}~` : clientId
-  return { id, username, tenant: topicPrefix?.tenant, remote, version }
+  const info = { id, username, tenant: topicPrefix?.tenant, remote, version }
+  const certificate = certificateOf(client.transport)
+  return certificate ? { ...info, certificate } : info
 }
 
 /** Runs a step for one client. An error closes that client, and does not stop the steps for others. */

@@ -13,13 +13,15 @@ export interface Claim {
   readonly clientId: string
   /** `proof`: the client answers a challenge, as in SCRAM. */
   readonly password: Bytes | 'proof' | undefined
+  /** Identifies its verified certificate. An unverified one must not count, as a guesser could make one for each guess. */
+  readonly certificate?: string | undefined
 }
 
 /** A `Claim` as keys of a limited length, which do not reveal the password. */
 export interface Attempt {
-  /** The address and the user. */
+  /** The address, the user and the certificate. */
   readonly pair: string
-  /** The user and the client id. It is equal on all nodes. */
+  /** The user, the certificate and the client id. It is equal on all nodes. */
   readonly device: string
   /** `proof` differs each time, even for one password. `unguessable` is a signed token, a certificate, or nothing. */
   readonly kind: 'password' | 'proof' | 'unguessable'
@@ -37,9 +39,10 @@ export class Attempts {
   }
 
   // Addresses and names do not contain NUL.
-  of({ address, authName = '', user, clientId, password }: Claim): Attempt {
-    const pair = shortKey(`${address}\0${user}`)
-    const device = fingerprint(`${authName}\0${user}\0${clientId}`)
+  of({ address, authName = '', user, clientId, password, certificate }: Claim): Attempt {
+    const holder = certificate === undefined ? user : `${user}\0${certificate}`
+    const pair = shortKey(`${address}\0${holder}`)
+    const device = fingerprint(`${authName}\0${holder}\0${clientId}`)
     if (password === 'proof') return { pair, device, kind: 'proof', secret: `${pair}\0${device}` }
     this.#key ??= Buffer.from(this.#random.bytes(16)).toString('hex')
     const text = password === undefined ? '' : `\0${Buffer.from(password).toString('latin1')}`

@@ -1,6 +1,7 @@
 import type { Bytes, Clock, DigestFunctions, HttpService, Log, Random } from '../../../base/host.ts'
 import { attempt } from '../../../base/util/attempt.ts'
 import { editDistance } from '../../../base/platform/text/spelling.ts'
+import { certificateFacts } from '../../connections/certificate-facts.ts'
 import { identityOf, type ClaimedIdentity } from './claims.ts'
 import type { AuthenticationResult, Authenticator, Credentials, Identity } from '../identity.ts'
 
@@ -30,8 +31,8 @@ interface CachedLogIn {
 /**
  * Authenticates clients by an HTTP service of the operator:
  *
- * { clientId, user, password, remote, protocol } ─▶ { result: allow | deny | ignore, user?, tenant?, groups?,
- * permissions?, expiresAt? }
+ * { clientId, user, password, remote, protocol, certificate } ─▶ { result: allow | deny | ignore, user?, tenant?,
+ * groups?, permissions?, expiresAt? }
  *
  * Any other answer denies the log-in, including redirections and late answers. If the service does not answer, is
  * overloaded or has an internal error, this does not count as a failed attempt.
@@ -125,12 +126,14 @@ export class HttpHook implements Authenticator {
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** The port is left out, as it differs with each connection. */
-function requestBodyOf({ clientId, username, password, remote, protocol }: Credentials): string | undefined {
+/** The body is also the key of the cache. The port is left out, as it differs with each connection. */
+function requestBodyOf(credentials: Credentials): string | undefined {
+  const { clientId, username, password, remote, protocol } = credentials
   const address = remote.replace(/:[0-9]+$/, '')
   const secret = password && attempt(() => utf8.decode(password))
   if (password && secret === undefined) return undefined
-  return JSON.stringify({ clientId, user: username, password: secret, remote: address, protocol })
+  const certificate = certificateFacts(credentials.certificate)
+  return JSON.stringify({ clientId, user: username, password: secret, remote: address, protocol, certificate })
 }
 
 function answerOf(

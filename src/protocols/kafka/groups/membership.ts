@@ -236,11 +236,12 @@ function parseJoin(
   const topics = protocolType === consumerProtocol ? subscribedTopics(protocols) : []
   if (topics === undefined) return ErrorCode.inconsistentGroupProtocol
   const { clientId, username, topicPrefix, remote, version, session } = peer
+  const transport = { certificate: peer.transport.certificate }
   return {
     ...claimOf(peer, sent),
     group: sent.group,
     // A copy, so that a member does not keep its closed connection.
-    client: { clientId, username, topicPrefix, remote, version, session },
+    client: { clientId, username, topicPrefix, remote, version, session, transport },
     clientId: peer.sentClientId,
     host: addressOf(peer),
     sessionMs,

@@ -1,0 +1,45 @@
+import { hash, X509Certificate } from 'node:crypto'
+import type { ByteStream, PeerCertificate } from '../../base/host.ts'
+import { commonNameText, distinguishedName } from '../../base/platform/identity/subject.ts'
+
+/** The verified certificate of a client. If a proxy has ended TLS and passed on the common name, there is only `subject`. */
+export interface ClientCertificate {
+  /** By RFC 2253, such as `CN=meter-7,O=Example`. */
+  readonly subject: string
+  /** By RFC 2253. */
+  readonly issuer?: string
+  /** Hexadecimal in upper case, as OpenSSL prints it. */
+  readonly serialNumber?: string
+  /** The SHA-256 of the certificate: 64 hexadecimal digits in lower case. */
+  readonly fingerprint?: string
+  /** Unix seconds. */
+  readonly expiresAt?: number
+}
+
+/** Undefined: there is no certificate, or it has failed its check. */
+export function certificateFacts(certificate: PeerCertificate | undefined): ClientCertificate | undefined {
+  if (!certificate?.authorized) return undefined
+  const { raw } = certificate
+  if (!raw) return { subject: commonNameText(String(certificate.subject?.['CN'] ?? '')) }
+  const { subject, issuer, serialNumber, validTo } = new X509Certificate(raw)
+  return {
+    subject: distinguishedName(subject),
+    issuer: distinguishedName(issuer),
+    serialNumber,
+    fingerprint: hash('sha256', raw, 'hex'),
+    expiresAt: Math.floor(Date.parse(validTo) / 1000),
+  }
+}
+
+/** Hooks get the facts with each message, and parsing is expensive. A connection without a certificate has no entry. */
+const parsed = new WeakMap<object, ClientCertificate | undefined>()
+
+/** As `certificateFacts`, but parses only once for a connection. */
+export function certificateOf(transport: Pick<ByteStream, 'certificate'>): ClientCertificate | undefined {
+  if (parsed.has(transport)) return parsed.get(transport)
+  const { certificate } = transport
+  if (!certificate) return undefined
+  const facts = Object.freeze(certificateFacts(certificate))
+  parsed.set(transport, facts)
+  return facts
+}
