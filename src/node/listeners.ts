@@ -1,4 +1,5 @@
 import { type Link, LinkedQueue } from '../base/util/linked-queue.ts'
+import { LogThrottle } from '../base/util/log-throttle.ts'
 import { inSlices } from '../base/util/steps.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ConnectionShares } from '../broker/connect/connection-shares.ts'
@@ -21,6 +22,7 @@ import { maxSockets } from '../base/platform/process/process.ts'
 import { ServedChains } from '../base/platform/tls/chains.ts'
 import { TlsContexts } from '../base/platform/tls/contexts.ts'
 import { expiriesOf, type Expiry } from '../base/platform/tls/expiry.ts'
+import { handshakeRemedy } from '../base/platform/tls/handshake-remedy.ts'
 import { watchRenewal } from '../base/platform/tls/renewal.ts'
 import type { Peer } from '../peers/connections/peer.ts'
 import type { ProtocolServer } from '../peers/connections/protocol-server.ts'
@@ -77,6 +79,7 @@ export class ClientListeners {
   readonly #options: ClientListenersOptions
   readonly #endedSockets: EndedSockets
   readonly #threads: IoThreads
+  readonly #throttle: LogThrottle
   readonly #servers: ClientListener[] = []
   /** The clients of all listeners, also of closed ones. */
   readonly #clients: Clients[] = []
@@ -101,6 +104,7 @@ export class ClientListeners {
     this.#limits = this.#shares.limits
     this.#limits.maxConnections = options.config.maxConnections ?? Infinity
     this.#endedSockets = new EndedSockets(options.host.clock)
+    this.#throttle = new LogThrottle(options.host.clock)
     const { threads = 'auto', listeners, memory } = options.config
     const needs = { hasTls: listeners.some(isSecure), hasWebSockets: listeners.some(isHttp) }
     this.#threads = new IoThreads({ ...options.host, threads, memoryLimitBytes: memory?.limitBytes, ...needs })
@@ -210,6 +214,7 @@ export class ClientListeners {
   ): StreamEvents {
     // The stream's handshake has begun before the current revocation lists were loaded.
     if (tls?.revokes(stream)) return destroyed(stream)
+    if (stream.certificateFault !== undefined) this.#logIgnoredCertificate(stream.remote, stream.certificateFault)
     if (this.#shares.countOf(rules) >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
     if (this.#shares.count >= this.#limits.maxConnections)
@@ -218,6 +223,13 @@ export class ClientListeners {
     const client = protocol.accept(stream, { name, scheme, rules, durability })
     this.#streams.set(stream, this.#arriving.add({ stream, client, sinceMs: client.lastSeenMs }))
     return client
+  }
+
+  #logIgnoredCertificate(remote: string, fault: string): void {
+    const fields = { remote, remedy: handshakeRemedy(fault) }
+    this.#throttle.log(fault, (more) =>
+      this.#options.host.log.warn({ ...fields, ...more }, `a client certificate is ignored: ${fault}`),
+    )
   }
 
   /** Destroys a socket that is closing, or else one that has stalled before CONNECT or in an AUTH exchange. A password check waits for the broker. */

@@ -93,6 +93,7 @@ test.for<[string, object, object, string[]]>([
   ['a secret', jwt({ secretFile: '/secret' }), jwt({ secretFile: '/second' }), ['node-open log-in']],
   ['a key', jwt({ secretFile: '/secret' }), jwt({ key: '/key.pem' }), ['node-open log-in']],
   ['client certificates', mutual('/ca.pem'), tls({}), ['node-open log-in']],
+  ['optional ones', mutual('/ca.pem'), mutual('/ca.pem', { requestCert: 'optional' }), ['node-open log-in']],
   ['their authority', mutual('/ca.pem'), mutual('/other.pem'), ['node-open log-in']],
   ['a revocation list', mutual('/ca.pem'), mutual('/ca.pem', { crl: ['/ca.crl'] }), ['node-open log-in']],
   ['a rule', { permissions: [rule('a')] }, { permissions: [rule('#')] }, ['node-open permissions']],

@@ -97,7 +97,7 @@ export const remedies = {
   tlsNotUsed: 'turn TLS on in the client, or let it use a port without TLS in listeners.url',
   tlsTrust:
     'check that listeners.tls.cert is valid for the host name and contains the intermediate certificates, and that the client trusts its authority and has the right time',
-  tlsNoClientCertificate: 'give the client a certificate and its key, or turn listeners.tls.requestCert off',
+  tlsNoClientCertificate: 'give the client a certificate and its key, or set listeners.tls.requestCert to optional',
   tlsClientCertificate: 'give the client a valid certificate from an authority in listeners.tls.ca',
   tlsRevocationList: 'put a current revocation list for each authority of the client into listeners.tls.crl',
   webSocket:

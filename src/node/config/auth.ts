@@ -59,7 +59,7 @@ interface AuthInput {
   readonly file: ParsedFile | undefined
   readonly readFile: ReadFile
   readonly readPieces: ReadPieces | undefined
-  /** A listener requires client certificates. */
+  /** A listener asks for client certificates. */
   readonly asksForCertificates: boolean
   /** The variables name a first user, which turns on the log-in of stored users. */
   readonly hasFirstUser?: boolean
@@ -122,7 +122,7 @@ export function* listenerAuthOf(
       name,
       yield* openAuth(
         { ...auth, stored: false, sameClientId: auth?.sameClientId ?? 'refuse' },
-        tls?.requestCert === true,
+        Boolean(tls?.requestCert),
         reader,
       ),
     )

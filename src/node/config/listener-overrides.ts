@@ -92,7 +92,7 @@ function refusalOf(
 
 /** What decides who may connect and what they may do, besides the general settings. */
 function restrictionsOf({ auth, tls, userNameAsClientId }: RequestedListener): unknown {
-  return [auth, tls?.requestCert ? [tls.ca, tls.crl] : undefined, userNameAsClientId === true]
+  return [auth, tls?.requestCert ? [tls.requestCert, tls.ca, tls.crl] : undefined, userNameAsClientId === true]
 }
 
 function agree(listeners: readonly RequestedListener[], valueOf: (one: RequestedListener) => unknown): boolean {

@@ -72,7 +72,12 @@ const tls = object(
       .describe(
         'Cipher suites for TLS 1.2, in the syntax of OpenSSL. Default: ECDHE with AES-GCM or ChaCha20, and for older clients also AES-CBC, DHE and RSA key exchange.',
       ),
-    requestCert: offByDefault.describe('Requires a certificate from every client. Needs `ca`.'),
+    requestCert: z
+      .union([flag, z.literal('optional')], 'must be true, false or optional')
+      .default(false)
+      .describe(
+        '`true` requires a valid certificate from every client. `optional` asks for one, and treats a client whose certificate fails the check as one without. Needs `ca`.',
+      ),
     crl: z
       .array(fileName, 'must be a list')
       .min(1, 'must list a file, or be left out')

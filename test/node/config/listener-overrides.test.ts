@@ -5,6 +5,7 @@ const files = { 'etc/a.acl': 'topic read a/#\n', 'etc/b.acl': 'topic read b/#\n'
 const own = (acl: string): string => `auth: { mosquitto: { acl_file: ${acl}.acl } }`
 const pair = 'cert: server.pem, key: server.key'
 const mutual = `tls: { ${pair}, ca: /ca.pem, requestCert: true }`
+const optional = mutual.replace('true', 'optional')
 const yaml = (...listeners: string[]): string =>
   `auth: { users: users.yaml }\nlisteners: [${listeners.map((one) => `{ url: ${one} }`).join(', ')}]`
 
@@ -41,6 +42,7 @@ describe.for([
     [yaml(`tcp://127.0.0.1:1, ${own('a')}`, 'tcp://127.0.0.1:2'), 'tcp://127.0.0.1:9', 'which differ'],
     [yaml('tcp://127.0.0.1:1', `tls://127.0.0.1:2, ${mutual}`), 'tcp://127.0.0.1:2', 'which differ'],
     [yaml(`tls://127.0.0.1:1, tls: { ${pair} }`, `tls://127.0.0.1:2, ${mutual}`), 'tls://[::1]:9', 'which differ'],
+    [yaml(`tls://127.0.0.1:1, ${optional}`, `tls://127.0.0.1:2, ${mutual}`), 'tls://[::1]:9', 'which differ'],
     [certificates, 'tcp://127.0.0.1:1', 'without its client certificates'],
     [yaml('tcp://127.0.0.1:1, auth: {}, allowAnonymous: true'), 'tcp://0.0.0.0:1', 'to more clients'],
   ] as const)('is refused, case %#', ([file, url, why]) => {

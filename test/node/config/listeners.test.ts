@@ -20,11 +20,28 @@ test('reads revocation lists, and certificates by host name', () => {
   })
 })
 
+test('an optional certificate is no log-in for a listener that is open to other machines', () => {
+  const listener = 'url: tls://0.0.0.0, tls: { cert: server.pem, key: server.key, ca: /ca.pem, requestCert: optional }'
+  const auth = 'auth: { certificate: { user: cn } }'
+  expect(errorText({ file: `listeners: [{ ${listener} }]` })).toContain('clients need no log-in')
+  expect(errorText({ file: `listeners: [{ ${listener}, allowAnonymous: true }]\n${auth}` })).toContain('anonymous')
+  for (const file of [`listeners: [{ ${listener} }]\n${auth}`, `listeners: [{ ${listener}, ${auth} }]`])
+    expect(load({ file }).listeners).toMatchObject([{ allowAnonymous: false, tls: { requestCert: 'optional' } }])
+})
+
 const pair = 'cert: server.pem, key: server.key'
 const host = 'must be a host name like mqtt.example.com, or *.example.com'
 describe('reports listener errors with their place', () => {
   for (const [given, wanted] of [
-    [tls('crl: [/ca.crl]'), 'etc/godwit.yaml:3:52: listeners.0.tls.crl: has no effect without requestCert: true'],
+    [
+      tls('requestCert: optional'),
+      'etc/godwit.yaml:3:52: listeners.0.tls.requestCert: needs a ca, to check the certificates of clients',
+    ],
+    [
+      tls('requestCert: required'),
+      'etc/godwit.yaml:3:52: listeners.0.tls.requestCert: must be true, false or optional, not "required"',
+    ],
+    [tls('crl: [/ca.crl]'), 'etc/godwit.yaml:3:52: listeners.0.tls.crl: has no effect without requestCert: true or optional'],
     [
       tls('ca: /ca.pem, requestCert: true, crl: []'),
       'etc/godwit.yaml:3:84: listeners.0.tls.crl: must list a file, or be left out, not []',

@@ -41,10 +41,14 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
     this.openedMs = pending?.openedMs
   }
 
-  /** The peer's certificate; undefined when it has sent none. */
   get certificate(): PeerCertificate | undefined {
-    const raw = this.#certificate
-    return raw && { ...new X509Certificate(raw).toLegacyObject(), authorized: (this.transport as TLSSocket).authorized }
+    const raw = (this.transport as TLSSocket).authorized ? this.#certificate : undefined
+    return raw && { ...new X509Certificate(raw).toLegacyObject(), authorized: true }
+  }
+
+  get certificateFault(): string | undefined {
+    const { authorized, authorizationError } = this.transport as TLSSocket
+    return this.#certificate && !authorized ? String(authorizationError) : undefined
   }
 
   get joinedBytes(): number {

@@ -212,8 +212,11 @@ class ConnectionAcceptor {
   }
 
   #checkRevocation(socket: TLSSocket): void {
-    const fault = this.#settings.tls?.revocationFault(socket, Date.now())
-    if (fault !== undefined) this.#tlsFailed(new Error(fault), socket)
+    const tls = this.#settings.tls!
+    const fault = tls.revocationFault(socket, Date.now())
+    if (fault === undefined) return
+    if (tls.settings.requestCert === true) this.#tlsFailed(new Error(fault), socket)
+    else if (socket.authorized) Object.assign(socket, { authorized: false, authorizationError: fault })
   }
 
   #tlsFailed(err: Error, socket: TLSSocket): void {
@@ -230,8 +233,8 @@ class ConnectionAcceptor {
   }
 }
 
-function certificateRequest({ requestCert }: TlsContexts): { requestCert: boolean; rejectUnauthorized: boolean } {
-  return { requestCert, rejectUnauthorized: requestCert }
+function certificateRequest({ requestCert, settings }: TlsContexts): TlsOptions {
+  return { requestCert, rejectUnauthorized: settings.requestCert === true }
 }
 
 /** A class, because two closures for each connection would take three times the memory. */

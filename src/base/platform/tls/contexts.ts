@@ -29,7 +29,8 @@ export function isEncrypted({ pem }: PemFile): boolean {
 export interface TlsSettings extends KeyPair {
   /** Authorities that client certificates are checked against. */
   readonly ca?: PemFile
-  readonly requestCert: boolean
+  /** With `optional`, a client whose certificate fails its check goes on as one without a certificate. */
+  readonly requestCert: boolean | 'optional'
   /** Default: TLS 1.2. */
   readonly minVersion?: 'TLSv1.3'
   /** For TLS 1.2. Default: `defaultCiphers`. */
@@ -56,6 +57,7 @@ export class TlsContexts {
   /** The default certificate, for clients without SNI or with another host name. */
   readonly options: SecureContextOptions
   readonly settings: TlsSettings
+  /** Clients are asked for a certificate, which may be optional. */
   readonly requestCert: boolean
   /** Problems that do not prevent the use of the files, such as expired certificates. */
   readonly warnings: readonly string[]
@@ -69,7 +71,7 @@ export class TlsContexts {
     const checks = verificationOptions(settings)
     this.options = { ...identityOptions(settings), ...checks }
     this.settings = settings
-    this.requestCert = settings.requestCert
+    this.requestCert = settings.requestCert !== false
     this.warnings = warnings
     const certificates = [settings, ...(settings.sni ?? [])].map(({ cert }) => new X509Certificate(cert.pem))
     this.expiresMs = Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)))
@@ -97,7 +99,7 @@ export class TlsContexts {
 
   /**
    * The check of `crlScope: client` for the Node.js engine, which can only give lists to OpenSSL for the whole chain.
-   * @returns why the client is refused, by the name that OpenSSL has for it
+   * @returns why the certificate fails, by the name that OpenSSL has for it
    */
   revocationFault(socket: TLSSocket, nowMs: number): string | undefined {
     if (this.settings.crlScope !== 'client' || !this.settings.crl) return undefined

@@ -7,6 +7,8 @@ export interface NativeContexts {
   readonly main: Pointer
   /** By host name, for `forHost`. */
   readonly hosts: ReadonlyMap<string, Pointer>
+  /** Each connection needs `makeCertificateOptional`. A context cannot have its callback, which belongs to one thread. */
+  readonly isCertificateOptional: boolean
 }
 
 /** Commands of `SSL_CTX_ctrl`. */
@@ -38,7 +40,7 @@ export function nativeContexts(ssl: OpenSsl, settings: TlsSettings): NativeConte
   const main = createContext(ssl, settings, settings)
   const named = (settings.sni ?? []).map((pair) => ({ pair, context: createContext(ssl, pair, settings) }))
   const hosts = new Map(named.flatMap(({ pair, context }) => pair.hosts.map((host) => [host, context] as const)))
-  const contexts = { main, hosts }
+  const contexts = { main, hosts, isCertificateOptional: settings.requestCert === 'optional' }
   unused.register(contexts, freeing(ssl, [main, ...named.map(({ context }) => context)]))
   return contexts
 }

@@ -16,6 +16,8 @@ export interface OpenSsl {
   chooseContext: (host: string) => Pointer | undefined
   /** Creates the server's side of a connection. */
   readonly accept: (context: Pointer, callsChooseContext: boolean) => Pointer
+  /** Lets the handshake complete without a valid certificate of the client. `verifyError` still has the result of the check. */
+  readonly makeCertificateOptional: (connection: Pointer) => void
   readonly free: (connection: Pointer) => void
   readonly read: (connection: Pointer, into: Bytes, most: number) => number
   readonly write: (connection: Pointer, from: Bytes, length: number) => number
@@ -33,6 +35,8 @@ export interface OpenSsl {
 const bioReset = 1
 /** `SSL_SENT_SHUTDOWN` */
 const sentShutdown = 1
+/** `SSL_VERIFY_PEER` */
+const askForCertificate = 1
 
 let loaded: Promise<OpenSsl | undefined> | undefined
 
@@ -60,6 +64,14 @@ async function load(): Promise<OpenSsl | undefined> {
     },
     koffi.pointer(koffi.proto('int', ['void*', 'void*'])),
   )
+  const continueHandshake = koffi.register(
+    (): number => {
+      // A wrong signature leaves errors, for which `errorOf` would report the connection as failed.
+      ssl.clearErrors()
+      return 1
+    },
+    koffi.pointer(koffi.proto('int', ['int', 'void*'])),
+  )
   const ssl: OpenSsl = {
     declare,
     input: newBuffer(),
@@ -73,6 +85,9 @@ async function load(): Promise<OpenSsl | undefined> {
       if (callsChooseContext) declare('void SSL_set_cert_cb(void*, void*, void*)')(connection, chooseCertificate, null)
       declare('void SSL_set_accept_state(void*)')(connection)
       return connection
+    },
+    makeCertificateOptional(connection) {
+      declare('void SSL_set_verify(void*, int, void*)')(connection, askForCertificate, continueHandshake)
     },
     free(connection) {
       // Otherwise OpenSSL forgets the session of a device that sleeps without closing TLS. A fatal alert has already removed it.
@@ -106,13 +121,16 @@ const verifyErrors: Readonly<Partial<Record<number, string>>> = {
   2: 'UNABLE_TO_GET_ISSUER_CERT',
   3: 'UNABLE_TO_GET_CRL',
   7: 'CERT_SIGNATURE_FAILURE',
+  8: 'CRL_SIGNATURE_FAILURE',
   9: 'CERT_NOT_YET_VALID',
   10: 'CERT_HAS_EXPIRED',
+  11: 'CRL_NOT_YET_VALID',
   12: 'CRL_HAS_EXPIRED',
   18: 'DEPTH_ZERO_SELF_SIGNED_CERT',
   19: 'SELF_SIGNED_CERT_IN_CHAIN',
   // Node.js goes on after an unknown issuer, and reports the error that follows.
   20: 'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  21: 'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
   23: 'CERT_REVOKED',
   26: 'INVALID_PURPOSE',
 }

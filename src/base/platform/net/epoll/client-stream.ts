@@ -34,6 +34,7 @@ export class ClientStream implements ByteStream, LayerEvents {
   arrival: Arrival | undefined = undefined
   /** Set when the stream is open. */
   remote = ''
+  certificateFault: string | undefined = undefined
   readonly #owner: StreamOwner
   readonly #number = ++accepted
   #socket: SocketWire = noSocket
@@ -123,6 +124,10 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.remote = pending.remote
     pending.stopTimer()
     if (!pending.refused) this.#broker = this.#owner.options.accept(this, pending.isStomp)
+  }
+
+  certificateFailed(why: string): void {
+    this.certificateFault = why
   }
 
   failed(failure: 'bad-tls' | 'bad-web-socket', why: string): void {

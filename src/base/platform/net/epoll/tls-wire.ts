@@ -70,6 +70,7 @@ export class TlsWire implements Wire, WireEvents {
     this.#events = events
     this.#handshake = { contexts, events, above, chunks: [], isPaused: false }
     this.#connection = service.ssl.accept(contexts.main, contexts.hosts.size > 0)
+    if (contexts.isCertificateOptional) service.ssl.makeCertificateOptional(this.#connection)
   }
 
   // ── From the socket ──
@@ -126,7 +127,9 @@ export class TlsWire implements Wire, WireEvents {
     this.#flush()
     if (handshake && ssl.isEstablished(connection)) {
       this.#handshake = undefined
-      this.#events = handshake.above(this, certificateOf(ssl, connection))
+      const fault = verifyError(ssl, connection)
+      if (fault !== undefined) handshake.events.certificateFailed(fault)
+      this.#events = handshake.above(this, fault === undefined ? certificateOf(ssl, connection) : undefined)
     }
     if (length > 0 && this.#connection) this.#events.data(chunkOf(plain, 0, length))
     if (isFlood) this.destroy()
@@ -136,7 +139,9 @@ export class TlsWire implements Wire, WireEvents {
   /** @param why undefined: the peer has closed TLS in order */
   #over(why: string | undefined): void {
     if (!this.#handshake && why === undefined) return this.#events.ended(true)
-    const reason = verifyError(this.#service.ssl, this.#connection!) ?? why ?? 'socket hang up'
+    const needsCertificate = this.#handshake?.contexts.isCertificateOptional === false
+    const fault = needsCertificate ? verifyError(this.#service.ssl, this.#connection!) : undefined
+    const reason = fault ?? why ?? 'socket hang up'
     this.#handshake?.events.failed('bad-tls', reason)
     this.#free()
     // A peer whose handshake has failed should get the alert, which a reset could drop.

@@ -40,6 +40,7 @@ export const ToCore = {
   ended: 7,
   closed: 8,
   caughtUp: 9,
+  certificateFailed: 10,
 } as const
 
 /** Most bytes of a frame. A client certificate chain, the largest item that is not split, has at most 100 KiB. */

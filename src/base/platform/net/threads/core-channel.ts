@@ -130,6 +130,10 @@ class ThreadConnection implements LayerEvents {
     this.#send(ToCore.opened, 0, certificate)
   }
 
+  certificateFailed(why: string): void {
+    this.#send(ToCore.certificateFailed, 0, toJson(why))
+  }
+
   failed(failure: string, why: string): void {
     this.#send(ToCore.failed, 0, toJson([failure, why]))
   }
