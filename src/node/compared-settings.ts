@@ -125,7 +125,11 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
   const each = (valueOf: (auth: AuthConfig) => unknown): unknown => setOf(auths.map(valueOf))
   return [
     ['accepts anonymous clients', opens, anonymous.length > 0],
-    ['accepts clients without a certificate', opens, entrances.some(({ listener }) => listener.tls?.requestCert !== true)],
+    [
+      'accepts clients without a certificate',
+      opens,
+      entrances.some(({ listener }) => listener.tls?.requestCert !== true),
+    ],
     ['listeners.trustUserNames', access, anonymous.some(({ listener, auth }) => auth && listener.trustUserNames)],
     ['listeners.userNameAsClientId', access, entrances.some(({ listener }) => listener.userNameAsClientId)],
     ['listeners.tls.ca', accessIfBoth, setOf(mutualTls.map(({ ca }) => ca && blocksOf([ca])))],

@@ -208,7 +208,7 @@ export class ClientListeners {
   }
 
   #accept(
-    stream: ByteStream,
+    stream: ByteStream & { readonly certificateFault?: string | undefined },
     { url, durability }: Listener,
     { protocol, name, scheme, rules, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {

@@ -121,7 +121,8 @@ function openTls(
   const { requestCert, ca, crl, crlScope, sni, minVersion, ciphers } = tls
   if (requestCert && ca === undefined)
     problems.push({ ...where('tls', 'requestCert'), message: 'needs a ca, to check the certificates of clients' })
-  if (crl && !requestCert) problems.push({ ...where('tls', 'crl'), message: 'has no effect without requestCert: true or optional' })
+  if (crl && !requestCert)
+    problems.push({ ...where('tls', 'crl'), message: 'has no effect without requestCert: true or optional' })
   if (crlScope && !crl) problems.push({ ...where('tls', 'crlScope'), message: 'has no effect without crl' })
   const pem = (block: string, path: string, ...key: PropertyKey[]): PemFile => {
     const place = where('tls', ...key)

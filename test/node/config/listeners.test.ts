@@ -35,13 +35,16 @@ describe('reports listener errors with their place', () => {
   for (const [given, wanted] of [
     [
       tls('requestCert: optional'),
-      'etc/godwit.yaml:3:52: listeners.0.tls.requestCert: needs a ca, to check the certificates of clients',
+      'etc/godwit.yaml:3:60: listeners.0.tls.requestCert: needs a ca, to check the certificates of clients',
     ],
     [
       tls('requestCert: required'),
-      'etc/godwit.yaml:3:52: listeners.0.tls.requestCert: must be true, false or optional, not "required"',
+      'etc/godwit.yaml:3:60: listeners.0.tls.requestCert: must be true, false or optional, not "required"',
     ],
-    [tls('crl: [/ca.crl]'), 'etc/godwit.yaml:3:52: listeners.0.tls.crl: has no effect without requestCert: true or optional'],
+    [
+      tls('crl: [/ca.crl]'),
+      'etc/godwit.yaml:3:52: listeners.0.tls.crl: has no effect without requestCert: true or optional',
+    ],
     [
       tls('ca: /ca.pem, requestCert: true, crl: []'),
       'etc/godwit.yaml:3:84: listeners.0.tls.crl: must list a file, or be left out, not []',

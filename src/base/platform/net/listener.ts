@@ -98,7 +98,7 @@ class ConnectionAcceptor {
     this.#isSecure = isSecure(options)
     this.#isHttp = upgraded !== undefined
     this.#protocolServer = upgraded ? this.#http(upgraded) : this.#isSecure ? this.#tls() : undefined
-    this.#protocolServer?.prependListener('secureConnection', (socket: TLSSocket) => this.#checkRevocation(socket))
+    this.#protocolServer?.prependListener('secureConnection', (socket: TLSSocket) => this.#checkCertificate(socket))
     this.#protocolServer?.prependListener('secureConnection', guardTls)
     this.#protocolServer?.prependListener('secureConnection', (socket: TLSSocket) => {
       if (this.#settings.separatesPackets) separateRecords(socket, recordUnit(this.#isHttp))
@@ -211,7 +211,9 @@ class ConnectionAcceptor {
     }
   }
 
-  #checkRevocation(socket: TLSSocket): void {
+  #checkCertificate(socket: TLSSocket): void {
+    // This clears the errors that a wrong signature leaves in OpenSSL, for which Node.js would end the connection.
+    if (socket.authorizationError) socket.getPeerCertificate()
     const tls = this.#settings.tls!
     const fault = tls.revocationFault(socket, Date.now())
     if (fault === undefined) return
