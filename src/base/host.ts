@@ -54,8 +54,10 @@ export interface ByteStream {
   readonly remote: string
   /** tcp, tls, ws or wss. */
   readonly protocol?: string
-  /** The peer's certificate; undefined without one. Reading it is expensive. */
+  /** The peer's certificate; undefined without a valid one. Reading it is expensive. */
   readonly certificate?: PeerCertificate | undefined
+  /** Why the optional certificate that the peer has sent is not valid, such as `CERT_HAS_EXPIRED`. */
+  readonly certificateFault?: string | undefined
   /** When the connection was accepted, by the host's clock; undefined: now. */
   readonly openedMs?: number | undefined
   /** For a stream that joins writes and completes them together: what the kernel has not taken of those. */

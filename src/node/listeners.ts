@@ -208,7 +208,7 @@ export class ClientListeners {
   }
 
   #accept(
-    stream: ByteStream & { readonly certificateFault?: string | undefined },
+    stream: ByteStream,
     { url, durability }: Listener,
     { protocol, name, scheme, rules, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
