@@ -1,3 +1,4 @@
+import { noPasswordHash } from '../peers/access/login/no-password.ts'
 import type { FileUser } from '../peers/access/login/users-file.ts'
 import type { AuthConfig } from './config/auth.ts'
 import type { Config } from './config/config.ts'
@@ -29,7 +30,7 @@ export function secretsOf(files: readonly UserFile[], user: string): string[] {
   return files.flatMap((file) => {
     const entry = file.get(user)
     if (!entry) return []
-    const own = fingerprint(entry.password?.text ?? JSON.stringify(entry.scram))
+    const own = fingerprint(entry.password?.text ?? (entry.scram ? JSON.stringify(entry.scram) : noPasswordHash))
     return entry.oldPassword ? [own, fingerprint(entry.oldPassword.text)] : own
   })
 }

@@ -303,7 +303,7 @@ describe('reports each error of an invalid users file without its values, and ch
     ['[]', ['1:1: must be a map with users']],
     ['users: 1', ['1:8: users: must be a map of users']],
     ['users:\n  anna: planted', ['2:9: users.anna: must be a map, written out']],
-    ['users:\n  anna: {}', ['2:9: users.anna: has neither password nor scram']],
+    ['users:\n  anna: {}', ['2:9: users.anna: has no password: give it password, scram or certificate: true']],
     ['users:\n  anna: { password: planted }', ['2:21: users.anna.password: is not a password hash']],
     ['users:\n  anna: { password: 17 }', ['2:21: users.anna.password: must be text']],
     [`users:\n  anna: { scram: planted, password: ${hash} }`, ['2:18: users.anna.scram: is not a SCRAM verifier']],
@@ -314,7 +314,7 @@ describe('reports each error of an invalid users file without its values, and ch
     [
       `users:\n  anna: { password: ${hash}, pasword: x }`,
       [
-        'users.anna: unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known',
+        'users.anna: unknown key: password, oldPassword, oldPasswordUntil, scram, certificate, tenant, groups, clientId and disabled are known',
       ],
     ],
     [`users:\n  anna: { password: ${hash} }\n  anna: { password: ${hash} }`, ['3:3: "anna" is listed twice']],

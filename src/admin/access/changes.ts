@@ -1,5 +1,6 @@
 import { generatePassword } from '../../peers/access/login/generated-password.ts'
 import { type LineError, parseMosquittoPasswords } from '../../peers/access/login/mosquitto-passwords.ts'
+import { fromStored, hasCredentials, toStored } from '../../peers/access/login/no-password.ts'
 import { keepOldFault, keptPassword, untilAfter, withoutOldPassword } from '../../peers/access/login/old-password.ts'
 import { type SliceClock, Slices, serial } from '../../base/util/steps.ts'
 import {
@@ -34,6 +35,8 @@ interface Changed {
   readonly preview?: AccessPreview
 }
 
+const passwordIsMissing = 'password: is missing; only a user with certificate: true needs none'
+
 /**
  * Turns requests into changes of stored users and rules, and makes or previews them. Requests read and change users one
  * after the other, so that they do not undo each other.
@@ -51,27 +54,36 @@ export class AccessAdmin {
   }
 
   async addUser({ body }: Request<'addUser'>): Promise<{ name: string; password?: string }> {
-    const { name, password = generatePassword(this.#random), tenant, groups } = body
+    const { name, certificate, tenant, groups } = body
+    const generates = body.generatePassword ?? (body.password === undefined && !certificate)
+    if (generates && body.password !== undefined) throw malformed('password: leave it out with generatePassword')
+    const generated = generates ? generatePassword(this.#random) : undefined
+    const password = body.password ?? generated
     this.#checkWritable(name)
-    const secrets = await this.#secretsOf(password, body.password === undefined)
+    const secrets = password === undefined ? {} : await this.#secretsOf(password, generated !== undefined)
     await this.#inTurn(() => {
       if (this.#stored.users.has(name)) throw exists(name)
-      return this.#change({ users: [[name, { ...secrets, ...affiliation(tenant, groups) }]] })
+      return this.#change({ users: [[name, { ...secrets, ...flagged(certificate), ...affiliation(tenant, groups) }]] })
     })
-    return { name, ...(body.password === undefined && { password }) }
+    return { name, ...(generated !== undefined && { password: generated }) }
   }
 
   async updateUser(request: Request<'updateUser'>): Promise<Changed & { password?: string }> {
     const { name, generatePassword: generates, keepOld, endOld, dryRun, ...given } = request.body
     if (generates && given.password !== undefined) throw malformed('password: leave it out with generatePassword')
     const password = generates ? generatePassword(this.#random) : given.password
-    if (keepOld !== undefined && password === undefined) throw malformed('keepOld: needs password or generatePassword')
-    const secrets = password === undefined ? undefined : await this.#secretsOf(password, generates === true)
+    if (keepOld !== undefined && typeof password !== 'string')
+      throw malformed('keepOld: needs password or generatePassword')
+    const secrets = typeof password === 'string' ? await this.#secretsOf(password, generates === true) : undefined
     const result = await this.#run(request, () => {
       const user: StoredUser = endOld ? withoutOldPassword(this.#user(name)) : this.#user(name)
-      const { tenant, groups, ...oldSecrets } = user
+      const { tenant, groups, certificate, ...oldSecrets } = user
+      const logIns = {
+        ...(password === null ? {} : (secrets ?? oldSecrets)),
+        ...flagged(given.certificate ?? certificate),
+      }
       const next = affiliation(given.tenant === null ? undefined : (given.tenant ?? tenant), given.groups ?? groups)
-      return { users: [[name, { ...(secrets ?? oldSecrets), ...this.#kept(name, user, keepOld), ...next }]] }
+      return { users: [[name, { ...logIns, ...this.#kept(name, user, keepOld), ...next }]] }
     })
     return { ...result, ...(generates && !dryRun && { password: password! }) }
   }
@@ -95,11 +107,21 @@ export class AccessAdmin {
     const users = () =>
       [...found].flatMap(([name, { password }]): UserChange[] => {
         this.#checkWritable(name)
-        const old = this.#stored.users.get(name)
+        const old = fromStored(this.#stored.users.get(name))
         if (old?.password === password.text) return []
         if (old && !replace) throw exists(name, ' with another password; the option replace changes it')
         const kept = old && this.#kept(name, old, keepOld)
-        return [[name, { password: password.text, ...kept, ...affiliation(old?.tenant, old?.groups) }]]
+        return [
+          [
+            name,
+            {
+              password: password.text,
+              ...kept,
+              ...flagged(old?.certificate),
+              ...affiliation(old?.tenant, old?.groups),
+            },
+          ],
+        ]
       })
     return this.#run(request, () => ({ users: users() }))
   }
@@ -158,7 +180,7 @@ export class AccessAdmin {
   async preview({ body }: Request<'preview'>) {
     const { users, rules } = changesOf(body)
     const members = body.withoutGroup === undefined ? [] : await this.#without(body.withoutGroup)
-    return this.#stored.preview({ users: users.concat(members), rules }).catch(refusal)
+    return this.#stored.preview(inStoredForm({ users: users.concat(members), rules })).catch(refusal)
   }
 
   get #stored(): StoredAccess {
@@ -179,7 +201,7 @@ export class AccessAdmin {
     const known = users.filter(([name]) => this.#stored.users.has(name))
     if (known.length + rules.length === 0) return { changed, preview: sumOfPreviews([]) }
     const entries = {
-      users: known.map(([name, user]) => ({ name, user })),
+      users: known.map(([name, user]) => ({ name, user: user && forPreview(user) })),
       rules: rules.map(([id, rule]) => ({ id, rule })),
     }
     return { changed, preview: await request.call(api.access.preview, entries) }
@@ -192,13 +214,14 @@ export class AccessAdmin {
       if (why !== undefined) throw new AdminProblem(409, 'not-possible', why)
     }
     for (const [name, user] of changes.users ?? []) {
-      const fault = user && this.#stored.userFault(name, user)
+      if (!user) continue
+      const fault = hasCredentials(user) ? this.#stored.userFault(name, toStored(user)) : passwordIsMissing
       if (fault !== undefined) throw malformed(`user ${JSON.stringify(name)}: ${fault}`)
     }
   }
 
   #change(changes: AccessChanges): Promise<void> {
-    return this.#stored.change(changes).catch(refusal)
+    return this.#stored.change(inStoredForm(changes)).catch(refusal)
   }
 
   /** The fields that keep the present password of a user after a change. */
@@ -227,7 +250,7 @@ export class AccessAdmin {
 
   #user(name: string): StoredUser {
     this.#checkWritable(name)
-    const user = this.#stored.users.get(name)
+    const user = fromStored(this.#stored.users.get(name))
     if (!user) throw missing('user', name)
     return user
   }
@@ -247,6 +270,20 @@ function changesOf({ users, rules }: EntryChanges) {
     users: users.map(({ name, user }): UserChange => [name, user && definedOnly(user)]),
     rules: rules.map(({ id, rule }) => [id, rule as StoredRule | undefined] as const),
   }
+}
+
+function inStoredForm(changes: AccessChanges): AccessChanges {
+  return { ...changes, users: (changes.users ?? []).map(([name, user]) => [name, user && toStored(user)]) }
+}
+
+/** Nodes of 0.7.0 refuse the field `certificate`, which changes nothing for the clients of a user with a password. */
+function forPreview(user: StoredUser): StoredUser {
+  const { certificate: _, ...rest } = toStored(user)
+  return rest
+}
+
+function flagged(certificate: boolean | undefined): StoredUser {
+  return certificate ? { certificate } : {}
 }
 
 function affiliation(tenant: string | undefined, groups: readonly string[] = []): StoredUser {

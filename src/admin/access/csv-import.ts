@@ -1,11 +1,12 @@
 import type { z } from 'zod'
+import { fromStored, toStored } from '../../peers/access/login/no-password.ts'
 import { keepOldFault, untilAfter, withoutOldPassword } from '../../peers/access/login/old-password.ts'
 import { parseHash } from '../../peers/access/login/password-hash.ts'
 import type { StoredUser } from '../../peers/access/stored-access.ts'
 import { api, type ApiCall } from '../api/index.ts'
 import { keepOldSeconds } from '../api/keep-old.ts'
 import type { CsvUserOutcome, LineProblem, userCsvContract } from '../api/user-csv.ts'
-import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../fleet/devices/csv/plan.ts'
+import { entryOf, isChange, needsPassword, type PlannedUser, planUser } from '../../fleet/devices/csv/plan.ts'
 import { BusyError, type PasswordHasher, type Random } from '../../base/host.ts'
 import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AccessInUse } from '../routes/access.ts'
@@ -55,7 +56,7 @@ export async function importCsvRows(
     users.push({ name, user })
   }
   for (const { row, old } of changes)
-    if (JSON.stringify(old) !== JSON.stringify(parts.access().stored.users.get(row.name)))
+    if (JSON.stringify(old) !== JSON.stringify(fromStored(parts.access().stored.users.get(row.name))))
       throw new AdminProblem(409, 'not-possible', `the user ${JSON.stringify(row.name)} was changed meanwhile`)
   const { preview } = users.length > 0 ? await call(api.access.apply, { users, dryRun }) : { preview: undefined }
   if (!dryRun && attributes.length > 0) await call(api.access.importUsers, { attributes })
@@ -78,9 +79,9 @@ async function planned(
     const { line, name, user } = given
     if (names.has(name)) throw malformed(`users: ${JSON.stringify(name)} is given twice`)
     names.add(name)
-    const { password, tenant, groups } = user
-    const row = { line, name, password, tenant, groups, attributes: new Map<string, string>() }
-    const old = access().stored.users.get(name)
+    const { password, certificate, tenant, groups } = user
+    const row = { line, name, password, certificate, tenant, groups, attributes: new Map<string, string>() }
+    const old = fromStored(access().stored.users.get(name))
     const plan = await planUser(row, old, { hasher, random, regenerates: replace && generate })
     const message = faultOf(access(), given, plan, body)
     if (message !== undefined) faults.push({ line, message })
@@ -98,8 +99,8 @@ function faultOf(
   if (access.users?.has(name) || access.mosquitto?.has(name)) return `"${name}" is in a file: change it there`
   if (user.generated && !/^[0-9a-f]{32}$/.test(user.password ?? ''))
     return `the password of "${name}" is marked as generated, but has another form`
-  if (user.password === undefined && !body.generate && !hasSecret(plan.old))
-    return `"${name}" has no password: add one, or choose to generate passwords; import a device behind a gateway after its first report`
+  if (!body.generate && needsPassword(plan.row, plan.old))
+    return `"${name}" has no password: add one, write true in a column "certificate", or choose to generate passwords; import a device behind a gateway after its first report`
   if (!isChange(plan)) return undefined
   if (plan.old && !body.replace)
     return `"${name}" exists already with another password, tenant or groups: remove the row, or choose to replace existing users`
@@ -108,7 +109,8 @@ function faultOf(
     const refusal = keepOldFault(name, isRotating ? plan.old : withoutOldPassword(plan.old))
     if (refusal !== undefined) return refusal
   }
-  const fault = access.stored.userFault(...entryOf(plan, givenHash(plan) ?? placeholder))
+  const [, entry] = entryOf(plan, givenHash(plan) ?? placeholder)
+  const fault = access.stored.userFault(name, toStored(entry))
   return fault && `"${name}": ${fault}`
 }
 

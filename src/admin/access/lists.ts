@@ -1,3 +1,4 @@
+import { fromStored } from '../../peers/access/login/no-password.ts'
 import { type UserHashes, withoutOldPassword } from '../../peers/access/login/old-password.ts'
 import { parseHash } from '../../peers/access/login/password-hash.ts'
 import { ruleText, type Statement, whoText, statementFields } from '../../peers/access/rules/rules.ts'
@@ -90,7 +91,7 @@ export class AccessLists {
       id: JSON.stringify(['users', search, group]),
       names: () => selected(users.keys(), whereIn(users)),
       item: (name) => {
-        const user = users.get(name)
+        const user = fromStored(users.get(name))
         return user && storedUserItem(name, user, this.#hasOldPassword(name, user))
       },
     })
@@ -100,7 +101,7 @@ export class AccessLists {
   usersWithHashes(range: AccessRange): Promise<ListPage<{ name: string; user: StoredUser }>> {
     const { users } = this.#access().stored
     const item = (name: string) => {
-      const user = users.get(name)
+      const user = fromStored(users.get(name))
       // Another broker would not know that the old password has ended.
       return user && { name, user: this.#hasOldPassword(name, user) ? user : withoutOldPassword(user) }
     }

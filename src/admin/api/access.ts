@@ -17,6 +17,11 @@ const readOnly = z.boolean().describe('It is in a file, so the API cannot change
 const unused = z.string().optional().describe('Why the configuration of this node allows no stored entries.')
 const until = z.string().describe('A time, or `used`: until the new password is first used.')
 
+export const certificate = z
+  .boolean()
+  .optional()
+  .describe('The user logs in with a certificate, and needs no password.')
+
 const page = z.object({
   limit: pageLimit.describe('Most items in the answer.'),
   cursor: z
@@ -40,6 +45,7 @@ const userPage = pageSchema(
     name: z.string(),
     password: z.string().nullable().describe('The hash algorithm.'),
     scram: z.boolean(),
+    certificate,
     tenant: z.string().nullable(),
     groups: texts,
     clientId: z.string().optional().describe('The only client id that a user of the users file may use.'),
@@ -109,6 +115,7 @@ export const groups = z.array(name).max(1000)
 const userWithHashes = z.strictObject({
   password: z.string().optional().describe('A password hash.'),
   scram: z.string().optional().describe('A SCRAM verifier.'),
+  certificate,
   oldPassword: z.string().optional().describe('The hash of a replaced password that is still valid.'),
   oldPasswordUntil: until.optional(),
   tenant: z.string().optional(),
@@ -174,8 +181,15 @@ export const accessContract = contractOf(paths.access, () => ({
   },
   addUser: {
     scope: 'admin',
-    summary: 'Stores a new user; without a password, one is generated',
-    body: z.strictObject({ name, password: password.optional(), tenant: name.optional(), groups: groups.optional() }),
+    summary: 'Stores a new user; without a password or `certificate`, a password is generated',
+    body: z.strictObject({
+      name,
+      password: password.optional(),
+      certificate,
+      generatePassword: z.boolean().optional().describe('Default: true, unless `password` or `certificate` is given.'),
+      tenant: name.optional(),
+      groups: groups.optional(),
+    }),
     answer: z.object({ name: z.string(), password: generated }),
   },
   updateUser: {
@@ -183,7 +197,8 @@ export const accessContract = contractOf(paths.access, () => ({
     summary: 'Changes the given fields of a stored user',
     body: z.strictObject({
       name,
-      password: password.optional(),
+      password: password.nullable().optional().describe('Null: none, which needs `certificate`.'),
+      certificate,
       generatePassword: z.boolean().default(false),
       keepOld,
       endOld: z.boolean().optional().describe('Ends the old password that an earlier change has kept.'),

@@ -17,6 +17,7 @@ export interface InventoryRow {
   readonly line: number
   readonly name: string
   readonly password?: string | undefined
+  readonly certificate?: boolean | undefined
   readonly tenant?: string | undefined
   readonly groups?: readonly string[] | undefined
   readonly attributes: CsvDeviceRow['attributes']
@@ -82,9 +83,9 @@ export async function readInventory(
   if (ofDevices.size === 0) return noInventory
   const { changedDevices, faults, warnings } = tried
   const takenLines = new Set<number>()
-  for (const { line, name, password, groups } of rows) {
+  for (const { line, name, password, certificate, groups } of rows) {
     const warn = (text: string): void => void warnings.push({ line, message: `${JSON.stringify(name)} ${text}` })
-    const isUser = password !== undefined || ofUsers.has(line)
+    const isUser = password !== undefined || certificate === true || ofUsers.has(line)
     if (ofDevices.has(line)) {
       if (isUser) warn('is both a device behind a gateway and a user; remove that user unless it logs in')
       else takenLines.add(line)

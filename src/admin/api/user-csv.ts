@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { dryRun, groups, keepOld, name, password, preview } from './access.ts'
+import { certificate, dryRun, groups, keepOld, name, password, preview } from './access.ts'
 import { attributeValues } from './devices.ts'
 import { int } from './fields.ts'
 import { paths } from './paths.ts'
@@ -14,6 +14,7 @@ const row = z.strictObject({
   user: z.strictObject({
     password: password.optional().describe('As clients send it, or its hash.'),
     generated: z.boolean().default(false).describe('`password` is from the answer to a dry run, and gets a fast hash.'),
+    certificate,
     tenant: name.optional(),
     groups: groups.optional(),
     attributes: attributeValues.optional(),

@@ -59,16 +59,19 @@ async function read(
     (await loadReader()).readCsvUsers(text, false, limits),
     clock,
   )
-  const rows = (faults.length > 0 ? [] : users).map(({ line, name, password, tenant, groups, attributes }) => ({
-    line,
-    name,
-    user: definedOnly({
-      password,
-      tenant,
-      groups: groups && [...groups],
-      attributes: attributes.size > 0 ? Object.fromEntries(attributes) : undefined,
+  const rows = (faults.length > 0 ? [] : users).map(
+    ({ line, name, password, certificate, tenant, groups, attributes }) => ({
+      line,
+      name,
+      user: definedOnly({
+        password,
+        certificate,
+        tenant,
+        groups: groups && [...groups],
+        attributes: attributes.size > 0 ? Object.fromEntries(attributes) : undefined,
+      }),
     }),
-  }))
+  )
   return {
     users: rows,
     ...(devices && { devices: faults.length > 0 ? [] : [...devices] }),

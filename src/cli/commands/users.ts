@@ -45,6 +45,7 @@ export interface AddUserFlags extends FileFlags, PasswordFlags {
   readonly group?: readonly string[]
   readonly scram?: true
   readonly generate?: true
+  readonly certificate?: true
 }
 
 export interface KeepOldFlags {
@@ -120,6 +121,10 @@ function addCommand(io: Io): Command {
     .option('--group <name>', 'group of the user; may be repeated', repeated)
     .addOption(generateOption())
     .option('--scram', scramHelp)
+    .option(
+      '--certificate',
+      'the user logs in with a certificate; only --generate or --password-file gives it a password too',
+    )
     .addHelpText('after', passwordHelp)
     .action((name: string, flags: AddUserFlags) => addUser(name, flags, io))
 }
@@ -133,7 +138,8 @@ async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void>
 }
 
 function passwdCommand(io: Io): Command {
-  return changingCommand('passwd', 'change the password of a user')
+  const newPassword = ['keepOld', 'generate', 'passwordFile', 'scram']
+  return changingCommand('passwd', 'change or remove the password of a user')
     .option('--yes', 'do not ask before clients of a stored user are disconnected')
     .argument('<name>', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
@@ -141,15 +147,20 @@ function passwdCommand(io: Io): Command {
     .option('--scram', scramHelp)
     .addOption(keepOldOption())
     .addOption(
-      new Option('--end-old', 'set no new password, but end the old one that --keep-old has kept').conflicts([
-        'keepOld',
-        'generate',
-        'passwordFile',
-        'scram',
+      new Option('--end-old', 'set no new password, but end the old one that --keep-old has kept').conflicts(
+        newPassword,
+      ),
+    )
+    .addOption(
+      new Option('--certificate', 'remove the password, so that the user logs in only with a certificate').conflicts([
+        ...newPassword,
+        'endOld',
       ]),
     )
     .addHelpText('after', passwordHelp)
-    .action((name: string, flags: PasswdFlags) => changeUser(flags.endOld ? 'endOld' : 'passwd', name, flags, io))
+    .action((name: string, flags: PasswdFlags) =>
+      changeUser(flags.certificate ? 'dropPassword' : flags.endOld ? 'endOld' : 'passwd', name, flags, io),
+    )
 }
 
 function confirmed(command: Command): Command {
@@ -242,7 +253,7 @@ async function listUsers(flags: ListUsersFlags, io: Io): Promise<void> {
 }
 
 async function changeUser(
-  action: 'passwd' | 'endOld' | 'remove',
+  action: 'passwd' | 'dropPassword' | 'endOld' | 'remove',
   name: string,
   flags: FileFlags,
   io: Io,
@@ -258,8 +269,8 @@ async function changeUser(
 }
 
 const importHelp = `
-A CSV file has a header with the columns name, and optionally password, tenant and groups. The hashes of a password_file
-are copied; outside a cluster, each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line
+A CSV file has a header with the columns name, and optionally password, certificate, tenant and groups. The hashes of a
+password_file are copied; outside a cluster, each is replaced by an argon2id hash when its user logs in. Nothing is imported when a line
 cannot be read, or when it would change an existing user and --replace is not given. Unchanged users are skipped.
 
 Further columns, such as site or imei, become attributes of the user's devices; those that may hold secrets are left out.

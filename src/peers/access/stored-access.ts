@@ -10,6 +10,8 @@ export interface StoredUser extends Affiliation {
   readonly password?: string
   /** A verifier, see `parseVerifier`. */
   readonly scram?: string
+  /** The user needs no password. Without one, the store has another form: see `toStored`. */
+  readonly certificate?: boolean
   /** The hash that `password` has replaced, and when it ends. See old-password.ts. */
   readonly oldPassword?: string
   readonly oldPasswordUntil?: string

@@ -148,7 +148,7 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     [
       'auth: { users: bad-users.yaml }',
       '/bad-users.yaml:2:21: users.anna.password: is not a password hash',
-      '/bad-users.yaml:3:10: users.berta: has neither password nor scram',
+      '/bad-users.yaml:3:10: users.berta: has no password: give it password, scram or certificate: true',
     ],
     ['auth: { mosquitto: {} }', '1:20: auth.mosquitto: must name a password_file or an acl_file'],
     [

@@ -94,7 +94,7 @@ describe('reports each error with its place', () => {
       `users:\n${good}  bob:\n    password: x\n    pw: y\n`,
       [
         '5:15 users.bob.password: is not a password hash',
-        '6:5 users.bob: unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known',
+        '6:5 users.bob: unknown key: password, oldPassword, oldPasswordUntil, scram, certificate, tenant, groups, clientId and disabled are known',
       ],
     ],
     ['another key below', `users:\n${good}user: {}\n`, ['4:1 unknown key: only "users" is allowed here']],

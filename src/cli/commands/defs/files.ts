@@ -1,6 +1,7 @@
 import { type Document, isMap, parseDocument, visit, YAMLMap } from 'yaml'
 import { z } from 'zod'
 import { isName } from '../../../peers/access/identity.ts'
+import { hasCredentials, noCredentials } from '../../../peers/access/login/no-password.ts'
 import { oldPasswordFault } from '../../../peers/access/login/old-password.ts'
 import { parseHash } from '../../../peers/access/login/password-hash.ts'
 import { parseVerifier, verifierText } from '../../../peers/access/login/scram.ts'
@@ -146,6 +147,7 @@ const userSchema = z
   .strictObject({
     password: secret(parseHash),
     scram: secret(parseVerifier),
+    certificate: z.boolean('must be true or false').optional(),
     oldPassword: secret(parseHash),
     oldPasswordUntil: z.string('must be text').optional(),
     tenant: z.custom(isTenantName, `must be ${tenantNameRule}`).optional(),
@@ -153,7 +155,7 @@ const userSchema = z
     clientId: z.custom(isName, 'must be a text of 1 to 256 characters').optional(),
     disabled: z.boolean('must be true or false').optional(),
   })
-  .refine(({ password, scram }) => password ?? scram, 'has neither password nor scram')
+  .refine(hasCredentials, noCredentials)
   .superRefine((user, context) => {
     const fault = oldPasswordFault(user)
     if (fault !== undefined) context.addIssue(fault)

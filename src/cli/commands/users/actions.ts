@@ -9,6 +9,7 @@ import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.
 import { random } from '../../../base/platform/host.ts'
 import { digests } from '../../../base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../../base/platform/passwords/password-work.ts'
+import { definedOnly } from '../../../base/util/defined-only.ts'
 import { applyChanges, usersChange } from '../../support/admin/apply.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
@@ -20,7 +21,7 @@ import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.t
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
-import { newPassword, showGenerated } from './password.ts'
+import { getsPassword, newPassword, showGenerated } from './password.ts'
 
 /** `godwit users ls`. */
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
@@ -47,14 +48,14 @@ export const columns: readonly Column<UserSummary>[] = [
   { head: 'GROUPS', plain: ({ groups }) => groups.join(' ') || '-' },
 ]
 
-function passwordText({ password, disabled }: UserSummary): string {
-  return disabled ? 'disabled' : (password ?? '-')
+function passwordText({ password, certificate, disabled }: UserSummary): string {
+  return disabled ? 'disabled' : (password ?? (certificate ? 'certificate' : '-'))
 }
 
 /** `godwit users add NAME`. */
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
   const file = fileOf(flags, io)
-  const { tenant, group: groups } = flags
+  const { tenant, group: groups, certificate } = flags
   checkName(name)
   if (tenant !== undefined && !isTenantName(tenant))
     throw usageError(`"${escapeControls(tenant)}" cannot be the name of a tenant: ${tenantNameRule}`)
@@ -62,10 +63,12 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
   const generated = flags.generate && generatePassword(random)
-  const secrets = await secretsOf(generated ?? (await newPassword(flags, io)), flags.scram ?? false, flags.generate)
+  const secrets =
+    getsPassword(flags) &&
+    (await secretsOf(generated ?? (await newPassword(flags, io)), flags.scram ?? false, flags.generate))
   await changeUsers(file, (users) => {
     if (users.users.has(name)) throw userExists(name, file)
-    users.set(name, { ...secrets, ...(tenant !== undefined && { tenant }), ...(groups && { groups }) })
+    users.set(name, { ...secrets, ...definedOnly({ certificate, tenant, groups }) })
   })
   note(io, `${escapeControls(name)} was added`)
   showGenerated(generated, io)
@@ -92,6 +95,18 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   note(io, `the password of ${escapeControls(name)} was changed`)
   noteKept('the', until, user.scram !== undefined, io)
   showGenerated(generated, io)
+  await applyChanges([usersChange(file, [name])], flags, io)
+}
+
+/** `godwit users passwd NAME --certificate`. */
+export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const file = fileOf(flags, io)
+  if (!readUsers(file).has(name)) throw userMissing(name, file)
+  await changeUsers(file, (users) => {
+    if (!users.users.has(name)) throw userMissing(name, file)
+    users.set(name, { certificate: true, password: null, scram: null, ...noOldPassword })
+  })
+  note(io, `${escapeControls(name)} now logs in only with a certificate`)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
 

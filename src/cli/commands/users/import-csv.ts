@@ -7,7 +7,7 @@ import { makeVerifier } from '../../../peers/access/login/scram.ts'
 import type { StoredUser } from '../../../peers/access/stored-access.ts'
 import { passwordsCsv } from '../../../admin/api/csv-text.ts'
 import { faultText } from '../../../node/config/files.ts'
-import { entryOf, hasSecret, isChange, type PlannedUser, planUser } from '../../../fleet/devices/csv/plan.ts'
+import { entryOf, isChange, needsPassword, type PlannedUser, planUser } from '../../../fleet/devices/csv/plan.ts'
 import { type CsvUser, type CsvUsers, parseCsvUsers } from '../../../fleet/devices/csv/reader.ts'
 import { sync } from '../../../base/platform/files/file-system.ts'
 import { random } from '../../../base/platform/host.ts'
@@ -62,9 +62,10 @@ export async function importCsv(
   const target = await open(new Set(users.map(({ name }) => name)))
   const inventory = await inventoryOf(users, target.attributes, generate !== undefined)
   const rows = users.filter(({ line }) => !inventory.takenLines.has(line))
-  const remedy = 'add one, or use --generate FILE; import a device behind a gateway after its first report'
+  const remedy =
+    'add one, write true in a column "certificate", or use --generate FILE; import a device behind a gateway after its first report'
   const withoutPassword = rows
-    .filter(({ name, password }) => (password ?? generate) === undefined && !hasSecret(target.users.get(name)))
+    .filter((row) => generate === undefined && needsPassword(row, target.users.get(row.name)))
     .map(({ line, name }) => ({ line, message: `"${name}" has no password: ${remedy}` }))
   reportLines(path, [...inventory.faults, ...withoutPassword], [...warnings, ...inventory.warnings], io)
   if (rows.length > 0) await importUsers(path, { ...read, users: rows }, target, flags, io)

@@ -43,7 +43,13 @@ export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersF
     store: (users) =>
       changeUsers(file, (text) => {
         checkUnchanged(users, before, named(text.users))
-        for (const [name, user] of users) text.set(name, { ...noOldPassword, ...user, scram: user.scram ?? null })
+        for (const [name, user] of users)
+          text.set(name, {
+            ...noOldPassword,
+            ...user,
+            scram: user.scram ?? null,
+            certificate: user.certificate ?? null,
+          })
       }),
     apply: async (changed) => void (await applyChanges([usersChange(file, changed)], flags, io)),
   }
@@ -66,9 +72,10 @@ async function brokerOfFile(flags: ImportUsersFlags, io: Io): Promise<ApiCall> {
   }
 }
 
-export function withTexts({ password, scram, oldPassword, oldPasswordUntil, tenant, groups }: FileUser): StoredUser {
+export function withTexts(user: FileUser): StoredUser {
+  const { password, scram, certificate, oldPassword, oldPasswordUntil, tenant, groups } = user
   const secrets = { password: password?.text, scram: scram && verifierText(scram), oldPassword: oldPassword?.text }
-  return definedOnly({ ...secrets, oldPasswordUntil, tenant, groups })
+  return definedOnly({ ...secrets, certificate, oldPasswordUntil, tenant, groups })
 }
 
 export async function storeTarget(

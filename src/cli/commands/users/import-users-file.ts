@@ -29,8 +29,8 @@ export async function importUsersFile({ path, text }: ImportedFile, flags: Impor
   note(io, flags.dryRun ? `would import ${count} into the store` : `${count} imported into the store`)
 }
 
-function obstacleOf({ clientId, disabled, password }: FileUser): string | undefined {
+function obstacleOf({ clientId, disabled, password, scram }: FileUser): string | undefined {
   if (disabled) return 'is disabled, and the import would enable it'
   if (clientId !== undefined) return 'has a clientId, which the import would drop'
-  return password === undefined ? 'has no password hash, and would lose its sessions' : undefined
+  return scram && !password ? 'has no password hash, and would lose its sessions' : undefined
 }

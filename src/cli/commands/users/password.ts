@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { wholeInput } from '../../support/input.ts'
 import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { readFile } from '../../support/read-file.ts'
-import type { PasswordFlags } from '../users.ts'
+import type { AddUserFlags, PasswordFlags } from '../users.ts'
 
 /** Longest password in CONNECT, in bytes. */
 const maxPasswordBytes = 65_535
@@ -18,6 +18,13 @@ export async function newPassword(flags: PasswordFlags, io: Io): Promise<string>
   if (Buffer.byteLength(password) > maxPasswordBytes)
     throw usageError(`a password has at most ${maxPasswordBytes} bytes`)
   return password
+}
+
+/** Whether a new user gets a password. @throws CliError */
+export function getsPassword({ certificate, generate, passwordFile, scram }: AddUserFlags): boolean {
+  if (!certificate || (generate ?? passwordFile) !== undefined) return true
+  if (scram) throw usageError('--scram needs a password: add --generate or --password-file')
+  return false
 }
 
 /** On stdout, so that a script can take it. */

@@ -16,7 +16,7 @@ import { columns, passwordFileUsers } from './actions.ts'
 import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
-import { newPassword, showGenerated } from './password.ts'
+import { getsPassword, newPassword, showGenerated } from './password.ts'
 
 // The commands of `godwit users` for the store of a running broker.
 
@@ -50,8 +50,16 @@ export async function storedNames(
 
 export async function add(name: string, flags: AddUserFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
-  const password = flags.generate ? undefined : await newPassword(flags, io)
-  const added = await call(api.access.addUser, { name, password, tenant: flags.tenant, groups: flags.group })
+  const { certificate, generate, tenant, group: groups } = flags
+  const password = generate || !getsPassword(flags) ? undefined : await newPassword(flags, io)
+  const added = await call(api.access.addUser, {
+    name,
+    password,
+    certificate,
+    generatePassword: certificate && generate,
+    tenant,
+    groups,
+  })
   note(io, `${escapeControls(name)} was added to the store`)
   showGenerated(added.password, io)
 }
@@ -62,6 +70,13 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const hasScram = keepOld !== undefined && (await listed(name, flags, io))?.scram === true
   await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
   noteKept('the', untilOf(flags), hasScram, io)
+}
+
+export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const call = await storeCalls(flags, io)
+  const change = (dryRun: boolean) => call(api.access.updateUser, { name, certificate: true, password: null, dryRun })
+  if (await previewed(change, { question: `Remove the password of ${name}?`, asks: 'if-affected' }, flags, io))
+    note(io, `${escapeControls(name)} now logs in only with a certificate`)
 }
 
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {

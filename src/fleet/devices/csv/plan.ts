@@ -13,6 +13,7 @@ export interface PlannedUser {
   readonly old: StoredUser | undefined
   /** That of the row, or a generated one. */
   readonly password: string
+  /** Also true for a user who stays or begins without one. */
   readonly keepsPassword: boolean
 }
 
@@ -23,15 +24,20 @@ export interface PlanOptions {
   readonly regenerates: boolean
 }
 
-export function hasSecret(user: StoredUser | undefined): boolean {
+function hasSecret(user: StoredUser | undefined): boolean {
   return (user?.password ?? user?.scram) !== undefined
+}
+
+/** Whether the user could not log in after the import, unless a password is generated. */
+export function needsPassword({ password, certificate }: CsvUser, old: StoredUser | undefined): boolean {
+  return password === undefined && !hasSecret(old) && !(certificate ?? old?.certificate)
 }
 
 export async function planUser(row: CsvUser, old: StoredUser | undefined, options: PlanOptions): Promise<PlannedUser> {
   const { hasher, random, regenerates } = options
   const keepsPassword =
     row.password === undefined
-      ? !regenerates && hasSecret(old)
+      ? !needsPassword(row, old) && !(regenerates && hasSecret(old) && !row.certificate)
       : await isPasswordOf(hasher, row.password, old?.password)
   return { row, old, password: row.password ?? passwordForCell(random), keepsPassword }
 }
@@ -49,7 +55,8 @@ function passwordForCell(random: Random): string {
   return /[a-df]/.test(password) ? password : passwordForCell(random)
 }
 
-export function isChange({ row: { tenant, groups }, old, keepsPassword }: PlannedUser): boolean {
+export function isChange({ row: { certificate, tenant, groups }, old, keepsPassword }: PlannedUser): boolean {
+  if (certificate !== undefined && certificate !== (old?.certificate ?? false)) return true
   const listed = (names: readonly string[] = []): string => JSON.stringify([...names].sort())
   return (
     !keepsPassword || (tenant ?? old?.tenant) !== old?.tenant || listed(groups ?? old?.groups) !== listed(old?.groups)
@@ -57,7 +64,7 @@ export function isChange({ row: { tenant, groups }, old, keepsPassword }: Planne
 }
 
 /**
- * An empty cell leaves the tenant or the groups of an existing user as they are.
+ * An empty cell leaves the tenant, the groups or `certificate` of an existing user as they are.
  * @param until keeps a replaced password, as `oldPasswordUntil`
  */
 export function entryOf(
@@ -66,8 +73,9 @@ export function entryOf(
   until?: string,
 ): [string, StoredUser] {
   const { password, scram, oldPassword, oldPasswordUntil } = keepsPassword
-    ? old!
+    ? { ...old }
     : { ...secrets, ...keptPassword(old, until) }
   const [tenant, groups] = [row.tenant ?? old?.tenant, row.groups ?? old?.groups]
-  return [row.name, definedOnly({ password, scram, oldPassword, oldPasswordUntil, tenant, groups })]
+  const certificate = (row.certificate ?? old?.certificate) ? true : undefined
+  return [row.name, definedOnly({ password, scram, certificate, oldPassword, oldPasswordUntil, tenant, groups })]
 }

@@ -21,6 +21,8 @@ export interface CsvUser {
   readonly name: string
   /** As clients send it, or its hash. */
   readonly password: string | undefined
+  /** The user needs no password. */
+  readonly certificate?: boolean | undefined
   readonly tenant: string | undefined
   readonly groups: readonly string[] | undefined
   /** From the further columns. */
@@ -57,7 +59,7 @@ const otherHeadings = {
 const knownHeadings = new Set([...nameHeadings, ...Object.values(otherHeadings)].flat())
 
 /** Positions in a row; -1 for a column that is missing. */
-type CsvColumns = Record<'name' | keyof typeof otherHeadings, number>
+type CsvColumns = Record<'name' | 'certificate' | keyof typeof otherHeadings, number>
 
 type CellLimits = Pick<CsvLimits, 'columns' | 'cells'>
 const unlimited: CellLimits = { columns: Infinity, cells: Infinity }
@@ -77,6 +79,8 @@ const disabledWords = 'disabled|blocked|inactive|revoked|deactivated|suspended|b
 const disabledMark = new RegExp(
   `^(is)?((${disabledWords})=(?!(f|false|no?|0|off|null)?$)|(enabled|active)=(f|false|no?|0|off)$)|^(account|user|device)?(status|state)=(${disabledWords})$`,
 )
+const yesWords = /^(true|yes|1)$/i
+const noWords = /^(false|no|0)$/i
 /** A title may come before the header. */
 const maxHeaderLine = 20
 
@@ -102,7 +106,7 @@ export function* readCsvUsers(text: string, needsUsers = false, limits = unlimit
     return { users: [], attributes: [], faults: [{ line: 1, message }], warnings }
   }
   const hasUsers = needsUsers || !isExport(header) || placesOf(header, otherHeadings.password).length > 0
-  const columns = hasUsers ? columnsOf(header, faults, warnings) : undefined
+  const named = hasUsers ? columnsOf(header, faults) : undefined
   if (faults.length > 0) return { users: [], attributes: [], faults, warnings }
   // Who types a space after each comma does so in the header, too.
   const isPadded = header.cells.slice(1).some(({ text }) => text.startsWith(' '))
@@ -110,8 +114,10 @@ export function* readCsvUsers(text: string, needsUsers = false, limits = unlimit
   const rows = yield* rowsOf(text, header.delimiter, isPadded, unread, limits)
   faults.push(...unread.filter(({ line }) => line >= header.line))
   const body = yield* rowsAfter(header, rows, warnings)
-  if (columns === undefined)
-    return { users: [], ...(yield* devicesOf(header, body, faults, warnings)), faults, warnings }
+  if (named === undefined) return { users: [], ...(yield* devicesOf(header, body, faults, warnings)), faults, warnings }
+  const columns = { ...named, certificate: certificateColumn(header, body) }
+  if (furtherPlaces(header, columns).length > 0)
+    warnings.unshift({ line: header.line, message: `users are named by "${header.cells[columns.name]!.text.trim()}"` })
   const hasHashes = header.cells.some(({ text }) => hashHeading.test(text))
   const users = new Map<string, UserRow>()
   for (const row of body) {
@@ -270,7 +276,16 @@ function placesOf({ cells }: CsvRow, headings: readonly string[]): number[] {
   return cells.flatMap((cell, at) => (headings.includes(headingOf(cell)) ? [at] : []))
 }
 
-function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): CsvColumns {
+/** A column with this heading may also be an attribute, such as the name of a file or a serial number. */
+function certificateColumn(header: CsvRow, rows: readonly CsvRow[]): number {
+  const [at = -1] = placesOf(header, ['certificate'])
+  const values = at < 0 ? [] : rows.flatMap(({ cells }) => nameIn(cells[at]) ?? [])
+  const isFlag =
+    values.some((value) => /^(true|false|yes|no)$/i.test(value)) || values.every((value) => /^[01]$/.test(value))
+  return isFlag ? at : -1
+}
+
+function columnsOf(header: CsvRow, faults: LineError[]): CsvColumns {
   const { line, cells } = header
   const listed = (places: readonly number[]): string => places.map((at) => `"${cells[at]!.text.trim()}"`).join(', ')
   const only = (column: string, places: readonly number[]): number => {
@@ -280,7 +295,7 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
   }
   const names = nameHeadings.map((headings) => placesOf(header, headings)).find(({ length }) => length > 0)!
   const exported = ownPlaces(header)
-  const columns = { name: only('username', names), password: -1, tenant: -1, groups: -1 }
+  const columns = { name: only('username', names), password: -1, certificate: -1, tenant: -1, groups: -1 }
   for (const column of ['password', 'tenant', 'groups'] as const) {
     columns[column] = only(column, placesOf(header, otherHeadings[column]))
     // If it were ignored, users would get other passwords or rights than the file says.
@@ -296,7 +311,6 @@ function columnsOf(header: CsvRow, faults: LineError[], warnings: LineError[]): 
   // The key of the users file. Other spellings are common in lists that only describe devices.
   if (further.some((at) => cells[at]!.text.trim() === 'clientId'))
     faults.push({ line, message: 'an import binds no user to a client id: move "clientId" to the users file' })
-  if (further.length > 0) warnings.push({ line, message: `users are named by ${listed([columns.name])}` })
   return columns
 }
 
@@ -324,6 +338,10 @@ function userOf(
     return `"${name}" is marked as disabled, but could log in after an import: remove the row`
   if (tenant?.toLowerCase() === 'null') return `the tenant of "${name}" ${missingValue}`
   if (tenant !== undefined && !isTenantName(tenant)) return `the tenant of "${name}" must be ${tenantNameRule}`
+  const flag = nameIn(cells[columns.certificate])
+  if (flag !== undefined && !yesWords.test(flag) && !noWords.test(flag))
+    return `"certificate" of "${name}" must be true, false or empty`
+  const certificate = flag !== undefined && { certificate: yesWords.test(flag) }
   const cell = cells[columns.password]
   const password = cell?.text.trim() ? withoutTextFormula(cell.text) : undefined
   const fault = password === undefined ? undefined : passwordFault(password, cell!.isQuoted)
@@ -331,7 +349,7 @@ function userOf(
   const isHash = password !== undefined && (hasHashes || foreignHash.test(password) || hasHasherPrefix(password))
   if (isHash && typeof parseHash(password) === 'string')
     return `the password of "${name}" is no hash that godwit can check: give the plain ones in a column "password", and no salt`
-  return { line, name, password, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
+  return { line, name, password, ...certificate, tenant, groups: groups?.length ? [...new Set(groups)] : undefined }
 }
 
 /** Without invisible characters around it, and without the apostrophe that `csvRecord` puts before a formula. */

@@ -1,5 +1,7 @@
 import { BusyError } from '../../../base/host.ts'
+import { noPasswordHash } from './no-password.ts'
 import type { PasswordCheck } from './passwords.ts'
+import { isExternalSource } from '../identity.ts'
 import type {
   AuthenticationResult,
   Authenticator,
@@ -9,16 +11,21 @@ import type {
   Identity,
   CredentialSource,
   PasswordTurn,
+  UserRecord,
 } from '../identity.ts'
 
 /** The result of a log-in. `by`: the authenticator that has denied it; undefined when none knew the credentials. */
 export type LogIn = { readonly identity: Identity } | (Denial & { readonly by: CredentialSource | undefined })
+
+const onlyCertificate = 'the user can log in only with a certificate'
 
 /**
  * Asks the authenticators in the configured order, until one accepts or denies the credentials.
  *
  *   users ─ not-mine ─▶ jwt ─ not-mine ─▶ http ─ not-mine ─▶ denied, after hashing the password once
  *     └ identity or denial: the result
+ *
+ * For a user without a password, only the certificate is checked. Anything else is denied as for an unknown name.
  */
 export class Chain {
   /** The authenticators that have `lookUp`, in their order. */
@@ -34,15 +41,36 @@ export class Chain {
 
   /** Never rejects: an error denies the log-in. */
   async authenticate(credentials: Credentials): Promise<LogIn> {
+    const { username, password, turn } = credentials
+    const needsCertificate = username !== undefined && this.#userWithoutPassword(username) !== undefined
     for (const authenticator of this.#authenticators) {
+      const { source } = authenticator
+      if (needsCertificate && source !== 'certificate') continue
       const answer = await answerOf(() => authenticator.authenticate(credentials))
       if (answer === 'not-mine') continue
-      return 'identity' in answer ? answer : { ...answer, by: authenticator.source }
+      if ('denied' in answer) return { ...answer, by: source }
+      return this.#lacksCertificate(answer.identity) ? { denied: onlyCertificate, by: source } : answer
     }
-    const { username, password, turn } = credentials
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
     if (password === undefined) return { denied: 'no password', by: undefined }
-    return { ...(await this.deny(username, password, turn, 'unknown user')), by: undefined }
+    const why = needsCertificate ? onlyCertificate : 'unknown user'
+    return { ...(await this.deny(username, password, turn, why)), by: undefined }
+  }
+
+  /** A token, a database or a service can give another name than the client has sent. */
+  #lacksCertificate({ source, user, tenant }: Identity): boolean {
+    const listed = isExternalSource(source) ? this.#userWithoutPassword(user) : undefined
+    // Another tenant may have a user with the same name.
+    return listed !== undefined && (tenant === undefined || tenant === listed.tenant)
+  }
+
+  /** Only the users file and the store have such users, and they answer at once. */
+  #userWithoutPassword(name: string): UserRecord | undefined {
+    for (const directory of this.directories) {
+      const record = directory.source === 'users' ? (directory.lookUp!(name) as UserRecord | undefined) : undefined
+      if (record) return record.password.text === noPasswordHash ? record : undefined
+    }
+    return undefined
   }
 
   /** Those of `others` that `source` takes for `user`. Rejects if that is not known now. */

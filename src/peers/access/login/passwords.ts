@@ -11,9 +11,10 @@ import {
   type UserTraits,
 } from '../identity.ts'
 import { ShardedMap } from '../../../base/util/sharded-map.ts'
+import { hasOnlyCertificate, noPasswordHash } from './no-password.ts'
 import { type Rotation, withoutOldPassword } from './old-password.ts'
 import type { OldPasswords } from './old-passwords.ts'
-import { newDecoy, type PasswordHash } from './password-hash.ts'
+import { checkedHash, newDecoy, type PasswordHash } from './password-hash.ts'
 
 /**
  * Compares passwords with hashes. Results for right passwords are cached, so that many clients can reconnect quickly.
@@ -127,7 +128,7 @@ export class PasswordTable {
     return this.#users.size
   }
 
-  /** @returns undefined also for a user without a password */
+  /** @returns undefined also for a user who has only a SCRAM verifier */
   get(name: string): PasswordUser | undefined {
     return this.#changed.get(name) ?? withPassword(this.#users.get(name))
   }
@@ -147,10 +148,13 @@ export class PasswordTable {
   }
 }
 
-/** A user without a password can only log in with SCRAM. */
+/** A user without a password logs in with SCRAM or a certificate. */
 type TableUser = Omit<PasswordUser, 'password'> & { readonly password: PasswordHash | undefined }
 
+const noPassword = checkedHash(noPasswordHash)!
+
 function withPassword(user: TableUser | undefined): PasswordUser | undefined {
+  if (user && hasOnlyCertificate(user)) return { ...user, password: noPassword }
   return user?.password && (user as PasswordUser)
 }
 

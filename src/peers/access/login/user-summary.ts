@@ -8,6 +8,7 @@ export interface UserSummary {
   /** The hash algorithm. */
   readonly password: string | null
   readonly scram: boolean
+  readonly certificate?: boolean | undefined
   readonly tenant: string | null
   readonly groups: string[]
   readonly clientId?: string | undefined
@@ -21,5 +22,6 @@ export function userSummary([name, user]: readonly [string, ListedUser], isOldVa
   const limits = { ...(clientId !== undefined && { clientId }), ...(disabled && { disabled }) }
   const old = until !== undefined && { oldPassword: { until, valid: isOldValid } }
   const algorithm = password?.algorithm ?? null
-  return { name, password: algorithm, scram: scram !== undefined, tenant, groups: [...groups], ...limits, ...old }
+  const logIns = { password: algorithm, scram: scram !== undefined, ...(user.certificate && { certificate: true }) }
+  return { name, ...logIns, tenant, groups: [...groups], ...limits, ...old }
 }

@@ -54,9 +54,13 @@ export function* layoutOf(text: string): Steps<Layout | undefined> {
 }
 
 const nameLine = /^ +(?:([\w][\w.@/+-]*)|"([^"\\]+)"): *$/
-const fieldLine = /^( +)(password|oldPassword|oldPasswordUntil|scram|tenant|groups|clientId): +(.*?) *$/
+const fieldLine = /^( +)(password|oldPassword|oldPasswordUntil|scram|certificate|tenant|groups|clientId): +(.*?) *$/
 const quoted = /^"([^"\\]*)"$/
 const plain = /^[$A-Za-z](?:[\w$=+/.@-]|,(?=\S)|:(?=\S))*$/
+const flags = new Map([
+  ['true', true],
+  ['false', false],
+])
 const notText = /^(?:true|false|null)$/i
 
 /** Parses an entry whose fields have one line each. @returns undefined when the entry needs a YAML parser */
@@ -65,14 +69,14 @@ export function readEntry(text: string): { name: string; fields: EntryFields } |
   const [, word, quotedName] = nameLine.exec(lines[0]!) ?? []
   const name = word ?? quotedName
   if (name === undefined) return undefined
-  const fields: Record<string, string | readonly string[]> = {}
+  const fields: Record<string, EntryFields[string]> = {}
   const nameIndent = lines[0]!.search(/[^ ]/)
   let indent: string | undefined
   for (let at = 1; at < lines.length; at++) {
     const [, spaces, key, written] = fieldLine.exec(lines[at]!) ?? []
     if (key === undefined || key in fields || (indent ??= spaces) !== spaces || indent!.length <= nameIndent)
       return undefined
-    const value = key === 'groups' ? listOf(written!) : textOf(written!)
+    const value = key === 'groups' ? listOf(written!) : key === 'certificate' ? flags.get(written!) : textOf(written!)
     if (value === undefined) return undefined
     fields[key] = value
   }

@@ -5,6 +5,7 @@ import { isName, type Affiliation, type LogInLimits } from '../identity.ts'
 import type { NewHash } from './rehashing.ts'
 import { ShardedMap } from '../../../base/util/sharded-map.ts'
 import type { LineError } from './mosquitto-passwords.ts'
+import { hasCredentials, noCredentials } from './no-password.ts'
 import { isUntil, oldPasswordFault, untilRule } from './old-password.ts'
 import { parseHash, type PasswordHash } from './password-hash.ts'
 import { parseVerifier, type ScramVerifier } from './scram.ts'
@@ -24,11 +25,14 @@ import { numberText, typingFaults, yamlText } from '../../../base/platform/text/
 //       groups: [operators]
 //       clientId: panel-1                     the only one that she may use
 //       disabled: true
+//     lamp:
+//       certificate: true                     needs no password, see no-password.ts
 
 export interface FileUser extends Affiliation, LogInLimits {
-  /** Undefined: the user can only log in with SCRAM. */
+  /** Undefined: the user can only log in with SCRAM or a certificate. */
   readonly password: PasswordHash | undefined
   readonly scram: ScramVerifier | undefined
+  readonly certificate?: boolean
   readonly oldPassword?: PasswordHash
   readonly oldPasswordUntil?: string
 }
@@ -37,7 +41,9 @@ type ParsedUserFields = { -readonly [Key in keyof FileUser]?: FileUser[Key] }
 
 /** The fields of a new user, or the fields to change. */
 export interface UserFields extends Affiliation, LogInLimits {
-  readonly password?: string
+  /** Null removes it. */
+  readonly password?: string | null
+  readonly certificate?: boolean | null
   /** Null removes it, as it belongs to the old password. */
   readonly scram?: string | null
   /** Null removes them. */
@@ -113,7 +119,7 @@ function userOf(fields: EntryFields): FileUser | undefined {
   const found: ParsedUserFields = {}
   for (const [key, value] of Object.entries(fields)) if (addField(found, key, value) !== undefined) return undefined
   if (oldPasswordFault(found) !== undefined) return undefined
-  return found.password || found.scram ? { ...found, password: found.password, scram: found.scram } : undefined
+  return hasCredentials(found) ? { ...found, password: found.password, scram: found.scram } : undefined
 }
 
 /** A file in the usual layout. Only changed entries are written again. */
@@ -289,8 +295,8 @@ function readUser(document: Document, map: YAMLMap, error: ReportError): FileUse
   const fault = isValid ? oldPasswordFault(found) : undefined
   if (fault !== undefined) wrong(map, `.${fault}`)
   if (!isValid) return undefined
-  if (found.password || found.scram) return { ...found, password: found.password, scram: found.scram }
-  wrong(map, ': has neither password nor scram')
+  if (hasCredentials(found)) return { ...found, password: found.password, scram: found.scram }
+  wrong(map, `: ${noCredentials}`)
   return undefined
 }
 
@@ -299,6 +305,7 @@ const known = new Set<unknown>([
   'oldPassword',
   'oldPasswordUntil',
   'scram',
+  'certificate',
   'tenant',
   'groups',
   'clientId',
@@ -323,11 +330,11 @@ function addField(found: ParsedUserFields, name: unknown, value: unknown): strin
   } else if (name === 'clientId') {
     if (!isName(value)) return '.clientId: must be a text of 1 to 256 characters'
     found.clientId = value
-  } else if (name === 'disabled') {
-    if (typeof value !== 'boolean') return '.disabled: must be true or false'
-    found.disabled = value
+  } else if (name === 'disabled' || name === 'certificate') {
+    if (typeof value !== 'boolean') return `.${name}: must be true or false`
+    found[name] = value
   } else
-    return ': unknown key: password, oldPassword, oldPasswordUntil, scram, tenant, groups, clientId and disabled are known'
+    return ': unknown key: password, oldPassword, oldPasswordUntil, scram, certificate, tenant, groups, clientId and disabled are known'
   return undefined
 }
 

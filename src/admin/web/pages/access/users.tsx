@@ -35,6 +35,7 @@ const columns: Column<User>[] = [
         row.password,
         row.oldPassword?.valid && `old password ${untilText(row.oldPassword.until)}`,
         row.scram && 'SCRAM',
+        row.certificate && 'certificate',
         row.clientId && `only as ${row.clientId}`,
       ]
         .filter(Boolean)
