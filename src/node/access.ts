@@ -22,7 +22,8 @@ import { openDecoyKey } from '../base/platform/passwords/decoy-key.ts'
 import { digests } from '../base/platform/passwords/digests.ts'
 import { timeText } from '../base/platform/host.ts'
 import { connectSql } from '../base/platform/sql/drivers.ts'
-import type { Collection } from '../coordination/collections/collections.ts'
+import type { Collections } from '../coordination/collections/collections.ts'
+import { ListedUsers, reviewListed, scopeOf } from './listed-users.ts'
 import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { reviewOf } from './review.ts'
 import { reviewStored, type UserLookup } from './stored-users.ts'
@@ -45,6 +46,7 @@ export class NodeAccess {
   /** The broker reads its members on each use. */
   readonly access: Access = { logIns: undefined, audit: undefined }
   readonly remoteKeys: RemoteKeys
+  readonly listedUsers: ListedUsers
   /** Called before a weak hash is replaced in the users file. */
   onRehash: (user: string, hash: string) => void = () => {}
   readonly #host: LogInHost
@@ -63,9 +65,11 @@ export class NodeAccess {
     host: Host,
     hasher: OpenHasher,
     data: string | undefined,
-    storedUsers: Collection<StoredUser>,
+    collections: Collections,
     oldPasswords?: OldPasswords,
   ) {
+    const storedUsers = collections.of<StoredUser>('stored-users')
+    this.listedUsers = new ListedUsers(storedUsers, collections.of('listed-names'))
     this.#hasher = hasher
     this.remoteKeys = new RemoteKeys(host.clock, host.log, getJwks)
     let key: Bytes | undefined
@@ -114,10 +118,14 @@ export class NodeAccess {
     ])
     for (const [name, auth] of next.listenerAuth ?? [])
       reviews.set(name, reviewOf(this.#listenerAuth?.get(name), auth, rehashed))
-    return (identity, authName) =>
-      identity.storedSecret !== undefined && next.auth
-        ? reviewStored(next.auth, stored, identity)
-        : reviews.get(authName)?.(identity)
+    const keepsSql = isSameSql(this.#auth?.sql, next.auth?.sql)
+    return (identity, authName) => {
+      if (identity.storedSecret !== undefined && next.auth) return reviewStored(next.auth, stored, identity)
+      const proven = reviews.get(authName)?.(identity)
+      if (proven?.listedIn === undefined) return proven
+      if (!keepsSql && (proven.listedIn === 'sql' || proven.listedIn === 'nowhere')) return undefined
+      return reviewListed(scopeOf(next, authName), stored, proven)
+    }
   }
 
   /**
@@ -178,10 +186,11 @@ export class NodeAccess {
         'the files of users and rules can be used, but have mistakes',
       )
     const sql = this.#sqlOf(config)
-    const logIns = auth && openLogIns(auth, this.#host, sql)
+    const open = (own: AuthConfig): LogIns =>
+      openLogIns(own, this.#host, sql, (prover) => this.listedUsers.around(prover, { own, auth, listenerAuth }, sql))
+    const logIns = auth && open(auth)
     // They have no HTTP client, so there is nothing to close.
-    const byListener =
-      listenerAuth && new Map([...listenerAuth].map(([name, own]) => [name, openLogIns(own, this.#host)]))
+    const byListener = listenerAuth && new Map([...listenerAuth].map(([name, own]) => [name, open(own)]))
     return () => {
       this.#logIns?.close()
       this.#auth = auth

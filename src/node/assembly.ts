@@ -131,14 +131,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     const config = (this.#config = standInSettings?.configure(given) ?? given)
     this.#host = host
     const oldPasswords = new OldPasswords(collections, store, clock)
-    const access = (this.access = new NodeAccess(
-      config,
-      accessHost,
-      hasher,
-      host.data,
-      collections.of('stored-users'),
-      oldPasswords,
-    ))
+    const access = (this.access = new NodeAccess(config, accessHost, hasher, host.data, collections, oldPasswords))
     const stored = (this.stored = new NodeStoredAccess(this, { collections, hasher, oldPasswords }, config, accessHost))
     const policySet = this.#policySetOf(config)
     this.accessInUse = accessInUse(config, policySet.policies, stored)

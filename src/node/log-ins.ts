@@ -49,15 +49,24 @@ export interface LogIns extends Pick<LogInSources, 'scram' | 'separate' | 'takes
   close(): void
 }
 
-/** Creates the log-in sources of a configuration. @param sql that of `auth.sql`, which can outlast a reload */
-export function openLogIns(auth: AuthConfig, host: LogInHost, sql?: Authenticator): LogIns {
+/**
+ * Creates the log-in sources of a configuration.
+ * @param sql that of `auth.sql`, which can outlast a reload
+ * @param asListed gives the names that an authenticator proves the groups, tenant and limits of their users
+ */
+export function openLogIns(
+  auth: AuthConfig,
+  host: LogInHost,
+  sql?: Authenticator,
+  asListed = (prover: Authenticator) => prover,
+): LogIns {
   const { clock, random } = host
   const client = auth.http && new HttpClient({ ...auth.http, sockets: auth.http.concurrency })
   const factories: Record<AuthStep, () => Authenticator> = {
     users: () => usersOf(auth.users!, host),
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
     jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys, host.log),
-    certificate: () => new CertificateAuthenticator(auth.certificate!, () => clock.wall()),
+    certificate: () => asListed(new CertificateAuthenticator(auth.certificate!, () => clock.wall())),
     sql: () => sql!,
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }

@@ -23,6 +23,7 @@ import { digests } from '../base/platform/passwords/digests.ts'
 import type { Collection, Collections } from '../coordination/collections/collections.ts'
 import { whyFull } from '../store/port.ts'
 import { BucketMap } from '../base/util/bucket-map.ts'
+import { type ListedUsers, reviewListed, scopeOf } from './listed-users.ts'
 import type { StoredView } from './policy-set.ts'
 import { isInFile, reviewStored } from './stored-users.ts'
 import { untilStored } from '../admin/full-disk.ts'
@@ -36,6 +37,7 @@ const nameRule = `1 to ${maxNameChars} characters without control characters`
 /** The node, as far as changes of its stored users and rules need it. */
 interface AccessNode {
   readonly broker: Broker
+  readonly access: { readonly listedUsers: Pick<ListedUsers, 'hasAcceptedOthers'> }
   effectsOf(config: Config, stored: StoredView): Promise<AccessEffects>
 }
 
@@ -57,7 +59,7 @@ export class NodeStoredAccess implements StoredAccess {
   readonly #node: AccessNode
   readonly #host: Host & { readonly hasher: PasswordHasher }
   #config: Config
-  /** Users that were replaced or deleted in this turn. Undefined: no client is affected by a change. */
+  /** Users that were changed in this turn. Undefined: no client is affected by a change. */
   #changed: Set<string> | undefined = undefined
 
   constructor(node: AccessNode, { collections, hasher, oldPasswords }: AccessParts, config: Config, host: Host) {
@@ -70,8 +72,10 @@ export class NodeStoredAccess implements StoredAccess {
     this.rules = collections.of('stored-rules')
     this.#index = new StoredRuleIndex(this.rules)
     this.view = { users: this.users, policies: [this.#index.policy] }
-    // No client has logged in as a user that is new.
-    this.users.onChange((name, _user, before) => before && this.#applyLater().add(name))
+    // Only a certificate can have logged in with the name of a user that is new.
+    this.users.onChange((name, _user, before) => {
+      if (before || node.access.listedUsers.hasAcceptedOthers) this.#applyLater().add(name)
+    })
     this.rules.onChange((id, rule, before) => {
       this.#index.replace(id, rule, before)
       this.#applyLater()
@@ -197,10 +201,12 @@ export class NodeStoredAccess implements StoredAccess {
     this.#changed = undefined
     const { broker } = this.#node
     const { auth } = this.#config
-    const judge = (identity: Identity): Identity | undefined =>
-      auth && identity.storedSecret !== undefined && changed.has(identity.user)
-        ? this.oldPasswords.watch(reviewStored(auth, this.users, identity))
-        : identity
+    const judge = (identity: Identity, authName?: string): Identity | undefined => {
+      if (!auth || !changed.has(identity.user)) return identity
+      if (identity.listedIn) return reviewListed(scopeOf(this.#config, authName), this.users, identity)
+      if (identity.storedSecret === undefined) return identity
+      return this.oldPasswords.watch(reviewStored(auth, this.users, identity))
+    }
     const disconnect = changed.size > 0 ? broker.reviewLogIns(judge) : undefined
     broker.renewPermissions()
     disconnect?.()

@@ -174,9 +174,9 @@ test('replaces a weak hash in the file', async () => {
 function openNode(env: Record<string, string> = {}): NodeAccess {
   const config = loadConfig({ flags: { config: join(folder, 'godwit.yaml') }, env, readFile: readTextFile })
   const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
-  const storedUsers = new Collections(new MemoryStore(), host.clock).of('stored-users')
+  const collections = new Collections(new MemoryStore(), host.clock)
   const open = { hash: hasher.hash.bind(hasher), close: () => Promise.resolve() }
-  const node = new NodeAccess({ ...config, audit: undefined }, host, open, undefined, storedUsers)
+  const node = new NodeAccess({ ...config, audit: undefined }, host, open, undefined, collections)
   logIns.close()
   logIns = node.access.logIns as LogIns
   return node

@@ -58,6 +58,7 @@ const mergeRules: Record<CollectionName, MergeRules> = {
   'stored-outputs': { fields: [['definition', 'kind', 'buffer']] },
   'known-devices': {},
   'used-passwords': { fields: [['ids']] },
+  'listed-names': {},
 }
 
 /** Objects by key that every node has completely and may change: users, rules, bans, outputs and known devices. */

@@ -41,11 +41,16 @@ export interface UserTraits extends Affiliation, LogInLimits {
   readonly storedSecret?: string
 }
 
+/** Where the user of a name is listed. */
+export type UserListing = 'file' | 'store' | 'sql' | 'nowhere'
+
 /** An authenticated client. */
 export interface Identity extends UserTraits {
   readonly user: string
   /** The authenticator that has accepted the client. */
   readonly source: CredentialSource
+  /** Only if the source has proven just the name, as a certificate does: where the groups, tenant and limits come from. */
+  readonly listedIn?: UserListing
   /** When the identity expires, in Unix seconds. */
   readonly expiresAt?: number
   /** The key that has signed the client's token. */
@@ -109,6 +114,8 @@ export interface Denial {
   readonly busy?: true
   /** The database of the users does not answer, so the client is told that the server is unavailable. */
   readonly unavailable?: true
+  /** The credentials of this user were right, but the user may not log in. */
+  readonly verifiedUser?: string
 }
 
 /** `not-mine`: another authenticator must check these credentials. */

@@ -109,6 +109,8 @@ export const tableNumbers = {
   'dashboard-log-ins': 153,
   /** The changes of passwords whose new password has been used, which has ended the old one. */
   'used-passwords': 154,
+  /** The names that have logged in with a certificate while they were listed as users. */
+  'listed-names': 124,
   /** When each target was last banned. */
   'past-bans': 122,
   /** How far new subscriptions of persistent sessions have got their retained messages. */
@@ -134,6 +136,7 @@ export const collectionTables = [
   'stored-outputs',
   'known-devices',
   'used-passwords',
+  'listed-names',
 ] as const
 
 /** Each is a `LargeTable`, and has `textCodec`. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Spellings } from '../../../src/peers/access/bans/spellings.ts'
-import { bannedDenial, type Credentials } from '../../../src/peers/access/identity.ts'
+import { type Authenticator, bannedDenial, type Credentials } from '../../../src/peers/access/identity.ts'
 import { Chain } from '../../../src/peers/access/login/chain.ts'
 import { SqlAuthenticator } from '../../../src/peers/access/login/sql.ts'
 import { probeMs, SqlDatabase } from '../../../src/peers/access/login/sql-database.ts'
@@ -13,7 +13,11 @@ import {
   sqlTimeoutMs,
 } from '../../../src/base/platform/sql/connection.ts'
 import { poolLimits } from '../../../src/base/platform/sql/pool.ts'
-import { quickHash } from '../../support/auth.ts'
+import { clock as systemClock } from '../../../src/base/platform/host.ts'
+import { Collections } from '../../../src/coordination/collections/collections.ts'
+import { ListedUsers } from '../../../src/node/listed-users.ts'
+import { MemoryStore } from '../../../src/store/memory-store.ts'
+import { AuthFiles, quickHash } from '../../support/auth.ts'
 import { checkOf, CountingHasher, credentialsOf } from './kit.ts'
 
 const [oldHash, newHash] = [await quickHash('old'), await quickHash('new')]
@@ -300,4 +304,34 @@ test('a log-in that finds the queue full or too slow is busy, also for a remembe
   }
   expect([await flood.at(-1), database.fault]).toEqual([expect.stringContaining('BusyError'), undefined])
   database.close()
+})
+
+test('a certificate gets the rules of its row, and in an outage only a recent answer lets it in', async () => {
+  const { server, sql, clock } = setUp()
+  server.hashes.set('m2', '')
+  const collections = new Collections(new MemoryStore(), systemClock)
+  const auth = new AuthFiles().auth('auth: { stored: true }')
+  const prover: Authenticator = {
+    source: 'certificate',
+    authenticate: ({ username }) => ({ identity: { user: username!, source: 'certificate' } }),
+  }
+  const users = new ListedUsers(collections.of('stored-users'), collections.of('listed-names'))
+  const chain = new Chain(
+    [users.around(prover, { own: auth, auth, listenerAuth: undefined }, sql)],
+    checkOf(new CountingHasher()),
+  )
+  const enter = async (name: string): Promise<string> => {
+    const answer = await chain.authenticate(credentialsOf(name))
+    if ('denied' in answer) return answer.unavailable ? 'unavailable' : answer.denied
+    return answer.identity.permissions?.[0]!.topics[0] ?? 'no rules'
+  }
+  const enterAll = async () => [await enter('m1'), await enter('m2'), await enter('unlisted')]
+  expect(await enterAll()).toEqual(['t/m1', 't/m2', 'no rules'])
+  server.hashes.delete('m1')
+  const removed = expect.stringContaining('its user was removed') as string
+  expect(await enter('m1')).toEqual(removed)
+  server.isDown = true
+  expect([...(await enterAll()), await enter('new')]).toEqual([removed, 't/m2', 'no rules', 'unavailable'])
+  clock.ms += recentMs
+  expect(await enterAll()).toEqual(['unavailable', 'unavailable', 'unavailable'])
 })

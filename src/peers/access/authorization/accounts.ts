@@ -6,7 +6,7 @@ import { hasEndedWithoutAccount } from '../older-formats/accounts.ts'
 //
 //   "s" + incarnation of the stored user
 //   "f" + incarnation of the name's last removal from a file, if there was one
-//   "x"                      a token, certificate or hook has vouched for the name, or nobody: the broker learns of no deletion
+//   "x"                      a token, a hook or the certificate of an unlisted name, or no proof: the broker learns of no deletion
 //   undefined                no user name, or it was stored before format 7
 
 const [stored, inFile, external] = ['s', 'f', 'x']
@@ -62,12 +62,12 @@ export class Accounts {
   /** @param identity undefined: the configuration has not verified the name */
   of(identity: Identity | undefined): string {
     if (identity === undefined) return external
-    const { user, source, storedSecret } = identity
-    if (storedSecret !== undefined) {
+    const { user, source, storedSecret, listedIn } = identity
+    if (storedSecret !== undefined || listedIn === 'store') {
       this.onStoredLogIn(user)
       return this.ofStored(user)
     }
-    const isOfFile = source === 'users' || source === 'mosquitto' || source === 'scram'
+    const isOfFile = source === 'users' || source === 'mosquitto' || source === 'scram' || listedIn === 'file'
     if (!isOfFile) return external
     this.onFileLogIn(user)
     return this.ofFile(user)

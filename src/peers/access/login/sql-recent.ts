@@ -1,11 +1,15 @@
 import type { Clock } from '../../../base/host.ts'
+import type { Affiliation } from '../identity.ts'
 import type { Rule } from '../rules/rules.ts'
 import type { SqlUser } from './sql-rows.ts'
 
 /** What the database has answered for a log-in that has succeeded. */
 export interface RecentLogIn {
-  readonly user: SqlUser
-  readonly rules: readonly Rule[] | undefined
+  /** Only for a log-in with a password. */
+  readonly user?: SqlUser
+  /** Only for a log-in without a password, whose name has a row. */
+  readonly affiliation?: Affiliation
+  readonly rules?: readonly Rule[] | undefined
 }
 
 interface Entry extends RecentLogIn {
@@ -37,10 +41,10 @@ export class RecentLogIns {
     return entry && this.#clock.now() < entry.untilMs ? entry : undefined
   }
 
-  set(key: string, { user, rules }: RecentLogIn): void {
+  set(key: string, logIn: RecentLogIn): void {
     this.delete(key)
-    const bytes = bytesOf(key, user, rules)
-    this.#entries.set(key, { user, rules, bytes, untilMs: this.#clock.now() + recentMs })
+    const bytes = bytesOf(key, logIn)
+    this.#entries.set(key, { ...logIn, bytes, untilMs: this.#clock.now() + recentMs })
     this.#bytes += bytes
     if (this.#bytes <= this.maxBytes) return
     // Several at once, because finding the first entry of a map takes longer with each deleted one.
@@ -57,7 +61,8 @@ export class RecentLogIns {
 }
 
 /** An estimate. */
-function bytesOf(key: string, { password, groups = [], tenant = '' }: SqlUser, rules: readonly Rule[] = []): number {
-  const texts = [key, password.text, tenant, ...groups, ...rules.flatMap(({ topics }) => topics)]
+function bytesOf(key: string, { user, affiliation, rules = [] }: RecentLogIn): number {
+  const { groups = [], tenant = '' } = user ?? affiliation ?? {}
+  const texts = [key, user?.password.text ?? '', tenant, ...groups, ...rules.flatMap(({ topics }) => topics)]
   return texts.reduce((sum, text) => sum + 32 + 2 * text.length, 256 + 512 * rules.length)
 }

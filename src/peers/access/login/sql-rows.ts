@@ -42,16 +42,35 @@ export function ruleColumnsFault(columns: readonly string[]): string | undefined
 }
 
 /** @returns undefined if there is no such user, and a text if the row cannot be used */
-export function userOf({ columns, rows }: SqlResult, name: string): SqlUser | string | undefined {
+export function userOf(result: SqlResult, name: string): SqlUser | string | undefined {
+  const row = rowOf(result, name)
+  if (typeof row !== 'object') return row
+  const text = textOf(row.hash)?.trim()
+  if (!text) return 'the column hash is NULL, empty or no text'
+  const password = parseHash(text)
+  if (typeof password === 'string') return `the column hash ${password}`
+  const affiliation = affiliationIn(row, name)
+  return typeof affiliation === 'string' ? affiliation : { password, ...affiliation }
+}
+
+/** As `userOf`, for a log-in that needs no password. */
+export function affiliationOf(result: SqlResult, name: string): Affiliation | string | undefined {
+  const row = rowOf(result, name)
+  return typeof row === 'object' ? affiliationIn(row, name) : row
+}
+
+type UserRow = Record<'hash' | 'groups' | 'tenant', unknown>
+
+function rowOf({ columns, rows }: SqlResult, name: string): UserRow | string | undefined {
   const names = namesOf(columns, 'hash')
   // The database may have compared the name without case or accents, and rules and sessions belong to the exact name.
   const own = names.includes('user') ? rows.filter((row) => textOf(row[names.indexOf('user')]) === name) : rows
   if (own.length !== 1) return own.length === 0 ? undefined : `the query returns ${own.length} rows instead of one`
   const [hash, groups, tenant] = ['hash', 'groups', 'tenant'].map((column) => own[0]![names.indexOf(column)])
-  const text = textOf(hash)?.trim()
-  if (!text) return 'the column hash is NULL, empty or no text'
-  const password = parseHash(text)
-  if (typeof password === 'string') return `the column hash ${password}`
+  return { hash, groups, tenant }
+}
+
+function affiliationIn({ groups, tenant }: UserRow, name: string): Affiliation | string {
   const claimed = {
     user: name,
     groups: listOf(groups),
@@ -59,7 +78,7 @@ export function userOf({ columns, rows }: SqlResult, name: string): SqlUser | st
   }
   const identity = identityOf(claimed, 'sql', 'auth.sql.query')
   if (typeof identity === 'string') return identity
-  return { password, ...definedOnly({ groups: identity.groups, tenant: identity.tenant }) }
+  return definedOnly({ groups: identity.groups, tenant: identity.tenant })
 }
 
 /** @returns a text if a row cannot be used */

@@ -6,14 +6,15 @@ import {
   type Credentials,
   type Decoys,
   type Denial,
+  type Identity,
   isName,
   userIdentity,
 } from '../identity.ts'
 import type { Rule } from '../rules/rules.ts'
 import { PasswordAuthenticator, type PasswordCheck } from './passwords.ts'
 import { type SqlDatabase, UnavailableError } from './sql-database.ts'
-import { RecentLogIns } from './sql-recent.ts'
-import { type SqlUser, userOf } from './sql-rows.ts'
+import { type RecentLogIn, RecentLogIns } from './sql-recent.ts'
+import { affiliationOf, type SqlUser, userOf } from './sql-rows.ts'
 
 const maxSamples = 16
 
@@ -23,6 +24,8 @@ interface Found {
   readonly user: SqlUser | string | undefined
   readonly outage?: UnavailableError
 }
+
+type SqlTraits = Pick<Identity, 'groups' | 'tenant' | 'permissions'>
 
 /** Whether the database is asked for a name. Databases ignore spaces at the end, so `m1 ` would find the row of `m1`. */
 export function isSqlName(name: string): boolean {
@@ -77,6 +80,29 @@ export class SqlAuthenticator implements Authenticator {
   async lookUp(name: string): Promise<SqlUser | undefined> {
     const { user } = isSqlName(name) ? await this.#find(name, '') : { user: undefined }
     return typeof user === 'string' ? undefined : user
+  }
+
+  /** For a name that a certificate has proven. In an outage, the last answer counts. @returns undefined if the name has no row */
+  async traitsOf(name: string, clientId: string): Promise<SqlTraits | Denial | undefined> {
+    if (!isSqlName(name)) return undefined
+    // No name begins with NUL, so the log-ins with a password have other keys.
+    const key = `\0${this.#keysOf(name, clientId).rules}`
+    const traits = ({ affiliation, rules }: RecentLogIn): SqlTraits | undefined =>
+      affiliation && { ...affiliation, ...(rules && { permissions: rules }) }
+    try {
+      const affiliation = affiliationOf(await this.database.userRows(name, clientId), name)
+      const rules = typeof affiliation === 'object' ? await this.database.rules(name, clientId) : affiliation
+      if (typeof rules === 'string') {
+        this.recent.delete(key)
+        return { denied: `auth.sql: ${rules}`, verifiedUser: name }
+      }
+      const answer = typeof affiliation === 'object' ? { affiliation, rules } : {}
+      this.recent.set(key, answer)
+      return traits(answer)
+    } catch (error) {
+      const known = error instanceof UnavailableError && this.recent.get(key)
+      return known ? traits(known) : denialOf(error)
+    }
   }
 
   /** A row has no id, but its hash has a salt of its own. */

@@ -19,7 +19,8 @@ import {
 import { hasOriginal } from '../../../base/message/original-topic.ts'
 
 /** The parts of an identity that permissions depend on. */
-export interface Holder extends Pick<Identity, 'user' | 'groups' | 'permissions'>, Partial<Pick<Identity, 'source'>> {
+export interface Holder
+  extends Pick<Identity, 'user' | 'groups' | 'permissions'>, Partial<Pick<Identity, 'source' | 'listedIn'>> {
   /** Instead of `permissions`, for one stored message: the actions (bits of `Act`) that they allowed on its topics. */
   readonly granted?: number
 }
@@ -83,7 +84,7 @@ export class Permissions {
     const subject = { user: identity?.user, groups: identity?.groups ?? [], clientId }
     const own = identity?.permissions === undefined ? [] : [compileRules(identity.permissions)]
     if (identity?.granted !== undefined) own.push({ stages: [], always: identity.granted })
-    const hasExternalRules = isExternalSource(identity?.source)
+    const hasExternalRules = isExternalSource(identity?.source) || identity?.listedIn === 'sql'
     return new ClientPermissions(
       this,
       subject,
