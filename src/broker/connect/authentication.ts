@@ -382,10 +382,11 @@ export class ClientAuthentication {
   #deny(client: Peer, username: string | undefined, denial: LogInDenial): void {
     this.#recordDenial(client, username, denial)
     const { accounts } = this.#parts
+    const { certificateFault } = client.transport
     const isMissing = username !== undefined && accounts.mayReturn(username) && accounts.isInFiles(username) === false
     this.#refuse(
       client,
-      logInError({ ...denial, isMissing }, username, this.#knownUser(client, username, denial)),
+      logInError({ ...denial, isMissing, certificateFault }, username, this.#knownUser(client, username, denial)),
       denial.busy,
     )
   }

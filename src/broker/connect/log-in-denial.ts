@@ -1,6 +1,7 @@
 import type { DenyingSource } from '../../peers/access/identity.ts'
 import { MqttError, Reason, temporary } from '../../base/message/reason.ts'
 import { remedies } from '../../base/message/remedies.ts'
+import { handshakeRemedy } from '../../base/platform/tls/handshake-remedy.ts'
 
 export interface LogInDenial {
   /** The cause, for the operator. */
@@ -15,6 +16,8 @@ export interface LogInDenial {
   readonly verifiedUser?: string
   /** The user has disappeared from a file, and its sessions are still kept. */
   readonly isMissing?: boolean
+  /** Why the client's optional certificate was ignored. */
+  readonly certificateFault?: string | undefined
 }
 
 /**
@@ -27,10 +30,11 @@ export function logInError(
   claimedUser: string | undefined,
   knownUser: string | undefined,
 ): MqttError {
-  const { denied, busy, unavailable, by } = denial
+  const { denied, busy, unavailable, by, certificateFault } = denial
   const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
   const notChecked = unavailable ? Reason.serverUnavailable : Reason.serverBusy
-  const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
+  const ignored = certificateFault === undefined ? '' : `; its certificate is ignored: ${certificateFault}`
+  const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}${ignored}`
   // The client gets the same text in all cases, so that it cannot learn which part was wrong.
   const error =
     busy || unavailable
@@ -45,7 +49,7 @@ export function isCheckedElsewhere({ by }: LogInDenial): boolean {
 }
 
 function remedyOf(
-  { busy, unavailable, by, verifiedUser, isMissing }: LogInDenial,
+  { busy, unavailable, by, verifiedUser, isMissing, certificateFault }: LogInDenial,
   claimedUser: string | undefined,
   knownUser: string | undefined,
 ): string {
@@ -56,6 +60,7 @@ function remedyOf(
   if (by === 'jwt') return remedies.token
   if (by === 'certificate') return remedies.certificate
   if (busy) return remedies.logInsWait
+  if (by === undefined && certificateFault !== undefined) return handshakeRemedy(certificateFault)
   if (knownUser !== undefined) return remedies.password
   if (isMissing) return remedies.missingUser
   return claimedUser === undefined ? remedies.noCredentials : remedies.unknownUser
