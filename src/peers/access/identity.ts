@@ -2,7 +2,7 @@ import type { PeerCertificate } from '../../base/host.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import type { JwtKey } from './login/jwt-keys.ts'
 import type { Rotation } from './login/old-password.ts'
-import type { Rule } from './rules/rules.ts'
+import type { Restriction, Rule } from './rules/rules.ts'
 
 /** Kinds of authenticators, as named in the configuration. */
 export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http', 'sql'] as const
@@ -57,6 +57,8 @@ export interface Identity extends UserTraits {
   readonly signedWith?: JwtKey
   /** Rules from a token, an HTTP hook or a database. The client then needs a rule that allows each action. */
   readonly permissions?: readonly Rule[]
+  /** From the field `acl` of a token or an HTTP hook. */
+  readonly restriction?: Restriction
   /** The client has the old password of this rotation, and is disconnected when that ends. */
   readonly oldPasswordOf?: Rotation
   /** The client has logged in with the new password of the rotation with this id. */

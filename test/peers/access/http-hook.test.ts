@@ -119,7 +119,12 @@ describe('the response', () => {
       { denied: 'http: rule 1 of the permissions is invalid' },
     ],
     ['an invalid end', { ...allow, expiresAt: 'never' }, 200, { denied: 'http: the expiry is not a time in seconds' }],
-    ['an end that has been', { ...allow, expiresAt: 1_800_000_000 }, 200, { denied: 'http: expiresAt is in the past' }],
+    [
+      'an end that has been',
+      { ...allow, expiresAt: 1_800_000_000 },
+      200,
+      { denied: 'http: expire_at or expiresAt is in the past' },
+    ],
   ] as const)
     test(name, async () =>
       expect(await new FakeService().ask(credentialsOf('anna', 'x'), body, status)).toEqual(wanted),
@@ -162,9 +167,14 @@ describe('the cache', () => {
     }
   })
 
-  test('keeps it no longer than the permission in the answer is valid', async () => {
+  test.for([
+    { expiresAt: 1_800_000_001 },
+    { expire_at: 1_800_000_001 },
+    { expire_at: 1_800_000_001, expiresAt: 1_800_000_060 },
+    { expire_at: 1_800_000_060, expiresAt: 1_800_000_001_000 },
+  ])('keeps it no longer than an answer with %j is valid', async (expiry) => {
     const service = new FakeService()
-    await service.ask(credentialsOf('anna', 'x'), { ...allow, expiresAt: 1_800_000_001 })
+    await service.ask(credentialsOf('anna', 'x'), { ...allow, ...expiry })
     service.nowMs += 1000
     service.wallMs += 1000
     await service.ask(credentialsOf('anna', 'x'), { result: 'deny' })
@@ -249,10 +259,22 @@ test.for([
   [{ tennant: 'north' }, 'the answer has "tennant" instead of "tenant"'],
   [{ Groups: ['g'] }, 'the answer has "Groups" instead of "groups"'],
   [{ expires_at: 1 }, 'the answer has "expires_at" instead of "expiresAt"'],
-  [{ expiresAt: 1_799_999_999_000 }, 'expiresAt is in the past'],
+  [{ expiresAt: 1_799_999_999_000 }, 'expire_at or expiresAt is in the past'],
+  [{ expire_at: 1_799_999_999 }, 'expire_at or expiresAt is in the past'],
+  [{ expire_at: '1800000060' }, 'expire_at is not a time in seconds'],
+  [{ acl: 'all' }, 'acl is neither a list of rules nor an object'],
 ] as const)('an answer with %j denies the log-in', async ([fields, why]) => {
   const answer = await new FakeService().ask(credentialsOf('anna', 'p'), { result: 'allow', ...fields })
   expect(answer).toEqual({ denied: `http: ${why}` })
+})
+
+test('an answer for EMQX restricts the client, also from the cache', async () => {
+  const service = new FakeService()
+  const answer = { result: 'allow', acl: { pub: ['a'] }, expire_at: 1_800_000_060 }
+  const identity = { expiresAt: 1_800_000_060, restriction: { rules: [{ topics: ['a'] }] } }
+  expect(await service.ask(credentialsOf('anna', 'p'), answer)).toMatchObject({ identity })
+  expect(await service.ask(credentialsOf('anna', 'p'))).toMatchObject({ identity })
+  expect(service.warnings).toEqual([])
 })
 
 test('other unknown fields are logged once', async () => {

@@ -2,6 +2,7 @@ import { isTenantName, tenantNameRule } from '../../../base/message/tenant-name.
 import { attempt } from '../../../base/util/attempt.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
 import { type Identity, isName, type CredentialSource } from '../identity.ts'
+import { restrictionOf } from './emqx-acl.ts'
 import { type Action, actions, checkTopic, type Rule } from '../rules/rules.ts'
 
 // Identities from the claims of a token or the answer of an HTTP hook. Any invalid field refuses the log-in: ignoring
@@ -14,6 +15,9 @@ export interface ClaimedIdentity {
   readonly groups?: unknown
   readonly permissions?: unknown
   readonly expiresAt?: unknown
+  /** The fields of EMQX. Many services write null for a field that they do not use. */
+  readonly acl?: unknown
+  readonly expire_at?: unknown
 }
 
 const maxGroups = 100
@@ -24,16 +28,24 @@ const minExpiryMs = 1e12
 /** @param place names the source of the rules in explanations. @returns a description of the first error, as text */
 export function identityOf(claimed: ClaimedIdentity, source: CredentialSource, place: string): Identity | string {
   const { user, tenant, groups, permissions, expiresAt } = claimed
+  const [acl, expireAt] = [claimed.acl ?? undefined, claimed.expire_at ?? undefined]
   if (!isName(user)) return 'the user name is invalid'
   if (tenant !== undefined && !isTenantName(tenant)) return `the tenant name is invalid: ${tenantNameRule}`
   if (Array.isArray(groups) && groups.length > maxGroups) return `there are more than ${maxGroups} groups`
   if (groups !== undefined && !isList(groups, maxGroups, isName)) return 'the groups are not a list of names'
-  if (expiresAt !== undefined && !(typeof expiresAt === 'number' && Number.isFinite(expiresAt)))
-    return 'the expiry is not a time in seconds'
+  if (expiresAt !== undefined && !isTime(expiresAt)) return 'the expiry is not a time in seconds'
+  if (expireAt !== undefined && !isTime(expireAt)) return 'expire_at is not a time in seconds'
   const rules = permissions === undefined ? undefined : rulesOf(permissions, place)
   if (typeof rules === 'string') return rules
-  const seconds = expiresAt !== undefined && expiresAt >= minExpiryMs ? Math.floor(expiresAt / 1000) : expiresAt
-  return { user, source, ...definedOnly({ tenant, groups, expiresAt: seconds, permissions: rules }) }
+  const restriction = acl === undefined ? undefined : restrictionOf(acl, place)
+  if (typeof restriction === 'string') return restriction
+  const ends = [expiresAt, expireAt].filter(isTime).map((end) => (end >= minExpiryMs ? Math.floor(end / 1000) : end))
+  const seconds = ends.length === 0 ? undefined : Math.min(...ends)
+  return { user, source, ...definedOnly({ tenant, groups, expiresAt: seconds, permissions: rules, restriction }) }
+}
+
+function isTime(value: unknown): value is number {
+  return typeof value === 'number' && Number.isFinite(value)
 }
 
 /** Parses `[{ effect: 'allow', actions: ['publish'], topics: ['a/%c/#'] }]`. The rules apply to this user only. */

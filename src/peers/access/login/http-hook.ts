@@ -21,6 +21,8 @@ interface HookHost {
 }
 
 const restrictions = ['tenant', 'groups', 'permissions', 'expiresAt']
+/** Not checked for misspellings: `acr`, for example, is a field of its own. */
+const otherFields = ['user', 'acl', 'expire_at']
 const maxReportedFields = 20
 
 interface CachedLogIn {
@@ -32,7 +34,7 @@ interface CachedLogIn {
  * Authenticates clients by an HTTP service of the operator:
  *
  * { clientId, user, password, remote, protocol, certificate } ─▶ { result: allow | deny | ignore, user?, tenant?,
- * groups?, permissions?, expiresAt? }
+ * groups?, permissions?, expiresAt?, acl?, expire_at? }
  *
  * Any other answer denies the log-in, including redirections and late answers. If the service does not answer, is
  * overloaded or has an internal error, this does not count as a failed attempt.
@@ -104,7 +106,7 @@ export class HttpHook implements Authenticator {
 
   #accept({ idIsOurs }: Credentials, key: string, identity: Identity): AuthenticationResult {
     const leftMs = identity.expiresAt === undefined ? Infinity : identity.expiresAt * 1000 - this.#host.clock.wall()
-    if (leftMs <= 0) return { denied: 'http: expiresAt is in the past' }
+    if (leftMs <= 0) return { denied: 'http: expire_at or expiresAt is in the past' }
     const { cacheSeconds, cacheEntries } = this.#settings
     // A client id that the broker has generated will not be used again, so caching it would waste an entry.
     if (cacheSeconds === 0 || cacheEntries === 0 || idIsOurs) return { identity }
@@ -150,7 +152,7 @@ function answerOf(
   if (result === 'deny') return { denied: 'http: denied' }
   if (result !== 'allow') return { denied: 'http: the answer has no result: allow, deny or ignore' }
   for (const key of Object.keys(claimed)) {
-    if (key === 'user' || restrictions.includes(key)) continue
+    if (otherFields.includes(key) || restrictions.includes(key)) continue
     const field = key.slice(0, 64)
     // Services may send fields for other readers, so only a misspelt restriction denies.
     const meant = restrictions.find((name) => editDistance(field.toLowerCase(), name.toLowerCase()) <= 1)

@@ -3,6 +3,7 @@ import type { JWK, JWTPayload } from 'jose'
 import type { Log } from '../../../base/host.ts'
 import { lazyModule } from '../../../base/platform/process/descriptors.ts'
 import { type ClaimedIdentity, identityOf } from './claims.ts'
+import { resemblesEmqxAcl, restrictionOf } from './emqx-acl.ts'
 import type { AuthenticationResult, Authenticator, Credentials } from '../identity.ts'
 import type { JwtKey } from './jwt-keys.ts'
 import type { JwksSource, RemoteKeys } from './remote-keys.ts'
@@ -38,6 +39,8 @@ type Imported = Awaited<ReturnType<Jose['importJWK']>>
 
 const maxTokenBytes = 16_384
 const noKey = 'token: no configured key matches it'
+const otherAcl =
+  'token: the claim "acl" is not in the form of EMQX, and may be a restriction; rename it, or name it in auth.jwt.claims if it has groups or permissions'
 const effectsOfAbsence = [
   ['tenant', 'the client shares its topics with all users without a tenant'],
   ['groups', 'no rule for a group applies to the client, not even one that denies'],
@@ -147,12 +150,19 @@ export class JwtAuthenticator implements Authenticator {
   #identity(payload: JWTPayload, signedWith: JwtKey): AuthenticationResult {
     const { user, tenant, groups, permissions, required } = this.#settings.claims
     const claim = (name: string | undefined): unknown => (name === undefined ? undefined : claimIn(payload, name))
+    // A claim that the configuration names has the meaning that it has there.
+    const isAclNamed = [user, tenant, groups, permissions].some((name) => name?.split('.')[0] === 'acl')
+    const isForEmqx = resemblesEmqxAcl(payload['acl'])
+    const acl = isAclNamed && !isForEmqx ? undefined : (payload['acl'] ?? undefined)
+    if (acl !== undefined && !isForEmqx && typeof restrictionOf(acl, 'token') === 'string') return { denied: otherAcl }
     const claimed = {
       user: claim(user),
       tenant: claim(tenant),
       groups: claim(groups),
       permissions: claim(permissions),
       expiresAt: payload.exp,
+      acl,
+      expire_at: payload['expire_at'],
     }
     const absent = required?.find((key) => claimed[key] === undefined)
     if (absent) return { denied: `token: the claim "${this.#settings.claims[absent]}" is missing` }
@@ -160,7 +170,9 @@ export class JwtAuthenticator implements Authenticator {
     if (typeof identity === 'string') return { denied: `token: ${identity}` }
     // The library takes an expiry in milliseconds for a distant one.
     if ((identity.expiresAt! + this.#settings.leewaySeconds) * 1000 <= this.#now().getTime())
-      return { denied: 'token: it has expired' }
+      return {
+        denied: `token: ${identity.expiresAt === claimed.expire_at ? 'expire_at is in the past' : 'it has expired'}`,
+      }
     this.#reportAbsent(claimed)
     return { identity: { ...identity, signedWith } }
   }

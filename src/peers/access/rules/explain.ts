@@ -33,6 +33,15 @@ export interface Receiving {
  * @param topic a topic or filter, without `$share/group/`
  */
 export function explain(policies: readonly Policy[], subject: Subject, action: Action, topic: string): RuleExplanation {
+  const restriction = policies.find(({ unmatched }) => unmatched !== undefined)
+  if (restriction) {
+    const rule = deciding(restriction, subject, Act[action], new RequestedTopic(topic))
+    if (rule ? !rule.allows : (restriction.unmatched! & Act[action]) === 0)
+      return { action, allowed: false, rule, why: rule ? `denied by ${statementText(rule)}` : notInAcl }
+    const others = policies.filter((policy) => policy !== restriction)
+    if (others.length === 0) return { action, allowed: true, rule, why: 'the acl of its log-in does not deny it' }
+    return explain(others, subject, action, topic)
+  }
   if (policies.length === 0) return { action, allowed: true, rule: undefined, why: noRules }
   const matching = policies.flatMap((policy) => deciding(policy, subject, Act[action], new RequestedTopic(topic)) ?? [])
   const rule = matching.find(({ allows }) => !allows) ?? matching[0]
@@ -131,6 +140,7 @@ export function explainUnusable(policies: readonly Policy[], subject: Subject): 
 }
 
 const noRules = 'there are no rules, so everything is allowed'
+const notInAcl = 'the acl of its log-in does not allow it'
 const alwaysSubscribes = 'an acl_file allows every subscription, and keeps back the messages that may not be read'
 
 /** `godwit.yaml:12:5: deny receive on a/+/s for everybody` */

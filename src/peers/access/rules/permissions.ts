@@ -8,6 +8,7 @@ import { RequestedTopic } from './rule-tree.ts'
 import {
   Act,
   allowsEverySubscription,
+  compileRestriction,
   compileRules,
   everyAction,
   granted,
@@ -20,7 +21,9 @@ import { hasOriginal } from '../../../base/message/original-topic.ts'
 
 /** The parts of an identity that permissions depend on. */
 export interface Holder
-  extends Pick<Identity, 'user' | 'groups' | 'permissions'>, Partial<Pick<Identity, 'source' | 'listedIn'>> {
+  extends
+    Pick<Identity, 'user' | 'groups' | 'permissions' | 'restriction'>,
+    Partial<Pick<Identity, 'source' | 'listedIn'>> {
   /** Instead of `permissions`, for one stored message: the actions (bits of `Act`) that they allowed on its topics. */
   readonly granted?: number
 }
@@ -32,7 +35,7 @@ export interface PermissionEffects {
 
 /**
  * Permissions of all clients. An action is denied if any policy denies it. Otherwise it is allowed if a policy allows
- * it, or if there are no policies.
+ * it, or if there are no policies. The `Restriction` of a client must allow the action as well.
  *
  *   for(identity, client id) ─▶ ClientPermissions.may(actions, topic)
  *                                    └▶ `Decisions`: the cached result, or else that of the rules
@@ -71,8 +74,8 @@ export class Permissions {
 
   /** As `for`, but undefined when the client has no restrictions. */
   limiting(identity: Holder | undefined, clientId: string, sharesId = false): ClientPermissions | undefined {
-    if (this.#policies.length === 0 && identity?.permissions === undefined && identity?.granted === undefined)
-      return undefined
+    const hasOwn = (identity?.permissions ?? identity?.restriction ?? identity?.granted) !== undefined
+    if (this.#policies.length === 0 && !hasOwn) return undefined
     return this.for(identity, clientId, sharesId)
   }
 
@@ -90,6 +93,7 @@ export class Permissions {
       subject,
       sharesId ? { ...subject, clientId: '' } : undefined,
       own,
+      identity?.restriction && compileRestriction(identity.restriction),
       hasExternalRules,
     )
   }
@@ -120,7 +124,9 @@ export class ClientPermissions {
   /** If it is set, the rules must allow an action for both subjects. */
   readonly #withoutId: Subject | undefined
   readonly #own: readonly Policy[]
+  readonly #restriction: Policy | undefined
   readonly #decisions: Decisions
+  /** Without the restriction. */
   #policies: readonly Policy[] = []
   #generation = 0
   #number = 0
@@ -131,6 +137,7 @@ export class ClientPermissions {
     subject: Subject,
     withoutId: Subject | undefined,
     own: readonly Policy[],
+    restriction: Policy | undefined,
     /** Its groups and rules come from a token, an HTTP hook or a database, not from a file. */
     readonly hasExternalRules: boolean,
   ) {
@@ -138,13 +145,15 @@ export class ClientPermissions {
     this.#subject = subject
     this.#withoutId = withoutId
     this.#own = own
+    this.#restriction = restriction
     this.#decisions = all.decisions
   }
 
   /** For explanations. */
   get basis(): { readonly policies: readonly Policy[]; readonly subject: Subject } {
     if (this.#generation !== this.#all.generation) this.#renew()
-    return { policies: this.#policies, subject: this.#subject }
+    const policies = this.#restriction ? [...this.#policies, this.#restriction] : this.#policies
+    return { policies, subject: this.#subject }
   }
 
   /** Whether all of these actions (bits of `Act`) are allowed on a topic. */
@@ -168,7 +177,7 @@ export class ClientPermissions {
    */
   mayFilter(filter: TopicFilter, shared: boolean): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
-    if (this.#policies.length === 0) return true
+    if (this.#isUnlimited) return true
     const wanted = Act.subscribe | (shared ? Act.shared : 0)
     return (this.#granted(new RequestedTopic(clientFilter(filter))) & wanted) === wanted
   }
@@ -185,15 +194,15 @@ export class ClientPermissions {
    */
   mayConsume(filter: string, group: string | undefined): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
-    if (this.#policies.length === 0) return true
+    if (this.#isUnlimited) return true
     const requested = new RequestedTopic(filter)
     const wanted = Act.subscribe | (group === undefined ? 0 : Act.shared)
-    let verdicts = 0
+    let verdicts = this.#policies.length === 0 ? everyAction : 0
     for (const policy of this.#policies)
       verdicts |= allowsEverySubscription(policy)
         ? this.#verdictByReading(policy, filter, group)
         : this.#verdict(policy, requested)
-    return (granted(verdicts) & wanted) === wanted
+    return (granted(this.#restricted(verdicts, requested)) & wanted) === wanted
   }
 
   /** The actions that the rules of its token or HTTP hook allow on a topic; undefined: it has none. */
@@ -205,14 +214,18 @@ export class ClientPermissions {
   /** Whether all messages that match the filter are allowed. If so, they need no checks until the next reload. */
   receivesAll(filter: TopicFilter): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
-    if (this.#policies.length === 0) return true
+    if (this.#isUnlimited) return true
     if (hasOriginal(clientFilter(filter))) return false
     return this.#allowsAll(Act.receive, new RequestedTopic(clientFilter(filter)))
   }
 
   publishesAll(filter: string): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
-    return this.#policies.length === 0 || this.#allowsAll(Act.publish, new RequestedTopic(filter))
+    return this.#isUnlimited || this.#allowsAll(Act.publish, new RequestedTopic(filter))
+  }
+
+  get #isUnlimited(): boolean {
+    return this.#policies.length === 0 && this.#restriction === undefined
   }
 
   #allowsAll(action: number, requested: RequestedTopic): boolean {
@@ -223,9 +236,15 @@ export class ClientPermissions {
   }
 
   #allowsAllAs(subject: Subject, action: number, requested: RequestedTopic): boolean {
+    const restriction = this.#restriction
+    if (restriction && !this.#allAllowedBy([restriction], subject, action, requested)) return false
+    return this.#policies.length === 0 || this.#allAllowedBy(this.#policies, subject, action, requested)
+  }
+
+  #allAllowedBy(policies: readonly Policy[], subject: Subject, action: number, requested: RequestedTopic): boolean {
     const decides = (allows: boolean) => (one: Statement) => one.allows === allows && (one.actions & action) !== 0
-    let allowed = false
-    for (const stage of this.#policies.flatMap(({ stages }) => stages)) {
+    let allowed = policies.some(({ unmatched = 0 }) => (unmatched & action) !== 0)
+    for (const stage of policies.flatMap(({ stages }) => stages)) {
       const allowing = stage.covering(requested, subject).filter(decides(true))
       const isOverridden = (denial: Statement) => allowing.some(({ priority = 0 }) => priority > (denial.priority ?? 0))
       if (!stage.overlapping(requested, subject).filter(decides(false)).every(isOverridden)) return false
@@ -235,7 +254,7 @@ export class ClientPermissions {
   }
 
   #decide(topic: Topic): number {
-    let bits = this.#policies.length === 0 ? everyAction : this.#granted(this.#all.requested(topic))
+    let bits = this.#isUnlimited ? everyAction : this.#granted(this.#all.requested(topic))
     if ((bits & Act.receive) !== 0 && !this.#receivesOriginal(topic.shown)) bits &= ~Act.receive
     this.#decisions.keep(this.#number, topic, bits)
     return bits
@@ -243,7 +262,7 @@ export class ClientPermissions {
 
   /** A dead letter has the payload of the lost message, so it needs the permission for that message too. */
   #receivesOriginal(topic: string): boolean {
-    if (this.#policies.length === 0 || !hasOriginal(topic)) return true
+    if (this.#isUnlimited || !hasOriginal(topic)) return true
     const original = originalOf(topic)
     if (original === '#') return this.receivesAll(original as TopicFilter)
     return (this.#granted(new RequestedTopic(original)) & Act.receive) !== 0 && this.#receivesOriginal(original)
@@ -263,9 +282,16 @@ export class ClientPermissions {
   }
 
   #verdicts(requested: RequestedTopic): number {
-    let verdicts = 0
+    let verdicts = this.#policies.length === 0 ? everyAction : 0
     for (const policy of this.#policies) verdicts |= this.#verdict(policy, requested)
-    return verdicts
+    return this.#restricted(verdicts, requested)
+  }
+
+  /** Adds the denials of the restriction, and removes the actions that it does not allow. */
+  #restricted(verdicts: number, requested: RequestedTopic): number {
+    if (this.#restriction === undefined) return verdicts
+    const own = this.#verdict(this.#restriction, requested)
+    return (verdicts & (own | this.#restriction.unmatched!)) | ((verdicts | own) & ~everyAction)
   }
 
   #verdict(policy: Policy, requested: RequestedTopic): number {

@@ -69,6 +69,15 @@ export interface Policy {
   readonly stages: readonly Stage[]
   /** Actions that are allowed for all topics. */
   readonly always: number
+  /** Only for the policy of a `Restriction`. */
+  readonly unmatched?: number
+}
+
+/** Rules that only take rights away: an action must be allowed by them, and also without them. */
+export interface Restriction {
+  readonly rules: readonly Rule[]
+  /** The actions (bits of `Act`) that stay possible where no rule matches. */
+  readonly unmatched: number
 }
 
 /** An `acl_file` has no rules for subscriptions: it only says which topics a client may read. */
@@ -187,6 +196,10 @@ function addByName(tree: RuleTree<Statement>, names: readonly string[], byName: 
 
 export function compileRules(rules: readonly Rule[]): Policy {
   return { stages: [finish(RuleStage.of(rules.map(statementOf)))], always: 0 }
+}
+
+export function compileRestriction({ rules, unmatched }: Restriction): Policy {
+  return { ...compileRules(rules), unmatched }
 }
 
 /** Returns the allowed actions in bits 0 to 7 and the denied ones from bit 8 on. `granted` combines them. */
