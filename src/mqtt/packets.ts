@@ -37,12 +37,14 @@ export interface WillPacket {
   readonly left?: WillSource | undefined
 }
 
-/** The connection that has left a will. Bans are compared with `remote` and `atMs`. */
+/** The connection that has left a will. Bans are compared with `remote`, `fingerprint` and `atMs`. */
 export interface WillSource {
   readonly remote: string
   readonly atMs: number
   /** Undefined: the will was stored before format 11. */
   readonly facts?: PublisherFacts | undefined
+  /** Of its certificate. It is stored only together with `facts`. */
+  readonly fingerprint?: string | undefined
 }
 
 export interface ConnectPacket {

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { networkOf } from '../../peers/connections/address.ts'
-import { fieldWithStar, maxBannedName } from '../../peers/access/bans/bans.ts'
+import { fieldWithStar, maxBannedName, parseFingerprint } from '../../peers/access/bans/bans.ts'
 import { isTenantName, tenantNameRule } from '../../base/message/tenant-name.ts'
 import { int, parsedText, requestedTime, wholeNumber } from './fields.ts'
 import { listOf, pageQuery, pageSchema } from './pages.ts'
@@ -26,12 +26,16 @@ const target = {
     .refine((text) => text === '' || isTenantName(text), `must be ${tenantNameRule}`)
     .optional()
     .describe('Only clients of this tenant. Empty: those without a tenant. Default: all.'),
+  fingerprint: parsedText('must be the SHA-256 fingerprint of a certificate', parseFingerprint)
+    .optional()
+    .describe('SHA-256 fingerprint of a certificate, with or without colons, or as the line that OpenSSL prints.'),
 }
 const text = z.string().optional()
 const shownTarget = { client: text, user: text, address: text, tenant: text }
 
 const ban = z.object({
   ...shownTarget,
+  fingerprint: text.describe('SHA-256 of a certificate: 64 hexadecimal digits in lower case.'),
   reason: z.string(),
   createdAt: z.string(),
   expiresAt: text.describe('Absent: never.'),
@@ -54,7 +58,9 @@ export const banContract = contractOf(paths.bans, () => ({
   list: {
     scope: 'read',
     summary: 'Bans that have not expired, the newest first',
-    query: pageQuery.extend({ search: z.string().default('').describe('Part of a name, an address or the reason.') }),
+    query: pageQuery.extend({
+      search: z.string().default('').describe('Part of a name, an address, a fingerprint or the reason.'),
+    }),
     answer: pageSchema(ban),
   },
   add: {

@@ -35,6 +35,7 @@ const summary = z.object({
   user: z.string().optional(),
   tenant: z.string().optional(),
   address: z.string().optional().describe('Address and port of a connected client.'),
+  fingerprint: z.string().optional().describe('SHA-256 fingerprint of the verified certificate of a connected client.'),
   subscriptions: counted,
   queued: counted.describe('Messages that were not sent yet.'),
   inflight: counted.describe('Messages that were sent and not acknowledged.'),

@@ -5,9 +5,11 @@ import {
   type BanTarget,
   banTargetText,
   isActiveBan,
+  parseFingerprint,
 } from '../../peers/access/bans/bans.ts'
 import { banContract, type BanItem } from '../api/bans.ts'
 import type { Broker } from '../../broker/broker.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { whyFull } from '../../store/port.ts'
@@ -29,9 +31,12 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
   return bind(banContract, {
     list: async ({ query }) => {
       const [wallMs, search] = [clock.wall(), query.search.toLowerCase()]
+      const digits = attempt(() => parseFingerprint(search)) ?? search.replaceAll(':', '')
       const isWanted = (ban: Ban): boolean =>
         isActiveBan(ban, wallMs) &&
-        (search === '' || `${banTargetText(ban)} ${ban.reason}`.toLowerCase().includes(search))
+        (search === '' ||
+          `${banTargetText(ban)} ${ban.reason}`.toLowerCase().includes(search) ||
+          (digits !== '' && ban.fingerprint?.includes(digits) === true))
       const order = { value: (ban: Ban) => ban.createdMs, id: idOf, descending: true, where: isWanted }
       const page = await inSlices(pageSteps(index.byKey.values(), query, order, itemOf), clock)
       const { items, ...rest } = mergePages([page], query.limit)
@@ -43,6 +48,7 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
       const expiresMs = expiresAt === undefined ? seconds && createdMs + seconds * 1000 : Date.parse(expiresAt)
       const ban = { ...target, reason, createdMs, expiresMs }
       if (!isActiveBan(ban, createdMs)) throw malformed('expiresAt: must be in the future')
+      if (target.fingerprint !== undefined) refuseOlderNodes(bans.nodesWithoutFingerprints)
       if (store.full) throw new AdminProblem(409, 'full', whyFull(store))
       if (index.byKey.size - index.automatic >= maxBans && !index.byKey.has(key))
         throw new AdminProblem(409, 'too-many-bans', `there are ${maxBans} bans: remove some, or use ranges`)
@@ -86,16 +92,24 @@ export function banRoutes({ bans, parts }: Broker, node: string): readonly Route
 
 /** @throws AdminProblem for a target that names nobody */
 function keyOf(target: BanTarget): string {
-  if (!target.client && !target.user && !target.address) throw malformed('give client, user or address')
+  if (!target.client && !target.user && !target.address && !target.fingerprint)
+    throw malformed('give client, user, address or fingerprint')
   return banKey(target)
+}
+
+/** @throws AdminProblem */
+function refuseOlderNodes(nodes: readonly string[]): void {
+  if (nodes.length === 0) return
+  const why = `no ban was added, because these nodes are not known to have a release that can ban a fingerprint: ${nodes.join(', ')}`
+  throw new AdminProblem(409, 'older-nodes', `${why}. Upgrade and start them, or ban the user meanwhile`)
 }
 
 function idOf(target: BanTarget): string {
   return shortKey(banKey(target))
 }
 
-function itemOf({ client, user, address, tenant, reason, createdMs, expiresMs, automatic }: Ban): BanItem {
+function itemOf({ client, user, address, tenant, fingerprint, reason, createdMs, expiresMs, automatic }: Ban): BanItem {
   const expiresAt = expiresMs === undefined ? undefined : timeText(expiresMs)
-  const optional = definedOnly({ client, user, address, tenant, expiresAt })
+  const optional = definedOnly({ client, user, address, tenant, fingerprint, expiresAt })
   return { ...optional, reason, createdAt: timeText(createdMs), automatic: automatic === true }
 }

@@ -12,6 +12,7 @@ import type {
   SubscriptionOptions,
 } from '../api/sessions.ts'
 import { TransientSession } from '../../broker/connect/transient-session.ts'
+import { certificateOf } from '../../peers/connections/certificate-facts.ts'
 import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
 import { neverExpires } from '../../mqtt/session-expiry.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
@@ -269,6 +270,7 @@ export class SessionAdmin {
       user: username,
       tenant: tenant?.name,
       address: connection?.remote,
+      fingerprint: connection && certificateOf(connection.transport)?.fingerprint,
       subscriptions: subscriptionCount(session),
       queued: waiting,
       inflight: inflightCount(session),

@@ -57,6 +57,8 @@ interface RoutingFacts {
   readonly hasDeaths: boolean
   /** It is newer than the commands for devices whose id has at most this time. 0: none was open on its topic. */
   readonly commandMs: number
+  /** Only in the record of a will: the fingerprint of the certificate of the connection that has left it. */
+  readonly fingerprint: string | undefined
 }
 
 /** When and where a message has first reached an output. */
@@ -106,6 +108,7 @@ const notRouted: RoutingFacts = {
   earlierTopics: [],
   hasDeaths: false,
   commandMs: 0,
+  fingerprint: undefined,
 }
 
 /** The origin of a message about which nothing is known. Its values are the defaults, which are not stored. */

@@ -1,12 +1,15 @@
 import { hostOf, networkOf } from '../../peers/connections/address.ts'
 import {
   type Ban,
+  banIn,
   BanIndex,
   banKey,
   type BanTarget,
   banTargetText,
   isActiveBan,
   maxBannedName,
+  storedBan,
+  type StoredBan,
 } from '../../peers/access/bans/bans.ts'
 import type { Chain } from '../../peers/access/login/chain.ts'
 import { setLatest } from '../../peers/access/login/counts.ts'
@@ -16,13 +19,25 @@ import { ClosedByBroker, type CloseOptions } from '../../mqtt/closed-by-broker.t
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { checkClient, type Peer } from '../../peers/connections/peer.ts'
+import { certificateOf } from '../../peers/connections/certificate-facts.ts'
+import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import { remedies } from '../../base/message/remedies.ts'
 
 type BanParts = Pick<
   BrokerServices,
-  'host' | 'clock' | 'store' | 'hooks' | 'collections' | 'watchdogs' | 'identities' | 'audit' | 'ledger' | 'pastBans'
+  | 'host'
+  | 'clock'
+  | 'store'
+  | 'hooks'
+  | 'collections'
+  | 'watchdogs'
+  | 'identities'
+  | 'audit'
+  | 'ledger'
+  | 'pastBans'
+  | 'cluster'
 > & { readonly access: { readonly logIns?: { readonly chain: Partial<Pick<Chain, 'sameUsers'>> } | undefined } }
 
 /** Clients cause these, so they have a limit of their own. */
@@ -39,7 +54,7 @@ const cleanUpMs = 60_000
 export class ClientBans {
   readonly index = new BanIndex()
   readonly loops = new ReconnectLoops()
-  readonly stored: Collection<Ban>
+  readonly stored: Collection<StoredBan>
   /** Since the start. */
   readonly counts = { refused: 0, disconnected: 0, automatic: 0 }
   /** Called before a banned client is disconnected. */
@@ -47,6 +62,8 @@ export class ClientBans {
   /** Bans whose withdrawal has not ended. They apply until then, even if they expire or are removed. */
   #withdrawing = new BanIndex()
   readonly #parts: BanParts
+  /** Has no frames. It tells which nodes know the bans of certificates. */
+  readonly #channel: Channel
   readonly #log: LogThrottle
   /** The latest refused clients by client id, for `why`. */
   readonly #refusals = new Map<string, BanTarget>()
@@ -61,9 +78,11 @@ export class ClientBans {
     this.#beforeDisconnect = beforeDisconnect
     this.#parts = parts
     this.#log = new LogThrottle(parts.clock)
-    this.stored = parts.collections.of<Ban>('bans')
-    for (const [key, ban] of this.stored.entries()) this.index.set(key, ban)
-    this.stored.onChange((key, ban, before) => {
+    this.#channel = parts.cluster.channel(ChannelKind.certificateBans, { frame() {} })
+    this.stored = parts.collections.of('bans')
+    for (const [key, ban] of this.stored.entries()) this.index.set(key, banIn(ban))
+    this.stored.onChange((key, stored, storedBefore) => {
+      const [ban, before] = [stored && banIn(stored), storedBefore && banIn(storedBefore)]
       this.index.set(key, ban)
       // A ban from before format 7 is not recorded yet.
       for (const one of [before, ban]) if (one) parts.pastBans.note(one)
@@ -72,7 +91,7 @@ export class ClientBans {
         this.#withdrawing.set(key, { ...ban, expiresMs: undefined })
       this.#sweepFor(ban)
     })
-    parts.pastBans.stored.onChange((_key, ban) => ban && this.#sweepFor(ban))
+    parts.pastBans.stored.onChange((_key, ban) => ban && this.#sweepFor(banIn(ban)))
   }
 
   get isEmpty(): boolean {
@@ -83,11 +102,16 @@ export class ClientBans {
     return this.isEmpty && this.#parts.pastBans.isEmpty
   }
 
+  /** The nodes, reachable or not, that are not known to apply the ban of a fingerprint. A node of 0.7.0 does not. */
+  get nodesWithoutFingerprints(): string[] {
+    return this.#channel.members().flatMap(({ node, hasFeature }) => (hasFeature ? [] : [node]))
+  }
+
   /** Adds the ban of an operator. */
   add(ban: Ban): void {
     // First, so that the other nodes need not record it themselves.
     this.#parts.pastBans.begin(ban)
-    this.stored.set(banKey(ban), ban)
+    this.stored.set(banKey(ban), storedBan(ban))
   }
 
   /** All that the clients of the bans so far have left is withdrawn. */
@@ -112,12 +136,12 @@ export class ClientBans {
     if (this.isEmpty) return false
     const user = spelling ?? (client.username || undefined)
     const id = client.listener.userNameAsClientId ? user : client.clientId
-    return this.#refuses(client, { client: id, user, address: hostOf(client.remote), tenant })
+    return this.#refuses(client, { ...this.#factsOf(client), client: id, user, tenant })
   }
 
   /** After the log-in, which gives the real user and tenant. */
   refuses(client: Peer): boolean {
-    if (!this.isEmpty && this.#refuses(client, factsOf(client))) return true
+    if (!this.isEmpty && this.#refuses(client, this.#factsOf(client))) return true
     this.#refusals.delete(client.clientId)
     return false
   }
@@ -156,7 +180,7 @@ export class ClientBans {
     const { clientId, username = '', remote } = client
     if (clientId.length > maxBannedName || username.length > maxBannedName) return
     const isVerified = identities.get(client) !== undefined || (hooks.authenticate !== undefined && username !== '')
-    const facts = factsOf(client)
+    const facts = namesOf(client)
     const target = isVerified ? { ...facts, address: undefined } : facts
     // Anybody can take over the session of a client that has not logged in, and so make it connect again.
     const isOwn = !(error instanceof ClosedByBroker) || (isVerified && error.reason === Reason.sessionTakenOver)
@@ -176,6 +200,10 @@ export class ClientBans {
       this.stored.forget(key)
       if (--left === 0) return void (this.#cleanUpDueMs = nowMs)
     }
+  }
+
+  #factsOf(client: Peer): BanTarget {
+    return { ...namesOf(client), fingerprint: certificateOf(client.transport)?.fingerprint }
   }
 
   #refuses(client: Peer, facts: BanTarget): boolean {
@@ -253,7 +281,7 @@ export class ClientBans {
     if (others.length === 0) return
     const disconnect = (users: readonly string[]): void => {
       for (const user of users)
-        if (client.state !== 'closed') this.#disconnectIfBanned(client, { ...factsOf(client), user })
+        if (client.state !== 'closed') this.#disconnectIfBanned(client, { ...this.#factsOf(client), user })
     }
     void this.#parts.access.logIns?.chain.sameUsers?.('sql', username, clientId, others).then(
       (same) => {
@@ -265,7 +293,7 @@ export class ClientBans {
     )
   }
 
-  #disconnectIfBanned(client: Peer, facts = factsOf(client)): void {
+  #disconnectIfBanned(client: Peer, facts = this.#factsOf(client)): void {
     const { clock, pastBans } = this.#parts
     const active = this.index.find(facts, clock.wall())
     // A client whose will is withdrawn by an ended ban must connect again. Otherwise it would rely on a will that it does not have.
@@ -287,7 +315,7 @@ function reportedBan(what: string, ban: Ban, hasEnded: boolean): CloseOptions {
   return { detail: `${what}: ${banTargetText(ban)}${why}`, remedy: remedies.banned, isTemporary }
 }
 
-function factsOf(client: Peer): BanTarget {
+function namesOf(client: Peer): BanTarget {
   const { clientId, username = '', topicPrefix } = client
   return { client: clientId, user: username, address: hostOf(client.remote), tenant: topicPrefix?.tenant ?? '' }
 }

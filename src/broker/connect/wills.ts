@@ -6,6 +6,7 @@ import type { Session } from '../../sessions/session.ts'
 import type { Address } from '../publish/admission/address.ts'
 import { publishActions, publishDenial } from '../publish/admission/permission-checks.ts'
 import type { MessagePublisher } from '../publish/admission/publishers.ts'
+import { certificateOf } from '../../peers/connections/certificate-facts.ts'
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import type { PublishSteps } from '../publish/publish-port.ts'
 import type { Topic } from '../../base/message/topic.ts'
@@ -85,8 +86,10 @@ export class Wills {
   accepted({ clientId: client }: Session, peer: Client, will: WillPacket): WillPacket {
     const { pastBans, publisherOrigins } = this.#parts
     const { username, remote } = peer
-    const atMs = pastBans.leftMs({ client, username, remote })
-    return { ...will, left: { remote, atMs, facts: publisherOrigins.factsToStore(client, peer) } }
+    const fingerprint = certificateOf(peer.transport)?.fingerprint
+    const atMs = pastBans.leftMs({ client, username, remote, fingerprint })
+    const left = { remote, atMs, facts: publisherOrigins.factsToStore(client, peer) }
+    return { ...will, left: fingerprint === undefined ? left : { ...left, fingerprint } }
   }
 
   /** The client of the session has disconnected without a normal DISCONNECT, and the delay of its will is over. */
@@ -164,7 +167,8 @@ export class Wills {
     // Of a will from before format 7, at most the end of its connection is known.
     const endedMs = endDueMs - expirySeconds * 1000 + clock.wall() - clock.now()
     const leftMs = left?.atMs ?? (Number.isFinite(endedMs) ? endedMs : clock.wall())
-    return { facts: left?.facts, client, username, account, remote: '', willRemote: left?.remote, leftMs }
+    const { facts, remote: willRemote, fingerprint } = left ?? {}
+    return { facts, client, username, account, remote: '', willRemote, fingerprint, leftMs }
   }
 
   #refuse({ clientId: client, username, tenant }: Session, message: Message, why: MqttError): void {

@@ -16,6 +16,7 @@ const banColumns: readonly Column<BanItem>[] = [
   ...(['client', 'user', 'address', 'tenant'] as const),
   { head: 'EXPIRES', plain: ({ expiresAt = 'never' }) => expiresAt },
   'reason',
+  'fingerprint',
 ]
 
 const loopColumns: readonly Column<LoopItem>[] = [
@@ -33,10 +34,13 @@ type TargetFlags = AdminFlags & BanTarget
 
 /** `godwit bans`: keeps clients out, and shows those that reconnect in a loop. */
 export function bansCommand(io: Io): Command {
-  return commandGroup('bans', 'ban clients, users and addresses, and list clients that reconnect in a loop')
+  return commandGroup(
+    'bans',
+    'ban clients, users, addresses and certificates, and list clients that reconnect in a loop',
+  )
     .addCommand(
       listFlags(adminCommand('ls', 'list bans, the newest first'))
-        .option('--search <text>', 'only bans with this text in a name, the address or the reason')
+        .option('--search <text>', 'only bans with this text in a name, the address, the fingerprint or the reason')
         .action((flags: ListFlags & { readonly search?: string }) =>
           showList(api.bans.list, { search: flags.search }, banColumns, flags, io),
         ),
@@ -92,10 +96,12 @@ function targetFlags(command: Command): Command {
     .option('--client <id>', 'client id')
     .option('--user <name>', 'user name')
     .option('--address <range>', 'IP address, or a range such as 192.0.2.0/24 or 2001:db8::/32')
+    .option('--fingerprint <sha256>', 'SHA-256 fingerprint of a certificate, with or without colons')
     .option('--tenant <name>', 'only for clients of this tenant')
 }
 
-function targetOf({ client, user, address, tenant }: TargetFlags): BanTarget {
-  if (!client && !user && !address) throw usageError('give --client, --user or --address')
-  return { client, user, address, tenant }
+function targetOf({ client, user, address, tenant, fingerprint }: TargetFlags): BanTarget {
+  if (!client && !user && !address && !fingerprint)
+    throw usageError('give --client, --user, --address or --fingerprint')
+  return { client, user, address, tenant, fingerprint }
 }

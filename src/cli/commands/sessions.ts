@@ -135,6 +135,7 @@ function rowsOf(session: SessionDetails): readonly FieldRow[] {
     ['user', session.user],
     ['tenant', session.tenant],
     ['address', session.address],
+    ['fingerprint', session.fingerprint],
     ['protocol', connection && `MQTT ${connection.protocol} over ${connection.transport}`],
     ['keep alive', connection && (connection.keepAliveSeconds > 0 ? `${connection.keepAliveSeconds} s` : 'off')],
     ['clean start', connection && (connection.cleanStart ? 'yes' : 'no')],

@@ -39,6 +39,7 @@ export const ChannelKind = {
   clocks: 41,
   kafkaTransactions: 42,
   admissions: 47,
+  certificateBans: 48,
   // The announcements of these two are not stored.
   temporaryQueues: 45,
   temporaryBindings: 46,

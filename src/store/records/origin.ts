@@ -42,6 +42,7 @@ const fields: { readonly [Name in keyof Origin]: Field<NonNullable<Origin[Name]>
   isOfDelayedExchange: flag(24),
   isTransactionMarker: flag(25),
   commandMs: float(26),
+  fingerprint: text(27),
 }
 
 /** Formats before 10 have a text in place of the origin, and no text in UTF-8 contains this byte. */
@@ -64,14 +65,16 @@ export function readOrigin(reader: RecordReader, readOlder: (text: string, reade
   return lastOrigin
 }
 
-/** Writes the facts as an origin, so that they have the same tags. */
-export function writePublisherFacts(writer: RecordWriter, facts: PublisherFacts): void {
-  writeOrigin(writer, { ...noOrigin, ...facts })
+/** Writes the facts about the client of a will as an origin, so that they have the same tags. */
+export function writePublisherFacts(writer: RecordWriter, facts: PublisherFacts, fingerprint?: string): void {
+  writeOrigin(writer, { ...noOrigin, ...facts, fingerprint })
 }
 
 /** @throws CorruptRecordError */
-export function readPublisherFacts(reader: RecordReader): PublisherFacts {
-  return publisherFactsIn(readOrigin(reader, refuseText))
+export function readPublisherFacts(reader: RecordReader): { facts: PublisherFacts; fingerprint?: string } {
+  const origin = readOrigin(reader, refuseText)
+  const { fingerprint } = origin
+  return { facts: publisherFactsIn(origin), ...(fingerprint !== undefined && { fingerprint }) }
 }
 
 function refuseText(): never {

@@ -108,7 +108,7 @@ export function writeWill(writer: RecordWriter, will: WillPacket, left: WillSour
   if (!left) return
   writer.text(left.remote)
   writer.f64(left.atMs)
-  if (left.facts) writePublisherFacts(writer, left.facts)
+  if (left.facts) writePublisherFacts(writer, left.facts, left.fingerprint)
 }
 
 export function readWill(reader: RecordReader): WillPacket {
@@ -129,7 +129,7 @@ function readWillSource(reader: RecordReader, has: number): WillSource {
   return {
     remote: reader.text(),
     atMs: reader.f64(),
-    facts: has & WillHas.facts ? readPublisherFacts(reader) : undefined,
+    ...(has & WillHas.facts ? readPublisherFacts(reader) : { facts: undefined }),
   }
 }
 

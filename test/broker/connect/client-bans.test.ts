@@ -51,7 +51,7 @@ test('the commands ban a connected client without auth, and the log, metrics and
     { fields: { client: 'lamp' }, message: 'a banned client is refused: client lamp (floods)' },
   ])
   expect(cells((await run(['bans', 'ls', '--no-headers'])).out)).toEqual([
-    ['lamp', '', '', '', expect.stringMatching(/Z$/), 'floods'],
+    ['lamp', '', '', '', expect.stringMatching(/Z$/), 'floods', ''],
   ])
   expect((await run(['why', 'lamp', 'a'])).out).toMatch(
     /no: it cannot connect, because of the ban of client lamp until \S+ \(floods\)/,
@@ -120,7 +120,7 @@ test('takeovers of a client without a log-in are listed, and ban nobody', async 
 
 test('a request with a mistake names the field', async () => {
   const bans = bansOf(await startBroker())
-  await expect(bans.add({ tenant: 'north', user: '' })).rejects.toThrow('give client, user or address')
+  await expect(bans.add({ tenant: 'north', user: '' })).rejects.toThrow('give client, user, address or fingerprint')
   await expect(bans.add({ address: '10.0.0.0/40' })).rejects.toThrow('address: must be an IP address')
   await expect(bans.add({ client: 'a', expiresAt: '2020-01-01T00:00:00Z' })).rejects.toThrow(
     'expiresAt: must be in the future',

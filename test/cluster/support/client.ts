@@ -1,6 +1,6 @@
 import mqttPacket, { type IPublishPacket, type Packet, type Parser } from 'mqtt-packet'
 import type { Broker } from '../../../src/broker/broker.ts'
-import type { StreamEvents } from '../../../src/base/host.ts'
+import type { PeerCertificate, StreamEvents } from '../../../src/base/host.ts'
 
 /** A received message. */
 export interface ReceivedMessage {
@@ -31,6 +31,7 @@ export interface SessionOptions {
   readonly userProperties?: UserProperties
   /** `ADDRESS:PORT`. Default: the client id. */
   readonly remote?: string
+  readonly certificate?: PeerCertificate
   /** Of QoS 1. */
   readonly will?: {
     readonly topic: string
@@ -83,6 +84,7 @@ export class TestClient {
       receiveMaximum,
       userProperties,
       remote = id,
+      certificate,
       bridge = false,
     }: SessionOptions = {},
   ) {
@@ -92,6 +94,7 @@ export class TestClient {
     this.#parser.on('packet', (packet: Packet) => this.#packet(packet as Any))
     this.#stream = broker.accept({
       remote,
+      certificate,
       write: (bytes, written) => {
         const copy = Buffer.from(bytes)
         ways.later(() => {

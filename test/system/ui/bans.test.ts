@@ -28,8 +28,12 @@ test('bans a device that is connected to another node, and lists a reconnect loo
   await ui.follow('Show the bans')
   await ui.act(ui.main, 'Add ban', 'Banned address 192.0.2.0/24.', { 'Address or range': '192.0.2.9/24' })
   await ui.act(ui.main, 'Add ban', 'Banned client pump.', { 'Client id': 'pump ' })
+  const fingerprint = 'ab'.repeat(32)
+  const pasted = { 'Certificate fingerprint (SHA-256)': `sha256 Fingerprint=${Array(32).fill('AB').join(':')}` }
+  await ui.act(ui.main, 'Add ban', `Banned fingerprint ${fingerprint}.`, pasted)
   await shows(ui.card('Reconnect loops'), /fan-2 operator .* 4 Ban/)
   await ui.inspect('bans', 'floods the broker')
+  await ui.act(rows(ui.main, fingerprint), 'Remove', `Removed the ban of fingerprint ${fingerprint}.`)
   await ui.act(rows(ui.main, 'lamp-7'), 'Remove', 'Removed the ban of client lamp-7.')
   await expect.poll(() => visit(urls.c, 'lamp-7'), { timeout: 20_000 }).toBeUndefined()
 })

@@ -10,10 +10,10 @@ import { time, visible } from '../format.ts'
 import { useAnswer } from '../polling.ts'
 import { linkTo } from '../router.ts'
 
-type BanTarget = Partial<Record<'client' | 'user' | 'address' | 'tenant', string | undefined>>
+type BanTarget = Partial<Record<'client' | 'user' | 'address' | 'tenant' | 'fingerprint', string | undefined>>
 
-function targetText({ client, user, address, tenant }: BanTarget): string {
-  return Object.entries({ client, user, address, tenant })
+function targetText({ client, user, address, tenant, fingerprint }: BanTarget): string {
+  return Object.entries({ client, user, address, tenant, fingerprint })
     .flatMap(([field, value]) => (value === undefined ? [] : value === '' ? `no ${field}` : `${field} ${value}`))
     .join(', ')
 }
@@ -54,11 +54,14 @@ export function Bans(): VNode {
       question={`Clients that match all filled fields are disconnected and refused on all nodes. ${banEffects}`}
       primary
       danger
-      run={({ client, user, address, tenant, ...terms }) => ban({ client, user, address, tenant }, terms)}
+      run={({ client, user, address, tenant, fingerprint, ...terms }) =>
+        ban({ client, user, address, tenant, fingerprint }, terms)
+      }
     >
       <Field label="Client id" name="client" />
       <Field label="User" name="user" />
       <Field label="Address or range" name="address" placeholder="192.0.2.0/24" />
+      <Field label="Certificate fingerprint (SHA-256)" name="fingerprint" />
       <Field label="Tenant" name="tenant" placeholder="all" />
       <Terms />
     </Action>
@@ -79,9 +82,9 @@ export function Bans(): VNode {
   )
 }
 
-/** Bans a client by its id, its user or its address. @param address with the port */
-export function BanClient({ client, user, address, tenant }: BanTarget): VNode {
-  const all = [{ client }, { user }, { address: address?.replace(/:\d+$/, '') }]
+/** Bans a client by its id, its user, its address or its certificate. @param address with the port */
+export function BanClient({ client, user, address, tenant, fingerprint }: BanTarget): VNode {
+  const all = [{ client }, { user }, { address: address?.replace(/:\d+$/, '') }, { fingerprint }]
   const targets = all.filter((one) => Object.values(one)[0]).map((one) => ({ ...one, tenant: tenant || undefined }))
   const names = targets.map(targetText)
   return (
@@ -124,8 +127,8 @@ async function ban(target: BanTarget & { literal?: true }, { duration, reason }:
   return `Banned ${targetText(added)}.`
 }
 
-function Remove({ client, user, address, tenant }: BanItem): VNode {
-  const target = { client, user, address, tenant }
+function Remove({ client, user, address, tenant, fingerprint }: BanItem): VNode {
+  const target = { client, user, address, tenant, fingerprint }
   const name = targetText(target)
   const run = (): Promise<string> =>
     call(api.bans.delete, { ...target, exact: true }).then(() => `Removed the ban of ${name}.`)

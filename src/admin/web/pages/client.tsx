@@ -121,6 +121,7 @@ function Summary({ session, isOnDevicePage }: SessionProps): VNode {
     User: user,
     Tenant: tenant,
     Address: session.address,
+    Fingerprint: session.fingerprint,
     Protocol: connection && `MQTT ${connection.protocol}, ${connection.transport}`,
     'Keep alive': connection && duration(connection.keepAliveSeconds),
     'Session expiry': expirySeconds === null ? 'never' : duration(expirySeconds),

@@ -1,4 +1,5 @@
 import { isExternalSource } from '../../../peers/access/identity.ts'
+import { certificateOf } from '../../../peers/connections/certificate-facts.ts'
 import type { ClientInfo } from '../../../peers/connections/hooks.ts'
 import { ClientPermissions, type Holder } from '../../../peers/access/rules/permissions.ts'
 import type { Topic } from '../../../base/message/topic.ts'
@@ -59,13 +60,15 @@ export class Publishers {
     const session = client.session!
     const holder = this.#parts.identities.holderOf(client)
     const { clientId, authName, account } = session
+    const fingerprint = certificateOf(client.transport)?.fingerprint
     return {
       facts: this.#parts.publisherOrigins.factsToStore(clientId, client),
       client: clientId,
       username,
       account,
       remote,
-      leftMs: this.#parts.pastBans.leftMs({ client: clientId, username, remote }),
+      fingerprint,
+      leftMs: this.#parts.pastBans.leftMs({ client: clientId, username, remote, fingerprint }),
       version,
       authName,
       ...this.#identityOf(session, holder, topic),

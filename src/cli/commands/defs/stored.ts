@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { fieldWithStar } from '../../../peers/access/bans/bans.ts'
+import { fieldWithStar, parseFingerprint } from '../../../peers/access/bans/bans.ts'
 import type { Rule } from '../../../peers/access/rules/rules.ts'
 import { ruleId, type StoredUser } from '../../../peers/access/stored-access.ts'
 import { batchLength, sumOfPreviews } from '../../../admin/api/access-changes.ts'
@@ -36,9 +36,9 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
     bans: byTarget(
       bans
         .filter(({ automatic }) => !automatic)
-        .map(({ client, user, address, tenant, reason, expiresAt }) => {
+        .map(({ client, user, address, tenant, fingerprint, reason, expiresAt }) => {
           const literal = fieldWithStar({ client, user }) && true
-          return definedOnly({ client, user, address, tenant, reason, expiresAt, literal })
+          return definedOnly({ client, user, address, tenant, fingerprint, reason, expiresAt, literal })
         }),
     ),
     ...(await readOutputs(call)),
@@ -46,8 +46,8 @@ export async function readStored(call: ApiCall): Promise<DefinitionsFile> {
   }
 }
 
-function targetOf({ client, user, address, tenant }: ExportedBan) {
-  return definedOnly({ client, user, address, tenant })
+function targetOf({ client, user, address, tenant, fingerprint }: ExportedBan) {
+  return definedOnly({ client, user, address, tenant, fingerprint })
 }
 
 function byTarget(bans: readonly ExportedBan[]): Record<string, ExportedBan> {
@@ -84,10 +84,18 @@ export function storedIn(file: DefinitionsFile, takesAll: boolean): DefinitionsF
   )
   const isCurrent = ({ expiresAt }: ExportedBan): boolean =>
     expiresAt === undefined || Date.parse(expiresAt) > Date.now()
+  const asListed = (ban: ExportedBan): ExportedBan =>
+    ban.fingerprint === undefined ? ban : { ...ban, fingerprint: parseFingerprint(ban.fingerprint) }
   return definedOnly({
     storedUsers: (users ?? storedUsers) && { ...(users as object), ...storedUsers },
     storedRules: (permissions ?? storedRules) && Object.fromEntries(rules.map((rule) => [ruleId(rule), rule])),
-    bans: bans && byTarget(Object.values<ExportedBan>({ ...bans }).filter(isCurrent)),
+    bans:
+      bans &&
+      byTarget(
+        Object.values<ExportedBan>({ ...bans })
+          .filter(isCurrent)
+          .map(asListed),
+      ),
     storedOutputs: file.storedOutputs,
     ...namedExchanges(file),
   })

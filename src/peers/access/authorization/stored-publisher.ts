@@ -34,6 +34,8 @@ export interface StoredPublisher {
   readonly remote: string
   /** The address of the connection that has left the will. */
   readonly willRemote?: string | undefined
+  /** Of the certificate of the connection. */
+  readonly fingerprint?: string | undefined
   /** See `PastBans.leftMs`. Undefined: the message was stored before format 7. */
   readonly leftMs?: number | undefined
   readonly version: 3 | 4 | 5
@@ -50,7 +52,7 @@ export interface StoredPublisher {
 /** Who has left a will or a stored message. */
 export type LeftBy = Pick<
   StoredPublisher,
-  'facts' | 'client' | 'username' | 'account' | 'remote' | 'willRemote' | 'leftMs'
+  'facts' | 'client' | 'username' | 'account' | 'remote' | 'willRemote' | 'fingerprint' | 'leftMs'
 >
 
 /** The facts of the connection that has left a message. Without stored facts, only the client id and the user are known. */
@@ -59,8 +61,9 @@ export function publisherFactsOf({ facts, client, username = '' }: LeftBy): Publ
 }
 
 /** What a ban is compared with. */
-export function banFactsOf({ client, username = '', remote, willRemote = remote }: LeftBy): BanTarget {
-  return { client: clientIdOf(client), user: username, address: hostOf(willRemote), tenant: tenantOf(client) ?? '' }
+export function banFactsOf({ client, username = '', remote, willRemote = remote, fingerprint }: LeftBy): BanTarget {
+  const tenant = tenantOf(client) ?? ''
+  return { client: clientIdOf(client), user: username, address: hostOf(willRemote), tenant, fingerprint }
 }
 
 export const userDeleted = new MqttError(Reason.notAuthorized, 'godwit', 'its user was deleted', {
@@ -96,6 +99,7 @@ const publisherShape = object<StoredPublisher>({
   account: optional(string),
   remote: string,
   willRemote: optional(string),
+  fingerprint: optional(string),
   leftMs: optional(number),
   version: oneOf(3, 4, 5),
   verifiedBy: optional(oneOf('file', 'other')),

@@ -9,6 +9,8 @@ export interface BanTarget {
   /** As `networkOf` writes it. */
   readonly address?: string | undefined
   readonly tenant?: string | undefined
+  /** Of a certificate, as `parseFingerprint` writes it. */
+  readonly fingerprint?: string | undefined
 }
 
 export interface Ban extends BanTarget, BanTimes {
@@ -17,13 +19,45 @@ export interface Ban extends BanTarget, BanTimes {
   readonly automatic?: true | undefined
 }
 
-export const banFields = ['client', 'user', 'address', 'tenant'] as const
+export const banFields = ['client', 'user', 'address', 'tenant', 'fingerprint'] as const
 /** Longest client id or user name in a ban. */
 export const maxBannedName = 1000
 
 /** There is one ban for each target. */
-export function banKey({ client, user, address, tenant }: BanTarget): string {
-  return JSON.stringify([client, user, address, tenant])
+export function banKey({ client, user, address, tenant, fingerprint }: BanTarget): string {
+  const fields = [client, user, address, tenant]
+  return JSON.stringify(fingerprint === undefined ? fields : [...fields, fingerprint])
+}
+
+/** A ban in a collection. */
+export interface StoredBan extends Ban {
+  /** Replaces the other fields of the target. */
+  readonly target?: BanTarget
+}
+
+/** A node of 0.7.0 would skip the fingerprint, and take the rest for a wider ban. So it sees a client id that no device has. */
+export function storedBan(ban: Ban): StoredBan {
+  const { client, user, address, tenant, fingerprint, ...terms } = ban
+  if (fingerprint === undefined) return ban
+  return { ...terms, client: `certificate ${fingerprint}`, target: { client, user, address, tenant, fingerprint } }
+}
+
+export function banIn(stored: StoredBan): Ban {
+  if (!stored.target) return stored
+  const { client: _, target, ...terms } = stored
+  return { ...target, ...terms }
+}
+
+/**
+ * Reads the SHA-256 fingerprint of a certificate in either letter case, with or without colons or spaces, or as the line that
+ * OpenSSL prints. @returns 64 hexadecimal digits in lower case @throws Error
+ */
+export function parseFingerprint(text: string): string {
+  const compact = text.toLowerCase().replace(/[\s:-]/g, '')
+  const digits = compact.replace(/^(sha1|sha256)?(fingerprint)?=?/, '')
+  if (/^[0-9a-f]{64}$/.test(digits)) return digits
+  const fault = /^[0-9a-f]{40}$/.test(digits) ? 'is a SHA-1 fingerprint, but must be' : 'must be'
+  throw new Error(`${fault} the 64 hexadecimal digits of "openssl x509 -noout -fingerprint -sha256 -in FILE"`)
 }
 
 /** The name that an operator may take for a pattern. */
@@ -32,8 +66,8 @@ export function fieldWithStar(target: BanTarget): 'client' | 'user' | undefined 
 }
 
 /** `client lamp-7, tenant north`. */
-export function banTargetText({ client, user, address, tenant }: BanTarget): string {
-  return Object.entries({ client, user, address, tenant })
+export function banTargetText({ client, user, address, tenant, fingerprint }: BanTarget): string {
+  return Object.entries({ client, user, address, tenant, fingerprint })
     .flatMap(([field, value]) => (value === undefined ? [] : value === '' ? `no ${field}` : `${field} ${value}`))
     .join(', ')
 }
@@ -81,7 +115,8 @@ export class BanIndex {
       // An IPv6 range such as `::/0` includes the mapped addresses, but is not meant for IPv4 clients.
       if (example.address && bits < 96 && isMappedV4(network!.groups)) continue
       const address = example.address && networkText({ groups: network!.groups, bits })
-      const ban = this.byKey.get(banKey({ client: own('client'), user: own('user'), address, tenant: own('tenant') }))
+      const names = { client: own('client'), user: own('user'), tenant: own('tenant') }
+      const ban = this.byKey.get(banKey({ ...names, address, fingerprint: own('fingerprint') }))
       if (ban && isActiveBan(ban, wallMs) && counts?.(ban) !== false) return ban
     }
     return undefined

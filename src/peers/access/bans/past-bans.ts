@@ -1,4 +1,4 @@
-import { type Ban, BanIndex, banKey, type BanTarget } from './bans.ts'
+import { type Ban, banIn, BanIndex, banKey, type BanTarget, storedBan, type StoredBan } from './bans.ts'
 import type { Clock } from '../../../base/host.ts'
 import type { Recovered } from '../../../store/port.ts'
 import type { Collection, Collections } from '../../../coordination/collections/collections.ts'
@@ -11,7 +11,7 @@ const maxPastBans = 100_000
  * left before. The start of a ban counts and not its end, because nodes can disagree about the end.
  */
 export class PastBans {
-  readonly stored: Collection<Ban>
+  readonly stored: Collection<StoredBan>
   readonly #index = new BanIndex()
   readonly #clock: Clock
   #latestMs = 0
@@ -40,9 +40,9 @@ export class PastBans {
 
   /** Records a ban, unless that has happened already. */
   note(ban: Ban): void {
-    const { client, user, address, tenant, createdMs } = ban
+    const { client, user, address, tenant, fingerprint, createdMs } = ban
     if (ban.automatic || createdMs <= this.#lastMs(ban)) return
-    this.stored.set(banKey(ban), { client, user, address, tenant, reason: '', createdMs })
+    this.stored.set(banKey(ban), storedBan({ client, user, address, tenant, fingerprint, reason: '', createdMs }))
   }
 
   /** The time for what a client leaves now: Unix time, but after each known ban of the client, whatever the clocks say. */
@@ -70,8 +70,8 @@ export class PastBans {
     return this.#index.byKey.get(banKey(target))?.createdMs ?? -Infinity
   }
 
-  #changed(key: string, ban: Ban | undefined): void {
-    this.#index.set(key, ban)
+  #changed(key: string, ban: StoredBan | undefined): void {
+    this.#index.set(key, ban && banIn(ban))
     this.#latestMs = Math.max(this.#latestMs, ban?.createdMs ?? 0)
   }
 }

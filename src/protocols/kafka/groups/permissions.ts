@@ -1,4 +1,5 @@
 import { notAllowed } from '../../../peers/access/authorization/authorization.ts'
+import { certificateOf } from '../../../peers/connections/certificate-facts.ts'
 import { checkClient, type ClientFacts, type Peer } from '../../../peers/connections/peer.ts'
 import { shownAddress } from '../../../destinations/address.ts'
 import {
@@ -101,7 +102,9 @@ export function revocationTest(
 ): () => boolean {
   const { pastBans, sessions } = broker.parts
   const session = peer.session!
-  const who = { client: session.clientId, username: peer.username, account: session.account, remote: peer.remote }
+  const { username, remote, transport } = peer
+  const fingerprint = certificateOf(transport)?.fingerprint
+  const who = { client: session.clientId, username, account: session.account, remote, fingerprint }
   const by = { ...who, leftMs: pastBans.leftMs(who) }
   const shareName = shareNameOf(group)
   let checkedVersion = -1
