@@ -77,6 +77,7 @@ export class NodeAccess {
       ...host,
       hasher,
       storedUsers,
+      rememberListed: (user) => this.listedUsers.remember(user),
       oldPasswords,
       keepsWeakHashes: config.cluster !== undefined,
       rehashed: new Map(),
@@ -103,6 +104,10 @@ export class NodeAccess {
   /** The weak hash of the same password that a hash has replaced. */
   replacedBy(hash: string): string | undefined {
     return this.#host.rehashed.get(hash)
+  }
+
+  get sql(): SqlAuthenticator | undefined {
+    return this.#sql
   }
 
   /** Why the database of `auth.sql` cannot check log-ins; undefined: it can, or there is none. */

@@ -13,6 +13,7 @@ import type { StandIn } from './cluster.ts'
 import { FileUsers } from './file-users.ts'
 import { addFirstUser } from './first-user.ts'
 import { policySetOf } from './policy-set.ts'
+import { warnOfSessionsWithoutTenant } from './sessions-without-tenant.ts'
 import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
 import { StandInSettings } from './stand-in-settings.ts'
@@ -213,6 +214,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     if (this.#host.standIn) yield* this.#catchUp()
     this.fileUsers.start()
     this.broker.revocation.start()
+    if (!this.#host.standIn) void warnOfSessionsWithoutTenant(this.#config, this.broker.parts, this.access.sql)
   }
 
   /** Clients, wills and stored messages must not be judged by the users, rules and bans that this node had before its start. */

@@ -100,8 +100,13 @@ export class ListedUsers {
     }
   }
 
+  /** Also for a client that sends a password beside its certificate: without the user, its certificate would be asked next. */
+  remember(user: string): void {
+    if (!this.#onceListed.has(user)) this.#onceListed.setInitial(user, {})
+  }
+
   #listed(identity: Identity): AuthenticationResult {
-    if (!this.#onceListed.has(identity.user)) this.#onceListed.setInitial(identity.user, {})
+    this.remember(identity.user)
     return { identity }
   }
 

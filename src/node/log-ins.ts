@@ -36,6 +36,8 @@ export interface LogInHost extends Host {
   /** Has each write of new hashes to the users file while it runs. */
   readonly hashWrites?: Set<Promise<void>>
   readonly storedUsers?: Collection<StoredUser>
+  /** See `ListedUsers.remember`. */
+  readonly rememberListed?: (user: string) => void
   readonly oldPasswords?: OldPasswords | undefined
   /** The keys of a JWKS URL. */
   readonly remoteKeys?: RemoteKeys
@@ -78,7 +80,7 @@ export function openLogIns(
     authenticators.splice(afterFiles, 0, storedAuthenticator(auth, host.storedUsers, host.check, host.oldPasswords))
   }
   return {
-    chain: new Chain(authenticators, host.check),
+    chain: new Chain(authenticators, host.check, auth.certificate && host.rememberListed),
     methods: logInMethodsOf(auth),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',

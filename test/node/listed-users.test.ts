@@ -9,7 +9,7 @@ import { encodeRequest } from '../protocols/kafka/support/client.ts'
 import { AuthFiles, quickHash } from '../support/auth.ts'
 import { Authority } from '../support/authority.ts'
 import { connectPacket } from '../support/raw.ts'
-import { nodeOf, passwordLine } from './kit.ts'
+import { as, nodeOf, passwordLine } from './kit.ts'
 
 const authority = await Authority.make('ours')
 const server = await authority.issue('CN=server', { names: [{ type: 'ip', value: '127.0.0.1' }] })
@@ -42,6 +42,7 @@ function kafka(clientId: string): Buffer {
 }
 
 const methods: Record<string, { listener: object; logIn: LogIn }> = {
+  'a password beside a certificate': { listener: { url: 'tls' }, logIn: sending((id) => mqtt(id, as('lamp', 'x'))) },
   'a certificate in MQTT': { listener: { url: 'tls' }, logIn: sending(mqtt) },
   'a certificate at a listener with its own log-in': {
     listener: { url: 'tls', name: 'own', auth: { certificate } },
@@ -204,6 +205,21 @@ describe.each(inMqtt)('with %s', (method) => {
     await client.closed()
     const { session } = (await site.enter())!
     expect([session === client.session, site.tellsSecret(session)]).toEqual([true, false])
+  })
+
+  // As in 0.7.0, the session of an unlisted name has no tenant and the account "x".
+  test.each([
+    [{ tenant: 'north' }, [{ sessions: 1, clients: ['panel'] }]],
+    [{}, []],
+  ])('a session from before its user had %j is kept, and a start warns of %j', async (user, warnings) => {
+    const first = await siteOf(method, 'users file')
+    expect((await first.enter())!.session).toMatchObject({ clientId: 'panel', username: 'lamp', account: 'x' })
+    await first.node.close()
+    const site = await siteOf(method, 'users file', first.files, user)
+    const before = site.parts.sessions.get('panel')!
+    expect((await site.enter())!.session === before).toBe(warnings.length === 0)
+    expect(site.parts.sessions.get('panel') === before).toBe(true)
+    expect(site.warnings.filter((fields) => 'sessions' in fields)).toMatchObject(warnings)
   })
 
   test('after a restart, an offline session has its groups, and a removed user is still refused', async () => {

@@ -32,8 +32,11 @@ export class Chain {
   readonly directories: readonly Authenticator[]
   readonly #authenticators: readonly Authenticator[]
   readonly #check: PasswordCheck
+  readonly #onListed: ((user: string) => void) | undefined
 
-  constructor(authenticators: readonly Authenticator[], check: PasswordCheck) {
+  /** @param onListed called when a directory accepts the password of a client that also has a certificate */
+  constructor(authenticators: readonly Authenticator[], check: PasswordCheck, onListed?: (user: string) => void) {
+    this.#onListed = onListed
     this.#authenticators = authenticators
     this.directories = authenticators.filter((one) => one.lookUp !== undefined)
     this.#check = check
@@ -49,6 +52,7 @@ export class Chain {
       const answer = await answerOf(() => authenticator.authenticate(credentials))
       if (answer === 'not-mine') continue
       if ('denied' in answer) return { ...answer, by: source }
+      if (credentials.certificate && authenticator.lookUp) this.#onListed?.(answer.identity.user)
       return this.#lacksCertificate(answer.identity) ? { denied: onlyCertificate, by: source } : answer
     }
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
