@@ -412,7 +412,7 @@ async function settingsOf(listener: Listener, { clock, log }: Host): Promise<Lis
   for (const warning of tls?.warnings ?? []) log.error({ url: listener.url }, warning)
   return {
     tls,
-    proxies: new TrustedProxies(listener.proxy ?? []),
+    proxies: new TrustedProxies(listener.proxy ?? [], listener.proxyCertificates),
     separatesPackets: hasPacketBoundaries(listener) && !listener.joinPackets,
     onlyPath: listener.anyPath ? undefined : listener.path,
     isOriginAllowed: (origin, host) => isOriginAllowed(listener, origin, host),

@@ -64,7 +64,7 @@ export interface TestBrokerOptions {
   /** The data directory; it makes the default durability class fsync. */
   readonly data?: string
   /** For every listener. */
-  readonly listener?: Partial<Pick<Listener, 'host' | 'anyPath' | 'proxy' | 'origins'>>
+  readonly listener?: Partial<Pick<Listener, 'host' | 'anyPath' | 'proxy' | 'proxyCertificates' | 'origins'>>
   readonly config?: Partial<Omit<Config, 'data' | 'limits' | 'logLevel'>>
   /** Makes the listeners accept anonymous clients even though authentication is configured. */
   readonly allowAnonymous?: boolean

@@ -154,7 +154,7 @@ export const authSchema = object(
     jwt: jwt.optional().describe('Log-in with a signed token (JWT) as password.'),
     certificate: certificate
       .optional()
-      .describe('Log-in with a client certificate. Needs a listener with `requestCert`.'),
+      .describe('Log-in with a client certificate. Needs a listener with `requestCert` or `proxyCertificates`.'),
     scram: flag.optional().meta({
       description: 'Log-in by SCRAM-SHA-256 (MQTT 5 and Kafka) for users who have a verifier.',
       default: false,
@@ -175,7 +175,9 @@ export type FileAuth = z.output<typeof authSchema>
 export const listenerAuthSchema = object(
   {
     mosquitto: mosquitto.optional().describe('Files of Mosquitto for this listener.'),
-    certificate: certificate.optional().describe('Log-in with a client certificate. Needs `tls.requestCert`.'),
+    certificate: certificate
+      .optional()
+      .describe('Log-in with a client certificate. Needs `tls.requestCert` or `proxyCertificates`.'),
     sameClientId: z
       .enum(['refuse', 'takeover'], 'must be refuse or takeover')
       .optional()

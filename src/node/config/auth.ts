@@ -16,7 +16,7 @@ import { authOrder, type AuthStep, type FileAuth, jwksUrlFault, type SameClientI
 import { sqlOf } from './auth-sql.ts'
 import type { ParsedFile } from './file.ts'
 import { besideFile, guessedText, readFaultText, type ReadFile, type ReadPieces, tryRead } from './files.ts'
-import { authNameOf, type RequestedListener } from './listeners.ts'
+import { authNameOf, hasCertificates, type RequestedListener } from './listeners.ts'
 import type { Problem } from './problem.ts'
 import type { KeyPath } from './readings.ts'
 import { passwordIn } from './replica.ts'
@@ -107,7 +107,7 @@ export function* listenerAuthOf(
   if (!file || !listeners.some(({ auth }) => auth)) return undefined
   const byName = new Map<string, AuthConfig>()
   for (const [at, listener] of listeners.entries()) {
-    const { auth, tls, where } = listener
+    const { auth, where } = listener
     const name = authNameOf(listener)
     if (name === undefined) {
       // Its user names would be unverified in a broker that gives sessions and quotas to users.
@@ -122,7 +122,7 @@ export function* listenerAuthOf(
       name,
       yield* openAuth(
         { ...auth, stored: false, sameClientId: auth?.sameClientId ?? 'refuse' },
-        Boolean(tls?.requestCert),
+        hasCertificates(listener),
         reader,
       ),
     )

@@ -23,7 +23,7 @@ import type { Listener } from './listener.ts'
 import { type LogDestination, logDestinationsOf } from './log.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
 import { listenerAt } from './listener-overrides.ts'
-import { checkTogether, configuredListeners, openListener, withNodeHost } from './listeners.ts'
+import { checkTogether, hasCertificates, configuredListeners, openListener, withNodeHost } from './listeners.ts'
 import { type Environment, flagOf, type Flags, type NameOf, readEnvironment, readFlags } from './overrides.ts'
 import type { OutputDefinition } from '../../outputs/definition.ts'
 import { outputsOf } from './outputs.ts'
@@ -34,6 +34,7 @@ import { permissionsOf } from './permissions.ts'
 import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
 import { type ReplicaConfig, replicaOf } from './replica.ts'
+import { checkProxyCertificates } from './proxy-certificates.ts'
 import { checkReload, type Running } from './reload.ts'
 import type { DeadLetterPolicy } from '../../destinations/dead-letters.ts'
 import type { Definitions } from '../../destinations/definition.ts'
@@ -190,10 +191,11 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const hasFirstUser = Boolean(env[firstUserVariables.name])
   const firstUser = running ? undefined : firstUserOf(env, readFile, problems)
   checkTogether(wanted, { allowPublic, auth: hasFirstUser || values?.auth !== undefined }, problems)
+  checkProxyCertificates(wanted, values?.auth, problems)
   const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
   const asked = { flags: fromFlags.admin, env: fromEnv.admin, file, allowPublic, onDisk, byDefault: adminByDefault }
   const admin = adminListener(asked, problems)
-  const asksForCertificates = configured.some(({ tls }) => tls?.requestCert)
+  const asksForCertificates = configured.some(hasCertificates)
   const auth = yield* authOf({ file, readFile, readPieces, asksForCertificates, hasFirstUser }, problems)
   // Also of listeners that are not opened: their rules still apply to their stored sessions.
   const listenerAuth = yield* listenerAuthOf(configured, { file, readFile, readPieces }, problems)

@@ -91,8 +91,13 @@ function refusalOf(
 }
 
 /** What decides who may connect and what they may do, besides the general settings. */
-function restrictionsOf({ auth, tls, userNameAsClientId }: RequestedListener): unknown {
-  return [auth, tls?.requestCert ? [tls.requestCert, tls.ca, tls.crl] : undefined, userNameAsClientId === true]
+function restrictionsOf({ auth, tls, userNameAsClientId, proxy, proxyCertificates }: RequestedListener): unknown {
+  return [
+    auth,
+    tls?.requestCert ? [tls.requestCert, tls.ca, tls.crl] : undefined,
+    userNameAsClientId === true,
+    proxyCertificates ? proxy : undefined,
+  ]
 }
 
 function agree(listeners: readonly RequestedListener[], valueOf: (one: RequestedListener) => unknown): boolean {

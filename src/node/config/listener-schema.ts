@@ -173,6 +173,11 @@ export const listenerSchema = object(
       .describe(
         'Addresses and networks of proxies. They must send the address of each client in a PROXY header or `X-Forwarded-For`.',
       ),
+    proxyCertificates: flag
+      .optional()
+      .describe(
+        'The proxies in `proxy` end TLS, and give the common name of each verified client certificate in a PROXY header of version 2.',
+      ),
     joinPackets: flag
       .optional()
       .describe(

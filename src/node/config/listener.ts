@@ -44,6 +44,8 @@ export interface Listener extends ListenAddress {
   readonly socketMode?: number
   /** Addresses and networks of proxies, which must send the client's address. */
   readonly proxy?: readonly string[]
+  /** The proxies end TLS, and send the names of client certificates. */
+  readonly proxyCertificates?: boolean
   /** Origins of web pages that may open a WebSocket; undefined: those of the same host. */
   readonly origins?: readonly string[]
   /** MQTT packets may share a TLS record or a WebSocket frame. */

@@ -65,7 +65,7 @@ export function openListener(
   const url = addressUrl(address)
   const wrong = (key: string, message: string): void => void problems.push({ ...wanted.where(key), message })
   const { userNameAsClientId, requireClientId, maxConnections, socketMode, maxQos, retainAvailable } = wanted
-  const { acceptDeniedWills, advertise, autoCreateTopics, stomp, joinPackets } = wanted
+  const { acceptDeniedWills, advertise, autoCreateTopics, stomp, joinPackets, proxyCertificates } = wanted
   const trustUserNames = allowAnonymous ? wanted.trustUserNames : undefined
   const listener = {
     ...address,
@@ -73,7 +73,7 @@ export function openListener(
     allowAnonymous,
     durability,
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
-    ...definedOnly({ advertise, autoCreateTopics, stomp, joinPackets }),
+    ...definedOnly({ advertise, autoCreateTopics, stomp, joinPackets, proxyCertificates }),
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {
@@ -105,6 +105,11 @@ export function openListener(
   if (secure)
     wrong('url', `${url} needs a certificate, which only a configuration file can name: tls: { cert: FILE, key: FILE }`)
   return listener
+}
+
+/** Whether a listener learns the certificates of its clients. */
+export function hasCertificates({ tls, proxyCertificates }: RequestedListener): boolean {
+  return Boolean(tls?.requestCert) || proxyCertificates === true
 }
 
 /** The name of a listener that has its own `auth`. */

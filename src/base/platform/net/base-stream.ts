@@ -8,7 +8,8 @@ import type { PendingConnection } from './pending-connections.ts'
 import type { SocketProbes } from './probes.ts'
 
 /** What a stream needs of its pending connection. */
-export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'>
+export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'> &
+  Partial<Pick<PendingConnection, 'proxiedTls'>>
 
 /** Internal to Node.js. The handle of TLS has the handle of TCP as its parent. */
 interface SocketHandle {
@@ -43,12 +44,14 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
 
   get certificate(): PeerCertificate | undefined {
     const raw = (this.transport as TLSSocket).authorized ? this.#certificate : undefined
-    return raw && { ...new X509Certificate(raw).toLegacyObject(), authorized: true }
+    return raw
+      ? { ...new X509Certificate(raw).toLegacyObject(), authorized: true }
+      : this.#pending?.proxiedTls?.certificate
   }
 
   get certificateFault(): string | undefined {
     const { authorized, authorizationError } = this.transport as TLSSocket
-    return this.#certificate && !authorized ? String(authorizationError) : undefined
+    return this.#certificate && !authorized ? String(authorizationError) : this.#pending?.proxiedTls?.certificateFault
   }
 
   get joinedBytes(): number {

@@ -115,7 +115,7 @@ class ConnectionAcceptor {
     if (!connection) return
     const { proxies } = this.#settings
     if (!proxies.has(connection.source.address)) return pending.admit(connection) ? this.#serve(connection) : undefined
-    readProxyHeader(socket, this.#isHttp, (result) => {
+    readProxyHeader(socket, proxies, this.#isHttp, (result) => {
       if (!pending.admitProxied(connection, result)) return
       this.#serve(connection)
       socket.resume()

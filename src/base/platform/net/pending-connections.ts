@@ -4,6 +4,7 @@ import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { handshakeRemedy } from '../tls/handshake-remedy.ts'
 import { type Handshake, HandshakeQueue, minWaitMs } from './handshake-queue.ts'
+import type { ProxiedTls } from './proxy-fields.ts'
 import type { PeerAddress } from './proxy-header.ts'
 import type { ProxyResult } from './trusted-proxies.ts'
 import { remedies, raiseLimit } from '../../message/remedies.ts'
@@ -201,8 +202,10 @@ export class PendingConnections {
   admitProxied(connection: PendingConnection, result: ProxyResult): boolean {
     if (result.kind === 'fault') this.refuse(connection, 'bad-proxy', result.why)
     else if (result.kind === 'none') connection.needsForwardedFor = true
-    // Health checks of a proxy (PROXY command LOCAL) have no client address and no connection limit.
-    else if (result.source) {
+    else {
+      connection.proxiedTls = result.tls
+      // Health checks of a proxy (PROXY command LOCAL) have no client address and no connection limit.
+      if (!result.source) return !connection.refused
       connection.setProxiedSource(result.source)
       this.admit(connection)
     }
@@ -372,6 +375,7 @@ export class PendingConnection<S extends Closable = Closable> {
   /** Address of the client: of the socket, or as a trusted proxy has sent it. */
   source: PeerAddress
   isProxied = false
+  proxiedTls: ProxiedTls | undefined = undefined
   /** A trusted proxy sent no PROXY header, so the request must have X-Forwarded-For. */
   needsForwardedFor = false
   admitted = false

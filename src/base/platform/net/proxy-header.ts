@@ -1,5 +1,6 @@
 import { isIPv4, isIPv6, SocketAddress } from 'node:net'
 import type { Bytes } from '../../host.ts'
+import { fieldsIn, type ProxiedTls, tlsIn } from './proxy-fields.ts'
 
 export interface PeerAddress {
   readonly address: string
@@ -14,7 +15,12 @@ export interface PeerAddress {
  */
 export type ProxyReading =
   | { readonly kind: 'more' }
-  | { readonly kind: 'read'; readonly source: PeerAddress | undefined; readonly rest: Bytes }
+  | {
+      readonly kind: 'read'
+      readonly source: PeerAddress | undefined
+      readonly tls?: ProxiedTls | undefined
+      readonly rest: Bytes
+    }
   | { readonly kind: 'fault'; readonly why: string }
 
 /** The longest line of version 1, with its end (haproxy's proxy-protocol.txt, 2.1). */
@@ -38,6 +44,12 @@ export class ProxyHeader {
   #held = Buffer.alloc(maxLineBytes)
   #size = 0
   #end: ProxyReading | undefined
+  readonly #readsCertificate: boolean
+
+  /** @param readsCertificate false: the values of all extensions are ignored */
+  constructor(readsCertificate = false) {
+    this.#readsCertificate = readsCertificate
+  }
 
   /** Takes the next bytes of the stream. Do not call it again after `read` or `fault`. */
   receive(chunk: Bytes): ProxyReading {
@@ -61,7 +73,7 @@ export class ProxyHeader {
         if (bytes > fixedBytes + maxBodyBytes) return fault(`a PROXY header of ${bytes} bytes`)
         this.#held = Buffer.concat([this.#held.subarray(0, size)], Math.max(bytes, size))
       }
-      return size < bytes ? undefined : readBinary(this.#held, chunk, at)
+      return size < bytes ? undefined : readBinary(this.#held, chunk.subarray(at), this.#readsCertificate)
     }
     if (size <= word.length) return last === word[size - 1] ? undefined : fault('no PROXY header')
     if (last === 0x0a) return readLine(this.#held.toString('latin1', 0, size), chunk, at)
@@ -87,8 +99,7 @@ function readLine(line: string, chunk: Bytes, at: number): ProxyReading {
 }
 
 /** A complete header of version 2 (2.2). */
-function readBinary(header: Buffer, chunk: Bytes, at: number): ProxyReading {
-  const rest = chunk.subarray(at)
+function readBinary(header: Buffer, rest: Bytes, readsCertificate: boolean): ProxyReading {
   const command = header[12]! & 15
   const [family, protocol] = [header[13]! >> 4, header[13]! & 15]
   // LOCAL: a health check of the proxy, whose addresses must be ignored.
@@ -97,13 +108,18 @@ function readBinary(header: Buffer, chunk: Bytes, at: number): ProxyReading {
   if (addressBytes === undefined || protocol > 2) return fault(`PROXY family ${family}, protocol ${protocol}`)
   const body = header.subarray(fixedBytes)
   if (body.length < addressBytes) return fault('a PROXY header that is too short for its addresses')
-  if (!areFields(body.subarray(addressBytes))) return fault('a PROXY header with wrong lengths')
-  if (family === 1 && protocol === 1)
-    return { kind: 'read', source: { address: body.subarray(0, 4).join('.'), port: body.readUInt16BE(8) }, rest }
-  if (family === 2 && protocol === 1)
-    return { kind: 'read', source: { address: groups(body), port: body.readUInt16BE(32) }, rest }
+  const fields = fieldsIn(body.subarray(addressBytes))
+  if (!fields) return fault('a PROXY header with wrong lengths')
+  const tls = readsCertificate ? tlsIn(fields) : undefined
+  if (typeof tls === 'string') return fault(tls)
+  return { kind: 'read', source: protocol === 1 ? sourceIn(body, family) : undefined, tls, rest }
+}
+
+function sourceIn(body: Buffer, family: number): PeerAddress | undefined {
+  if (family === 1) return { address: body.subarray(0, 4).join('.'), port: body.readUInt16BE(8) }
+  if (family === 2) return { address: groups(body), port: body.readUInt16BE(32) }
   // Unix sockets and unspecified families have no client address.
-  return { kind: 'read', source: undefined, rest }
+  return undefined
 }
 
 /** Only version 2 with the commands LOCAL and PROXY exists. */
@@ -113,13 +129,6 @@ function unknownCommand(byte: number): ProxyReading | undefined {
 
 /** Bytes of both addresses and ports by family: unspecified, IPv4, IPv6, Unix. */
 const addressSizes: readonly (number | undefined)[] = [0, 12, 36, 216]
-
-/** Checks that the extensions (type, length, value) fill the bytes exactly. Their values are not used. */
-function areFields(bytes: Buffer): boolean {
-  let at = 0
-  while (at + 3 <= bytes.length) at += 3 + bytes.readUInt16BE(at + 1)
-  return at === bytes.length
-}
 
 function groups(bytes: Buffer): string {
   const texts = Array.from({ length: 8 }, (_, at) => bytes.readUInt16BE(at * 2).toString(16))

@@ -1,13 +1,17 @@
 import { BlockList, isIP, isIPv6, type Socket } from 'node:net'
+import type { ProxiedTls } from './proxy-fields.ts'
 import { type PeerAddress, ProxyHeader } from './proxy-header.ts'
 
 /** Addresses and networks (`10.0.0.0/8`) of proxies whose statements about client addresses are trusted. */
 export class TrustedProxies {
+  /** They end TLS, and the names of certificates in their headers are trusted too. */
+  readonly passCertificates: boolean
   readonly #list = new BlockList()
   readonly #isEmpty: boolean
 
   /** @throws when an entry is neither an address nor a network */
-  constructor(entries: readonly string[]) {
+  constructor(entries: readonly string[], passCertificates = false) {
+    this.passCertificates = passCertificates
     this.#isEmpty = entries.length === 0
     for (const entry of entries) {
       const [address = '', bits] = entry.split('/')
@@ -43,7 +47,7 @@ function addressIn(hop: string): string | undefined {
 
 /** Result of reading the first bytes of a trusted proxy. */
 export type ProxyResult =
-  | { readonly kind: 'header'; readonly source: PeerAddress | undefined }
+  | { readonly kind: 'header'; readonly source: PeerAddress | undefined; readonly tls?: ProxiedTls | undefined }
   | { readonly kind: 'fault'; readonly why: string }
   /** No PROXY header, where it is optional. */
   | { readonly kind: 'none' }
@@ -53,8 +57,13 @@ export type ProxyResult =
  * are back in its buffer.
  * @param optional an HTTP request may follow without the header
  */
-export function readProxyHeader(socket: Socket, optional: boolean, then: (result: ProxyResult) => void): void {
-  const take = proxyHeaderReader(optional, (result, rest) => {
+export function readProxyHeader(
+  socket: Socket,
+  proxies: TrustedProxies,
+  optional: boolean,
+  then: (result: ProxyResult) => void,
+): void {
+  const take = proxyHeaderReader(proxies, optional, (result, rest) => {
     socket.off('data', take).pause()
     if (rest.length > 0) socket.unshift(rest)
     then(result)
@@ -64,16 +73,17 @@ export function readProxyHeader(socket: Socket, optional: boolean, then: (result
 
 /** @param done gets the bytes after the header @returns a function that takes each chunk until then */
 export function proxyHeaderReader(
+  proxies: TrustedProxies,
   optional: boolean,
   done: (result: ProxyResult, rest: Uint8Array) => void,
 ): (chunk: Uint8Array) => void {
-  const header = new ProxyHeader()
+  const header = new ProxyHeader(proxies.passCertificates)
   let begun = false
   return (chunk) => {
     if (!begun && optional && chunk[0] !== 0x50 && chunk[0] !== 0x0d) return done({ kind: 'none' }, chunk)
     begun = true
     const reading = header.receive(chunk)
-    if (reading.kind === 'read') done({ kind: 'header', source: reading.source }, reading.rest)
+    if (reading.kind === 'read') done({ kind: 'header', source: reading.source, tls: reading.tls }, reading.rest)
     else if (reading.kind === 'fault') done(reading, new Uint8Array(0))
   }
 }

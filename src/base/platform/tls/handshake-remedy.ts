@@ -2,6 +2,7 @@ import { remedies } from '../../message/remedies.ts'
 
 /** Parts of the reasons of OpenSSL, and of the names that Node.js has for the results of a verification. The first match applies. */
 const causes: readonly (readonly [remedy: string, reasons: readonly string[]])[] = [
+  [remedies.proxyCertificate, ['the proxy reports', 'the PROXY header']],
   [remedies.tlsVersion, ['unsupported protocol', 'version too low', 'alert protocol version']],
   [remedies.tlsCipher, ['no shared cipher', 'no shared signature algorithms', 'no suitable signature algorithm']],
   [remedies.tlsNotUsed, ['wrong version number', 'http request', 'https proxy request', 'packet length too long']],

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import type { Bytes, PeerCertificate, ByteStream, StreamEvents } from '../../../host.ts'
+import type { Bytes, PeerCertificate, ProxiedCertificate, ByteStream, StreamEvents } from '../../../host.ts'
 import type { ListenOptions, ListenSettings } from '../listen-options.ts'
 import type { PendingConnection } from '../pending-connections.ts'
 import type { Probes } from '../probes.ts'
@@ -41,7 +41,7 @@ export class ClientStream implements ByteStream, LayerEvents {
   #hasEnded = false
   /** Undefined until the handshakes are complete. */
   #broker: StreamEvents | undefined = undefined
-  #certificate: Bytes | undefined = undefined
+  #certificate: Bytes | ProxiedCertificate | undefined = undefined
   /** What remains of `arrival`: whether the address has a connection limit, and which. */
   #admitted: 'direct' | 'proxied' | undefined = undefined
 
@@ -58,7 +58,8 @@ export class ClientStream implements ByteStream, LayerEvents {
   }
 
   get certificate(): PeerCertificate | undefined {
-    return this.#certificate && { ...new X509Certificate(this.#certificate).toLegacyObject(), authorized: true }
+    const kept = this.#certificate
+    return !kept || 'isProxied' in kept ? kept : { ...new X509Certificate(kept).toLegacyObject(), authorized: true }
   }
 
   /** Sets the lowest layer, before any other has started. */
@@ -120,7 +121,8 @@ export class ClientStream implements ByteStream, LayerEvents {
   opened(wire: Wire, certificate: Bytes | undefined): void {
     const { pending } = this.arrival!
     this.wire = wire
-    this.#certificate = certificate
+    this.#certificate = certificate ?? pending.proxiedTls?.certificate
+    this.certificateFault ??= pending.proxiedTls?.certificateFault
     this.remote = pending.remote
     pending.stopTimer()
     if (!pending.refused) this.#broker = this.#owner.options.accept(this, pending.isStomp)

@@ -174,7 +174,7 @@ export class EpollListener implements OpenListener, Watched, StreamOwner {
   }
 
   #readProxyHeader(stream: ClientStream, socket: EpollSocket, arrival: Arrival): void {
-    const data = proxyHeaderReader(isHttp(this.options), (result, rest: Bytes) => {
+    const data = proxyHeaderReader(arrival.settings.proxies, isHttp(this.options), (result, rest: Bytes) => {
       if (!this.options.pending.admitProxied(arrival.pending, result)) return
       if (!arrival.layers.tls) return this.#startLayers(stream, socket, arrival.layers, rest)
       this.#awaitHandshake(stream, socket, arrival)

@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest'
+import { AuthFiles } from '../../support/auth.ts'
+
+const byName = (user: string) => ({ auth: { certificate: { user } } })
+const tls = { cert: 'cert', key: 'key' }
+
+function load(listener: object, more: object = {}) {
+  const files = new AuthFiles()
+  files.write('cert', '-----BEGIN CERTIFICATE-----')
+  files.write('key', '-----BEGIN PRIVATE KEY-----')
+  const listeners = [{ url: 'tcp://127.0.0.1:0', proxy: ['10.0.0.1'], proxyCertificates: true, ...listener }]
+  return files.config(JSON.stringify({ listeners, ...more }))
+}
+
+test.each([
+  [{}, {}],
+  [{}, byName('cn')],
+  [byName('cn'), {}],
+  [byName('cn'), byName('dns')],
+  [{ url: 'tls://127.0.0.1:0', tls }, byName('cn')],
+])('%j with %j is accepted', (listener, more) => {
+  expect(load(listener, more).listeners).toMatchObject([{ proxyCertificates: true }])
+})
+
+test.each([
+  [{ proxy: undefined }, {}, 'needs the addresses of the proxies'],
+  [{}, byName('dns'), 'a PROXY header has only the common name, so auth.certificate.user must be cn, not dns'],
+  [byName('subject'), byName('cn'), 'a PROXY header has only the common name'],
+  [{ url: 'tls://127.0.0.1:0', tls: { ...tls, ca: 'cert', requestCert: true } }, {}, 'cannot be combined'],
+  [{ url: 'tls://127.0.0.1:0', tls: { ...tls, ca: 'cert', requestCert: 'optional' } }, {}, 'cannot be combined'],
+])('%j with %j is refused', (listener, more, why) => {
+  expect(() => load(listener, more)).toThrow(`listeners.0.proxyCertificates: ${why}`)
+})
