@@ -1,5 +1,8 @@
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { json } from 'node:stream/consumers'
 import { connect } from 'node:tls'
 import amqplib from 'amqplib'
 import { Kafka, logLevel } from 'kafkajs'
@@ -27,13 +30,13 @@ const fingerprintOf = (issued: IssuedCertificate): string => printed(issued).rep
 const tlsOf = ({ cert, key }: IssuedCertificate) => ({ ca: authority.cert.pem, cert: cert.pem, key: key.pem })
 const portOf = ({ node }: TestBroker): number => Number(new URL(node.listeners[0]!.url).port)
 
-function start(scheme = 'tls', data = temporaryFolder()) {
+function start(scheme = 'tls', data = temporaryFolder(), method = 'certificate: { user: cn }') {
   const files = new AuthFiles()
   for (const [name, { pem }] of Object.entries({ cert: server.cert, key: server.key, ca: authority.cert }))
     files.write(name, pem)
   const { listeners, auth } = files.config(`
 listeners: [{ url: "${scheme}://127.0.0.1:0", tls: { cert: cert, key: key, ca: ca, requestCert: true } }]
-auth: { certificate: { user: cn } }`)
+auth: { ${method} }`)
   return startAdministered({ config: { listeners, auth } }, data)
 }
 
@@ -44,7 +47,19 @@ async function mqtt(broker: TestBroker, issued: IssuedCertificate, options: ICli
   return client
 }
 
-/** Each rejects if the client is refused. */
+/** The setting of an HTTP service that accepts each client with a certificate. */
+async function service(): Promise<string> {
+  const server = createServer((request, response) => {
+    void json(request).then((body) =>
+      response.end(JSON.stringify({ result: 'certificate' in (body as object) ? 'allow' : 'deny', user: 'meter' })),
+    )
+  })
+  await new Promise<void>((done) => server.listen(0, '127.0.0.1', done))
+  onTestFinished(() => void server.close().closeAllConnections())
+  return `http: { url: 'http://127.0.0.1:${(server.address() as AddressInfo).port}/' }`
+}
+
+/** None sends a user name. Each rejects if the client is refused. */
 const clients: Record<string, (broker: TestBroker, issued: IssuedCertificate) => Promise<unknown>> = {
   tls: mqtt,
   wss: mqtt,
@@ -69,7 +84,7 @@ const clients: Record<string, (broker: TestBroker, issued: IssuedCertificate) =>
 }
 
 test.each(Object.keys(clients))('%s: a ban disconnects and refuses only one certificate of a name', async (scheme) => {
-  const broker = await start(scheme)
+  const broker = await start(scheme, temporaryFolder(), await service())
   const shown = async (): Promise<Set<string | undefined>> => {
     const { items } = await adminMethods(() => broker.node.api).sessions.list({ state: 'online' })
     return new Set(items.map(({ fingerprint }) => fingerprint))
