@@ -312,6 +312,15 @@ groups:
             godwit status names the group, and godwit devices ls --state silent lists the devices. Check what they
             share, such as a network or a firmware. All nodes of a cluster report the same devices.
 
+      - alert: GodwitDeviceCertificates
+        expr: godwit_alarms{kind="device-certificates"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Certificates of devices expire soon or have expired, as {{ $labels.instance }} reports'
+          description: >-
+            godwit devices ls --certificate-expiring lists the devices. Renew their certificates, and remove retired
+            devices with godwit devices rm. All nodes of a cluster report the same devices.
+
       - alert: GodwitCommandStopped
         expr: godwit_alarms{kind="command-stopped"} > 0
         labels: { severity: warning }

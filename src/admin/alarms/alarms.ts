@@ -17,7 +17,7 @@ import { certificateAlarms, type NodeCertificates } from './certificates.ts'
 import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms, stallAlarms } from './commands.ts'
-import { deviceAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
+import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
@@ -92,6 +92,7 @@ export class Alarms {
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },
       { problems: () => namelessAlarms(this.census.overdue) },
+      { problems: () => deviceCertificateAlarms(this.census.expiringCertificates) },
       { problems: () => commandAlarms(node.broker.commands.stopped) },
       { problems: () => stallAlarms(node.broker.commands.stalls) },
       { problems: () => missingUsersAlarms(node.fileUsers?.missing) },

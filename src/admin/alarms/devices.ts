@@ -56,6 +56,19 @@ export function namelessAlarms(overdue: readonly ListGap[]): AlarmCause[] {
   }))
 }
 
+export function deviceCertificateAlarms(devices: number): AlarmCause[] {
+  if (devices === 0) return []
+  return [
+    {
+      alarm: 'device-certificates',
+      text: `${counted(devices, 'device')} last connected with a certificate that expires soon or has expired`,
+      remedy:
+        'list them with godwit devices ls --certificate-expiring, and renew their certificates; ' +
+        'a renewal shows when the device connects again; remove retired devices with godwit devices rm',
+    },
+  ]
+}
+
 /** For a shell. */
 function quoted(name: string): string {
   return /^[\w.:@/-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`

@@ -34,6 +34,7 @@ export const alarmKinds = {
   },
   'stand-in': { severity: 'warning', summary: 'a failed node was taken over, and has not returned' },
   'devices-silent': { severity: 'warning', summary: 'an unusual part of a group of devices has fallen silent' },
+  'device-certificates': { severity: 'warning', summary: 'certificates of devices expire soon, or have expired' },
   'command-stopped': { severity: 'warning', summary: 'a command for devices has stopped after too many failures' },
   'command-stalled': {
     severity: 'warning',

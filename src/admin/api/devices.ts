@@ -22,6 +22,8 @@ const filterFields = {
   silentSeconds: seconds.describe('No message for at least this time, which begins at the first connect.'),
   reportedSeconds: seconds.describe('A message within this time.'),
   oldPassword: z.stringbool().optional().describe('Whether the device has `oldPasswordUntil`.'),
+  certificateExpiring: z.stringbool().optional().describe('Whether the device has `certificateExpiring`.'),
+  certificateExpiresSeconds: seconds.describe('Its `certificateExpires` is within this time, or has passed.'),
   where: z
     .string()
     .optional()
@@ -37,6 +39,8 @@ export const deviceSearch = {
   ...filterFields,
   connected: z.boolean().optional(),
   oldPassword: z.boolean().optional().describe(filterFields.oldPassword.description!),
+  certificateExpiring: z.boolean().optional().describe(filterFields.certificateExpiring.description!),
+  certificateExpiresSeconds: counted.optional().describe(filterFields.certificateExpiresSeconds.description!),
   silentSeconds: counted.optional().describe(filterFields.silentSeconds.description!),
   reportedSeconds: counted.optional().describe(filterFields.reportedSeconds.description!),
 }
@@ -88,6 +92,11 @@ const device = z.object({
     .describe(
       'Only if its user has a valid old password, and the device has not switched to the new one: a time, or `used`.',
     ),
+  certificateExpires: z.iso
+    .datetime()
+    .optional()
+    .describe('The end of the verified certificate of its last connection. A device by topic has none.'),
+  certificateExpiring: z.literal(true).optional().describe('The alarm `device-certificates` counts it.'),
   attributes: z.record(z.string(), z.string()),
 })
 

@@ -7,6 +7,7 @@ import type {
   DeviceSummary,
 } from '../api/devices.ts'
 import type { ListPage, PageRequest } from '../api/pages.ts'
+import { isExpiring } from '../../fleet/devices/certificates.ts'
 import type { AttributeChanges, Device, DeviceDisconnect, DeviceName } from '../../fleet/devices/device.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { inSlices } from '../../base/util/steps.ts'
@@ -45,7 +46,8 @@ export class DeviceAdmin {
   ): Promise<ListPage<DeviceItem> & Incomplete> {
     const { clock } = this.#services
     const skipped = new SkippedValues()
-    const isSelected = deviceTest(request, clock.wall(), skipped)
+    const wallMs = clock.wall()
+    const isSelected = deviceTest(request, wallMs, skipped)
     const valueOf = sortValues[request.sort]
     const selection = new PageSelection<Device>(request)
     const incomplete = await this.#read(request, skipped, {
@@ -57,7 +59,7 @@ export class DeviceAdmin {
       },
       between: () => (selection.isOverfull ? selection.trim() : undefined),
     })
-    const page = showPage(await inSlices(selection.page(), clock), itemOf)
+    const page = showPage(await inSlices(selection.page(), clock), (device) => itemOf(device, wallMs))
     return { ...(mergePages([page], request.limit, request.natural) as ListPage<DeviceItem>), ...incomplete }
   }
 
@@ -74,7 +76,7 @@ export class DeviceAdmin {
 
   /** @throws AdminProblem unless exactly one device matches */
   async show(choice: DeviceChoice): Promise<DeviceItem> {
-    return itemOf(await this.find(choice))
+    return itemOf(await this.find(choice), this.#services.clock.wall())
   }
 
   /** @returns the device with its new attributes @throws AdminProblem */
@@ -101,7 +103,7 @@ export class DeviceAdmin {
       )
     refuseNameless(device, 'disconnect it instead')
     refuseStalled(store)
-    const item = itemOf(device)
+    const item = itemOf(device, this.#services.clock.wall())
     devices.remove(device)
     await untilConfirmed(this.#services)
     return item
@@ -167,9 +169,9 @@ function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
   return shortKey(`${id}\0${tenant}\0${user}`)
 }
 
-function itemOf(device: Device): DeviceItem {
+function itemOf(device: Device, wallMs: number): DeviceItem {
   const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal, oldPasswordUntil } = device
-  const { gateway, topics } = device
+  const { gateway, topics, certificateExpiresMs } = device
   const remedy = lastRefusal?.remedy
   return {
     id,
@@ -190,6 +192,8 @@ function itemOf(device: Device): DeviceItem {
     lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
     lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
     ...(oldPasswordUntil !== undefined && { oldPasswordUntil }),
+    ...(certificateExpiresMs !== undefined && { certificateExpires: timeText(certificateExpiresMs) }),
+    ...(isExpiring(device.expiryNotice, wallMs) && { certificateExpiring: true }),
     attributes: Object.fromEntries(device.attributes),
   }
 }

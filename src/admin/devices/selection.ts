@@ -1,5 +1,6 @@
 import { type AttributeCondition, conditionTexts, parseCondition } from '../api/attribute-conditions.ts'
 import type { DeviceChoice, DeviceFilter } from '../api/devices.ts'
+import { isExpiring } from '../../fleet/devices/certificates.ts'
 import type { Device } from '../../fleet/devices/device.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { malformed } from '../http/problem.ts'
@@ -34,6 +35,7 @@ export class SkippedValues {
  */
 export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValues): DeviceTest {
   const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, oldPassword, where = '' } = filter
+  const { certificateExpiring, certificateExpiresSeconds } = filter
   const tests: DeviceTest[] = []
   if (state !== undefined) tests.push((device) => device.state === state)
   if (connected !== undefined) tests.push((device) => device.isConnected === connected)
@@ -48,6 +50,10 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
   if (reportedSeconds !== undefined)
     tests.push((device) => (device.lastMessageMs ?? -Infinity) > wallMs - reportedSeconds * 1000)
   if (oldPassword !== undefined) tests.push((device) => (device.oldPasswordUntil !== undefined) === oldPassword)
+  if (certificateExpiring !== undefined)
+    tests.push((device) => isExpiring(device.expiryNotice, wallMs) === certificateExpiring)
+  if (certificateExpiresSeconds !== undefined)
+    tests.push((device) => (device.certificateExpiresMs ?? Infinity) <= wallMs + certificateExpiresSeconds * 1000)
   tests.push(...conditionsIn(where).map((condition) => attributeTest(condition, skipped)))
   return (device) => {
     for (const test of tests) if (!test(device)) return false

@@ -83,6 +83,9 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'devices-silent': ({ names: { group, tenant } = {} }) => [
     { text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant } },
   ],
+  'device-certificates': () => [
+    { text: 'Devices with expiring certificates', page: 'devices', query: { certificateExpiring: 'true' } },
+  ],
   'command-stopped': ({ names }) => [
     names?.command === undefined
       ? { text: 'All commands', page: 'commands' }

@@ -10,7 +10,14 @@ import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlag
 import { escapeControls } from '../support/terminal.ts'
 import { plural } from '../support/text.ts'
 import { type FilterFlags, filterFlags, filterOf, warnOfBounds, withChoiceFlags } from './devices/filter.ts'
-import { countColumns, csvColumns, detailRows, listColumns, summarySentence } from './devices/text.ts'
+import {
+  certificateColumn,
+  countColumns,
+  csvColumns,
+  detailRows,
+  listColumns,
+  summarySentence,
+} from './devices/text.ts'
 
 /** `godwit devices`: shows which devices report, which do not, and why. */
 export function devicesCommand(io: Io): Command {
@@ -55,7 +62,8 @@ function listCommand(io: Io): Command {
 async function list(flags: DeviceListFlags, io: Io): Promise<void> {
   warnOfBounds(flags, io)
   const query = { ...filterOf(flags), sort: flags.sort, descending: flags.descending }
-  if (!flags.csv) return showList(api.devices.list, query, listColumns, flags, io)
+  if (!flags.csv)
+    return showList(api.devices.list, query, (items, how) => listText(items, { ...flags, ...how }, io), flags, io)
   // Each attribute is a column, so the first line depends on all pages.
   const devices: DeviceItem[] = []
   const collect = (items: readonly DeviceItem[]): string => {
@@ -64,6 +72,14 @@ async function list(flags: DeviceListFlags, io: Io): Promise<void> {
   }
   await showList(api.devices.list, query, collect, flags, io)
   io.stdout.write(rowsText(devices, csvColumns(devices), flags, io))
+}
+
+/** Scripts rely on the columns in a pipe, so there only a filter for certificates adds one. */
+function listText(devices: readonly DeviceItem[], flags: DeviceListFlags, io: Io): string {
+  const hasCertificates = isForScreen(flags, io)
+    ? devices.some(({ certificateExpires }) => certificateExpires !== undefined)
+    : (flags.certificateExpiring ?? flags.certificateExpiresWithin) !== undefined
+  return rowsText(devices, hasCertificates ? [...listColumns, certificateColumn] : listColumns, flags, io)
 }
 
 interface SummaryFlags extends FilterFlags, ShowFlags {

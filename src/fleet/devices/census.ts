@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/host.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
+import { isExpiring } from './certificates.ts'
 import type { Device, DeviceObserver, DeviceOwner, ListGap, Standing } from './device.ts'
 import { gatewayKey, userDeviceKey } from './keys.ts'
 import { earlierPeriods, isRecentlySilent, periodOf } from './standing.ts'
@@ -89,6 +90,9 @@ export class Census implements DeviceObserver {
   overdue: readonly ListGap[] = []
   /** Of the last complete scan, the largest first. Their devices make no outage, so that one failure is one alarm. */
   lostGateways: readonly LostGateway[] = []
+  /** The devices of the last complete scan whose certificates are near their end, or past it. */
+  expiringCertificates = 0
+  #expiringCertificates = 0
   readonly #lostGateways = new Map<string, LostGateway>()
   readonly #clock: Pick<Clock, 'wall'>
   #all = new Tally()
@@ -106,12 +110,14 @@ export class Census implements DeviceObserver {
     const { state, tenant, groups } = device
     const nowMs = (this.#scanMs ??= this.#clock.wall())
     const period = this.#addToGateway(device, nowMs) ? undefined : periodOf(device, nowMs)
-    this.counted({ tenant, groups, state, period }, 1)
+    const isCertificateExpiring = isExpiring(device.expiryNotice, nowMs)
+    this.counted({ tenant, groups, state, period, isCertificateExpiring }, 1)
   }
 
   counted(standing: Standing, count: number): void {
     const { tenant, groups } = standing
     this.#all.add(standing, count)
+    if (standing.isCertificateExpiring) this.#expiringCertificates += count
     if (groups.length === 0) this.#tallyOf(undefined, tenant)?.add(standing, count)
     for (const group of groups.length > 1 ? new Set(groups) : groups) this.#tallyOf(group, tenant)?.add(standing, count)
   }
@@ -131,6 +137,8 @@ export class Census implements DeviceObserver {
     const tallies = [...this.#tallies.values()].flatMap((byGroup) => [...byGroup.values()])
     this.counts = { all: this.#all.states, groups: largestGroups(tallies) }
     this.outages = this.#outagesOf(tallies)
+    this.expiringCertificates = this.#expiringCertificates
+    this.#expiringCertificates = 0
     this.#all = new Tally()
     this.#tallies = new Map()
     this.#tallyCount = 0

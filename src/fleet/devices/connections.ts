@@ -1,5 +1,6 @@
 import { canEnd } from '../../peers/access/authorization/accounts.ts'
 import type { Identity } from '../../peers/access/identity.ts'
+import { validityOf } from '../../peers/connections/certificate-facts.ts'
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../peers/connections/peer.ts'
 import { cutText } from '../../base/message/own-text.ts'
@@ -357,6 +358,7 @@ export class DeviceConnections {
       remote: rowText(remote),
       groups: watched.identity?.groups?.slice(0, maxGroups).map(boundedName) ?? [],
       newPasswordOf: watched.identity?.newPasswordOf,
+      certificate: validityOf(client.transport),
     }
   }
 

@@ -1,6 +1,8 @@
 import { finish } from '../../base/util/steps.ts'
 import type { Rotation } from '../../peers/access/login/old-password.ts'
+import type { Validity } from '../../peers/connections/certificate-facts.ts'
 import { valuesOf } from './attributes.ts'
+import { type ExpiryNotice, expiryNoticeOf } from './certificates.ts'
 import type { DeviceContext, DirectoryUser } from './context.ts'
 import { entryFor } from './gateways/device-topic.ts'
 import { gatewayKey, nameOf, userKey } from './keys.ts'
@@ -78,6 +80,7 @@ export type Period = number | 'reporting' | undefined
 /** How a device is counted. */
 export interface Standing extends Pick<Device, 'tenant' | 'groups' | 'state'> {
   readonly period: Period
+  readonly isCertificateExpiring: boolean
 }
 
 /** Undefined removes an attribute. */
@@ -102,6 +105,8 @@ interface Circumstances {
   readonly silentAfterMs: number
 }
 
+/** A device that reports daily, with a limit of one day, is often a few minutes late. */
+export const graceShare = 0.05
 /** So many other ids of a user are compared with that of a device. */
 const maxComparedIds = 16
 
@@ -126,6 +131,7 @@ export class Device implements DeviceName {
   readonly #row: LazyRow
   readonly #rotation: Rotation | undefined
   readonly #nameless: NamelessUser | undefined
+  readonly #silentAfterMs: number
   /** As it was when the device was read. Undefined for a device by topic. */
   readonly #isConnected: boolean | undefined
   #gatewayRow: DeviceRow | undefined = undefined
@@ -141,6 +147,7 @@ export class Device implements DeviceName {
     this.#row = row
     this.#rotation = listed?.rotation
     this.#nameless = nameless
+    this.#silentAfterMs = silentAfterMs
     this.id = id
     this.user = user
     this.tenant = tenant
@@ -264,6 +271,22 @@ export class Device implements DeviceName {
     return this.#context.users.isValid?.(this.user!, rotation) ? rotation.until : undefined
   }
 
+  /** The end of the certificate of its last connection. */
+  get certificateExpiresMs(): number | undefined {
+    return this.#certificate?.expiresMs
+  }
+
+  /** When that certificate counts for the alarm. */
+  get expiryNotice(): ExpiryNotice | undefined {
+    const certificate = this.#certificate
+    if (certificate === undefined) return undefined
+    const connectMs = this.lastConnectMs!
+    if (this.isConnected) return expiryNoticeOf(certificate, connectMs, undefined)
+    const sinceMs = this.lastDisconnect?.atMs ?? connectMs
+    const lateMs = this.#context.runs.after(sinceMs, this.#silentAfterMs * (1 + graceShare))
+    return expiryNoticeOf(certificate, connectMs, { sinceMs, lateMs })
+  }
+
   /** The attributes of the device, and those of its user for which the device has no value. */
   get attributes(): ReadonlyMap<string, string> {
     return valuesOf(this.#row, this.#inheritedAttributes())
@@ -279,6 +302,11 @@ export class Device implements DeviceName {
     if (this.naming !== 'topic') return this.#row
     this.#gatewayRow ??= this.#context.table.gateways.rowOf(gatewayKey(this, this.#row.report!.gateway)) ?? emptyRow
     return this.#gatewayRow
+  }
+
+  /** The certificate of a gateway counts once, for the gateway itself. */
+  get #certificate(): Validity | undefined {
+    return this.naming === 'topic' ? undefined : this.#row.connection?.certificate
   }
 
   #isLive({ connection }: DeviceRow): boolean {

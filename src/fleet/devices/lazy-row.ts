@@ -1,6 +1,8 @@
+import type { Validity } from '../../peers/connections/certificate-facts.ts'
 import type { DeviceDisconnect } from './device.ts'
 import { RowReader } from './row-reader.ts'
 import {
+  credentialsIn,
   type DeviceRow,
   readAttribute,
   readDisconnect,
@@ -45,7 +47,7 @@ export class LazyRow implements DeviceRow {
     reader.skipField()
     this.refusal = reader.skipEmptyField() ? undefined : readRefusal(reader)
     this.#attributesAt = reader.at
-    // The attributes, `newPasswordOf` and the presence.
+    // The attributes, the credentials and the presence.
     for (let left = 3; left > 0 && reader.at < text.length; left--) reader.skipField()
     this.report = readReport(reader)
   }
@@ -84,7 +86,7 @@ export class LazyRow implements DeviceRow {
 
   get presence(): RowPresence | undefined {
     const reader = partAt(this.#text, this.#attributesAt)
-    // The attributes and `newPasswordOf`.
+    // The attributes and the credentials.
     for (let left = 2; left > 0; left--) reader.skipField()
     return readPresence(reader)
   }
@@ -169,10 +171,18 @@ class LazyConnection implements RowConnection {
   }
 
   get newPasswordOf(): string | undefined {
+    return credentialsIn(this.#credentials).newPasswordOf
+  }
+
+  get certificate(): Validity | undefined {
+    return credentialsIn(this.#credentials).certificate
+  }
+
+  get #credentials(): string {
     const reader = this.#part(0)
     // The connection, the disconnects, the refusal and the attributes.
     for (let left = 4; left > 0; left--) reader.skipField()
-    return reader.text() || undefined
+    return reader.text()
   }
 
   #part(skipped: number): RowReader {

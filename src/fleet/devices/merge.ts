@@ -3,6 +3,7 @@ import type { DeviceDisconnect } from './device.ts'
 import {
   attributeText,
   connectionText,
+  credentialsText,
   type DeviceRow,
   disconnectText,
   refusalText,
@@ -48,7 +49,7 @@ export function earlier(oneMs: number, otherMs: number): number {
 }
 
 function wholeConnectionText(connection: RowConnection): string {
-  return `${connectionText(connection)}\0${connection.newPasswordOf ?? ''}`
+  return `${connectionText(connection)}\0${credentialsText(connection)}`
 }
 
 function timeOf({ atMs }: { readonly atMs: number }): number {

@@ -1,3 +1,4 @@
+import type { Validity } from '../../peers/connections/certificate-facts.ts'
 import type { DeviceDisconnect, DeviceRefusal, GatewayKind } from './device.ts'
 import { RowReader } from './row-reader.ts'
 
@@ -19,9 +20,13 @@ export interface RowConnection {
   readonly remote: string
   /** Those of the log-in. */
   readonly groups: readonly string[]
-  /** `Identity.newPasswordOf`. Few connections have one, so it follows the attributes, and is left out with its separator. */
+  /** `Identity.newPasswordOf`. */
   readonly newPasswordOf?: string | undefined
+  /** Only one that TLS has verified. */
+  readonly certificate?: Validity | undefined
 }
+
+type RowCredentials = Pick<RowConnection, 'newPasswordOf' | 'certificate'>
 
 export interface RowRefusal extends DeviceRefusal {
   /** False: the attempt may have come from a stranger. */
@@ -121,7 +126,8 @@ export function encodeRow(row: DeviceRow): string {
     row.attributes.map(attributeText).join(betweenParts),
   ]
   const { presence, report } = row
-  if (row.connection?.newPasswordOf || presence || report) fields.push(row.connection?.newPasswordOf ?? '')
+  const credentials = row.connection ? credentialsText(row.connection) : ''
+  if (credentials !== '' || presence || report) fields.push(credentials)
   if (presence) fields.push(timeText(presence.aliveMs) + betweenParts + flagText(presence.hasSubscribed))
   else if (report) fields.push('')
   if (report) fields.push(reportText(report))
@@ -133,6 +139,16 @@ export function connectionText(connection: RowConnection): string {
   const parts = [timeText(stampMs), timeText(atMs), timeText(run), node, flagText(isOpen), flagText(isTool)]
   parts.push(client, remote, ...groups)
   return parts.join(betweenParts)
+}
+
+/**
+ * Many connections have neither, so this field follows the attributes, and is left out with its separator. 0.7.0 refuses a row with
+ * a further field or part, but keeps any text here, and only compares it with the id of a password change. So dots separate the
+ * times of the certificate. They are in seconds, because a certificate may end in the year 9999.
+ */
+export function credentialsText({ newPasswordOf = '', certificate }: RowCredentials): string {
+  if (certificate === undefined) return newPasswordOf
+  return `${newPasswordOf}.${timeText(certificate.fromMs / 1000)}.${timeText(certificate.expiresMs / 1000)}`
 }
 
 export function reportText({ gateway, atMs, kind, client, topic }: RowReport): string {
@@ -187,11 +203,22 @@ export function decodeRow(text: string): DeviceRow {
     refusal: reader.skipEmptyField() ? undefined : readRefusal(reader),
     attributes: reader.list(readAttribute),
   }
-  const newPasswordOf = reader.text()
+  const credentials = reader.text()
+  if (row.connection && credentials !== '') Object.assign(row.connection, credentialsIn(credentials))
   const presence = readPresence(reader)
   const report = readReport(reader)
-  const whole: DeviceRow = Object.assign(row, presence && { presence }, report && { report })
-  return row.connection && newPasswordOf !== '' ? { ...whole, connection: { ...row.connection, newPasswordOf } } : whole
+  return Object.assign(row, presence && { presence }, report && { report })
+}
+
+const lastCertificateMs = Date.UTC(9999, 11, 31, 23, 59, 59)
+
+/** Reverses `credentialsText`. */
+export function credentialsIn(text: string): RowCredentials {
+  const dot = text.indexOf('.')
+  if (dot < 0) return { newPasswordOf: text || undefined, certificate: undefined }
+  const reader = new RowReader(text, dot + 1)
+  const certificate = { fromMs: reader.time() * 1000, expiresMs: Math.min(reader.time() * 1000, lastCertificateMs) }
+  return { newPasswordOf: text.slice(0, dot) || undefined, certificate }
 }
 
 export function readPresence(reader: RowReader): RowPresence | undefined {

@@ -1,9 +1,8 @@
-import type { Device, Period, Standing } from './device.ts'
+import { isExpiring, noticeChangeOf } from './certificates.ts'
+import { type Device, graceShare, type Period, type Standing } from './device.ts'
 
 /** A gateway counts as lost for at least this time after the last of its devices has fallen silent. */
 const lostGatewayMs = 86_400_000
-/** A device that reports daily, with a limit of one day, is often a few minutes late. */
-const graceShare = 0.05
 const minPeriodMs = 3_600_000
 const maxPeriodMs = 7 * 86_400_000
 export const earlierPeriods = 3
@@ -20,13 +19,16 @@ export class Standings {
   of(device: Device, nowMs: number): Standing | undefined {
     const { tenant, groups, state } = device
     const period = periodOf(device, nowMs)
-    for (const one of this.#recent)
-      if (one.state === state && one.period === period && one.tenant === tenant && areEqual(one.groups, groups))
-        return one
-    const key = JSON.stringify([tenant, groups, state, period])
+    const isCertificateExpiring = isExpiring(device.expiryNotice, nowMs)
+    for (const one of this.#recent) {
+      const isAlike =
+        one.state === state && one.period === period && one.isCertificateExpiring === isCertificateExpiring
+      if (isAlike && one.tenant === tenant && areEqual(one.groups, groups)) return one
+    }
+    const key = JSON.stringify([tenant, groups, state, period, isCertificateExpiring])
     let standing = this.#all.get(key)
     if (standing === undefined && this.#all.size < maxStandings)
-      this.#all.set(key, (standing = { tenant, groups, state, period }))
+      this.#all.set(key, (standing = { tenant, groups, state, period, isCertificateExpiring }))
     if (standing !== undefined && this.#recent.unshift(standing) > recentStandings) this.#recent.pop()
     return standing
   }
@@ -49,8 +51,12 @@ export function isRecentlySilent(device: Device, nowMs: number): boolean {
   return silentSinceMs !== undefined && (nowMs - silentSinceMs < lostGatewayMs || periodOf(device, nowMs) === 0)
 }
 
-/** Before this time, only a change of its row gives a device another state or period. */
+/** Before this time, only a change of its row gives a device another standing. */
 export function standingEndOf(device: Device, nowMs: number): number {
+  return Math.min(periodEndOf(device, nowMs), noticeChangeOf(device.expiryNotice, nowMs))
+}
+
+function periodEndOf(device: Device, nowMs: number): number {
   const { silentSinceMs } = device
   if (silentSinceMs === undefined) return device.silenceDueMs
   if (device.naming === 'topic' && isRecentlySilent(device, nowMs)) return nowMs

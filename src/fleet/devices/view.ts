@@ -241,7 +241,7 @@ export class DeviceView {
     for (const [listed, count] of counts) {
       const { tenant, groups = [] } = listed
       if (context.users.isPerson?.(listed) || !settingsFor(context.settings, groups).isListed) continue
-      visitor.counted({ tenant, groups, state: 'never-seen', period: undefined }, count)
+      visitor.counted({ tenant, groups, state: 'never-seen', period: undefined, isCertificateExpiring: false }, count)
     }
   }
 

@@ -31,15 +31,39 @@ export function certificateFacts(certificate: PeerCertificate | undefined): Clie
   }
 }
 
+/** Unix milliseconds. */
+export interface Validity {
+  readonly fromMs: number
+  readonly expiresMs: number
+}
+
+interface ParsedCertificate {
+  readonly facts: ClientCertificate | undefined
+  readonly validity: Validity | undefined
+}
+
 /** Hooks get the facts with each message, and parsing is expensive. A connection without a certificate has no entry. */
-const parsed = new WeakMap<object, ClientCertificate | undefined>()
+const parsed = new WeakMap<object, ParsedCertificate>()
 
 /** As `certificateFacts`, but parses only once for a connection. */
 export function certificateOf(transport: Pick<ByteStream, 'certificate'>): ClientCertificate | undefined {
+  return parsedOnce(transport)?.facts
+}
+
+/** Undefined: the connection has no verified certificate, or only a proxy has seen it. */
+export function validityOf(transport: Pick<ByteStream, 'certificate'>): Validity | undefined {
+  return parsedOnce(transport)?.validity
+}
+
+function parsedOnce(transport: Pick<ByteStream, 'certificate'>): ParsedCertificate | undefined {
   if (parsed.has(transport)) return parsed.get(transport)
   const { certificate } = transport
   if (!certificate) return undefined
-  const facts = Object.freeze(certificateFacts(certificate))
-  parsed.set(transport, facts)
-  return facts
+  const validity =
+    certificate.authorized && !certificate.isProxied
+      ? { fromMs: Date.parse(certificate.valid_from), expiresMs: Date.parse(certificate.valid_to) }
+      : undefined
+  const result = { facts: Object.freeze(certificateFacts(certificate)), validity }
+  parsed.set(transport, result)
+  return result
 }

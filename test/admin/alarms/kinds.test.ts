@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { connectAsync } from 'mqtt'
 import { expect, test, vi } from 'vitest'
 import { parse } from 'yaml'
 import { ClockAlarms } from '../../../src/admin/alarms/clocks.ts'
@@ -115,6 +116,18 @@ const causes: Record<AlarmKind, Cause> = {
       await client.disconnect()
     }
     return { node, names: { group: 'meters' }, end: () => pass(7200) }
+  },
+  async 'device-certificates'(pass) {
+    const authority = await datedCertificate('authority', -400, 400)
+    const node = await adminNode({ tls: listenerTls(authority, true) })
+    const visit = async (daysLeft: number) => {
+      const pair = await datedCertificate('lamp', -300, daysLeft, authority)
+      await (await connectAsync(node.broker.wss, { clientId: 'lamp', ...pair, rejectUnauthorized: false })).endAsync()
+      await node.ask('GET', '/v1/devices')
+      pass(20)
+    }
+    await visit(10)
+    return { node, end: () => visit(300) }
   },
   async 'transaction-open'(pass) {
     const node = await nodeWithTransaction('copy')

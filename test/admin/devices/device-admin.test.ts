@@ -86,11 +86,22 @@ function routesOf(all: readonly Device[]) {
 }
 
 const never = { firstConnectMs: undefined, lastConnectMs: undefined, lastMessageMs: undefined }
+const expired = { certificateExpiresMs: nowMs - hourMs, expiryNotice: { fromMs: 0, untilMs: Infinity } }
 const fleet = [
   device('a', { isConnected: true, groups: ['meters', 'new'] }, { firmware: '1.3', site: 'Mitte, Berlin' }),
   device('b', { state: 'silent', groups: ['meters'], lastMessageMs: nowMs - 30 * hourMs }, { firmware: '1.2' }),
-  device('c', { state: 'refused', tenant: 'north', user: 'ann' }, { firmware: '1.2', ['__proto__']: 'x=y\\' }),
-  device('d', { tenant: 'north-2', user: undefined, firstConnectMs: nowMs - hourMs, lastMessageMs: undefined }),
+  device(
+    'c',
+    { state: 'refused', tenant: 'north', user: 'ann', ...expired },
+    { firmware: '1.2', ['__proto__']: 'x=y\\' },
+  ),
+  device('d', {
+    certificateExpiresMs: nowMs + hourMs,
+    tenant: 'north-2',
+    user: undefined,
+    firstConnectMs: nowMs - hourMs,
+    lastMessageMs: undefined,
+  }),
   device('e', { state: 'never-seen', ...never }),
 ]
 
@@ -110,6 +121,10 @@ describe('a filter', () => {
     [{ silentSeconds: 86_400 }, 'be'],
     [{ silentSeconds: 60 }, 'bde'],
     [{ reportedSeconds: 60 }, 'ac'],
+    [{ certificateExpiring: true }, 'c'],
+    [{ certificateExpiring: false }, 'abde'],
+    [{ certificateExpiresSeconds: 0 }, 'c'],
+    [{ certificateExpiresSeconds: 3600 }, 'cd'],
     [{ where: 'firmware=1.2' }, 'bc'],
     [{ where: 'firmware=1.*, firmware!=1.2' }, 'a'],
     [{ where: 'firmware=' }, 'de'],

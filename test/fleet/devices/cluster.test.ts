@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { TlsFailure } from '../../../src/base/message/tls-failure.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { TestCluster, type TestClusterOptions } from '../../cluster/support/test-cluster.ts'
-import { listOf, statesOf } from './kit.ts'
+import { dayMs, listOf, peerCertificate, statesOf } from './kit.ts'
 
 /** Devices are silent after a minute. */
 function start(nodes: string[], options: TestClusterOptions = {}) {
@@ -50,6 +50,23 @@ test('all nodes show the same, also after a device has moved and its node is los
   cluster.restart('c')
   cluster.run(5000)
   expect([lampOn('b'), lampOn('c')]).toEqual([lampOn('a'), lampOn('a')])
+})
+
+test('all nodes know the certificate of a sleeping device, also after a restart', async () => {
+  const { cluster, lampOn } = start(['a', 'b'])
+  const { broker } = cluster.machine('b')
+  const nowMs = broker.parts.clock.wall()
+  const certificate = await peerCertificate(nowMs, nowMs + 200 * dayMs)
+  const accept = broker.accept.bind(broker)
+  broker.accept = (stream) => accept({ ...stream, certificate })
+  cluster.client('b', 'lamp', { username: 'lamp' })
+  cluster.run(15_000)
+  for (const node of ['a', 'b']) cluster.crash(node, 'power')
+  cluster.restart('a')
+  cluster.run(10_000)
+  const certificateExpiresMs = Date.parse(certificate.valid_to)
+  const expiryNotice = { fromMs: certificateExpiresMs - 21 * dayMs }
+  expect(lampOn('a')).toMatchObject({ isConnected: false, certificateExpiresMs, expiryNotice })
 })
 
 test('the cluster publishes one event for each change, and a restart repeats none', () => {

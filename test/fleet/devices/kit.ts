@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto'
 import type { IConnectPacket } from 'mqtt-packet'
 import type { Affiliation, Credentials } from '../../../src/peers/access/identity.ts'
 import { openToAll } from '../../../src/peers/access/authorization/authorization.ts'
@@ -5,12 +6,21 @@ import type { Chain, LogIn } from '../../../src/peers/access/login/chain.ts'
 import type { FleetBroker, FleetBrokerOptions } from '../../../src/fleet/fleet-broker.ts'
 import type { Device, ListGap } from '../../../src/fleet/devices/device.ts'
 import { defaultDeviceSettings, type DeviceSettings } from '../../../src/fleet/devices/settings.ts'
+import type { PeerCertificate } from '../../../src/base/host.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { finish } from '../../../src/base/util/steps.ts'
+import { datedCertificate } from '../../support/certificates.ts'
 import { InProcessBroker, type InProcessClient } from '../../support/in-process-broker.ts'
 import { connectPacket } from '../../support/raw.ts'
 
 export const dayMs = 86_400_000
+
+/** A verified certificate between two Unix times. */
+export async function peerCertificate(fromMs: number, toMs: number) {
+  const dayOf = (ms: number): number => (ms - Date.now()) / dayMs
+  const { cert } = await datedCertificate('device', dayOf(fromMs), dayOf(toMs))
+  return { ...new X509Certificate(cert).toLegacyObject(), authorized: true }
+}
 
 /** The devices as the admin API reads them, sorted by id. */
 export function listOf({ devices }: FleetBroker): Device[] {
@@ -95,6 +105,13 @@ export class Site extends InProcessBroker {
 
   logIn(id: string, username = id, more: Partial<IConnectPacket> = {}): InProcessClient {
     return this.client(id, { username, password: Buffer.from('right'), ...more })
+  }
+
+  /** Logs in with its password, over a connection with this certificate. */
+  present(certificate: PeerCertificate | undefined, clientId: string, username = clientId): InProcessClient {
+    const client = this.open()
+    Object.assign(client.connection.transport, { certificate })
+    return client.send(connectPacket(5, { clientId, username, password: Buffer.from('right'), keepalive: 0 }))
   }
 
   /** Connects, publishes and disconnects, in one tick. */

@@ -14,7 +14,9 @@ function randomRow(random: SeededRandom): DeviceRow {
   const flag = (): boolean => random.once(2)
   const some = <T>(make: () => T): T[] => Array.from({ length: random.below(4) }, make)
   const ending = () => ({ atMs: time() + 1, remote: text(), reason: text() })
-  const process = { node: text(), run: time(), isOpen: flag(), isTool: flag(), newPasswordOf: text() || undefined }
+  const certificate = flag() ? { fromMs: random.below(2) * 1000, expiresMs: Date.UTC(flag() ? 2030 : 9999) } : undefined
+  const credentials = { newPasswordOf: text() || undefined, certificate }
+  const process = { node: text(), run: time(), isOpen: flag(), isTool: flag(), ...credentials }
   return {
     removedMs: random.once(4) ? time() : 0,
     account: text(),
@@ -50,6 +52,27 @@ test('a row survives its encoding, and a merge depends neither on the order nor 
     const results = new Set(orders.map((rows) => encodeRow(rows.reduce(mergeRows))))
     expect([...results].map(isValidRow), `seed ${seed}`).toEqual([true])
   }
+})
+
+test('a certificate is in the field in which 0.7.0 keeps any text, and other rows have no such field', () => {
+  const connection = {
+    stampMs: 1,
+    atMs: 1,
+    node: '',
+    run: 1,
+    isOpen: true,
+    isTool: false,
+    client: '',
+    remote: '',
+    groups: [],
+  }
+  const furtherFields = (more: object) =>
+    encodeRow({ ...emptyRow, connection: { ...connection, ...more } })
+      .split('\u0001')
+      .slice(12)
+  const certificate = { fromMs: 10_000, expiresMs: 36_000 }
+  const cases = [{}, { newPasswordOf: 'id' }, { certificate }, { newPasswordOf: 'id', certificate }]
+  expect(cases.map(furtherFields)).toEqual([[], ['id'], ['.a.10'], ['id.a.10']])
 })
 
 const empty = encodeRow(emptyRow)

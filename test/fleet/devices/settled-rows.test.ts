@@ -7,7 +7,7 @@ import { DeviceView } from '../../../src/fleet/devices/view.ts'
 import { textCodec } from '../../../src/store/tables/codecs.ts'
 import type { InProcessClient } from '../../support/in-process-broker.ts'
 import { SeededRandom } from '../../support/random.ts'
-import { dayMs, Site } from './kit.ts'
+import { dayMs, peerCertificate, Site } from './kit.ts'
 
 const hourMs = 3_600_000
 const scanMs = 15_000
@@ -21,6 +21,8 @@ const variants: Partial<DeviceSettings>[] = [
   { silentAfterMs: 5 * hourMs, groups: new Map([['a', { identifyBy: 'user' }]]) },
 ]
 
+const certificates = await Promise.all([1, 4, 12, 30].map((days) => peerCertificate(1000, days * dayMs)))
+
 afterEach(() => void vi.restoreAllMocks())
 
 /** Also shows the periods, of which an outage tells little. */
@@ -30,7 +32,7 @@ class DetailedCensus extends Census {
 
   override counted(standing: Standing, count: number): void {
     super.counted(standing, count)
-    const key = `${standing.groups.join()} ${standing.state} ${standing.period}`
+    const key = `${standing.groups.join()} ${standing.state} ${standing.period} ${standing.isCertificateExpiring}`
     this.#next[key] = (this.#next[key] ?? 0) + count
   }
 
@@ -61,6 +63,8 @@ function history(seed: number): object[] {
       () => site.visit(id, user),
       () => site.logIn(id, user).close(),
       () => connected.push(site.logIn(id, user, { keepalive: 0 }).subscribe('t')),
+      () => site.present(pick(certificates), id, user).close(),
+      () => connected.push(site.present(pick(certificates), id, user)),
       () => connected.shift()?.close(),
       () =>
         site

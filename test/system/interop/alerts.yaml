@@ -81,6 +81,7 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="settings-differ"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="clocks-differ"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="devices-silent"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="device-certificates"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="command-stopped"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="command-stalled"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="slow-clients"}', values: '0x90' }
@@ -140,6 +141,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitSettingsDiffer"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClocksDiffer"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitDevicesSilent"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDeviceCertificates"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCommandStopped"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitCommandStalled"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClientsSlow"}', value: 1 }

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { datedCertificate } from '../../support/certificates.ts'
 import { godwit, startGodwit, temporary } from '../../support/program.ts'
 import { device } from './broker.ts'
 import { Dashboard, press, rows, shows, submit, useBrowser } from './browser.ts'
@@ -224,4 +225,28 @@ test('a command is sent once, is watched until it finishes, and is sent again to
   await ui.follow('Commands')
   await ui.inspect('commands', /app .* cancelled 1 not sent 1 %u\/set .* finished 1 succeeded 1 %u\/set .*pumps/)
   expect(await rows(main).count()).toBe(3)
+})
+
+test('the list shows and filters certificates that expire', async () => {
+  const folder = temporary()
+  const data = join(folder, 'data')
+  const authority = await datedCertificate('authority', -400, 400)
+  writeFileSync(join(folder, 'cert.pem'), authority.cert)
+  writeFileSync(join(folder, 'key.pem'), authority.key, { mode: 0o600 })
+  const listener =
+    "{ url: 'tls://127.0.0.1:0', tls: { cert: cert.pem, key: key.pem, ca: cert.pem, requestCert: true } }"
+  writeFileSync(join(folder, 'godwit.yaml'), `listeners: [${listener}]\nadmin: { listen: '127.0.0.1:0' }`)
+  const { port } = await startGodwit(['--config', 'godwit.yaml', '--data', data], { cwd: folder })
+  for (const [id, daysLeft] of Object.entries({ old: 10, young: 300 })) {
+    const pair = await datedCertificate(id, -300, daysLeft, authority)
+    await device(`mqtts://127.0.0.1:${port}`, id, undefined, { ...pair, rejectUnauthorized: false })
+  }
+  const ui = await Dashboard.open(data)
+  await ui.follow('Devices')
+  await ui.inspect('devices-certificates', /Certificate expires .*old active .* renew .*young active/)
+  await ui.main.getByLabel('Certificate expiring').check()
+  await press(ui.main, 'Search')
+  await shows(rows(ui.main).getByRole('link'), /^old$/)
+  await ui.follow('old')
+  await shows(ui.card('Device'), /Certificate expires [\d :-]+ renew/)
 })

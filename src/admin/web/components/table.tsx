@@ -12,6 +12,8 @@ export interface Column<Row> {
   readonly right?: boolean
   /** Left out on narrow screens. */
   readonly wide?: boolean
+  /** Left out if none of the shown rows has a value. */
+  readonly isOptional?: boolean
   /** The value of `sort` in the admin API. */
   readonly sort?: string
 }
@@ -39,7 +41,9 @@ const mostNarrowColumns = 4
 export function Table<Row>(props: TableProps<Row> & { rows: readonly Row[] }): VNode {
   const { rows, children, rowKey, rowClass, order, onOrder } = props
   if (rows.length === 0) return <Empty>{children}</Empty>
-  const columns = props.columns.filter(({ head, cell }, at) => at === 0 || !isOnlyNode(head, cell(rows[0]!)))
+  const columns = props.columns.filter(({ head, cell, isOptional }, at) =>
+    isOptional ? rows.some((row) => cell(row) !== undefined) : at === 0 || !isOnlyNode(head, cell(rows[0]!)),
+  )
   const isStacked = props.isStacked ?? columns.filter(({ wide }) => !wide).length > mostNarrowColumns
   return (
     <div class="scroll" tabIndex={0}>

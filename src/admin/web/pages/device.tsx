@@ -16,7 +16,7 @@ import { goTo, linkTo, type PageProps } from '../router.ts'
 import { BanNotice } from './bans.tsx'
 import { ClientEvents, Session } from './client.tsx'
 import { DeviceCommands } from './commands.tsx'
-import { linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
+import { certificateOf, linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
 
 interface OfDevice {
   readonly device: DeviceItem
@@ -96,6 +96,7 @@ function State({ device }: OfDevice): VNode {
     ...(device.oldPasswordUntil !== undefined && {
       Password: `The old one, valid ${untilText(device.oldPasswordUntil)}`,
     }),
+    ...(device.certificateExpires !== undefined && { 'Certificate expires': certificateOf(device) }),
   }
   const endings = [
     ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),

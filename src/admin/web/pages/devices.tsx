@@ -31,6 +31,7 @@ const columns: Column<DeviceItem>[] = [
     cell: ({ connected, gateway }) => (gateway?.connected ? `through ${visible(gateway.client, 60)}` : connected),
   },
   { head: 'Last message', cell: (row) => timeOf(row.lastMessage), sort: 'lastMessage' },
+  { head: 'Certificate expires', cell: certificateOf, isOptional: true },
   {
     head: 'User',
     cell: ({ user, tenant }) => (tenant === undefined ? user : `${user ?? '–'} (${tenant})`),
@@ -41,13 +42,19 @@ const columns: Column<DeviceItem>[] = [
 
 /** The search is in the address, so that alarms can link to it, and the way back from a device keeps it. */
 export function Devices({ query }: PageProps): VNode {
-  const { id, user, group, where, tenant, oldPassword } = query
-  const filter = { id, user, group, where, tenant, oldPassword }
+  const { id, user, group, where, tenant, oldPassword, certificateExpiring } = query
+  const filter = { id, user, group, where, tenant, oldPassword, certificateExpiring }
   const state = deviceStates.find((name) => name === query.state)
   const [order, setOrder] = useState<Order>({ sort: 'id', descending: false })
   const [chosen, setChosen] = useState(chosenAttributes)
   const isFiltered = [state, ...Object.values(filter)].some(Boolean)
-  const conditions = { ...filter, id: patternOf(id), state, oldPassword: oldPassword === undefined ? undefined : true }
+  const conditions = {
+    ...filter,
+    id: patternOf(id),
+    state,
+    oldPassword: oldPassword === undefined ? undefined : true,
+    certificateExpiring: certificateExpiring === undefined ? undefined : true,
+  }
   const actions = (
     <>
       {isFiltered && <a href={linkTo('devices')}>Clear the filters</a>}
@@ -55,7 +62,11 @@ export function Devices({ query }: PageProps): VNode {
       <ImportCsv />
       <SendCommand
         to={isFiltered ? conditions : { ...conditions, all: true }}
-        whom={isFiltered ? `all devices with ${searchText({ ...conditions, oldPassword })}` : 'all devices'}
+        whom={
+          isFiltered
+            ? `all devices with ${searchText({ ...conditions, oldPassword, certificateExpiring })}`
+            : 'all devices'
+        }
       />
     </>
   )
@@ -79,6 +90,13 @@ export function Devices({ query }: PageProps): VNode {
             type="checkbox"
             value="true"
             defaultChecked={oldPassword !== undefined}
+          />
+          <Field
+            label="Certificate expiring"
+            name="certificateExpiring"
+            type="checkbox"
+            value="true"
+            defaultChecked={certificateExpiring !== undefined}
           />
         </Form>
         {boundWarnings(where).map((text) => (
@@ -113,6 +131,15 @@ export function linkToDevice({ id, user, tenant }: DeviceItem): string {
 
 export function timeOf(at: string | null): string | undefined {
   return at === null ? undefined : time(at)
+}
+
+export function certificateOf({ certificateExpires, certificateExpiring }: DeviceItem): VNode | undefined {
+  if (certificateExpires === undefined) return undefined
+  return (
+    <>
+      {time(certificateExpires)} {certificateExpiring && <span class="badge warn">renew</span>}
+    </>
+  )
 }
 
 /** How long an old password is valid. */

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
-import { dayMs } from '../../util/units.ts'
 import { attempt } from '../../util/attempt.ts'
 import type { PemFile, TlsSettings } from './contexts.ts'
+import { overdueAheadMs } from './overdue.ts'
 
 /** The end of a certificate in use. Times are in Unix milliseconds. */
 export interface Expiry {
@@ -11,15 +11,6 @@ export interface Expiry {
   readonly overdueMs: number
   readonly expiresMs: number
 }
-
-/** As in `godwit check cert` and `godwit doctor`. */
-const noticeMs = 21 * dayMs
-
-/**
- * The last part of a short lifetime, in which an automatic renewal is overdue. ACME clients renew when a third or half is left. Caddy
- * renews its intermediate when a fifth is left, and the new one reaches the chain only with the next leaf.
- */
-const overdueParts = { leaf: 1 / 4, authority: 1 / 10 } as const
 
 /** The expiry of the certificates of a listener with their chains, and of the authorities for its clients. */
 export function expiriesOf(settings: TlsSettings): Expiry[] {
@@ -50,8 +41,7 @@ function expiryOf(file: string, certificate: X509Certificate): Expiry {
   const { subject = certificate.subjectAltName ?? '', issuer, ca, validFrom, validTo } = certificate
   const expiresMs = Date.parse(validTo)
   const lifetimeMs = expiresMs - Date.parse(validFrom)
-  // A self-signed certificate is replaced by hand, however short its lifetime is.
-  const aheadMs =
-    subject === issuer ? noticeMs : Math.min(noticeMs, lifetimeMs * overdueParts[ca ? 'authority' : 'leaf'])
+  const issuedKind = ca ? 'authority' : 'leaf'
+  const aheadMs = overdueAheadMs(lifetimeMs, subject === issuer ? 'self-signed' : issuedKind)
   return { file, subject: subject.replaceAll('\n', ', '), overdueMs: expiresMs - aheadMs, expiresMs }
 }

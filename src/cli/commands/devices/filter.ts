@@ -17,6 +17,8 @@ export interface FilterFlags extends AdminFlags {
   readonly silentFor?: number
   readonly reportedWithin?: number
   readonly oldPassword?: true
+  readonly certificateExpiring?: true
+  readonly certificateExpiresWithin?: number
   readonly where?: readonly string[]
 }
 
@@ -32,6 +34,12 @@ export function filterFlags(command: Command): Command {
     .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
     .option('--reported-within <time>', 'with a message within this time', duration())
     .option('--old-password', 'only devices that still use an old password of their user')
+    .option('--certificate-expiring', 'only devices that the alarm device-certificates counts')
+    .option(
+      '--certificate-expires-within <time>',
+      'whose last certificate ends within this time, or has ended',
+      duration(),
+    )
     .option(
       '--where <name=value>',
       'attribute that must match, or with != must not; * stands for any characters; < <= > >= compare versions (firmware<1.10), ' +
@@ -55,7 +63,9 @@ export function filterOf(flags: FilterFlags): DeviceFilter {
   const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
   const connected = flags.disconnected ? false : flags.connected
   const [oldPassword, where] = [flags.oldPassword, flags.where?.join(',')]
-  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, oldPassword, where }
+  const { certificateExpiring, certificateExpiresWithin: certificateExpiresSeconds } = flags
+  const ofCredentials = { oldPassword, certificateExpiring, certificateExpiresSeconds }
+  return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, ...ofCredentials, where }
 }
 
 export function warnOfBounds(flags: FilterFlags, io: Io): void {

@@ -47,6 +47,12 @@ export const listColumns: readonly Column<DeviceItem>[] = [
   },
 ]
 
+export const certificateColumn: Column<DeviceItem> = {
+  head: 'CERTIFICATE EXPIRES',
+  plain: ({ certificateExpires }) => certificateExpires ?? '-',
+  shown: ({ certificateExpires }) => certificateExpires?.replace(/T(\d\d:\d\d).*/, ' $1 UTC') ?? '-',
+}
+
 /** All fields, and a column for each attribute of these devices. A missing value is an empty cell. */
 export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
   const names = new Set<string>()
@@ -72,6 +78,9 @@ export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[]
     ...(devices.some(({ oldPasswordUntil }) => oldPasswordUntil !== undefined)
       ? [column('OLD PASSWORD UNTIL', ({ oldPasswordUntil }) => oldPasswordUntil)]
       : []),
+    ...(devices.some(({ certificateExpires }) => certificateExpires !== undefined)
+      ? [column('CERTIFICATE EXPIRES', ({ certificateExpires }) => certificateExpires)]
+      : []),
     ...[...names]
       .sort()
       .map((name) =>
@@ -83,7 +92,7 @@ export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[]
 type FieldRow = readonly [field: string, value: string]
 
 export function detailRows(device: DeviceItem): readonly FieldRow[] {
-  const { lastDisconnect, lastRefusal, oldPasswordUntil } = device
+  const { lastDisconnect, lastRefusal, oldPasswordUntil, certificateExpires } = device
   const timeText = (time: string | null): string => (time === null ? 'never' : `${time} (${agoText(time)})`)
   const endingText = (ending: DeviceItem['lastDisconnect']): string | undefined =>
     ending ? `${timeText(ending.at)} ${ending.address}: ${ending.reason}` : undefined
@@ -96,6 +105,10 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
     ['tenant', device.tenant],
     ['groups', device.groups.join(', ') || undefined],
     ['password', oldPasswordUntil && `the old one, valid until ${untilText(oldPasswordUntil)}`],
+    [
+      'certificate expires',
+      certificateExpires && certificateExpires + (device.certificateExpiring ? ' (renew it)' : ''),
+    ],
     ['gateway', device.gateway?.client],
     ['topic', device.topics?.[0]],
     ['client', device.client === (device.gateway?.client ?? device.id) ? undefined : device.client],

@@ -18,6 +18,7 @@ const stateHeadings = [
   'LAST DISCONNECT',
   'LAST REFUSAL',
   'OLD PASSWORD UNTIL',
+  'CERTIFICATE EXPIRES',
 ]
 const ownHeadings = ['DEVICE', 'USER', 'TENANT', 'GROUPS', ...stateHeadings]
 
