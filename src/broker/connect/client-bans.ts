@@ -19,7 +19,7 @@ import { ClosedByBroker, type CloseOptions } from '../../mqtt/closed-by-broker.t
 import { LogThrottle } from '../../base/util/log-throttle.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { checkClient, type Peer } from '../../peers/connections/peer.ts'
-import { certificateOf } from '../../peers/connections/certificate-facts.ts'
+import { certificateOf, twinFingerprintOf } from '../../peers/connections/certificate-facts.ts'
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import type { Collection } from '../../coordination/collections/collections.ts'
 import type { BrokerServices } from '../../peers/broker-services.ts'
@@ -203,7 +203,13 @@ export class ClientBans {
   }
 
   #factsOf(client: Peer): BanTarget {
-    return { ...namesOf(client), fingerprint: certificateOf(client.transport)?.fingerprint }
+    const facts = { ...namesOf(client), fingerprint: twinFingerprintOf(client.transport) }
+    // Otherwise a thief could avoid the ban of a certificate by using the other form of its signature.
+    const isTwinBanned =
+      facts.fingerprint !== undefined &&
+      this.index.find(facts, this.#parts.clock.wall(), (ban) => ban.fingerprint !== undefined) !== undefined
+    if (!isTwinBanned) facts.fingerprint = certificateOf(client.transport)?.fingerprint
+    return facts
   }
 
   #refuses(client: Peer, facts: BanTarget): boolean {

@@ -1,5 +1,8 @@
-import { hash, X509Certificate } from 'node:crypto'
+import { hash } from 'node:crypto'
 import type { ByteStream, PeerCertificate } from '../../base/host.ts'
+import { parsedCertificate } from '../../base/platform/identity/parsed-certificate.ts'
+import { signatureTwin } from '../../base/platform/identity/signature-twin.ts'
+import { attempt } from '../../base/util/attempt.ts'
 import { commonNameText, distinguishedName } from '../../base/platform/identity/subject.ts'
 
 /** The verified certificate of a client. If a proxy has ended TLS and passed on the common name, there is only `subject`. */
@@ -21,7 +24,7 @@ export function certificateFacts(certificate: PeerCertificate | undefined): Clie
   if (!certificate?.authorized) return undefined
   const { raw } = certificate
   if (!raw) return { subject: commonNameText(String(certificate.subject?.['CN'] ?? '')) }
-  const { subject, issuer, serialNumber, validTo } = new X509Certificate(raw)
+  const { subject, issuer, serialNumber, validTo } = parsedCertificate(raw)
   return {
     subject: distinguishedName(subject),
     issuer: distinguishedName(issuer),
@@ -40,6 +43,7 @@ export interface Validity {
 interface ParsedCertificate {
   readonly facts: ClientCertificate | undefined
   readonly validity: Validity | undefined
+  readonly twinFingerprint: string | undefined
 }
 
 /** Hooks get the facts with each message, and parsing is expensive. A connection without a certificate has no entry. */
@@ -55,6 +59,11 @@ export function validityOf(transport: Pick<ByteStream, 'certificate'>): Validity
   return parsedOnce(transport)?.validity
 }
 
+/** The fingerprint of the `signatureTwin` of the certificate. */
+export function twinFingerprintOf(transport: Pick<ByteStream, 'certificate'>): string | undefined {
+  return parsedOnce(transport)?.twinFingerprint
+}
+
 function parsedOnce(transport: Pick<ByteStream, 'certificate'>): ParsedCertificate | undefined {
   if (parsed.has(transport)) return parsed.get(transport)
   const { certificate } = transport
@@ -63,7 +72,10 @@ function parsedOnce(transport: Pick<ByteStream, 'certificate'>): ParsedCertifica
     certificate.authorized && !certificate.isProxied
       ? { fromMs: Date.parse(certificate.valid_from), expiresMs: Date.parse(certificate.valid_to) }
       : undefined
-  const result = { facts: Object.freeze(certificateFacts(certificate)), validity }
+  const { raw, authorized } = certificate
+  const twin = raw && authorized ? attempt(() => signatureTwin(raw)) : undefined
+  const twinFingerprint = twin && hash('sha256', twin, 'hex')
+  const result = { facts: Object.freeze(certificateFacts(certificate)), validity, twinFingerprint }
   parsed.set(transport, result)
   return result
 }

@@ -10,6 +10,7 @@ import { connectAsync, type IClientOptions } from 'mqtt'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { adminMethods } from '../../../src/admin/methods.ts'
 import { type Ban, banIn, banKey, parseFingerprint, storedBan } from '../../../src/peers/access/bans/bans.ts'
+import { signatureTwin } from '../../../src/base/platform/identity/signature-twin.ts'
 import { cells, startAdministered } from '../../cli/administered.ts'
 import { TestCluster } from '../../cluster/support/test-cluster.ts'
 import { AuthFiles } from '../../support/auth.ts'
@@ -119,6 +120,17 @@ test('the commands show, ban, find and release a certificate, and the ban surviv
     ])
   expect(await broker.run(['bans', 'rm', '--fingerprint', printed(stolen)])).toMatchObject({ code: 0 })
   await mqtt(broker, stolen, { clientId: 'meter' })
+})
+
+test('a ban also holds for the other form of the signature', async () => {
+  const broker = await start()
+  const pem = new X509Certificate(signatureTwin(new X509Certificate(stolen.cert.pem).raw)!).toString()
+  const twin = { ...stolen, cert: { ...stolen.cert, pem } }
+  const client = await mqtt(broker, twin)
+  await adminMethods(() => broker.node.api).bans.add({ fingerprint: printed(stolen) })
+  await expect.poll(() => client.connected).toBe(false)
+  await expect(mqtt(broker, twin)).rejects.toMatchObject({ code: 0x8a })
+  await mqtt(broker, good)
 })
 
 test('a ban on another node withdraws only what this certificate has left, also before a restart', () => {

@@ -1,4 +1,4 @@
-import { X509Certificate } from 'node:crypto'
+import { verifiedCertificate } from '../../identity/parsed-certificate.ts'
 import type { Bytes, PeerCertificate, ProxiedCertificate, ByteStream, StreamEvents } from '../../../host.ts'
 import type { ListenOptions, ListenSettings } from '../listen-options.ts'
 import type { PendingConnection } from '../pending-connections.ts'
@@ -59,7 +59,7 @@ export class ClientStream implements ByteStream, LayerEvents {
 
   get certificate(): PeerCertificate | undefined {
     const kept = this.#certificate
-    return !kept || 'isProxied' in kept ? kept : { ...new X509Certificate(kept).toLegacyObject(), authorized: true }
+    return !kept || 'isProxied' in kept ? kept : verifiedCertificate(kept)
   }
 
   /** Sets the lowest layer, before any other has started. */
