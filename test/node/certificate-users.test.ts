@@ -1,8 +1,15 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { AccessAdmin } from '../../src/admin/access/changes.ts'
 import type { PeerCertificate } from '../../src/base/host.ts'
 import { nodeHost } from '../../src/base/platform/host.ts'
+import { takesCertificateUsers } from '../../src/cli/commands/defs/certificate-users.ts'
+import { readInstallation } from '../../src/cli/commands/defs/files.ts'
+import { parseRabbitmq } from '../../src/cli/commands/defs/rabbitmq/file.ts'
+import { planUsers } from '../../src/cli/commands/defs/rabbitmq/users.ts'
 import { Collections } from '../../src/coordination/collections/collections.ts'
+import { parseDynamicSecurity } from '../../src/node/config/mosquitto/dynamic-security/file.ts'
+import { pluginDefinitions } from '../../src/node/config/mosquitto/dynamic-security/import.ts'
 import { storedAuthenticator } from '../../src/node/stored-users.ts'
 import type { Authenticator, Identity } from '../../src/peers/access/identity.ts'
 import { CertificateAuthenticator } from '../../src/peers/access/login/certificate.ts'
@@ -25,14 +32,14 @@ const certificate: PeerCertificate = {
   valid_to: 'Nov 20 08:00:00 2099 GMT',
   authorized: true,
 }
+const host = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
 const hashOfX = passwordLine('', 'x').slice(1, -1)
 
 /** The users of a file or the store, then certificates, then a service that accepts everybody as `vouched`. */
 function chainOf(place: string, lamp: StoredUser, vouched?: Partial<Identity>) {
   const hasher = new CountingHasher()
   const check = checkOf(hasher)
-  const { clock } = nodeHost({ debug() {}, info() {}, warn() {}, error() {} })
-  const stored = new Collections(new MemoryStore(), clock).of<StoredUser>('stored-users')
+  const stored = new Collections(new MemoryStore(), host.clock).of<StoredUser>('stored-users')
   stored.set('lamp', toStored(lamp))
   const table = new PasswordTable(parseUsers(JSON.stringify({ users: { lamp } }), []))
   const users =
@@ -121,7 +128,9 @@ test.each(['file', 'store'])('a user loses its password and gets one again: %s',
   const { users, listed } = await commandsFor(place)
   await users(['add', 'both', '--certificate', '--generate'])
   await users(['add', 'lamp', '--generate', '--group', 'lamps'])
-  await users(['add', 'new', '--certificate'])
+  const { err } = await users(['add', 'new', '--certificate'])
+  // The command for the file does not know the configuration.
+  expect(err.includes('auth.certificate is not set')).toBe(place === 'store')
   await users(['passwd', 'lamp', '--generate', '--keep-old', '1d'])
   expect(await users(['passwd', 'lamp', '--certificate'])).toMatchObject({ code: 0 })
   expect(await listed()).toEqual([
@@ -199,4 +208,60 @@ test.each(['file', 'store'])('a session outlasts the time without a password: %s
   const again = await connect(0, { ...logIn, ...as('lamp', 'y') })
   node.broker.inject({ topic: 'news', payload: Buffer.from('kept'), qos: 0, retain: false })
   expect(String((await again.expect('publish')).payload)).toBe('kept')
+})
+
+test.each([
+  ['updateUser', { name: 'lamp', password: null }, 'password: is missing; only a user with certificate: true'],
+  ['updateUser', { name: 'bare', certificate: false }, 'password: is missing; only a user with certificate: true'],
+  ['updateUser', { name: 'lamp', password: null, certificate: true, keepOld: '1d' }, 'keepOld: needs password'],
+  ['addUser', { name: 'new', generatePassword: false }, 'password: is missing'],
+] as const)('the admin API refuses %s with %j', async (route, body, message) => {
+  const { node } = await storingBroker()
+  await node.stored.change({
+    users: [
+      ['lamp', { password: hash }],
+      ['bare', toStored({ certificate: true })],
+    ],
+  })
+  const admin = new AccessAdmin(() => ({ stored: node.stored }) as never, host.clock, host.random)
+  await expect(admin[route]({ body } as never)).rejects.toThrow(message)
+})
+
+test.each([
+  ['certificate: { user: cn }', { lamp: { certificate: true, disabled: true, groups: ['role:r'] } }],
+  ["certificate: { user: cn }, http: { url: 'http://127.0.0.1:1/' }", {}],
+  ['scram: true', {}],
+])('the clients of dynamic security without a password, with %s', (methods, imported) => {
+  const files = new AuthFiles()
+  files.write('users.yaml', '')
+  const config = files.write('godwit.yaml', `auth: { users: users.yaml, ${methods} }\n`)
+  const clients = [
+    { username: 'lamp', disabled: true, roles: [{ rolename: 'r' }] },
+    { username: 'damaged', encoded_password: '$9$' },
+  ]
+  const text = JSON.stringify({ defaultACLAccess: {}, clients, roles: [{ rolename: 'r' }] })
+  const target = readInstallation(config, false, { env: {} } as never)
+  const found = pluginDefinitions(parseDynamicSecurity('f', text), false, takesCertificateUsers(target.config))
+  expect(found.users).toEqual(imported)
+})
+
+test('users of RabbitMQ without a password get certificates, but not those with an unknown kind of hash', async () => {
+  const files = new AuthFiles()
+  files.write('users.yaml', '')
+  const config = files.write('godwit.yaml', 'auth: { users: users.yaml, certificate: { user: cn } }\n')
+  const users = [
+    { name: 'lamp', password_hash: '' },
+    { name: 'other', password_hash: 'AAAA', hashing_algorithm: 'own' },
+  ]
+  const file = parseRabbitmq('f', { vhosts: [{ name: '/' }], users }, undefined)
+  const target = {
+    files: readInstallation(config, false, { env: {} } as never),
+    users: new Map(),
+    fileRules: [],
+    storedRules: [],
+    unlistedLogIns: [],
+  }
+  const changes = await planUsers({ file, target, places: new Map() } as never, () => {})
+  const added = changes.filter(({ section }) => section === 'users').map(({ name, after }) => [name, after])
+  expect(added).toEqual([['lamp', { certificate: true, disabled: true }]])
 })

@@ -4,7 +4,7 @@ import { type RouteMethods, routeMethods } from '../http/route-methods.ts'
 
 const users = {
   list: ['users', 'options?'],
-  /** Without a password, the answer has a generated one. */
+  /** Without a password or `certificate`, the answer has a generated one. */
   add: ['addUser', 'name', 'options?'],
   update: ['updateUser', 'name', 'options'],
   delete: ['deleteUser', 'name', 'options?'],

@@ -47,7 +47,7 @@ export interface BanTimes {
 
 const mergeRules: Record<CollectionName, MergeRules> = {
   'stored-users': {
-    fields: [['password', 'scram', 'oldPassword', 'oldPasswordUntil'], ['tenant'], ['groups']],
+    fields: [['password', 'scram', 'oldPassword', 'oldPasswordUntil', 'certificate'], ['tenant'], ['groups']],
     list: 'groups',
     namesPredecessor: true,
   },

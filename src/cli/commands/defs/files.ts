@@ -23,6 +23,7 @@ import { escapeControls } from '../../support/terminal.ts'
 import { changeUsers, readUsers } from '../users/file.ts'
 import { isRecord, sections, type DefinitionChange, type DefinitionsFile } from './definitions.ts'
 import { bindingProblems } from './binding-problems.ts'
+import { takesCertificateUsers } from './certificate-users.ts'
 import { storedProblems } from './stored.ts'
 import { characterFault } from '../../../base/platform/text/typed-text.ts'
 import { yamlText } from '../../../base/platform/text/typed-yaml.ts'
@@ -93,7 +94,9 @@ function fromDynamicSecurity(source: string, text: string, target: Installation 
     throw usageError(`${source} needs a configuration file: the store has no priorities, client ids and disabled users`)
   const { auth, listeners = [] } = target.config.values
   const usesCertificates = [auth, ...listeners.map((listener) => listener.auth)].some((one) => one?.certificate)
-  const { users, permissions, differences } = pluginDefinitions(parseDynamicSecurity(source, text), !usesCertificates)
+  const file = parseDynamicSecurity(source, text)
+  const takesCertificates = takesCertificateUsers(target.config)
+  const { users, permissions, differences } = pluginDefinitions(file, !usesCertificates, takesCertificates)
   for (const difference of differences) note(io, `warning: ${escapeControls(`${source}: ${difference}`)}`)
   return { ...target.definitions, users, permissions }
 }

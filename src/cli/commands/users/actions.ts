@@ -17,11 +17,11 @@ import { type Column, printRecord, rowsText } from '../../support/output.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
-import { changeUsers, checkName, fileOf, readUsers, userMissing } from './file.ts'
+import { changeUsers, checkName, fileOf, owningConfig, readUsers, userMissing } from './file.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
-import { getsPassword, newPassword, showGenerated } from './password.ts'
+import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
 
 /** `godwit users ls`. */
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
@@ -71,6 +71,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     users.set(name, { ...secrets, ...definedOnly({ certificate, tenant, groups }) })
   })
   note(io, `${escapeControls(name)} was added`)
+  if (!secrets) checkCertificates(flags, io)
   showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
 }
@@ -107,7 +108,13 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
     users.set(name, { certificate: true, password: null, scram: null, ...noOldPassword })
   })
   note(io, `${escapeControls(name)} now logs in only with a certificate`)
+  checkCertificates(flags, io)
   await applyChanges([usersChange(file, [name])], flags, io)
+}
+
+function checkCertificates(flags: FileFlags, io: Io): void {
+  const config = owningConfig(flags, io)
+  if (config && !config.values.auth?.certificate) warnOfNoCertificates(io)
 }
 
 /** Somebody else may have begun a rotation while the command waited for an answer. @throws CliError */

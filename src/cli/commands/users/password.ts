@@ -27,6 +27,11 @@ export function getsPassword({ certificate, generate, passwordFile, scram }: Add
   return false
 }
 
+/** For a user without a password. It is no error, because users may be prepared before the broker is. */
+export function warnOfNoCertificates(io: Io): void {
+  note(io, 'warning: auth.certificate is not set, and this user can log in only with a certificate')
+}
+
 /** On stdout, so that a script can take it. */
 export function showGenerated(password: string | undefined, io: Io): void {
   if (password === undefined) return

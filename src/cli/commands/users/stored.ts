@@ -1,5 +1,5 @@
 import { affectsClients, importPasswordFile } from '../../../admin/api/access-changes.ts'
-import { api, type InputOf } from '../../../admin/api/index.ts'
+import { api, type ApiCall, type InputOf } from '../../../admin/api/index.ts'
 import { located, previewed, showPreview, storeCalls } from '../../support/access/store.ts'
 import { AdminClient, AdminRefusal } from '../../support/admin/client.ts'
 import { type ListFlags, showList } from '../../support/admin/list.ts'
@@ -16,7 +16,7 @@ import { columns, passwordFileUsers } from './actions.ts'
 import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
-import { getsPassword, newPassword, showGenerated } from './password.ts'
+import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
 
 // The commands of `godwit users` for the store of a running broker.
 
@@ -61,6 +61,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
     groups,
   })
   note(io, `${escapeControls(name)} was added to the store`)
+  if ((password ?? generate) === undefined) await checkCertificates(call, io)
   showGenerated(added.password, io)
 }
 
@@ -75,8 +76,14 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
 export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
   const change = (dryRun: boolean) => call(api.access.updateUser, { name, certificate: true, password: null, dryRun })
+  await checkCertificates(call, io)
   if (await previewed(change, { question: `Remove the password of ${name}?`, asks: 'if-affected' }, flags, io))
     note(io, `${escapeControls(name)} now logs in only with a certificate`)
+}
+
+async function checkCertificates(call: ApiCall, io: Io): Promise<void> {
+  const { methods } = await call(api.access.users, { limit: 1 })
+  if (!methods.includes('certificate')) warnOfNoCertificates(io)
 }
 
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {

@@ -50,7 +50,7 @@ const user = z
     const hash = given && digest ? `$rabbitmq$${digest}$${given}` : undefined
     const parsed = hash && parseHash(hash)
     if (typeof parsed === 'string') context.addIssue({ code: 'custom', path: ['password_hash'], message: parsed })
-    return { ...rest, hash }
+    return { ...rest, hash, hasPassword: Boolean(given) || Boolean(rest.password) }
   })
 
 const policyFields = {

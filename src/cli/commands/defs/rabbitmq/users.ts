@@ -10,6 +10,7 @@ import { type Rule, ruleText } from '../../../../peers/access/rules/rules.ts'
 import { CliError, Exit } from '../../../support/io.ts'
 import { shellWord } from '../../../support/terminal.ts'
 import type { DefinitionChange } from '../definitions.ts'
+import { takesCertificateUsers } from '../certificate-users.ts'
 import type { RabbitmqFile, Warn } from './file.ts'
 import { allowCommand, allowsNothing, allTopics, grantsOf, type Resources } from './grants.ts'
 import { allowingRules, denyingRules, joinedRules, openRule } from './rules.ts'
@@ -62,15 +63,16 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
       reviewExisting(name, permission, context, warnOfUser)
       continue
     }
-    const password = await passwordOf(user, tenant, warnOfUser)
-    if (password === undefined) continue
+    const certificate = !user.hasPassword && takesCertificateUsers(target.files.config) ? true : undefined
+    const password = certificate ? undefined : await passwordOf(user, tenant, warnOfUser)
+    if ((password ?? certificate) === undefined) continue
     const access = accessOf(name, permission, present, context, warnOfUser)
     warnOfExtras(user, warnOfUser)
     if (access.whyDisabled)
       warnOfUser(
         `is disabled, because ${access.whyDisabled}; when its rules are right, remove "disabled" in the users file`,
       )
-    const after = definedOnly({ password, tenant, disabled: access.whyDisabled && true })
+    const after = definedOnly({ password, certificate, tenant, disabled: access.whyDisabled && true })
     changes.push({ action: 'add', section: 'users', name, before: undefined, after })
     rules.push(...access.rules)
   }

@@ -37,14 +37,19 @@ interface ImportedUser extends RoleHolder {
 
 /**
  * The users and rules that allow what the plugin allowed, and nothing more.
- * @param usesGroups false: rules name all users, because log-ins by certificate have no groups
+ * @param usesGroups false: rules name all users, because a certificate has no groups unless its user is listed
+ * @param takesCertificates clients without a password become users with `certificate: true`
  */
-export function pluginDefinitions(file: DynamicSecurity, usesGroups: boolean): PluginDefinitions {
+export function pluginDefinitions(
+  file: DynamicSecurity,
+  usesGroups: boolean,
+  takesCertificates = false,
+): PluginDefinitions {
   const differences = new Set<string>()
   const note = (text: string): void => void differences.add(text)
   const checks = new RoleChecks(file, note)
   const groupRoles = new Map(file.groups.map(({ groupname, roles }) => [groupname, rolesInOrder(roles)]))
-  const { users, groups } = holdersOf(file, groupRoles, note)
+  const { users, groups } = holdersOf(file, groupRoles, takesCertificates, note)
   const anonymous = groupRoles.get(file.anonymousgroup ?? '') ?? []
   const rules = rulesOf(whoByCheck(checks, users, usesGroups ? groups : [], anonymous))
   noteDifferences(file, note)
@@ -69,6 +74,7 @@ function rolesInOrder(roles: PluginClient['roles']): string[] {
 function holdersOf(
   file: DynamicSecurity,
   groupRoles: ReadonlyMap<string, readonly string[]>,
+  takesCertificates: boolean,
   note: (text: string) => void,
 ): { users: ImportedUser[]; groups: RoleHolder[] } {
   const memberships = new Map(file.clients.map(({ username }) => [username, [] as [string, number][]]))
@@ -87,22 +93,26 @@ function holdersOf(
     for (const role of asGroups) groups.set(`role:${role}`, [role])
     const names = [...asGroups.map((role) => `role:${role}`), ...joined.filter(isName)]
     const roles = [...new Set([...own, ...joined.flatMap((group) => groupRoles.get(group)!)])]
-    const logIn = logInOf(client, noteOfClient)
+    const logIn = logInOf(client, takesCertificates, noteOfClient)
     const fields = logIn && { ...logIn, ...(names.length > 0 && { groups: names }) }
     return [{ name, roles, groups: fields ? names : [], fields }]
   })
   return { users, groups: [...groups].map(([name, roles]) => ({ name, roles })) }
 }
 
-function logInOf(client: PluginClient, note: (text: string) => void): UserFields | undefined {
+function logInOf(
+  client: PluginClient,
+  takesCertificates: boolean,
+  note: (text: string) => void,
+): UserFields | undefined {
   const { encoded_password, password, salt, iterations, clientid } = client
   const text = encoded_password ?? (password && `$7$${iterations}$${salt}$${password}`)
-  const hash = text ? parseHash(text) : 'is missing'
+  const hash = text ? parseHash(text) : takesCertificates ? undefined : 'is missing'
   if (typeof hash === 'string') return void note(`it has rules, but no entry in the users file: its password ${hash}`)
   const isBindable = clientid === undefined || isName(clientid)
   if (!isBindable) note('it is disabled: its client id is empty or too long, or has control characters')
   return {
-    password: hash.text,
+    ...(hash ? { password: hash.text } : { certificate: true }),
     ...(isBindable && definedOnly({ clientId: clientid })),
     ...((client.disabled || !isBindable) && { disabled: true }),
   }
