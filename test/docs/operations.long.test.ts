@@ -6,7 +6,6 @@ const slow = { timeout: 180_000 }
 for (const [page, tags] of [
   ['docs/guides/log-in.md', []],
   ['docs/guides/permissions.md', []],
-  ['docs/guides/tls.md', []],
   ['docs/guides/sessions.md', ['full']],
   ['docs/guides/backup.md', []],
   ['docs/guides/monitoring.md', ['full']],

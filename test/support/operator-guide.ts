@@ -29,7 +29,7 @@ export class OperatorGuide {
     expect(text).toContain('```sh')
     for (const [step, language, block = ''] of text.matchAll(/```(\w+)\n([^]*?)\n```|Ctrl-C/g)) {
       if (step === 'Ctrl-C') await this.#stopBrokers()
-      else if (block.startsWith('# godwit.yaml')) writeFileSync(this.#config, `${block}\n`)
+      else if (block.startsWith('# godwit.yaml')) writeFileSync(this.#config, await this.#withFreePorts(`${block}\n`))
       else if (language === 'sh') for (const line of block.split(/(?<!\\)\n+/)) await this.type(line)
     }
     for (const [subscriber, printed] of this.#subscribers) await subscriber.out.until(printed)
