@@ -48,6 +48,11 @@ export interface ProxiedCertificate extends Partial<Record<'raw' | 'serialNumber
   readonly authorized: true
 }
 
+/** The pre-shared key that a client has proved in its TLS handshake. */
+export interface PeerPsk {
+  readonly identity: string
+}
+
 /** One peer's byte stream, as the core uses it. */
 export interface ByteStream {
   /** Address and port of the peer, for logs and permissions. */
@@ -58,6 +63,7 @@ export interface ByteStream {
   readonly certificate?: PeerCertificate | undefined
   /** Why the optional certificate that the peer has sent is not valid, such as `CERT_HAS_EXPIRED`. */
   readonly certificateFault?: string | undefined
+  readonly psk?: PeerPsk | undefined
   /** When the connection was accepted, by the host's clock; undefined: now. */
   readonly openedMs?: number | undefined
   /** For a stream that joins writes and completes them together: what the kernel has not taken of those. */

@@ -66,10 +66,12 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
 
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */
 function nextIdentity(client: Peer, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
+  const rules = next.listeners.get(client.listener) ?? client.listener
+  const { psk } = client.transport
+  if (psk && rules.pskKeys?.accepts(psk) === false) return false
   const logIn = parts.identities.get(client)
   if (!logIn) {
     const methods = next.methodsOf(client.listener.authName)
-    const rules = next.listeners.get(client.listener) ?? client.listener
     return methods && client.state === 'connected' && needsLogIn(client, rules, methods) ? false : undefined
   }
   const identity = next.judge(logIn.identity, client.listener.authName)

@@ -121,6 +121,9 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
         yield* sumOf(file, ([name, { password, scram }]) => [name, password?.text, scram && verifierText(scram)]),
       )
     }
+  const pskIdentities: number[] = []
+  for (const keys of new Set(entrances.map(({ listener }) => listener.tls?.psk?.keys)))
+    if (keys) pskIdentities.push(yield* sumOf(keys.identities(), (identity) => identity))
   const virtualHosts = Array.from(tenants.named, ([name, { virtualHost }]) => virtualHost && [name, virtualHost])
   const each = (valueOf: (auth: AuthConfig) => unknown): unknown => setOf(auths.map(valueOf))
   return [
@@ -134,6 +137,8 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
     ['listeners.userNameAsClientId', access, entrances.some(({ listener }) => listener.userNameAsClientId)],
     ['listeners.tls.ca', accessIfBoth, setOf(mutualTls.map(({ ca }) => ca && blocksOf([ca])))],
     ['listeners.tls.crl', accessIfBoth, setOf(mutualTls.map(({ crl = [] }) => blocksOf(crl)))],
+    // Not the keys: their digest would let its reader test guesses.
+    ['the identities in listeners.tls.psk', accessIfBoth, setOf(pskIdentities)],
     ['the methods in auth', access, setOf(auths.flatMap(logInMethodsOf))],
     ['auth.order', other, each(({ order }) => (order.length > 1 ? order : undefined))],
     ['auth.stored', access, auths.some(({ stored }) => stored)],

@@ -119,7 +119,7 @@ export class FileUsers {
     const before = this.#files
     const sections = sectionsOf(config)
     this.#accounts.hasExternalUsers =
-      this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.http ?? one.sql)
+      this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.psk ?? one.http ?? one.sql)
     this.#accounts.hasUnverifiedNames = hasUnverifiedNames(config)
     this.#files = filesOf(config)
     this.#paths = pathsOf(config)

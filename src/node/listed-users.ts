@@ -12,7 +12,7 @@ import type { AuthConfig } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import { storedUserOf, type UserLookup } from './stored-users.ts'
 
-// A certificate proves only a name. The rest of the identity is that of the user with this name:
+// A certificate or a pre-shared key proves only a name. The rest of the identity is that of the user with this name:
 //
 //   file of the listener ─▶ general files ─▶ store ─▶ files of other listeners ─▶ database ─▶ unlisted: no groups, no tenant
 //
@@ -37,7 +37,7 @@ export function scopeOf({ auth, listenerAuth }: AuthSections, authName: string |
 
 /** Whether one of these log-in methods proves only a name. */
 export function provesNames(auth: AuthConfig | undefined): boolean {
-  return auth?.certificate !== undefined
+  return (auth?.certificate ?? auth?.psk) !== undefined
 }
 
 /** The user that a file or the store has for a proven name. */

@@ -143,7 +143,7 @@ export class ClientListeners {
 
   /** When the certificate of each listener expires, in Unix time. */
   *certificateExpiries(): Generator<readonly [url: string, expiresMs: number]> {
-    for (const { url, settings } of this.#servers) if (settings.tls) yield [url, settings.tls.expiresMs]
+    for (const { url, settings } of this.#servers) if (settings.tls?.settings.cert) yield [url, settings.tls.expiresMs]
   }
 
   /** The expiry of all certificates in use, also of chains and authorities. */
@@ -212,7 +212,7 @@ export class ClientListeners {
     { url, durability }: Listener,
     { protocol, name, scheme, rules, tls, listener: { maxConnections } }: Clients,
   ): StreamEvents {
-    // The stream's handshake has begun before the current revocation lists were loaded.
+    // The stream's handshake has begun before the current revocation lists or keys were loaded.
     if (tls?.revokes(stream)) return destroyed(stream)
     if (stream.certificateFault !== undefined) this.#logIgnoredCertificate(stream.remote, stream.certificateFault)
     if (this.#shares.countOf(rules) >= (maxConnections ?? Infinity))
@@ -321,7 +321,7 @@ export class ClientListeners {
     open.clients.tls = settings.tls
     open.renewalFault = undefined
     this.#watchCertificates(open)
-    if (!settings.tls?.settings.crl) return
+    if (!settings.tls?.settings.crl && !settings.tls?.settings.psk) return
     const { broker, host } = this.#options
     const clients = [...broker.parts.watchdogs.keys()].filter(({ listener }) => listener === open.clients.rules)
     void inSlices(disconnectRevoked(clients, settings.tls, host.log), host.clock)
@@ -393,6 +393,7 @@ function destroyOldest(streams: Set<ByteStream>): boolean {
 function rulesOf(listener: Listener): ListenerRules {
   return {
     authName: listener.authName,
+    pskKeys: listener.tls?.psk?.keys,
     allowAnonymous: listener.allowAnonymous,
     trustUserNames: listener.trustUserNames ?? false,
     userNameAsClientId: listener.userNameAsClientId ?? false,

@@ -5,6 +5,7 @@ import type { Authenticator, CredentialSource, UserTraits } from '../peers/acces
 import { JwtAuthenticator } from '../peers/access/login/jwt.ts'
 import type { OldPasswords } from '../peers/access/login/old-passwords.ts'
 import { PasswordAuthenticator, PasswordTable, type PasswordCheck } from '../peers/access/login/passwords.ts'
+import { pskAuthenticator } from '../peers/access/login/psk.ts'
 import { Rehashing } from '../peers/access/login/rehashing.ts'
 import type { JwksSource, RemoteKeys } from '../peers/access/login/remote-keys.ts'
 import { ScramExchange, ScramUsers } from '../peers/access/login/scram.ts'
@@ -69,6 +70,7 @@ export function openLogIns(
     mosquitto: () => new PasswordAuthenticator('mosquitto', new PasswordTable(auth.mosquitto), host.check),
     jwt: () => new JwtAuthenticator(auth.jwt!, () => dateOf(clock.wall()), undefined, host.remoteKeys, host.log),
     certificate: () => asListed(new CertificateAuthenticator(auth.certificate!, () => clock.wall())),
+    psk: () => asListed(pskAuthenticator),
     sql: () => sql!,
     http: () => new HttpHook(client!, digests, host, auth.http!),
   }

@@ -54,6 +54,7 @@ function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {
       was?.audience === now?.audience &&
       JSON.stringify(was?.claims) === JSON.stringify(now?.claims),
     certificate: before?.certificate === after?.certificate,
+    psk: after?.psk === true,
     sql: isSameSql(before?.sql, after?.sql),
     http: before?.http?.url === after?.http?.url,
   }

@@ -89,11 +89,12 @@ export const remedies = {
   kafkaRecords:
     'correct the producer, or change the settings of the topic; godwit streams show says whether it is compacted',
   // Before CONNECT.
-  tls: 'check that the client uses TLS and trusts listeners.tls.cert, and that this file contains the intermediate certificates',
+  tls: 'check that the client uses TLS and trusts listeners.tls.cert, and that this file contains the intermediate certificates; with a pre-shared key, check that key',
   tlsVersion:
     'update the client or its modem: the oldest version is TLS 1.2, or 1.3 if listeners.tls.minVersion says so',
   tlsCipher:
     'if the client supports only RSA, put a certificate with an RSA key into listeners.tls.cert; otherwise add a suite of the client to listeners.tls.ciphers',
+  psk: 'give the client an identity and its key from listeners.tls.psk.file; godwit config reload reads that file again',
   tlsNotUsed: 'turn TLS on in the client, or let it use a port without TLS in listeners.url',
   tlsTrust:
     'check that listeners.tls.cert is valid for the host name and contains the intermediate certificates, and that the client trusts its authority and has the right time',

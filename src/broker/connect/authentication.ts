@@ -239,7 +239,7 @@ export class ClientAuthentication {
   /** A token, a certificate, a database or the HTTP service gives the rules and sessions of a name, so the limits of that name apply too. */
   #limitsOf(identity: Identity): LogInLimits {
     const { source, user, tenant } = identity
-    if (source !== 'certificate' && !isExternalSource(source)) return identity
+    if (source !== 'certificate' && source !== 'psk' && !isExternalSource(source)) return identity
     // Listeners with log-ins of their own have no users file, but the same sessions.
     const entry = this.#parts.access.logIns?.fileUsers?.get(user)
     // Another tenant may have a user with the same name.
@@ -486,8 +486,9 @@ export function needsLogIn(
 ): boolean {
   // A client may have chosen its tenant before the broker had log-ins.
   if (!allowAnonymous || topicPrefix !== undefined) return true
+  if (transport.psk && methods.includes('psk')) return true
   if (!trustUserNames) return username !== undefined || hasPassword || transport.certificate !== undefined
-  if (username !== undefined && methods.some((method) => method !== 'certificate')) return true
+  if (username !== undefined && methods.some((method) => method !== 'certificate' && method !== 'psk')) return true
   return methods.some((method) => method === 'certificate' || method === 'http') && transport.certificate !== undefined
 }
 
@@ -497,8 +498,9 @@ function credentialsOf(
   turn: PasswordTurn,
 ): Credentials {
   const { username, password } = packet
-  const { certificate } = transport
+  const { certificate, psk } = transport
+  const proofs = { ...(certificate && { certificate }), ...(psk && { pskIdentity: psk.identity }) }
   const protocol = scheme ?? transport.protocol ?? 'tcp'
   const idIsOurs = packet.clientId === '' ? { idIsOurs: true as const } : {}
-  return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...(certificate && { certificate }) }
+  return { clientId, ...idIsOurs, username, password, remote, protocol, turn, ...proofs }
 }

@@ -7,7 +7,7 @@ import { isLoopback } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
 
 /** Log-in methods in their default order. */
-export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'sql', 'http'] as const
+export const authOrder = ['users', 'mosquitto', 'jwt', 'certificate', 'psk', 'sql', 'http'] as const
 export type AuthStep = (typeof authOrder)[number]
 
 /** What happens when a user connects with the client id of another user. */
@@ -75,6 +75,11 @@ const certificate = object(
   },
   'a map with user: the field with the user name',
 )
+
+const psk = flag.optional().meta({
+  description: 'Log-in with a pre-shared key, whose identity is the user name. Needs a listener with `tls.psk`.',
+  default: false,
+})
 
 const http = object(
   {
@@ -155,6 +160,7 @@ export const authSchema = object(
     certificate: certificate
       .optional()
       .describe('Log-in with a client certificate. Needs a listener with `requestCert` or `proxyCertificates`.'),
+    psk,
     scram: flag.optional().meta({
       description: 'Log-in by SCRAM-SHA-256 (MQTT 5 and Kafka) for users who have a verifier.',
       default: false,
@@ -168,7 +174,7 @@ export const authSchema = object(
         'What happens when a user connects with the client id of another user: `refuse` denies it, `separate` gives each user client ids of their own, and `takeover` gives it the session, as Mosquitto does.',
       ),
   },
-  'a map with users, mosquitto, jwt, certificate, scram, sql or http',
+  'a map with users, mosquitto, jwt, certificate, psk, scram, sql or http',
 )
 export type FileAuth = z.output<typeof authSchema>
 
@@ -178,12 +184,13 @@ export const listenerAuthSchema = object(
     certificate: certificate
       .optional()
       .describe('Log-in with a client certificate. Needs `tls.requestCert` or `proxyCertificates`.'),
+    psk,
     sameClientId: z
       .enum(['refuse', 'takeover'], 'must be refuse or takeover')
       .optional()
       .describe('As `auth.sameClientId`, for the clients of this listener. Default: `refuse`.'),
   },
-  'a map with mosquitto or certificate, or {}',
+  'a map with mosquitto, certificate or psk, or {}',
 )
 
 /** Why keys must not be fetched from `url`; undefined if they may. The message does not contain the URL. */

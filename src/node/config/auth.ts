@@ -38,6 +38,8 @@ export interface AuthConfig {
   readonly acl: Policy | undefined
   readonly jwt: JwtSettings | undefined
   readonly certificate: CertificateName | undefined
+  /** The identity of a pre-shared key is a user name. */
+  readonly psk?: true
   /** SCRAM-SHA-256 is enabled for users with a verifier. */
   readonly scram: boolean
   readonly sql?: SqlSettings | undefined
@@ -64,6 +66,8 @@ interface AuthInput {
   /** The variables name a first user, which turns on the log-in of stored users. */
   readonly hasFirstUser?: boolean
 }
+
+const noKeys = 'needs a listener with pre-shared keys: tls: { psk: { file: FILE } }'
 
 /** What `auth: { stored: true }` gives. */
 const onlyStoredUsers: AuthConfig = {
@@ -95,6 +99,7 @@ export function* authOf(
   const reader = new SecretReader(file, ['auth'], readFile, readPieces, problems)
   if (Object.keys(auth).every((key) => key === 'order' || key === 'sameClientId' || (key === 'stored' && !auth.stored)))
     reader.wrong([], 'must configure how clients log in, or be left out')
+  if (auth.psk && !file.values.listeners?.some(({ tls }) => tls?.psk)) reader.wrong(['psk'], noKeys)
   return yield* openAuth(auth, asksForCertificates, reader)
 }
 
@@ -118,6 +123,7 @@ export function* listenerAuthOf(
     if (byName.has(name))
       problems.push({ ...where(), message: `another listener is also named ${name}: give each its own name` })
     const reader = new SecretReader(file, ['listeners', at, 'auth'], readFile, readPieces, problems)
+    if (auth?.psk && !listener.tls?.psk) reader.wrong(['psk'], noKeys)
     byName.set(
       name,
       yield* openAuth(
@@ -148,6 +154,7 @@ function* openAuth(auth: FileAuth, asksForCertificates: boolean, reader: SecretR
     acl: mosquitto?.acl_file === undefined ? undefined : yield* reader.acl(mosquitto.acl_file),
     jwt: jwt && jwtOf(jwt, reader),
     certificate: certificate?.user,
+    ...(auth.psk && { psk: true }),
     scram: scram ?? false,
     sql: sql && sqlOf(sql, reader),
     http: http && httpOf(http, reader),
@@ -170,7 +177,7 @@ export function usersFileOf(file: ParsedFile): string | undefined {
 /** An explicit order must list every configured method, so that none is left out by mistake. */
 function orderOf(auth: FileAuth, reader: SecretReader): readonly AuthStep[] {
   const configured = authOrder.filter(
-    (step) => (step === 'mosquitto' ? auth.mosquitto?.password_file : auth[step]) !== undefined,
+    (step) => (step === 'mosquitto' ? auth.mosquitto?.password_file : auth[step] || undefined) !== undefined,
   )
   if (!auth.order) return configured
   const { order } = auth

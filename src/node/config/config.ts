@@ -35,6 +35,7 @@ import { ConfigError, type Problem } from './problem.ts'
 import { connectionRatesOf } from './rates.ts'
 import { type ReplicaConfig, replicaOf } from './replica.ts'
 import { checkProxyCertificates } from './proxy-certificates.ts'
+import { pskSettingsOf } from './psk.ts'
 import { checkReload, type Running } from './reload.ts'
 import type { DeadLetterPolicy } from '../../destinations/dead-letters.ts'
 import type { Definitions } from '../../destinations/definition.ts'
@@ -184,8 +185,9 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const classes = { override, file, listeners: wanted, configuresReplica, usesReplica }
   const { durability, durabilityByTopic, byListener, onDisk } = durabilitiesOf(classes, problems)
   const cluster = clusterOf(fromFlags.cluster, fromEnv.cluster, file, problems)
+  const psks = yield* pskSettingsOf(wanted, readPieces ?? ((name) => [readFile(name)]), problems)
   const listeners = wanted.map((listener, at) =>
-    openListener(withNodeHost(listener, cluster?.advertise), byListener[at]!, readFile, problems),
+    openListener(withNodeHost(listener, cluster?.advertise), byListener[at]!, psks.get(listener), readFile, problems),
   )
   const allowPublic = publicByOverride ?? values?.allowPublic ?? false
   const hasFirstUser = Boolean(env[firstUserVariables.name])

@@ -84,6 +84,8 @@ function refusalOf(
   const [first] = replaced
   if (first?.tls?.requestCert && !isSecure(address))
     return `would replace ${urls} without its client certificates: use tls:// or wss://`
+  if (first?.tls?.psk && !isSecure(address))
+    return `would replace ${urls} without its pre-shared keys: use tls:// or wss://`
   // The listener's own log-ins may be none, so it cannot just stop accepting anonymous clients.
   if (first?.auth && replaced.some((one) => one.allowAnonymous && isWidened(one, address, file)))
     return `would open ${urls} to more clients without a log-in: change the address in the file`
@@ -95,6 +97,7 @@ function restrictionsOf({ auth, tls, userNameAsClientId, proxy, proxyCertificate
   return [
     auth,
     tls?.requestCert ? [tls.requestCert, tls.ca, tls.crl] : undefined,
+    tls?.psk?.file,
     userNameAsClientId === true,
     proxyCertificates ? proxy : undefined,
   ]

@@ -53,9 +53,28 @@ const sni = object(
   'a map with hosts, cert and key',
 )
 
+const hintRule = 'must have at most 128 bytes'
+const psk = object(
+  {
+    file: fileName.describe(
+      'File with a line `IDENTITY:KEY` for each client, as the `psk_file` of Mosquitto. Keys are hexadecimal.',
+    ),
+    hint: nonEmptyText
+      .refine((text) => Buffer.byteLength(text) <= 128, hintRule)
+      .optional()
+      .describe('Text by which a TLS 1.2 client can choose its key. A change needs a restart. Default: none.'),
+  },
+  'a map with a file',
+)
+
 const tls = object(
   {
     ...keyPair,
+    cert: fileName.optional().describe('Certificate and its chain (PEM). Required without `psk`.'),
+    key: fileName.optional().describe('Private key of the certificate (PEM). Required with `cert`.'),
+    psk: psk
+      .optional()
+      .describe('Pre-shared keys (TLS-PSK), with which a client connects without any certificate. See `auth.psk`.'),
     ca: z
       .union([fileName, z.array(fileName).min(1, 'must list a file')], 'must be a file name, or a list of them')
       .optional()
@@ -94,8 +113,13 @@ const tls = object(
       .optional()
       .describe('Further certificates, selected by the host name that a client asks for.'),
   },
-  'a map with cert and key',
-)
+  'a map with cert and key, or with psk',
+).superRefine((given, context) => {
+  const needsPair = given.cert ?? given.key ?? given.passphraseFile ?? given.ca ?? given.sni ?? !given.psk
+  for (const key of ['cert', 'key'] as const)
+    if (needsPair && given[key] === undefined)
+      context.addIssue({ code: 'invalid_type', expected: 'string', input: undefined, path: [key] })
+})
 
 const peers = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
 const peer = z.string(peers).refine((text) => isNetwork(text), peers)
@@ -129,7 +153,9 @@ export const listenerSchema = object(
       ),
     tls: tls
       .optional()
-      .describe('Certificates. Required for `tls://`, `wss://`, `kafkas://`, `amqps://` and `stomps://`.'),
+      .describe(
+        'Certificates or pre-shared keys. Required for `tls://`, `wss://`, `kafkas://`, `amqps://` and `stomps://`.',
+      ),
     allowAnonymous: offByDefault.describe(
       'Accepts clients without user name, password and certificate although `auth` is configured.',
     ),

@@ -13,6 +13,7 @@ import {
   type TlsSettings,
 } from './listener.ts'
 import { isEncrypted, type KeyPair } from '../../base/platform/tls/contexts.ts'
+import type { PskSettings } from '../../base/platform/tls/psk.ts'
 import type { FileListener } from './listener-schema.ts'
 import { optionPrefix } from './options.ts'
 import type { Problem } from './problem.ts'
@@ -58,6 +59,7 @@ export function configuredListeners(file: ParsedFile | undefined): readonly Requ
 export function openListener(
   wanted: RequestedListener,
   durability: Durability,
+  psk: PskSettings | undefined,
   readFile: ReadFile,
   problems: Problem[],
 ): Listener {
@@ -99,7 +101,7 @@ export function openListener(
       `${url} must tell ${title} clients an address that they can reach: set advertise: HOST:PORT in the file`,
     )
   const secure = address.transport === 'tls' || address.transport === 'wss'
-  if (tls && secure) return { ...listener, tls: openTls(tls, wanted, readFile, problems) }
+  if (tls && secure) return { ...listener, tls: { ...openTls(tls, wanted, readFile, problems), ...(psk && { psk }) } }
   const secureScheme = schemeOf({ ...address, transport: address.transport === 'tcp' ? 'tls' : 'wss' })
   if (tls) wrong('tls', `${url} does not use TLS: make its url ${secureScheme}://`)
   if (secure)
@@ -138,7 +140,10 @@ function openTls(
     return { file, pem: text ?? '' }
   }
   const certificate = '-----BEGIN CERTIFICATE-----'
-  const pair = (named: Pick<typeof tls, 'cert' | 'key' | 'passphraseFile'>, ...at: PropertyKey[]): KeyPair => {
+  const pair = (
+    named: { cert: string; key: string; passphraseFile?: string | undefined },
+    ...at: PropertyKey[]
+  ): KeyPair => {
     const cert = pem(certificate, named.cert, ...at, 'cert')
     const key = pem('PRIVATE KEY-----', named.key, ...at, 'key')
     if (named.passphraseFile === undefined) {
@@ -165,7 +170,7 @@ function openTls(
   }
   checkHosts(sni, where, problems)
   return {
-    ...pair(tls),
+    ...(tls.cert !== undefined && tls.key !== undefined && pair({ ...tls, cert: tls.cert, key: tls.key })),
     requestCert,
     ...(ca !== undefined && { ca: authorities(ca) }),
     ...(String(minVersion) === '1.3' && { minVersion: 'TLSv1.3' as const }),
@@ -197,7 +202,7 @@ export function checkTogether(
   problems: Problem[],
 ): void {
   const taken = new Map<string, string>()
-  for (const { address, allowAnonymous, auth: own, where } of listeners) {
+  for (const { address, allowAnonymous, auth: own, tls, where } of listeners) {
     const auth = hasGeneralAuth || own !== undefined
     const url = addressUrl(address)
     const isUnix = address.transport === 'unix'
@@ -208,7 +213,8 @@ export function checkTogether(
       problems.push({ ...where('url'), message: `${url} uses the same port as ${other}` })
     }
     taken.set(port, url)
-    if (allowPublic || isLoopback(address.host) || (auth && !allowAnonymous)) continue
+    const needsKey = tls?.psk !== undefined && tls.cert === undefined
+    if (allowPublic || isLoopback(address.host) || needsKey || (auth && !allowAnonymous)) continue
     const place = where('url')
     const why = auth ? 'accepts anonymous clients (allowAnonymous)' : 'clients need no log-in (auth)'
     problems.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })

@@ -30,7 +30,7 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
     const message = `${gone.url} is open, but now removed or left out; that needs a restart`
     return void problems.push({ ...file.where([]), message })
   }
-  const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? [])
+  const faults = open.flatMap((listener) => ownAuthFault(listener, config, next) ?? pskFault(listener, next) ?? [])
   for (const message of faults) problems.push({ ...file.where(['listeners']), message })
   if (faults.length > 0 || open.every(({ authName }) => authName !== undefined)) return
   const { allowPublic } = file.values
@@ -65,6 +65,13 @@ function ownAuthFault({ url, authName }: Listener, config: Config, next: Omit<Ne
     hasRules({ permissions, auth: listenerAuth?.get(authName) })
   if (!isRestricted(config) || isRestricted(next)) return undefined
   return `the acl_file of ${url} is missing: its clients could do everything. If this is intended, restart the broker`
+}
+
+/** Pre-shared keys decide which engine serves a listener. */
+function pskFault({ url, tls }: Listener, { listeners }: Pick<Next, 'listeners'>): string | undefined {
+  const entries = listeners.filter((now) => now.url === url)
+  if (entries.length === 0 || entries.some((now) => !now.tls?.psk === !tls?.psk)) return undefined
+  return `${url} is open: adding or removing its pre-shared keys (tls.psk) needs a restart`
 }
 
 function hasRules({ permissions, auth }: Pick<Next, 'permissions' | 'auth'>): boolean {

@@ -5,7 +5,7 @@ import type { Rotation } from './login/old-password.ts'
 import type { Restriction, Rule } from './rules/rules.ts'
 
 /** Kinds of authenticators, as named in the configuration. */
-export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http', 'sql'] as const
+export const sources = ['users', 'mosquitto', 'jwt', 'certificate', 'scram', 'http', 'sql', 'psk'] as const
 export type CredentialSource = (typeof sources)[number]
 
 /** Whether the groups and rules of such a user are known only from its log-in. */
@@ -91,6 +91,8 @@ export interface Credentials {
   /** `tcp`, `tls`, `ws`, `wss`, `kafka`, `kafkas`, `amqp`, `amqps`, `stomp` or `stomps`. */
   readonly protocol: string
   readonly certificate?: PeerCertificate
+  /** The identity of the pre-shared key that the client has proved. */
+  readonly pskIdentity?: string
   /** Absent: the password is checked at once. */
   readonly turn?: PasswordTurn
   /** Refuses the client if it is banned in the tenant of its user. The answer is `bannedDenial` then. */

@@ -19,7 +19,10 @@ export interface Peer {
   /** `connecting` from the start of the log-in, `connected` when the client was told that it is accepted. */
   readonly state: 'opened' | 'connecting' | 'connected' | 'closed'
   readonly remote: string
-  readonly transport: Pick<ByteStream, 'remote' | 'protocol' | 'certificate' | 'certificateFault' | 'joinedBytes'>
+  readonly transport: Pick<
+    ByteStream,
+    'remote' | 'protocol' | 'certificate' | 'psk' | 'certificateFault' | 'joinedBytes'
+  >
   /** The scheme of the peer's listener, if that is not the protocol of `transport`. */
   readonly scheme?: string
   readonly listener: ListenerRules

@@ -6,7 +6,7 @@ import { type Credentials, isAnonymous, noCredentials } from './model/credential
 import { AmqpError } from './wire/errors.ts'
 
 export function mechanismsFor({ transport }: Peer): readonly string[] {
-  return transport.certificate ? ['PLAIN', 'AMQPLAIN', 'EXTERNAL'] : ['PLAIN', 'AMQPLAIN']
+  return (transport.certificate ?? transport.psk) ? ['PLAIN', 'AMQPLAIN', 'EXTERNAL'] : ['PLAIN', 'AMQPLAIN']
 }
 
 /** Reads the response of `connection.start-ok`. @throws MqttError */

@@ -29,6 +29,7 @@ const anonymous = { allowAnonymous: true, trustUserNames: true }
 const local = ['127.0.0.1', ...(hasIpv6 ? ['[::1]'] : [])].map((host) => ({ url: `tcp://${host}:1883`, ...anonymous }))
 const any = hasIpv6 ? '[::]' : '0.0.0.0'
 const open = { url: `tcp://${any}:1` }
+const withKeys = { url: `tls://${any}:2`, tls: { psk: { file: '/pw', hint: 'a b' } } }
 const takeover = { sameClientId: 'takeover' }
 const auth = { mosquitto: { password_file: '/pw' }, ...takeover }
 
@@ -41,6 +42,20 @@ function accessOf(config: unknown): object {
 test.each([
   ['# nothing', { listeners: local }],
   ['password_file @/pw', { listeners: local, auth }],
+  ['psk_file @/pw;password_file @/pw;listener 1;listener 2;psk_hint a b', { listeners: [open, withKeys], auth }],
+  [
+    'psk_file @/pw;password_file @/pw;allow_anonymous true;listener 2;psk_hint a b;use_identity_as_username true',
+    { listeners: [withKeys], auth: { psk: true, ...takeover } },
+  ],
+  [
+    'per_listener_settings true;listener 1;password_file @/pw;psk_file @/acl;listener 2;psk_file @/pw;psk_hint a b;use_identity_as_username true',
+    {
+      listeners: [
+        { ...open, auth },
+        { ...withKeys, auth: { psk: true, ...takeover } },
+      ],
+    },
+  ],
   ['listener 1', { listeners: [{ ...open, auth: takeover }] }],
   ['listener 1 # plant;password_file @/pw', { listeners: [open], auth }],
   ['port 1;allow_anonymous true', { listeners: [{ ...open, ...anonymous }], allowPublic: true }],
@@ -106,6 +121,8 @@ test.each([
   'mount_point a/',
   'bind_interface missing0',
   'psk_hint h',
+  'psk_hint h;psk_file @/pw;use_subject_as_username true',
+  'psk_hint h;psk_file @/pw;require_certificate true',
   'accept_protocol_versions 4,5',
   'socket_domain ipv6',
   'use_subject_as_username true',
@@ -148,7 +165,7 @@ test('reports each line in the order of Mosquitto, without secrets', async () =>
   write('d/B.conf', 'allow_anonymous false;include_dir @')
   write('d/a.conf', 'listener 1;allow_anonymous true')
   write('d/c.conf.old', 'allow_anonymous true')
-  const text = 'include_dir @/d;;password_file @/pw;psk_file secret;queue_qos0_messages true'
+  const text = 'include_dir @/d;;password_file @/pw;http_dir secret;queue_qos0_messages true'
   const { code, config, err } = await convert(text)
   expect([code, accessOf(config)]).toEqual([1, { listeners: [open], auth }])
   expect(
@@ -163,7 +180,7 @@ test('reports each line in the order of Mosquitto, without secrets', async () =>
     '/d/B.conf:1 allow_anonymous converted',
     '/d/B.conf:2 include_dir ignored',
     '/m.conf:3 password_file converted',
-    '/m.conf:4 psk_file unsupported',
+    '/m.conf:4 http_dir unsupported',
     '/m.conf:5 queue_qos0_messages unsupported',
     '4 converted, 2 ignored, 2 unsupported',
   ])

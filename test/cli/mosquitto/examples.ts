@@ -199,7 +199,6 @@ export const examples: Readonly<Record<string, Example>> = {
       listener 8884
       psk_hint tracks`,
     access: 'users',
-    says: [':5:1: psk_hint:', 'there is no TLS-PSK'],
   },
   'Victron, with a bridge to the portal': {
     conf: `persistence false

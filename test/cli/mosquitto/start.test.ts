@@ -17,6 +17,7 @@ const userLine = (name: string): string => `${name}:$6$${salt.toString('base64')
 const files: Record<string, string> = {
   'etc/mosquitto/passwd': userLine('ann'),
   'mosquitto/config/passwd': userLine('ann'),
+  'etc/mosquitto/psk': 'phone:00112233aabbccdd\n',
   'etc/mosquitto/acl': 'pattern readwrite test/#\n',
 }
 const folders = ['etc/mosquitto/conf.d', 'var/lib/mosquitto', 'var/log/mosquitto', 'run/mosquitto', 'mosquitto/log']

@@ -139,7 +139,7 @@ test('accepts an empty users file, which has no users', () => {
 describe('abuse 15: reports each error with its place, and never accepts everyone instead', () => {
   const jwt = 'issuer: i, audience: a'
   for (const [file, ...wanted] of [
-    ['auth:', '1:6: auth: must be a map with users, mosquitto, jwt, certificate, scram, sql or http, not null'],
+    ['auth:', '1:6: auth: must be a map with users, mosquitto, jwt, certificate, psk, scram, sql or http, not null'],
     ['auth: {}', '1:7: auth: must configure how clients log in, or be left out'],
     ['auth: { order: [] }', '1:7: auth: must configure how clients log in, or be left out'],
     ['auth: { usres: x }', '1:9: auth.usres: unknown key, did you mean "users"?'],
@@ -234,7 +234,7 @@ describe('abuse 15: reports each error with its place, and never accepts everyon
     ['auth: { users: users.yaml, order: [] }', '1:35: auth.order: must name users, too'],
     [
       'auth: { users: users.yaml, order: [user] }',
-      '1:36: auth.order.0: must be users, mosquitto, jwt, certificate, sql, http, not "user"',
+      '1:36: auth.order.0: must be users, mosquitto, jwt, certificate, psk, sql, http, not "user"',
     ],
   ] as const)
     test(file, () => {

@@ -126,7 +126,7 @@ for (const transport of ['tls', 'wss'] as const)
       const broker = await startBroker({ tls: listenerTls(ours) })
       const bad: TlsSettings = { ...listenerTls(others), cert: { file: 'bad.pem', pem: 'no certificate' } }
       await expect((async () => broker.reload(bad))()).rejects.toThrow()
-      const mixed: TlsSettings = { ...listenerTls(others), key: listenerTls(ours).key }
+      const mixed: TlsSettings = { ...listenerTls(others), key: listenerTls(ours).key! }
       await expect((async () => broker.reload(mixed))()).rejects.toThrow()
       expect((await join(broker)).connack.reasonCode).toBe(0)
     })

@@ -3,7 +3,8 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
-import type { Bytes, PeerCertificate } from '../../host.ts'
+import type { Bytes, PeerCertificate, PeerPsk } from '../../host.ts'
+import { usedPsk } from '../tls/psk.ts'
 import type { PendingConnection } from './pending-connections.ts'
 import type { SocketProbes } from './probes.ts'
 
@@ -23,6 +24,7 @@ export const lingerMs = 2000
 /** The part of a `ByteStream` that is the same for TCP, TLS and WebSocket. */
 export abstract class BaseStream<S extends Socket | WebSocket> {
   readonly openedMs: number | undefined
+  readonly psk: PeerPsk | undefined
   /** Set by a listener of Node.js. */
   probes: SocketProbes | undefined = undefined
   protected readonly socket: S
@@ -38,6 +40,7 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
     this.transport = transport
     // Null for a closed socket, and an empty object without a certificate.
     this.#certificate = transport instanceof TLSSocket ? transport.getPeerCertificate()?.raw : undefined
+    this.psk = usedPsk(transport)
     this.#pending = pending
     this.openedMs = pending?.openedMs
   }

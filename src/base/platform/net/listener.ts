@@ -19,6 +19,7 @@ import { underlyingSocket, type TlsContexts } from '../tls/contexts.ts'
 import { tlsErrorText } from '../tls/error-text.ts'
 import { guardTls } from '../tls/guard.ts'
 import { loadOpenSsl } from '../tls/openssl.ts'
+import { pskOptions, usedPsk } from '../tls/psk.ts'
 import { SessionCache, sessionCacheSize } from '../tls/session-cache.ts'
 import { listenOnPath, unixPeer } from './unix-socket.ts'
 import { checkUpgrade } from './upgrade-check.ts'
@@ -32,7 +33,7 @@ const backlog = 4096
 
 /** @throws the system's error, with `code`, when it cannot listen */
 export async function openListener(options: ListenOptions): Promise<OpenListener> {
-  if (options.transport === 'unix') return openNodeListener(options)
+  if (options.transport === 'unix' || options.settings.tls?.settings.psk) return openNodeListener(options)
   // The engine does not parse the zone of an IPv6 address, and koffi can abort the process when a program terminates its worker.
   const calls = prefersNode() || options.host.includes('%') || !isMainThread ? undefined : await loadSystemCalls()
   const openSsl = calls && isSecure(options) ? await loadOpenSsl() : undefined
@@ -104,7 +105,7 @@ class ConnectionAcceptor {
       if (this.#settings.separatesPackets) separateRecords(socket, recordUnit(this.#isHttp))
     })
     if (this.#isSecure)
-      this.#sessions = new SessionCache(this.#protocolServer as TlsServer, sessionCacheSize(settings.tls!))
+      this.#sessions = new SessionCache(this.#protocolServer as TlsServer, sessionCacheSize(settings.tls!.settings))
     this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
   }
 
@@ -126,7 +127,7 @@ class ConnectionAcceptor {
     this.#settings = settings
     if (!this.#isSecure || !settings.tls) return
     ;(this.#protocolServer as TlsServer).setSecureContext(settings.tls.options)
-    this.#sessions!.reset(sessionCacheSize(settings.tls))
+    this.#sessions!.reset(sessionCacheSize(settings.tls.settings))
     // Node keeps these two options in the server, not in the secure context.
     Object.assign(this.#protocolServer!, certificateRequest(settings.tls))
   }
@@ -207,6 +208,7 @@ class ConnectionAcceptor {
     return {
       ...tls.options,
       ...certificateRequest(tls),
+      ...pskOptions(() => this.#settings.tls?.settings.psk),
       SNICallback: (host, done) => done(null, this.#settings.tls?.contextFor(host)),
     }
   }
@@ -215,7 +217,8 @@ class ConnectionAcceptor {
     // This clears the errors that a wrong signature leaves in OpenSSL, for which Node.js would end the connection.
     if (socket.authorizationError) socket.getPeerCertificate()
     const tls = this.#settings.tls!
-    const fault = tls.revocationFault(socket, Date.now())
+    // A client with a pre-shared key is not asked for a certificate.
+    const fault = usedPsk(socket) ? undefined : tls.revocationFault(socket, Date.now())
     if (fault === undefined) return
     if (tls.settings.requestCert === true) this.#tlsFailed(new Error(fault), socket)
     else if (socket.authorized) Object.assign(socket, { authorized: false, authorizationError: fault })

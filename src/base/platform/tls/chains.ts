@@ -1,5 +1,6 @@
 import type { KeyPair, TlsSettings } from './contexts.ts'
 import { certificatesIn } from './expiry.ts'
+import { keyPairsOf } from './key-pairs.ts'
 
 // A certificate does not say whether its issuer is a root, which clients have, or an intermediate, which the broker must send.
 // The issuer is known to be an intermediate if the certificate is a public one, or if an earlier file has shown it.
@@ -38,7 +39,7 @@ export class ServedChains {
 
   use(settings: TlsSettings): void {
     const lost: string[] = []
-    for (const pair of [{ ...settings, hosts: [] }, ...(settings.sni ?? [])]) {
+    for (const pair of keyPairsOf(settings)) {
       const hosts = pair.hosts.join()
       const issuer = issuerOf(pair, settings)
       const previous = this.#intermediates.get(hosts)

@@ -6,6 +6,8 @@ import type { ByteStream } from '../../host.ts'
 import { type RevocationList, revocationLists } from '../identity/certificates.ts'
 import { chainWarnings } from './chains.ts'
 import { tlsErrorText } from './error-text.ts'
+import { keyPairsOf } from './key-pairs.ts'
+import { pskCiphers, type PskSettings, pskSuites } from './psk.ts'
 
 /** A file of the TLS settings: its path, for messages, and its text when the configuration was loaded. */
 export interface PemFile {
@@ -26,7 +28,9 @@ export function isEncrypted({ pem }: PemFile): boolean {
 }
 
 /** Certificates of a listener, and whether clients need one. */
-export interface TlsSettings extends KeyPair {
+export interface TlsSettings extends Partial<KeyPair> {
+  /** With it, the listener needs no certificate. Only the sockets of Node.js serve it. */
+  readonly psk?: PskSettings
   /** Authorities that client certificates are checked against. */
   readonly ca?: PemFile
   /** With `optional`, a client whose certificate fails its check goes on as one without a certificate. */
@@ -61,7 +65,7 @@ export class TlsContexts {
   readonly requestCert: boolean
   /** Problems that do not prevent the use of the files, such as expired certificates. */
   readonly warnings: readonly string[]
-  /** When the first of the certificates expires, in Unix time. */
+  /** When the first of the certificates expires, in Unix time. Infinity: there is none. */
   readonly expiresMs: number
   readonly #hosts: ReadonlyMap<string, SecureContext>
   readonly #lists: readonly RevocationList[]
@@ -73,7 +77,7 @@ export class TlsContexts {
     this.settings = settings
     this.requestCert = settings.requestCert !== false
     this.warnings = warnings
-    const certificates = [settings, ...(settings.sni ?? [])].map(({ cert }) => new X509Certificate(cert.pem))
+    const certificates = keyPairsOf(settings).map(({ cert }) => new X509Certificate(cert.pem))
     this.expiresMs = Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)))
     this.#hosts = new Map(
       (settings.sni ?? []).flatMap(({ hosts, ...pair }) => {
@@ -86,13 +90,14 @@ export class TlsContexts {
   /** @throws TlsFileError when a file cannot be used */
   static async open(settings: TlsSettings, nowMs: number): Promise<TlsContexts> {
     checkCiphers(settings)
-    const pairs = [settings, ...(settings.sni ?? [])]
+    const pairs = keyPairsOf(settings)
     const warnings = pairs.flatMap((pair) => [...checkPair(pair, nowMs), ...chainWarnings(pair, settings)])
     return new TlsContexts(settings, warnings, await checkLists(settings, nowMs, warnings))
   }
 
-  /** Whether a revocation list names the certificate of the peer. */
-  revokes(peer: Pick<ByteStream, 'certificate'>): boolean {
+  /** Whether a revocation list names the certificate of the peer, or its pre-shared key is removed or changed. */
+  revokes(peer: Pick<ByteStream, 'certificate' | 'psk'>): boolean {
+    if (peer.psk) return !this.settings.psk?.keys.accepts(peer.psk)
     const certificate = this.#lists.some(({ isEmpty }) => !isEmpty) ? peer.certificate : undefined
     return certificate !== undefined && this.#lists.some((list) => list.has(certificate))
   }
@@ -129,34 +134,40 @@ export function forHost<T>(hosts: ReadonlyMap<string, T>, host: string): T | und
  * only CBC or RSA key exchange, which Mosquitto accepts too.
  */
 export const defaultCiphers =
-  'ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:DHE+AESGCM:DHE+CHACHA20:DHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aDSS'
+  'ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:DHE+AESGCM:DHE+CHACHA20:DHE+AES:kRSA+AESGCM:kRSA+AES:-AESCCM:!aDSS'
 
-export function secureOptions({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
-  // Without tickets: a resumed session would skip the check of a certificate that was revoked meanwhile.
-  const tickets = requestCert ? constants.SSL_OP_NO_TICKET : 0
+/** A resumed session would skip the check of a certificate or key that was revoked meanwhile, and has no identity of a key. */
+export function resumesSessions({ requestCert, psk }: Pick<TlsSettings, 'requestCert' | 'psk'>): boolean {
+  return !requestCert && !psk
+}
+
+export function secureOptions(settings: Pick<TlsSettings, 'requestCert' | 'psk'>): number {
+  const tickets = resumesSessions(settings) ? 0 : constants.SSL_OP_NO_TICKET
   return constants.SSL_OP_NO_RENEGOTIATION | constants.SSL_OP_CIPHER_SERVER_PREFERENCE | tickets
 }
 
-function identityOptions({ cert, key, passphrase }: KeyPair): SecureContextOptions {
+function identityOptions({ cert, key, passphrase }: Partial<KeyPair>): SecureContextOptions {
+  if (!cert || !key) return {}
   return { cert: cert.pem, key: key.pem, ...(passphrase !== undefined && { passphrase }) }
 }
 
-function verificationOptions({
-  ca,
-  crl,
-  crlScope,
-  requestCert,
-  minVersion,
-  ciphers = defaultCiphers,
-}: TlsSettings): SecureContextOptions {
+function ciphersOf({ ciphers, psk }: TlsSettings): string {
+  if (!psk) return ciphers ?? defaultCiphers
+  // "+" moves the suites with a certificate to the end.
+  const byDefault = `${defaultCiphers}:${pskCiphers}:+kECDHE:+kDHE:+kRSA`
+  return `${pskSuites}:${ciphers ?? byDefault}`
+}
+
+function verificationOptions(settings: TlsSettings): SecureContextOptions {
+  const { ca, crl, crlScope, minVersion } = settings
   return {
     ...(ca && { ca: ca.pem }),
     ...(crl && crlScope !== 'client' && { crl: crl.flatMap(({ pem }) => listsIn(pem)) }),
     minVersion: minVersion ?? 'TLSv1.2',
-    ciphers,
+    ciphers: ciphersOf(settings),
     // Without parameters, OpenSSL skips the suites with DHE.
     dhparam: 'auto',
-    secureOptions: secureOptions({ requestCert }),
+    secureOptions: secureOptions(settings),
   }
 }
 

@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { attempt } from '../../util/attempt.ts'
 import type { PemFile, TlsSettings } from './contexts.ts'
+import { keyPairsOf } from './key-pairs.ts'
 import { overdueAheadMs } from './overdue.ts'
 
 /** The end of a certificate in use. Times are in Unix milliseconds. */
@@ -14,8 +15,8 @@ export interface Expiry {
 
 /** The expiry of the certificates of a listener with their chains, and of the authorities for its clients. */
 export function expiriesOf(settings: TlsSettings): Expiry[] {
-  const { ca, requestCert, sni = [] } = settings
-  const own = [settings, ...sni].flatMap(({ cert }) => expiriesIn(cert))
+  const { ca, requestCert } = settings
+  const own = keyPairsOf(settings).flatMap(({ cert }) => expiriesIn(cert))
   return ca && requestCert ? [...own, ...lastExpiryIn(ca)] : own
 }
 

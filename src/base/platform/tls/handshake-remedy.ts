@@ -5,6 +5,7 @@ const causes: readonly (readonly [remedy: string, reasons: readonly string[]])[]
   [remedies.proxyCertificate, ['the proxy reports', 'the PROXY header']],
   [remedies.tlsVersion, ['unsupported protocol', 'version too low', 'alert protocol version']],
   [remedies.tlsCipher, ['no shared cipher', 'no shared signature algorithms', 'no suitable signature algorithm']],
+  [remedies.psk, ['psk identity not found', 'binder does not verify']],
   [remedies.tlsNotUsed, ['wrong version number', 'http request', 'https proxy request', 'packet length too long']],
   // With these alerts the client rejects the broker's certificate. The remaining reasons are about that of the client.
   [

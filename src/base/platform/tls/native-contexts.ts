@@ -1,4 +1,5 @@
 import { defaultCiphers, type KeyPair, type PemFile, secureOptions, type TlsSettings } from './contexts.ts'
+import { keyPairsOf } from './key-pairs.ts'
 import { type OpenSsl, type Pointer, takeError } from './openssl.ts'
 import { sessionCacheSize } from './session-cache.ts'
 
@@ -37,7 +38,7 @@ const unused = new FinalizationRegistry<() => void>((free) => free())
  * keep it until the handshakes that use it are complete.
  */
 export function nativeContexts(ssl: OpenSsl, settings: TlsSettings): NativeContexts {
-  const main = createContext(ssl, settings, settings)
+  const main = createContext(ssl, keyPairsOf(settings)[0]!, settings)
   const named = (settings.sni ?? []).map((pair) => ({ pair, context: createContext(ssl, pair, settings) }))
   const hosts = new Map(named.flatMap(({ pair, context }) => pair.hosts.map((host) => [host, context] as const)))
   const contexts = { main, hosts, isCertificateOptional: settings.requestCert === 'optional' }

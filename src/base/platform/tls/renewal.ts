@@ -3,6 +3,7 @@ import { readFile, stat } from 'node:fs/promises'
 import type { Clock } from '../../host.ts'
 import { decodeText } from '../files/read-file.ts'
 import { type KeyPair, type PemFile, TlsContexts, TlsFileError, type TlsSettings } from './contexts.ts'
+import { keyPairsOf } from './key-pairs.ts'
 
 const periodMs = 2000
 /** Failed checks in a row before `stuck`, so that a certificate and its key may be written some seconds apart. */
@@ -114,15 +115,16 @@ async function textOf({ file }: PemFile): Promise<string> {
 }
 
 function filesOf(settings: TlsSettings): readonly PemFile[] {
-  const { ca, crl = [], sni = [] } = settings
-  return [...[settings, ...sni].flatMap(({ cert, key }) => [cert, key]), ...(ca ? [ca] : []), ...crl]
+  const { ca, crl = [] } = settings
+  return [...keyPairsOf(settings).flatMap(({ cert, key }) => [cert, key]), ...(ca ? [ca] : []), ...crl]
 }
 
 function mapFiles(settings: TlsSettings, map: (file: PemFile) => PemFile): TlsSettings {
-  const { ca, crl, sni } = settings
+  const { cert, key, ca, crl, sni } = settings
   const pair = <Pair extends KeyPair>(old: Pair): Pair => ({ ...old, cert: map(old.cert), key: map(old.key) })
   return {
-    ...pair(settings),
+    ...settings,
+    ...(cert && key && pair({ cert, key })),
     ...(ca && { ca: map(ca) }),
     ...(crl && { crl: crl.map(map) }),
     ...(sni && { sni: sni.map(pair) }),

@@ -1,6 +1,6 @@
 import type { Server } from 'node:tls'
 import { availableMemory } from '../process/memory.ts'
-import type { TlsSettings } from './contexts.ts'
+import { resumesSessions, type TlsSettings } from './contexts.ts'
 
 // TLS 1.2 clients without session tickets, such as those with BearSSL, resume by the id of a session that the listener has kept.
 
@@ -8,9 +8,9 @@ import type { TlsSettings } from './contexts.ts'
 const sessionBytes = 1024
 const mostSessions = Math.min(100_000, Math.floor(availableMemory().bytes / 64 / sessionBytes))
 
-/** How many sessions a listener keeps. A resumed session would skip the check of a client's certificate. */
-export function sessionCacheSize({ requestCert }: Pick<TlsSettings, 'requestCert'>): number {
-  return requestCert ? 0 : mostSessions
+/** How many sessions a listener keeps. */
+export function sessionCacheSize(settings: Pick<TlsSettings, 'requestCert' | 'psk'>): number {
+  return resumesSessions(settings) ? mostSessions : 0
 }
 
 /** The first two fields of an encoded session of TLS 1.2: the format and the protocol version. */

@@ -90,7 +90,7 @@ export async function warnOfStoredRule(rule: Rule, replaces: string | undefined,
     ofListeners: [acl],
     hasOtherRules: hasClaims || !listed.isComplete || rules.length < listed.items.length,
     users: users.items,
-    userCoverage: hasClaims || isOpenBy('certificate') ? 'open' : known,
+    userCoverage: hasClaims || isOpenBy('certificate', 'psk') ? 'open' : known,
     groupCoverage: hasClaims ? 'open' : known,
   }
   warn(context, 0, io)

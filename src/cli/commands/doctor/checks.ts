@@ -74,7 +74,7 @@ export async function configurationFindings(config: Config): Promise<readonly Fi
     )
   for (const { url, tls } of config.listeners) {
     const contexts = tls && (await TlsContexts.open(tls, Date.now()).catch(() => undefined))
-    if (contexts) findings.push(expiry(url, contexts.expiresMs))
+    if (contexts?.settings.cert) findings.push(expiry(url, contexts.expiresMs))
   }
   return findings
 }

@@ -16,14 +16,16 @@ export function startScreen(node: RunningNode, config: Config, io: Io, startWith
   const { invocation } = io
   const urls = node.listeners.map(({ url }) => url)
   // The example names the certificate, because clients may not know its authority.
-  const certificate = config.listeners.find(({ tls }) => tls)?.tls?.cert.file
+  const certificate = config.listeners.find(({ tls }) => tls?.cert)?.tls?.cert?.file
   const logIns = auth !== undefined || listenerAuth !== undefined
   // With permission rules, the example cannot name a topic.
   const rules = config.permissions !== undefined || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
   const addresses = urls.map(parseAddress).filter((address) => typeof address !== 'string')
   // A listener for a proxy refuses clients that connect directly.
   const proxied = config.listeners.flatMap(({ proxy, port }) => (proxy ? port : []))
-  const ofMqtt = addresses.filter((address) => isForMqtt(address) && !proxied.includes(address.port))
+  // pub and sub cannot use a pre-shared key.
+  const withoutKey = addresses.filter((_, at) => !config.listeners[at]?.tls?.psk || config.listeners[at].tls.cert)
+  const ofMqtt = withoutKey.filter((address) => isForMqtt(address) && !proxied.includes(address.port))
   const target = brokerFlags(ofMqtt, certificate) + (logIns ? ' -u USER -P PASSWORD' : '')
   const lines = [
     `godwit ${version}`,

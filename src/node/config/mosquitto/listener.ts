@@ -10,6 +10,8 @@ const tlsOptions = { cert: 'certfile', key: 'keyfile', ca: 'cafile', crl: 'crlfi
 export const listenerKeys: Readonly<Record<string, string>> = {
   ...Object.fromEntries(Object.entries(tlsOptions).map(([key, option]) => [`tls.${key}`, option])),
   tls: 'certfile',
+  'tls.psk.file': 'psk_file',
+  'tls.psk.hint': 'psk_hint',
   origins: 'websockets_origin',
   maxConnections: 'max_connections',
   maxQos: 'max_qos',
@@ -72,8 +74,9 @@ export class ConfListener {
     if (restriction) return [restriction, restriction.note]
     const has = (option: string): boolean => this.get(option) !== undefined
     const needsCertificate = this.#is('require_certificate')
+    const hasPsk = has('psk_hint')
     const isSecure = has('certfile') && has('keyfile')
-    const tlsOption = ['certfile', 'keyfile', 'cafile', 'capath'].find(has)
+    const tlsOption = ['certfile', 'keyfile', ...(hasPsk ? [] : ['cafile', 'capath'])].find(has)
     const twice = ['password_file', 'acl_file'].find((option) => this.own.get(option) && this.#global.get(option))
     const besideGoAuth = this.#plugin && ['password_file', 'acl_file'].find(has)
     const checks: readonly (readonly [fails: unknown, option: string | undefined, why: string])[] = [
@@ -84,14 +87,20 @@ export class ConfListener {
         'TLS needs certfile and keyfile',
       ],
       [needsCertificate && this.#authorities().length === 0, 'require_certificate', noAuthority],
-      [this.#identity && !needsCertificate, this.#identity, needsRequire],
-      [this.port === 0 && (isSecure || this.#protocol !== 'mqtt'), 'listener', 'Unix sockets have no TLS or WebSocket'],
+      [hasPsk && !has('psk_file'), 'psk_hint', 'it needs a psk_file'],
+      [hasPsk && this.#identity === 'use_subject_as_username', this.#identity, 'a pre-shared key has no subject'],
+      [this.#identity && !needsCertificate && !hasPsk, this.#identity, needsRequire],
+      [
+        this.port === 0 && (isSecure || hasPsk || this.#protocol !== 'mqtt'),
+        'listener',
+        'Unix sockets have no TLS or WebSocket',
+      ],
       [this.port !== 0 && this.hosts.length === 0, 'bind_interface', 'the interface has no matching address'],
       [this.isIpv6Only, has('socket_domain') ? 'socket_domain' : this.line?.option, alsoIpv4],
       [twice, twice, 'a listener can have only one such file, and there is one for all listeners'],
       [this.own.goAuth && this.#global.goAuth, 'go_auth', 'a listener can use mosquitto-go-auth only once'],
       [besideGoAuth, besideGoAuth, 'versions of Mosquitto differ in how they combine it with mosquitto-go-auth'],
-      [this.#identity && this.#plugin?.aclQuery, this.#identity, 'the ACL query would not apply to certificates'],
+      [this.#identity && this.#plugin?.aclQuery, this.#identity, 'the ACL query would not apply to names from TLS'],
     ]
     const failed = checks.find(([fails]) => fails)
     return failed && [this.get(failed[1]!) ?? this.line!, failed[2]]
@@ -104,8 +113,10 @@ export class ConfListener {
     // With the name from the certificate, Mosquitto checks no password.
     const password_file = usesIdentity ? undefined : this.get('password_file')?.file()
     const acl_file = this.get('acl_file')?.file()
+    const user = this.#identity === 'use_identity_as_username' ? 'cn' : 'subject'
     return {
-      ...(usesIdentity && { certificate: { user: this.#identity === 'use_identity_as_username' ? 'cn' : 'subject' } }),
+      // With psk_hint, Mosquitto takes no name from a certificate.
+      ...(usesIdentity && (this.get('psk_hint') ? { psk: true } : { certificate: { user } })),
       ...((password_file ?? acl_file) !== undefined && { mosquitto: { password_file, acl_file } }),
     }
   }
@@ -123,7 +134,7 @@ export class ConfListener {
   get urls(): string[] {
     if (this.port === 0) return [`unix://${machine.absolute(this.#named!)}`]
     const [plain, secure] = this.#protocol === 'websockets' ? ['ws', 'wss'] : ['tcp', 'tls']
-    const scheme = this.get('certfile') ? secure : plain
+    const scheme = this.#isSecure ? secure : plain
     return this.hosts.map((host) => `${scheme}://${hostPortText({ host, port: this.port })}`)
   }
 
@@ -131,7 +142,7 @@ export class ConfListener {
   settings(): object {
     const origins = this.own.all('websockets_origin').map((line) => line.text())
     return {
-      tls: this.get('certfile') && this.#tls(),
+      tls: this.#isSecure ? this.#tls() : undefined,
       ...(this.allowsAnonymous && { allowAnonymous: true, trustUserNames: true }),
       ...(this.#is('use_username_as_clientid') && { userNameAsClientId: true }),
       ...(this.get('allow_zero_length_clientid')?.flag() === false && { requireClientId: true }),
@@ -151,7 +162,11 @@ export class ConfListener {
     return this.own.goAuth ?? this.#global.goAuth
   }
 
-  /** The option by which the certificate gives the user name. */
+  get #isSecure(): boolean {
+    return (this.get('certfile') ?? this.get('psk_hint')) !== undefined
+  }
+
+  /** The option by which the certificate or the pre-shared key gives the user name. */
   get #identity(): string | undefined {
     return ['use_identity_as_username', 'use_subject_as_username'].find((option) => this.#is(option))
   }
@@ -164,11 +179,12 @@ export class ConfListener {
     const version = this.get('tls_version')?.choice('tlsv1', 'tlsv1.1', 'tlsv1.2', 'tlsv1.3')
     if (version === 'tlsv1' || version === 'tlsv1.1')
       this.get('tls_version')!.mark('unsupported', 'clients need TLS 1.2 or newer')
+    const hint = this.get('psk_hint')?.text()
     return {
-      cert: file('certfile'),
-      key: file('keyfile'),
-      ca,
-      ciphers: this.#ciphers(),
+      ...(this.get('certfile') && { cert: file('certfile'), key: file('keyfile'), ca }),
+      ...(hint !== undefined && { psk: { file: file('psk_file'), hint } }),
+      // The default of OpenSSL would prefer the certificate to a key.
+      ciphers: hint === undefined || this.get('ciphers') ? this.#ciphers() : undefined,
       ...(requestCert && { requestCert, crl: crl && [crl] }),
       // Mosquitto looks up only the client's own certificate in the lists.
       ...(requestCert && crl && { crlScope: 'client' }),
@@ -218,5 +234,5 @@ export class ConfListener {
 }
 
 const noAuthority = 'it needs cafile, or a capath that was prepared with openssl rehash'
-const needsRequire = 'it needs require_certificate true'
+const needsRequire = 'it needs require_certificate true, or psk_hint'
 const alsoIpv4 = 'godwit would also accept IPv4 clients; name one IPv6 address, or none for both versions'

@@ -38,7 +38,7 @@ export class Section {
   add(line: ConfLine, option = otherNames.get(line.option) ?? line.option): void {
     const earlier = this.get(option)
     if (!earlier) return void this.#lines.set(option, [line])
-    if (/^(password|acl)_file$/.test(option) && earlier.value !== line.value)
+    if (/^(password|acl|psk)_file$/.test(option) && earlier.value !== line.value)
       throw line.mistake(`is already set at ${earlier.place}`)
     if (!repeatable.test(option)) earlier.mark('ignored', `replaced by ${line.place}`)
     this.#lines.get(option)!.push(line)

@@ -48,7 +48,7 @@ export class Chain {
     const needsCertificate = username !== undefined && this.#userWithoutPassword(username) !== undefined
     for (const authenticator of this.#authenticators) {
       const { source } = authenticator
-      if (needsCertificate && source !== 'certificate') continue
+      if (needsCertificate && source !== 'certificate' && source !== 'psk') continue
       const answer = await answerOf(() => authenticator.authenticate(credentials))
       if (answer === 'not-mine') continue
       if ('denied' in answer) return { ...answer, by: source }

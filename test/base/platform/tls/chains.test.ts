@@ -27,7 +27,10 @@ function serving(own: KeyPairText, ...chain: KeyPairText[]): TlsSettings {
 }
 
 const full = serving(leaf, intermediate)
-const withHost = (main: TlsSettings, host: TlsSettings): TlsSettings => ({ ...main, sni: [{ ...host, hosts: ['a'] }] })
+const withHost = (main: TlsSettings, { cert, key }: TlsSettings): TlsSettings => ({
+  ...main,
+  sni: [{ cert: cert!, key: key!, hosts: ['a'] }],
+})
 
 test.for<[string, TlsSettings[], boolean]>([
   ['the chain is left out', [full, serving(leaf)], true],

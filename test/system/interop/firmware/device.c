@@ -1,6 +1,6 @@
 // A sleeping device with MQTT 3.1.1, which needs exactly one packet in each TLS record.
 // It prints its backlog in the first wake, and publishes one message in each wake.
-// usage: device PORT CERTIFICATE.der 1.2|1.3 id|ticket MESSAGES WAKES
+// usage: device PORT CERTIFICATE.der 1.2|1.3 id|ticket MESSAGES WAKES [PSK_IDENTITY PSK]
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -89,12 +89,14 @@ static void wake(int port, int messages) {
 
 int main(int count, char **arguments) {
   static unsigned char certificate[4096];
-  CHECK(count == 7);
+  CHECK(count == 7 || count == 9);
   FILE *file = fopen(arguments[2], "rb");
   CHECK(file != NULL);
   tls_init((tls_settings){
     .certificate = certificate,
     .certificate_size = fread(certificate, 1, sizeof certificate, file),
+    .psk_identity = count == 9 ? arguments[7] : NULL,
+    .psk = count == 9 ? arguments[8] : NULL,
     .is_tls13 = strcmp(arguments[3], "1.3") == 0,
     .uses_tickets = strcmp(arguments[4], "ticket") == 0,
   });

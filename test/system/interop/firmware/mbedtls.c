@@ -1,4 +1,5 @@
 #include <mbedtls/ssl.h>
+#include <string.h>
 #include <sys/random.h>
 #include "tls.h"
 
@@ -7,7 +8,6 @@ static mbedtls_x509_crt trusted;
 static mbedtls_ssl_context ssl;
 static mbedtls_ssl_session session;
 static bool has_session;
-static bool saw_certificate;
 
 static int on_read(void *context, unsigned char *bytes, size_t size) {
   return socket_read(bytes, size);
@@ -21,11 +21,6 @@ static int on_random(void *context, unsigned char *bytes, size_t size) {
   return getrandom(bytes, size, 0) == (ssize_t)size ? 0 : -1;
 }
 
-static int on_certificate(void *context, mbedtls_x509_crt *certificate, int depth, uint32_t *flags) {
-  saw_certificate = true;
-  return 0;
-}
-
 void tls_init(tls_settings settings) {
   CHECK(!settings.is_tls13);
   mbedtls_x509_crt_init(&trusted);
@@ -35,7 +30,9 @@ void tls_init(tls_settings settings) {
                                     MBEDTLS_SSL_PRESET_DEFAULT) == 0);
   mbedtls_ssl_conf_rng(&config, on_random, NULL);
   mbedtls_ssl_conf_ca_chain(&config, &trusted, NULL);
-  mbedtls_ssl_conf_verify(&config, on_certificate, NULL);
+  if (settings.psk != NULL)
+    CHECK(mbedtls_ssl_conf_psk(&config, (const unsigned char *)settings.psk, strlen(settings.psk),
+                               (const unsigned char *)settings.psk_identity, strlen(settings.psk_identity)) == 0);
   mbedtls_ssl_conf_session_tickets(&config, settings.uses_tickets);
   mbedtls_ssl_session_init(&session);
 }
@@ -45,10 +42,9 @@ bool tls_connect(void) {
   CHECK(mbedtls_ssl_setup(&ssl, &config) == 0);
   mbedtls_ssl_set_bio(&ssl, NULL, on_write, on_read, NULL);
   if (has_session) CHECK(mbedtls_ssl_set_session(&ssl, &session) == 0);
-  saw_certificate = false;
   CHECK(mbedtls_ssl_handshake(&ssl) == 0);
-  // mbedTLS does not report resumption, but only a full handshake has a certificate.
-  return !saw_certificate;
+  // mbedTLS does not report resumption, but a full handshake makes a new master secret.
+  return has_session && memcmp(ssl.session->master, session.master, sizeof session.master) == 0;
 }
 
 size_t tls_read_record(unsigned char *bytes, size_t size) {

@@ -12,6 +12,9 @@ typedef struct {
   // The only trusted certificate, as DER.
   const unsigned char *certificate;
   size_t certificate_size;
+  // A pre-shared key as text, or NULL. Only mbedtls.c uses it.
+  const char *psk_identity;
+  const char *psk;
   bool is_tls13;
   bool uses_tickets;
 } tls_settings;

@@ -73,6 +73,38 @@ async function expectLines(command: string, args: readonly string[], expected: r
   expect.soft({ code, err, lines }, [command, ...args].join(' ')).toEqual({ code: 0, err: '', lines: expected })
 }
 
+test('mbedTLS and mosquitto_pub log in with a pre-shared key, which takes fewer bytes', async () => {
+  const folder = temporary()
+  const { cert, key } = await certificateFiles(folder)
+  const der = join(folder, 'cert.der')
+  writeFileSync(der, new X509Certificate(readFileSync(cert)).raw)
+  const secret = 'sixteen bytes ..'
+  const hex = Buffer.from(secret).toString('hex')
+  writeFileSync(join(folder, 'keys'), `meter:${hex}\n`)
+  const [url, psk] = ['tls://127.0.0.1:0', { file: 'keys' }]
+  const listeners = [
+    { url, tls: { cert, key }, allowAnonymous: true },
+    { url, tls: { psk } },
+    { url, tls: { cert, key, psk } },
+    { url, tls: { psk, ciphers: 'kPSK+CHACHA20:kPSK+AES' } },
+  ]
+  const file = join(folder, 'godwit.yaml')
+  writeFileSync(file, JSON.stringify({ listeners, auth: { psk: true, sameClientId: 'takeover' } }))
+  const [withCertificate, ...withKeys] = (await startGodwit(['--config', file])).urls.map((one) => new URL(one).port)
+  const firstWakeBytes = async (port: string, ...psk: string[]): Promise<number> => {
+    const { code, out, err } = await run(join(programs, 'mbedtls'), [port, der, '1.2', 'ticket', '0', '2', ...psk])
+    expect({ code, err }).toEqual({ code: 0, err: '' })
+    return Number(/^full handshake, (\d+) bytes/.exec(out)![1])
+  }
+  const bytes = [await firstWakeBytes(withCertificate!)]
+  for (const port of withKeys) {
+    bytes.push(await firstWakeBytes(port, 'meter', secret))
+    const flags = `-h 127.0.0.1 -p ${port} --psk ${hex} --psk-identity meter -q 1 -t state -m awake`
+    expect(await run('mosquitto_pub', flags.split(' '))).toMatchObject({ code: 0, err: '' })
+  }
+  expect(Math.max(...bytes.slice(1))).toBeLessThan(bytes[0]! * 0.75)
+})
+
 describe.each([
   ['auto', '0'],
   ['node', '0'],
