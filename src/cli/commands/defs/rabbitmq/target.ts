@@ -36,7 +36,7 @@ export async function readTarget(files: Installation | undefined, call: ApiCall)
   const saved = Object.entries({ ...(files?.definitions.users as Record<string, { tenant?: string }>) })
   const rules = await allOf((page) => call(api.access.rules, page))
   const hasListenerAuth = listeners.some((listener) => listener.auth)
-  const unlisted = (['certificate', 'jwt', 'http', 'sql'] as const).filter((method) => auth?.[method])
+  const unlisted = (['certificate', 'psk', 'jwt', 'http', 'sql'] as const).filter((method) => auth?.[method])
   return {
     files,
     hasLogIns: methods.length > 0 || auth !== undefined || hasListenerAuth,

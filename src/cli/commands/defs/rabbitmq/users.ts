@@ -95,7 +95,8 @@ export async function planUsers(context: Context, warn: Warn): Promise<Definitio
 
 /** @throws CliError if `openRule` would change the rights of a client */
 function checkFirstRules({ unlistedLogIns, storedRules }: Target, warn: Warn): void {
-  const [other] = [...unlistedLogIns.filter((one) => one !== 'auth.certificate'), ...storedRules.map(() => 'the store')]
+  const withRules = unlistedLogIns.filter((one) => one !== 'auth.certificate' && one !== 'auth.psk')
+  const [other] = [...withRules, ...storedRules.map(() => 'the store')]
   if (other !== undefined)
     throw new CliError(
       Exit.refused,
