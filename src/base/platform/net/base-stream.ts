@@ -1,8 +1,8 @@
-import { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
+import { verifiedCertificate } from '../identity/parsed-certificate.ts'
 import type { Bytes, PeerCertificate, PeerPsk } from '../../host.ts'
 import { usedPsk } from '../tls/psk.ts'
 import type { PendingConnection } from './pending-connections.ts'
@@ -47,9 +47,7 @@ export abstract class BaseStream<S extends Socket | WebSocket> {
 
   get certificate(): PeerCertificate | undefined {
     const raw = (this.transport as TLSSocket).authorized ? this.#certificate : undefined
-    return raw
-      ? { ...new X509Certificate(raw).toLegacyObject(), authorized: true }
-      : this.#pending?.proxiedTls?.certificate
+    return raw ? verifiedCertificate(raw) : this.#pending?.proxiedTls?.certificate
   }
 
   get certificateFault(): string | undefined {
