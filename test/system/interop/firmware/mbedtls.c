@@ -1,4 +1,5 @@
 #include <mbedtls/ssl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
 #include "tls.h"
@@ -21,6 +22,17 @@ static int on_random(void *context, unsigned char *bytes, size_t size) {
   return getrandom(bytes, size, 0) == (ssize_t)size ? 0 : -1;
 }
 
+// The file has the certificate and the key of the device, as PEM.
+static void use_certificate(const char *file) {
+  static mbedtls_x509_crt certificate;
+  static mbedtls_pk_context key;
+  mbedtls_x509_crt_init(&certificate);
+  mbedtls_pk_init(&key);
+  CHECK(mbedtls_x509_crt_parse_file(&certificate, file) == 0);
+  CHECK(mbedtls_pk_parse_keyfile(&key, file, NULL) == 0);
+  CHECK(mbedtls_ssl_conf_own_cert(&config, &certificate, &key) == 0);
+}
+
 void tls_init(tls_settings settings) {
   CHECK(!settings.is_tls13);
   mbedtls_x509_crt_init(&trusted);
@@ -33,6 +45,8 @@ void tls_init(tls_settings settings) {
   if (settings.psk != NULL)
     CHECK(mbedtls_ssl_conf_psk(&config, (const unsigned char *)settings.psk, strlen(settings.psk),
                                (const unsigned char *)settings.psk_identity, strlen(settings.psk_identity)) == 0);
+  const char *own_file = getenv("DEVICE_CERTIFICATE");
+  if (own_file != NULL) use_certificate(own_file);
   mbedtls_ssl_conf_session_tickets(&config, settings.uses_tickets);
   mbedtls_ssl_session_init(&session);
 }
