@@ -14,6 +14,7 @@ export function checkProxyCertificates(
     if (!proxy) wrong('needs the addresses of the proxies whose names are trusted: proxy: [ADDRESS]')
     if (tls?.requestCert)
       wrong("cannot be combined with tls.requestCert, because a connection would also have the proxy's certificate")
+    if (tls?.psk) wrong("cannot be combined with tls.psk, because a connection would also have the proxy's identity")
     const name = (auth ?? general)?.certificate?.user ?? 'cn'
     if (name !== 'cn')
       wrong(`a PROXY header has only the common name, so auth.certificate.user must be cn, not ${name}`)
