@@ -71,9 +71,9 @@ export class ListedUsers {
   /** If not, a new user concerns no connected client. */
   hasAcceptedOthers = false
   readonly #stored: UserLookup
-  readonly #onceListed: Collection<object>
+  readonly #onceListed: Collection<{ readonly wasListed: true }>
 
-  constructor(stored: UserLookup, onceListed: Collection<object>) {
+  constructor(stored: UserLookup, onceListed: Collection<{ readonly wasListed: true }>) {
     this.#stored = stored
     this.#onceListed = onceListed
   }
@@ -102,7 +102,7 @@ export class ListedUsers {
 
   /** Also for a client that sends a password beside its certificate: without the user, its certificate would be asked next. */
   remember(user: string): void {
-    if (!this.#onceListed.has(user)) this.#onceListed.setInitial(user, {})
+    if (!this.#onceListed.has(user)) this.#onceListed.setInitial(user, { wasListed: true })
   }
 
   #listed(identity: Identity): AuthenticationResult {

@@ -87,7 +87,7 @@ function makePartition(to: string): void {
     .machine('a')
     .broker.parts.collections.of('used-passwords')
     .set('ann', { ids: ['rotation'] })
-  cluster.machine('a').broker.parts.collections.of('listed-names').setInitial('ann', {})
+  cluster.machine('a').broker.parts.collections.of('listed-names').setInitial('ann', { wasListed: true })
   cluster.machine('a').broker.devices.setAttributes(device, new Map([['site', 'north']]))
   const { broker } = cluster.machine('a')
   logInsOf(broker).create({ scope: 'admin', person })

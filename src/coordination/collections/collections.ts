@@ -1,5 +1,6 @@
 import type { Cluster } from '../port/cluster-port.ts'
 import type { Clock } from '../../base/host.ts'
+import { assert } from '../../base/message/reason.ts'
 import { LargeTableSync } from '../tables/large-tables.ts'
 import { ReplicatedTable, type RowChange } from '../tables/table.ts'
 import type { Store } from '../../store/port.ts'
@@ -271,6 +272,8 @@ export class Collection<T extends object> {
   }
 
   #write(key: string, stamp: string, entry: CollectionEntry, base = this.rows.get(key)): void {
+    // Other nodes would refuse the row, and end their links.
+    for (const { value } of entry.incarnations) assert(JSON.stringify(value) !== '{}', 'a value of a collection is empty')
     const isCurrent = base === this.rows.get(key)
     this.rows.replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)))
   }

@@ -1,6 +1,5 @@
-import { hash } from 'node:crypto'
 import type { ByteStream, PeerCertificate } from '../../base/host.ts'
-import { parsedCertificate } from '../../base/platform/identity/parsed-certificate.ts'
+import { fingerprintOf, parsedCertificate } from '../../base/platform/identity/parsed-certificate.ts'
 import { signatureTwin } from '../../base/platform/identity/signature-twin.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import { commonNameText, distinguishedName } from '../../base/platform/identity/subject.ts'
@@ -29,7 +28,7 @@ export function certificateFacts(certificate: PeerCertificate | undefined): Clie
     subject: distinguishedName(subject),
     issuer: distinguishedName(issuer),
     serialNumber,
-    fingerprint: hash('sha256', raw, 'hex'),
+    fingerprint: fingerprintOf(raw),
     expiresAt: Math.floor(Date.parse(validTo) / 1000),
   }
 }
@@ -74,7 +73,7 @@ function parsedOnce(transport: Pick<ByteStream, 'certificate'>): ParsedCertifica
       : undefined
   const { raw, authorized } = certificate
   const twin = raw && authorized ? attempt(() => signatureTwin(raw)) : undefined
-  const twinFingerprint = twin && hash('sha256', twin, 'hex')
+  const twinFingerprint = twin && fingerprintOf(twin)
   const result = { facts: Object.freeze(certificateFacts(certificate)), validity, twinFingerprint }
   parsed.set(transport, result)
   return result

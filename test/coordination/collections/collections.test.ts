@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { expect, test } from 'vitest'
 import type { Clock } from '../../../src/base/host.ts'
 import { Collections } from '../../../src/coordination/collections/collections.ts'
+import { ListedUsers } from '../../../src/node/listed-users.ts'
 import { MemoryStore } from '../../../src/store/memory-store.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { searchSeeds } from '../../support/search.ts'
@@ -21,7 +22,7 @@ type Kind = (typeof kinds)[number]
 /** The collections of a node whose clock stands still. */
 function replicaOf(skewMs = 0) {
   const collections = new Collections(new MemoryStore(), { now: () => 0, wall: () => 50 * yearMs + skewMs } as Clock)
-  const of = (kind: Kind) => collections.of<Value>(kind)
+  const of = (kind: Kind | 'listed-names') => collections.of<Value>(kind)
   const rows = () => kinds.flatMap((kind) => [...of(kind).rows].map(([key, row]) => [kind, key, row] as const)).sort()
   const take = (given: ReturnType<typeof rows>) => given.forEach(([kind, key, row]) => of(kind).rows.receive(key, row))
   const [users, rules, bans] = [of('stored-users'), of('stored-rules'), of('bans')]
@@ -259,6 +260,20 @@ test('an initial value undoes no change and no deletion of another node', () => 
   for (const name of ['ann', 'bob', 'eve']) b.users.setInitial(name, { password: 'initial' })
   exchange([a, b])
   expect(Object.fromEntries(b.users.entries())).toEqual({ ann: { password: 'changed' }, eve: { password: 'added' } })
+})
+
+test('an empty value is not written', () => {
+  const { users } = replicaOf()
+  expect(() => users.set('ann', {})).toThrow('is empty')
+  expect(() => users.setInitial('ann', { password: undefined })).toThrow('is empty')
+  expect(users.size).toBe(0)
+})
+
+test('another node accepts the row of a listed name that has used a certificate', () => {
+  const [a, b] = [replicaOf(), replicaOf()]
+  new ListedUsers(a.users, a.of('listed-names')).remember('lamp')
+  for (const [key, row] of a.of('listed-names').rows) b.of('listed-names').rows.receive(key, row)
+  expect([...b.of('listed-names').keys()]).toEqual(['lamp'])
 })
 
 test('an incarnation has ended after a deletion, a replacement or a lost conflict, and not while its value is current', () => {

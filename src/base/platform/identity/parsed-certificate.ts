@@ -1,4 +1,4 @@
-import { X509Certificate } from 'node:crypto'
+import { hash, X509Certificate } from 'node:crypto'
 import type { Bytes, TlsCertificate } from '../../host.ts'
 
 // Parsing takes about half a millisecond, and a log-in reads the certificate several times in a row. So the last one is kept.
@@ -16,4 +16,9 @@ export function parsedCertificate(der: Bytes): X509Certificate {
 export function verifiedCertificate(der: Bytes): TlsCertificate {
   const entry = entryOf(der)
   return (entry.verified ??= { ...entry.parsed.toLegacyObject(), authorized: true })
+}
+
+/** The SHA-256 of a certificate, in lower case. */
+export function fingerprintOf(der: Bytes): string {
+  return hash('sha256', der, 'hex')
 }
