@@ -273,7 +273,8 @@ export class Collection<T extends object> {
 
   #write(key: string, stamp: string, entry: CollectionEntry, base = this.rows.get(key)): void {
     // Other nodes would refuse the row, and end their links.
-    for (const { value } of entry.incarnations) assert(JSON.stringify(value) !== '{}', 'a value of a collection is empty')
+    for (const { value } of entry.incarnations)
+      assert(JSON.stringify(value) !== '{}', 'a value of a collection is empty')
     const isCurrent = base === this.rows.get(key)
     this.rows.replace(key, rowOf(stamp, isCurrent ? entry : joinEntries(entry, this.#entry(key), this.#rules)))
   }

@@ -22,7 +22,7 @@ type Kind = (typeof kinds)[number]
 /** The collections of a node whose clock stands still. */
 function replicaOf(skewMs = 0) {
   const collections = new Collections(new MemoryStore(), { now: () => 0, wall: () => 50 * yearMs + skewMs } as Clock)
-  const of = (kind: Kind | 'listed-names') => collections.of<Value>(kind)
+  const of = (kind: Kind) => collections.of<Value>(kind)
   const rows = () => kinds.flatMap((kind) => [...of(kind).rows].map(([key, row]) => [kind, key, row] as const)).sort()
   const take = (given: ReturnType<typeof rows>) => given.forEach(([kind, key, row]) => of(kind).rows.receive(key, row))
   const [users, rules, bans] = [of('stored-users'), of('stored-rules'), of('bans')]
@@ -31,7 +31,7 @@ function replicaOf(skewMs = 0) {
     rules.set(to, { topics: [to] })
     rules.retire(from, to)
   }
-  return { of, users, rules, bans, rows, take, update, edit }
+  return { collections, of, users, rules, bans, rows, take, update, edit }
 }
 type Replica = ReturnType<typeof replicaOf>
 
@@ -265,13 +265,13 @@ test('an initial value undoes no change and no deletion of another node', () => 
 test('an empty value is not written', () => {
   const { users } = replicaOf()
   expect(() => users.set('ann', {})).toThrow('is empty')
-  expect(() => users.setInitial('ann', { password: undefined })).toThrow('is empty')
+  expect(() => users.setInitial('ann', {})).toThrow('is empty')
   expect(users.size).toBe(0)
 })
 
 test('another node accepts the row of a listed name that has used a certificate', () => {
-  const [a, b] = [replicaOf(), replicaOf()]
-  new ListedUsers(a.users, a.of('listed-names')).remember('lamp')
+  const [a, b] = [replicaOf().collections, replicaOf().collections]
+  new ListedUsers(a.of('stored-users'), a.of('listed-names')).remember('lamp')
   for (const [key, row] of a.of('listed-names').rows) b.of('listed-names').rows.receive(key, row)
   expect([...b.of('listed-names').keys()]).toEqual(['lamp'])
 })
