@@ -4,14 +4,14 @@
 // Each device connects once, and leaves a persistent session, three subscriptions and a retained state. Then it gets one message, and
 // the broker restarts, after a crash with `--kill`. The idle time begins 10 seconds after the start. If the broker refuses a device, the
 // run prints why, and goes on with the devices that it has. A million devices take about ten minutes.
-import { readdirSync, statSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { connectFirstTime, topicOf, idOf } from './devices/first-connect.mjs'
 import { Client } from './support/client.mjs'
-import { freePorts, memoryOf, processorNs, startServer, temporaryFolder } from './support/processes.mjs'
+import { folderBytes, freePorts, memoryOf, processorNs, startServer, temporaryFolder } from './support/processes.mjs'
 import { sized } from './support/size.mjs'
 
 const { values } = parseArgs({
@@ -135,8 +135,4 @@ async function timed(title, work) {
 
 function printSize(title, bytes) {
   console.log(`${title}: ${(bytes / 2 ** 20).toFixed(1)} MiB`)
-}
-
-function folderBytes(root) {
-  return readdirSync(root, { recursive: true }).reduce((sum, name) => sum + statSync(path.join(root, name)).size, 0)
 }

@@ -12,16 +12,26 @@ process.on('exit', () => {
 })
 
 // Limits must not affect the figures.
-const unlimited =
-  '{ queueMessages: 1000000000, queueBytes: 1099511627776, queueBytesTotal: 1099511627776, sysSeconds: 0, subscriptionsPerSession: 1000000 }'
+const unlimited = {
+  queueMessages: 1e9,
+  queueBytes: 2 ** 40,
+  queueBytesTotal: 2 ** 40,
+  sysSeconds: 0,
+  subscriptionsPerSession: 1e6,
+}
 
 /**
  * @param options.watched whether nodes report the stalls of their event loops (`Node.watched`)
  * @param options.replica the configuration key `replica`
+ * @param options.settings the other configuration keys; by default, limits that are never reached
  * @param options.core the core that all nodes are pinned to
  * @returns a cluster whose nodes are all connected
  */
-export async function startCluster(main, names, { watched = false, replica, core } = {}) {
+export async function startCluster(
+  main,
+  names,
+  { watched = false, replica, core, settings = { limits: unlimited } } = {},
+) {
   const folder = temporaryFolder()
   const identity = path.join(folder, 'identity')
   const init = spawnSync(process.execPath, [main, 'cluster', 'init', identity], { encoding: 'utf8' })
@@ -38,7 +48,7 @@ export async function startCluster(main, names, { watched = false, replica, core
       data: path.join(folder, name),
       seeds,
       watched,
-      replica,
+      settings: { ...settings, replica },
       core,
     })
     nodes.push(node)
@@ -61,6 +71,19 @@ export async function startCluster(main, names, { watched = false, replica, core
   return cluster
 }
 
+/** Starts one node that belongs to no cluster. @returns `nodes` and `stop`, as `startCluster` does */
+export async function startAlone(main, settings) {
+  const folder = temporaryFolder()
+  const [port] = await freePorts(1)
+  const node = new Node(main, 'a', { port, data: path.join(folder, 'a'), seeds: [], settings })
+  await node.start()
+  const stop = async () => {
+    await node.end('SIGKILL')
+    removeFolder(folder)
+  }
+  return { nodes: [node], stop }
+}
+
 const isConnected = ({ state, version }) => state === 'self' || (state === 'alive' && version > 0)
 
 export class Node {
@@ -68,12 +91,16 @@ export class Node {
   #ended = Promise.resolve()
   #admin
 
-  constructor(main, name, { port, link, identity, data, seeds, watched, replica, core }) {
-    Object.assign(this, { main, name, port, link, identity, data, seeds, replica, core, isWatched: watched })
+  constructor(main, name, { port, link, identity, data, seeds, watched, settings, core }) {
+    Object.assign(this, { main, name, port, link, identity, data, seeds, settings, core, isWatched: watched })
   }
 
   get pid() {
     return this.#child.pid
+  }
+
+  get isRunning() {
+    return running.has(this.#child)
   }
 
   async start() {
@@ -91,9 +118,9 @@ export class Node {
       '--admin',
       '127.0.0.1:0',
     ]
-    args.push('--cluster', identity, '--node', name, '--cluster-listen', `127.0.0.1:${link}`, ...joins)
+    if (identity) args.push('--cluster', identity, '--node', name, '--cluster-listen', `127.0.0.1:${link}`, ...joins)
     const config = path.join(data, '..', `${name}.yaml`)
-    writeFileSync(config, `limits: ${unlimited}\n${this.replica ? `replica: ${JSON.stringify(this.replica)}` : ''}`)
+    writeFileSync(config, JSON.stringify(this.settings))
     const stdio = ['ignore', 'pipe', 'pipe', ...(this.isWatched ? ['ipc'] : [])]
     const watch = this.isWatched ? ['--import', watcher] : []
     const child = spawn(...pinned(this.core, [process.execPath, ...watch, ...args, '--config', config]), { stdio })

@@ -20,8 +20,12 @@ const acceptance = encoded(
 )
 const buffer = Buffer.alloc(1024)
 
-/** Subscribes, publishes a retained state, and disconnects. @returns undefined if the broker has accepted all that, or else its answer */
-export function connectFirstTime(port, device) {
+/**
+ * Subscribes, publishes a retained state, and disconnects.
+ * @param timeoutMs how long the broker may be silent; 0: no limit
+ * @returns undefined if the broker has accepted all that, or else its answer
+ */
+export function connectFirstTime(port, device, timeoutMs = 0) {
   return new Promise((resolve) => {
     let answer = ''
     let failure = ''
@@ -32,6 +36,7 @@ export function connectFirstTime(port, device) {
     }
     const socket = net.connect({ port, host: '127.0.0.1', onread: { buffer, callback } })
     socket.write(requestParts.join(idOf(device)), 'latin1')
+    if (timeoutMs > 0) socket.setTimeout(timeoutMs, () => socket.destroy(new Error('no answer in time')))
     socket.on('error', ({ message }) => (failure = `, ${message}`))
     socket.on('close', () => {
       resolve(answer === acceptance ? undefined : `answer "${Buffer.from(answer, 'latin1').toString('hex')}"${failure}`)

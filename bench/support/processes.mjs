@@ -1,7 +1,7 @@
 // Child processes that are pinned to a core, temporary folders, and free ports. Processes and folders are removed when the benchmark
 // ends.
 import { spawn, spawnSync } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import net from 'node:net'
 import os from 'node:os'
 import path from 'node:path'
@@ -133,6 +133,12 @@ export function temporaryFolder() {
 export function removeFolder(folder) {
   rmSync(folder, { recursive: true, force: true })
   folders.delete(folder)
+}
+
+/** A running broker may delete a file between the listing and the query of its size. */
+export function folderBytes(root) {
+  const bytesOf = (name) => statSync(path.join(root, name), { throwIfNoEntry: false })?.size ?? 0
+  return readdirSync(root, { recursive: true }).reduce((sum, name) => sum + bytesOf(name), 0)
 }
 
 /** Resident memory of a process: total, peak, anonymous, and mapped files. undefined without /proc. */

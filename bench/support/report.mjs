@@ -94,7 +94,8 @@ function times(ratio) {
   return ratio === undefined ? '-' : `${ratio.toFixed(2)}x`
 }
 
-function aligned(lines, isText) {
+/** Formats rows of strings as a table. Columns for which `isText(index)` is false are aligned right. */
+export function aligned(lines, isText) {
   const widths = lines[0].map((_, i) => Math.max(...lines.map((line) => line[i].length)))
   const line = (cells) =>
     cells

@@ -62,6 +62,7 @@ export const tinySizes = {
   run: {
     runs: ['--quick --contenders godwit,relay --only qos1-10-10,durable-10-10,work-queue,subscriptions'],
   },
+  'scale-out': { runs: ['--nodes 1,2 --devices 200 --before dist/main.js'], needs: [program('ss')] },
   search: { runs: ['--messages 1000'] },
   startup: { runs: ['--sessions 20 --subscriptions 40 --queued 40 --retained 40 --rounds 1'] },
   stomp: { runs: [oneQueue], needs: compiler },
