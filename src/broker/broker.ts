@@ -6,6 +6,7 @@ import { Message } from '../base/message/message.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 import { isTenantTopic } from '../base/message/tenant-name.ts'
 import { parseFilter, type QoS, type Topic } from '../base/message/topic.ts'
+import { collectionTables } from '../store/tables/names.ts'
 import type { RetainedStore } from '../retain/retained.ts'
 import { clearingMessage } from '../retain/tombstones.ts'
 import { isInternalSession, type StoredSessions } from '../sessions/stored/stored-sessions.ts'
@@ -49,6 +50,7 @@ import { finish, type Steps } from '../base/util/steps.ts'
 /** An ended session with more subscriptions leaves the tree over several turns. */
 const maxRemovedAtOnce = 10_000
 const removedPerTurn = 1024
+const collectionRowBytes = 250
 
 /** A message that the host program publishes. */
 export interface OwnMessage {
@@ -296,6 +298,12 @@ export class Broker implements BrokerSide {
 
   get backlog(): BrokerSide['backlog'] {
     return this.parts.absentDestinations
+  }
+
+  /** An estimate of the memory for the retained messages and collections, of which each node has a copy. */
+  get sharedBytes(): number {
+    const rows = collectionTables.reduce((sum, name) => sum + this.parts.collections.of(name).size, 0)
+    return this.retained.bytes + collectionRowBytes * rows
   }
 
   /** Users are verified, so a session belongs to its user. */

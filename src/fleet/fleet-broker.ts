@@ -18,6 +18,10 @@ export class FleetBroker extends Broker {
     this.commands = fleet.commands
   }
 
+  override get sharedBytes(): number {
+    return super.sharedBytes + this.devices.bytes + this.commands.bytes
+  }
+
   override reload(settings: BrokerSettings & FleetSettings): void {
     super.reload(settings)
   }

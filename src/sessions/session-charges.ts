@@ -3,6 +3,7 @@ import { ownerOf, type Quotas } from '../base/quotas/quotas.ts'
 import type { ReservedQuota } from '../base/quotas/reserved-quota.ts'
 import type { AbandonedSessions } from './abandoned-sessions.ts'
 import { tenantOf } from './client-key.ts'
+import type { ClusterRoom } from './cluster-room.ts'
 import type { Conditions } from './property-filters.ts'
 import type { QueueQuotas } from './queue-limits.ts'
 import type { Session } from './session.ts'
@@ -20,6 +21,7 @@ import { TenantShares } from './tenant-shares.ts'
 interface ChargedQuotas {
   readonly quotas: Quotas
   readonly sessionMemory: ReservedQuota
+  readonly clusterRoom: ClusterRoom
   readonly abandoned: AbandonedSessions
   due(session: Session, nowMs: number): void
   now(): number
@@ -42,6 +44,7 @@ export class SessionCharges {
   subscriptions = 0
   readonly #quotas: Quotas
   readonly #memory: ReservedQuota
+  readonly #clusterRoom: ClusterRoom
   readonly #queueQuotas: QueueQuotas
   readonly #isClustered: boolean
 
@@ -55,6 +58,7 @@ export class SessionCharges {
     })
     this.#quotas = quotas
     this.#memory = sessionMemory
+    this.#clusterRoom = parts.clusterRoom
     this.#queueQuotas = queueQuotas
     this.#isClustered = isClustered
   }
@@ -74,6 +78,23 @@ export class SessionCharges {
     // The will of a client that reconnects was published when it left, and other sessions may have taken its bytes since.
     if (more <= (known === undefined ? 0 : smallWillBytes)) return undefined
     return this.#memory.refuse(owner, isClean, more)
+  }
+
+  /**
+   * Why the cluster has no room for a client that has no session here.
+   * @param isElsewhere whether another node has its session. It is asked only if there is no room
+   */
+  refuseInCluster(
+    key: string,
+    username: string | undefined,
+    isClean: boolean,
+    isElsewhere: () => boolean,
+  ): string | undefined {
+    const owner = this.#ownerOf(key, username)
+    const bytes = sessionSize(key, undefined)
+    if (this.#clusterRoom.sessionRefusal(owner, bytes) === undefined) return undefined
+    if ((isClean && this.#memory.fitsReserve(owner, bytes)) || isElsewhere()) return undefined
+    return this.#clusterRoom.refuseSession(owner, bytes, isClean)
   }
 
   /** Lets abandoned sessions give way to a new session in the tenant's limit. */
@@ -98,7 +119,9 @@ export class SessionCharges {
         hasMatrix || conditions !== undefined,
       ) + conditionsSize(conditions)
     const more = after - before + (session.retainedFeedBytes < smallFeedBytes ? 0 : retainedFeedSize)
-    return more > 0 ? this.#refuse(session, more) : undefined
+    if (more <= 0) return undefined
+    // Only a further filter takes memory on other nodes.
+    return this.#refuse(session, more) ?? (added ? this.#refuseRoute(session, more) : undefined)
   }
 
   /** Whether these bytes fit into the session's share of `limits.sessionBytes`. A refusal is counted. */
@@ -147,6 +170,11 @@ export class SessionCharges {
 
   #refuse({ owner, usesCleanReserve, keptBytes }: Session, bytes: number): string | undefined {
     return this.#memory.refuseGrowth(owner, usesCleanReserve, bytes, keptBytes)
+  }
+
+  #refuseRoute({ owner, usesCleanReserve, keptBytes }: Session, bytes: number): string | undefined {
+    if (!this.#isClustered || (usesCleanReserve && this.#memory.fitsReserve(owner, bytes, keptBytes))) return undefined
+    return this.#clusterRoom.refuseGrowth(owner, bytes, keptBytes)
   }
 
   #ownerOf(key: string, username: string | undefined): string {

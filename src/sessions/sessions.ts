@@ -11,6 +11,7 @@ import { ReservedQuota } from '../base/quotas/reserved-quota.ts'
 import { visitInSteps } from '../base/util/steps.ts'
 import { AbandonedSessions } from './abandoned-sessions.ts'
 import { Backpressure } from './backpressure.ts'
+import { ClusterRoom } from './cluster-room.ts'
 import type { Ledger } from './ledger.ts'
 import { QueueScheduler } from './queue-scheduler.ts'
 import { memoryOfQueue, QueueQuotas } from './queue-limits.ts'
@@ -66,6 +67,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly quotas: Quotas
   /** Sessions with their subscriptions and wills, and the offsets in streams. */
   readonly sessionMemory: ReservedQuota
+  readonly clusterRoom: ClusterRoom
   /** The queues of clients. */
   readonly queueQuotas: QueueQuotas
   readonly charges: SessionCharges
@@ -102,7 +104,8 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     this.limits = limits
     this.quotas = new Quotas(limits, options.verifiesUsers)
     this.sessionMemory = new ReservedQuota(this.quotas, 'limits.sessionBytes', () => limits.sessionBytes)
-    const usedByOthers = (): number => this.sessionQuota.used + options.retainedBytes()
+    this.clusterRoom = new ClusterRoom(this.sessionQuota)
+    const usedByOthers = (): number => this.sessionQuota.used + this.clusterRoom.routeBytes + options.retainedBytes()
     this.queueQuotas = new QueueQuotas(this.quotas, limits, store, options.memoryLimitBytes, usedByOthers)
     this.charges = new SessionCharges(this, options.isClustered === true)
     const { memory, size, disk } = this.queueQuotas

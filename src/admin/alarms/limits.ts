@@ -53,6 +53,7 @@ export class LimitAlarms {
       const percent = limit > 0 ? Math.floor((100 * used) / limit) : 100
       yield key === diskKey ? this.#diskFilling(percent) : nearlyReached(quota, percent, this.#clientsText(quota))
     }
+    yield* this.#roomForDevices()
     // A refusal replaces the alarm for the same limit and owner that is only nearly reached.
     this.#refusals.add('retained', this.#increases.of(ledger, ledger.notRetained), (count) => ({
       alarm: 'limit',
@@ -77,6 +78,25 @@ export class LimitAlarms {
       remedy: 'start or evict the missing node, then check the retained messages (godwit retained ls)',
     }))
     yield* this.#refusals.problems(nowMs)
+  }
+
+  /** Each node of a cluster warns of its own room, and reports the clients that it has refused for any node. */
+  *#roomForDevices(): Generator<AlarmCause> {
+    const { clusterRoom } = this.#services.sessions
+    this.#refusals.add('cluster', this.#increases.of(clusterRoom, clusterRoom.refused), (count) => ({
+      alarm: 'limit',
+      reason: 'cluster-full',
+      text: `new sessions, subscriptions or retained topics were refused ${counted(count, 'time')}, because ${clusterRoom.lastRefusal}`,
+      remedy: 'raise that limit on the named node, or delete the devices that are no longer needed',
+    }))
+    const fill = this.#services.cluster.capacity?.fill
+    if (fill === undefined || fill.part < nearlyFull) return
+    yield {
+      alarm: 'limit',
+      reason: 'cluster-filling',
+      text: `the devices of the cluster use ${Math.floor(100 * fill.part)}% of the memory that this node has for them`,
+      remedy: `raise ${fill.key} on this node, or delete the devices that are no longer needed; godwit cluster status says how many more fit`,
+    }
   }
 
   #countRefusals(quota: Quota): void {

@@ -63,6 +63,21 @@ export function sessionShareUsedUp(key: string): string {
   return `the share of this client in ${key} is used up`
 }
 
+/** Why an owner that has `used` of the `most` that it may have cannot take more. See `Quota.refusal`. */
+function refusalInShare(
+  key: string,
+  owner: string,
+  most: number,
+  used: number,
+  amount: number,
+  ofSession = 0,
+): string | undefined {
+  if (used + amount > most) return shareUsedUp(owner, key)
+  // The first item of a session may take the rest, or the last place in a share would stay empty.
+  const isAllowed = ofSession === 0 || ofSession + amount <= sessionShareOf(most, used, ofSession)
+  return isAllowed ? undefined : sessionShareUsedUp(key)
+}
+
 /** The part of a total that is always there for what ends with its connection, because stored items may have filled the total. */
 const reservePart = 1 / 4
 
@@ -204,11 +219,17 @@ export class Quota {
     const share = this.#shares.get(owner)
     if (this.used - this.excess + (share?.excess ?? 0) + amount > limit) return `${this.key} is reached`
     const most = share?.limit ?? this.#limitOfNewOwner(owner)
-    const used = share?.used ?? 0
-    if (used + amount > most) return shareUsedUp(owner, this.key)
-    // The first item of a session may take the rest, or the last place in a share would stay empty.
-    const isAllowed = !ofSession || ofSession + amount <= sessionShareOf(most, used, ofSession)
-    return isAllowed ? undefined : sessionShareUsedUp(this.key)
+    return refusalInShare(this.key, owner, most, share?.used ?? 0, amount, ofSession)
+  }
+
+  /** Why the shares would have no space for a request if the total had this lower limit, which `key` names. See `refusal`. */
+  shareRefusalWithin(limit: number, key: string, owner: string, amount: number, ofSession: number): string | undefined {
+    const percent = this.percentOf(owner)
+    const used = this.of(owner)
+    const ofTenant = this.ofTenant(owner)
+    let most = shareOf(limit, this.used, ofTenant, percent)
+    if (tenantOfOwner(owner) !== undefined) most = shareOf(most, ofTenant, used, percent)
+    return refusalInShare(key, owner, most, used, amount, ofSession)
   }
 
   #limitOfNewOwner(owner: string): number {

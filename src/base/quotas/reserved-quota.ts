@@ -17,9 +17,13 @@ export class ReservedQuota {
   /** See `Quota.refuse`. */
   refuse(owner: string, usesReserve: boolean, amount: number, ofSession = 0): string | undefined {
     if (!usesReserve) return this.total.refuse(owner, amount, ofSession)
-    if (this.#reserve.refusal(owner, amount, ofSession) === undefined) return undefined
+    if (this.fitsReserve(owner, amount, ofSession)) return undefined
     // All connections of the owner count as the cause, so that leaked ones do not remove the sessions of a few sleeping devices.
     return this.total.refuse(owner, amount, ofSession, Math.max(ofSession, this.#reserve.of(owner)))
+  }
+
+  fitsReserve(owner: string, amount: number, ofSession = 0): boolean {
+    return this.#reserve.refusal(owner, amount, ofSession) === undefined
   }
 
   /** `refuse` for a session or queue that exists and has `own`. */

@@ -111,6 +111,8 @@ export class ConnectHandshake {
     const { cluster, peers } = this.#parts
     const { clean } = packet
     const { connectNumber, username } = client
+    const noRoom = this.#refuseInCluster(request, clientId)
+    if (noRoom !== undefined) return client.fail(errorOf(noCapacity(noRoom), 'MQTT-3.2.2'))
     const claimant = peers.needsOwnSession(client) ? { user: username, account: peers.accountOf(client) } : undefined
     holdWhileConnected<SessionDecision>(
       client,
@@ -122,6 +124,15 @@ export class ConnectHandshake {
         if (!peers.refuses(client, sessionId)) this.#openSession(request, sessionId, decision.epoch)
       },
     )
+  }
+
+  /** Call it before the session is fetched, because a clean start ends the session by which a device is known. */
+  #refuseInCluster({ client, packet }: ConnectRequest, sessionId: string): string | undefined {
+    const { cluster, sessions, limits } = this.#parts
+    if (sessions.get(sessionId) !== undefined) return undefined
+    const isClean = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds) === 0
+    const isElsewhere = (): boolean => cluster.handover.sessionsElsewhere(sessionId).creationIds.length > 0
+    return sessions.charges.refuseInCluster(sessionId, client.username, isClean, isElsewhere)
   }
 
   /** CONNACK would wait for an unreachable replica. An early refusal leaves the session and its present connection as they are. */

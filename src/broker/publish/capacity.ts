@@ -15,7 +15,7 @@ import { type Durability, fullStore, skipsWaiting, takesDeletions } from '../../
 
 export interface CapacityParts extends Pick<
   BrokerServices,
-  'store' | 'cluster' | 'ledger' | 'limits' | 'tree' | 'retained' | 'warnings' | 'publisherOrigins'
+  'store' | 'cluster' | 'ledger' | 'limits' | 'sessions' | 'tree' | 'retained' | 'warnings' | 'publisherOrigins'
 > {
   readonly fullQueues: FullQueues
   readonly partitionRoutes: PartitionRoutes
@@ -99,6 +99,10 @@ export class Capacity {
         ? retained.shareRefusal(message, publisher?.owner, isPublished, publisher?.tenant?.limits.retained)
         : undefined
     if (share !== undefined) return noCapacity(share)
+    if (this.#clustered && message.retain && message.qos > 0 && publisher !== undefined) {
+      const { clusterRoom } = this.#parts.sessions
+      if (clusterRoom.lacksRoomFor(message, retained)) return noCapacity(clusterRoom.refuseTopic())
+    }
     let match = tree.match(message.topic)
     if (this.#clustered && match.groups.length > 0) match = withoutFullGroups(this.#parts, match, message, durability)
     const why = this.#clustered && isPublished ? cluster.forwarding.refusal(message, durability, match) : undefined

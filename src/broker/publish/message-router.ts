@@ -387,7 +387,9 @@ export class MessageRouter {
     if (commandMs !== 0 && !this.#clustered) message.stamp = { ms: commandMs, count: 0, node: '' }
     // Messages of other nodes and of the host program have no publisher here. The other node has checked the tenant's limits.
     const tenant = message.publisher?.tenant
-    if (retained.set(message, tenant?.limits.retained)) return true
+    const lacksRoom =
+      message.publisher !== undefined && this.#parts.sessions.clusterRoom.lacksRoomFor(message, retained)
+    if (!lacksRoom && retained.set(message, tenant?.limits.retained)) return true
     if (tenant) tenant.refused++
     this.#reportUnretained(message, publisher)
     return false

@@ -140,12 +140,22 @@ export interface BrokerSide {
   readonly stored: StoredSessions
   readonly tree: SubscriptionTree<LocalSubscriber>
   readonly retained: RetainedStore
+  /** The memory of what each node has a copy of, apart from routes. */
+  readonly sharedBytes: number
   readonly publishing: { readonly router: LocalRouter }
   readonly backlog: DestinationBacklog
   readonly parts: {
     readonly voters: { all(): readonly ChannelMember[] }
     readonly collections: { readonly isCurrent: boolean }
-    readonly memory: { readonly step: number }
+    readonly limits: { readonly sessionBytes: number; readonly retainedBytes: number }
+    readonly memory: {
+      readonly step: number
+      readonly limitBytes: number
+      readonly heapLimitBytes: number | undefined
+      readonly isHeapNearer: boolean
+      readonly collections: number
+      spareBytes(): number
+    }
     readonly deadLetters: { addOrphan(filter: string, message: Message, detail: string): void }
     readonly accounts: {
       hasEnded(user: string | undefined, account: string | undefined): boolean
@@ -211,6 +221,8 @@ export interface Cluster {
   readonly isIsolated?: boolean
   /** What a node has last reported to store. */
   readonly inventory: { announcedBy(node: string): Holding[] }
+  /** How much of its room for devices this node uses, and the setting that gives it more. Undefined: it has no such limit. */
+  readonly capacity?: { readonly fill: { readonly part: number; readonly key: string } | undefined }
   /** Random, and the same on all nodes. Empty without a cluster. */
   readonly id: string
   /** The subscriptions of the other nodes are known, or none has answered for some seconds. Wills wait for this. */

@@ -1,6 +1,6 @@
 import { size } from '../../admin/api/fields.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
-import { memoryForClients, memoryForQueues } from '../../sessions/memory-for-clients.ts'
+import { memoryForClients, memoryForRetained, memoryForSessions } from '../../sessions/memory-for-clients.ts'
 import { object } from './schema-parts.ts'
 
 /** The program itself needs most of this. */
@@ -9,13 +9,8 @@ export const minMemoryBytes = 128 * 2 ** 20
 const messageIdBytes = 180
 /** A delayed message on disk takes half of this, and the rest is needed while its tables grow. */
 const delayedMessageBytes = 200
-/** The discovery messages and the device list of a large home, with the room that their publisher must leave. */
-const minRetainedBytes = 14 * 2 ** 20
 /** A stream or partition, with the entries of the messages that are not packed yet. */
 const destinationBytes = 64 * 1024
-/** Many client ids also fill the bounded tables of recent events, log-ins and reconnects. */
-const clientTablesBytes = 4 * 2 ** 20
-const minSessionBytes = 5 * 2 ** 20
 
 const memoryShape = {
   limitBytes: size(minMemoryBytes, 2 ** 40)
@@ -53,22 +48,17 @@ export function limitsWithin(
   // Message ids, destinations and small retained messages are in the heap.
   const inHeap = Math.min(quarter, Math.floor(heapBytes / 3))
   const forClients = Math.floor(memoryForClients(limitBytes))
-  const forRetained = Math.floor(Math.min(Math.max(forClients / 4, minRetainedBytes), forClients / 2))
-  const rest = forClients - forRetained - memoryForQueues(limitBytes)
-  const forSessions = Math.max(rest - clientTablesBytes, Math.min(rest, minSessionBytes))
-  // A small heap also needs room for the program, and for the retained state and the list entry of each device.
-  const sessionsInHeap = Math.min(heapBytes / 2, 0.8 * memoryForClients(heapBytes))
   return {
     // The program itself takes about 64 MiB.
     bytesBeforeConnectTotal: Math.floor(Math.min(Math.max(limitBytes - 2 ** 26, 2 ** 24) / 6, 2 ** 28)),
     transactionBytesTotal: Math.floor(limitBytes / 8),
     // A message is copied several times on its way to the disk. Outputs and the admin API turn payloads into strings.
     packetBytes: Math.min(packetBytes, Math.floor(Math.min(limitBytes, heapBytes) / 16)),
-    retainedBytes: Math.min(forRetained, inHeap),
+    retainedBytes: Math.min(memoryForRetained(limitBytes), inHeap),
     deduplicationIds: Math.min(deduplicationIds, Math.floor(inHeap / messageIdBytes)),
     clientQueues: Math.min(clientQueues, Math.floor(inHeap / destinationBytes)),
     delayedMessages: Math.min(delayedMessages, Math.floor(Math.min(forClients, heapBytes) / delayedMessageBytes)),
     deadLetterBytes: quarter,
-    sessionBytes: Math.floor(Math.min(forSessions, sessionsInHeap)),
+    sessionBytes: memoryForSessions(limitBytes, heapBytes),
   }
 }

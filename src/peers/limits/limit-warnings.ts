@@ -15,8 +15,8 @@ export interface LimitWarningParts {
   readonly log: Log
   readonly clock: Pick<Clock, 'now'>
   readonly events: Pick<EventLog, 'limitReached' | 'subscriptionWarning' | 'deliveryWarning' | 'sessionRemoved'>
-  readonly sessions: Pick<Sessions, 'get' | 'listeners' | 'seconds'>
-  readonly retained: Pick<RetainedStore, 'refusal'>
+  readonly sessions: Pick<Sessions, 'get' | 'listeners' | 'seconds' | 'clusterRoom'>
+  readonly retained: Pick<RetainedStore, 'refusal' | 'serialOf'>
   readonly tenants: Pick<Tenants, 'keyOf'>
   readonly memory: Pick<MemoryGuard, 'refusesNew'>
 }
@@ -145,8 +145,9 @@ export class LimitWarnings {
   }
 
   #retainedLimit(message: Message, tenant: PublisherTenant | undefined): string {
-    const { retained, tenants, memory } = this.#parts
+    const { retained, tenants, memory, sessions } = this.#parts
     if (memory.refusesNew) return 'memory.limitBytes'
+    if (sessions.clusterRoom.lacksRoomFor(message, retained)) return sessions.clusterRoom.key
     const refusal = retained.refusal(message, tenant?.limits.retained)
     if (refusal === undefined) return diskLimit
     const { limit, isQuota } = refusal

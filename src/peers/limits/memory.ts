@@ -93,6 +93,8 @@ export class MemoryGuard {
   /** Disconnected and refused clients. */
   disconnected = 0
   refused = 0
+  /** Garbage collections after which the memory was measured again. */
+  collections = 0
   /** At the last measurement, the heap limit of V8 was nearer than the memory limit. */
   isHeapNearer = false
   readonly #parts: MemoryParts
@@ -139,6 +141,11 @@ export class MemoryGuard {
 
   get limitBytes(): number {
     return this.#limitBytes
+  }
+
+  /** Undefined: it is not known. */
+  get heapLimitBytes(): number | undefined {
+    return this.#parts.gauge?.heapLimitBytes
   }
 
   /** The limit for a table of names that clients choose. It is in V8's heap, which is small also on a large machine. */
@@ -251,6 +258,7 @@ export class MemoryGuard {
     const isShort = this.#share(gauge.read()) >= stepShares[1]
     if (isShort) this.#parts.topics.clear()
     gauge.collect(isShort)
+    this.collections++
     this.#leastUsefulBytes = Infinity
     const endedMs = this.#parts.now()
     return endedMs + Math.max(250, (endedMs - beganMs) / timeShare)

@@ -114,6 +114,7 @@ export class Machine {
       hooks: options.hooks ?? {},
       observer: {},
       heapBytes: () => 0,
+      memoryGauge: options.gaugeOf?.(this.name),
     })
     assemblies.set(node.broker, node)
     skipPasswords(node, options.logIns === true)

@@ -1,4 +1,5 @@
 import { expect } from 'vitest'
+import type { MemoryGauge } from '../../../src/base/host.ts'
 import type { FleetBroker } from '../../../src/fleet/fleet-broker.ts'
 import type { Config } from '../../../src/node/config/config.ts'
 import type { LoadedOutput } from '../../../src/outputs/definition.ts'
@@ -21,6 +22,8 @@ export interface TestClusterOptions {
   readonly configOf?: (node: NodeId) => Config
   /** Gives the outputs of that configuration their simulated targets. */
   readonly loadOutputs?: (config: Config, machine: Machine) => LoadedOutput[]
+  /** Measures the memory of a node whose configuration has a memory limit. */
+  readonly gaugeOf?: (node: NodeId) => MemoryGauge
   readonly hooks?: Hooks
   readonly stores?: 'disk' | 'memory'
   /** For a store that a real broker has written. */
