@@ -21,6 +21,7 @@ export interface DestinationParts
     HostedDestinationParts,
     Pick<
       BrokerServices,
+      | 'host'
       | 'clock'
       | 'wheel'
       | 'stored'

@@ -375,9 +375,14 @@ export class Destinations {
     return hosted
   }
 
-  /** The position of the store differs even if the clock repeats itself. */
+  /**
+   * The position of the store differs even if the clock repeats itself. The random part separates equally named nodes of several
+   * clusters that start together, whose outputs would otherwise share a position in one database, and their message ids.
+   */
   #newId(): string {
-    return [this.self, Math.floor(this.clock.wall()), this.#parts.store.next, ++this.#ids].join('/')
+    const { store, host } = this.#parts
+    const random = Buffer.from(host.random.bytes(6)).toString('base64url')
+    return [this.self, Math.floor(this.clock.wall()), store.next, ++this.#ids, random].join('/')
   }
 
   *#restore(recovered: readonly RecoveredSession[]): Steps<void> {

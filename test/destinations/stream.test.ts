@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
+import { streamDefaults } from '../../src/destinations/definition.ts'
 import type { MessageStream } from '../../src/destinations/stream/stream.ts'
+import { InProcessBroker } from '../support/in-process-broker.ts'
 import { numbers, DestinationBroker } from './kit.ts'
 
 const earliest = { with: { 'stream-offset': 'earliest' } }
@@ -124,4 +126,15 @@ test('stored packets for QoS 0 have the same content as single messages', () => 
   })
   expect((hand.destination as MessageStream).log.segments).toHaveLength(2)
   expect(inRuns).toEqual(single)
+})
+
+// The identity is the key of an output's position in a database that several brokers share.
+test('equal brokers that create a stream in the same millisecond give it different identities', () => {
+  const [one, other] = [1, 2].map((byte) => {
+    const { broker } = new InProcessBroker()
+    broker.parts.host.random.bytes = (count) => new Uint8Array(count).fill(byte)
+    broker.destinations.declare('$stream/s', { ...streamDefaults, filter: 't/#' }, 'api')
+    return broker.destinations.hosted.get('$stream/s')!.state.id
+  })
+  expect(one).not.toBe(other)
 })
