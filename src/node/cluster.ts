@@ -7,7 +7,7 @@ import type { ClusterOptions } from '../cluster/options.ts'
 import { storedName, storeName } from '../cluster/tables.ts'
 import type { ClusterConfig } from './config/cluster.ts'
 import { hostPortText } from '../base/util/host-port.ts'
-import type { Net } from '../base/host.ts'
+import type { Log, Net } from '../base/host.ts'
 import { attempt } from '../base/util/attempt.ts'
 import { ClusterDirectory } from '../base/platform/identity/cluster-directory.ts'
 import { expiryOf, identityExpiries, openNodeIdentity, readIdentity } from '../base/platform/identity/node-identity.ts'
@@ -46,6 +46,13 @@ export interface ClusterHost extends Pick<ClusterOptions, 'host' | 'store' | 're
 
 /** How often the expiry of the certificate is checked. It is renewed weeks before. */
 const renewMs = 12 * 3_600_000
+
+/** The id of the cluster, before the store is open. A new node with a token fetches its identity. @throws ClusterIdentityError, JoinError */
+export async function clusterIdOf(config: ClusterConfig, data: string, log: Log): Promise<string> {
+  const { directory, node, joinToken, join } = config
+  if (directory !== undefined) return new ClusterDirectory(directory).clusterId
+  return (readIdentity(data) ?? (await openNodeIdentity({ node, directory, joinToken, join, data, log }))).clusterId
+}
 
 /**
  * Opens the cluster port with the identity of the node, which is created if there is none. Other nodes may connect from now on, so

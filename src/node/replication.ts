@@ -15,6 +15,7 @@ import {
   removeHandedOver,
   writeHandedOver,
 } from '../base/platform/files/handed-over.ts'
+import { lazyModule } from '../base/platform/process/descriptors.ts'
 import { attempt } from '../base/util/attempt.ts'
 import { fnv } from '../base/util/hash.ts'
 import { standInCacheBytes } from '../cluster/failover/stand-in-memory.ts'
@@ -36,6 +37,8 @@ import { WarmCopies } from '../store/replica/warm-copies.ts'
 import { collectionTables } from '../store/tables/names.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 import { checkFreePorts } from './free-ports.ts'
+
+const loadCluster = lazyModule(() => import('./cluster.ts'))
 
 /** A node that runs as a stand-in. */
 interface StandInNode {
@@ -88,7 +91,7 @@ export class Replication {
     replicator.hasLocalClasses = hasLocalClasses(config)
   }
 
-  /** Claims the copy of the node, and restores the folder from it if necessary. @throws ReplicaError, ListenError, DataFolderError */
+  /** Claims the copy of the node, and restores the folder from it if necessary. @throws ReplicaError, ListenError, DataFolderError, and as `clusterIdOf` */
   static async open(
     config: Config,
     opened: DataFolder,
@@ -101,6 +104,8 @@ export class Replication {
       throw new ReplicaError(`${data} has an older format: start and stop the broker once without replica`)
     // The claim ends the node's stand-in, so a start that cannot succeed must fail before it.
     if (cluster && !standIn) await checkFreePorts(config)
+    const clusterId =
+      standIn?.clusterId ?? (cluster && (await (await loadCluster()).clusterIdOf(cluster, data, host.log)))
     const warm = cluster && !standIn ? openWarmCopies(config, opened.disk, host) : undefined
     const folder = new MarkedFolder<LogBranch>(data, opened)
     const address = standIn?.address ?? (cluster ? (cluster.advertise ?? hostPortText(cluster.listen)) : '')
@@ -112,6 +117,7 @@ export class Replication {
         settings,
         folder,
         address,
+        clusterId,
         node: settings.node,
         standIn: standIn?.on,
         finalCommit: standIn?.finalCommit,

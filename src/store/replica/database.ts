@@ -27,6 +27,8 @@ export interface LogBranch {
   readonly folder: string
   /** Where the log ended when the process started. */
   readonly from: number
+  /** The id of its cluster. Undefined: it had none, or was of release 0.7.0 or older. */
+  readonly cluster?: string | undefined
   /** The time of its store minus that of the database. Only in a copy. */
   readonly aheadMs?: number | undefined
   /** How often the process had claimed the copy when it published the files. Only in a copy. */

@@ -41,6 +41,8 @@ export interface ReplicatedFolder extends FolderProgress {
 
 export interface OpenOptions extends ReplicaContext, Pick<Claim, 'standIn' | 'address' | 'finalCommit'> {
   readonly folder: ReplicatedFolder
+  /** Undefined: the broker has no cluster. */
+  readonly clusterId?: string | undefined
   /** For a stand-in: the files that the folder has already. */
   readonly warmFiles?: RestoredFiles | undefined
   /** Throws if the start must not use this copy. With it, no start succeeds without the database. */
@@ -54,6 +56,7 @@ export interface OpenOptions extends ReplicaContext, Pick<Claim, 'standIn' | 'ad
  *
  *   folder             copy (see `CopyRelation`)   result
  *   any                none                        the folder is copied
+ *   empty              of another cluster          an error: two clusters have the same schema and names of nodes
  *   empty              has files                   the folder is restored, and a running owner is fenced
  *   replicated         contained                   the copy is continued
  *   replicated         replaced                    the folder is restored, unless the copy is in use; see `filesToKeep`
@@ -63,7 +66,7 @@ export interface OpenOptions extends ReplicaContext, Pick<Claim, 'standIn' | 'ad
  * @throws ReplicaError, DiskError
  */
 export function* openReplica(options: OpenOptions): Procedure<Replicator> {
-  const { database, node, folder, settings, host, standIn, address } = options
+  const { database, node, folder, settings, host, standIn, address, clusterId } = options
   const newId = (): string => Buffer.from(host.random.bytes(12)).toString('hex')
   const disk = new WatchedDisk(folder.disk)
   const failsOver = settings.whenUnreachable === 'reject'
@@ -81,7 +84,10 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
     before: readonly LogBranch[],
     from: number,
   ): readonly LogBranch[] => {
-    folder.setMarker(marker, withBranch(before, { id: holder, folder: marker, from }))
+    folder.setMarker(
+      marker,
+      withBranch(before, { id: holder, folder: marker, from, ...(clusterId && { cluster: clusterId }) }),
+    )
     return folder.history!
   }
   const continueFolder = (): readonly LogBranch[] => begin(own, historyOf(own.folder, folder.history), disk.logEnd)
@@ -230,7 +236,7 @@ const conflicts: Partial<Record<CopyRelation, string>> = {
 }
 
 function mustRestore(
-  { node, folder, standIn, finalCommit }: OpenOptions,
+  { node, folder, standIn, finalCommit, clusterId }: OpenOptions,
   disk: WatchedDisk,
   copy: Copy | undefined,
   holder: string,
@@ -242,6 +248,10 @@ function mustRestore(
   if (copy === undefined)
     return folder.marker === '' && refuse('was deleted during a restore: empty the data directory')
   if (copy.format > format) refuse(`was written by a newer version (format ${copy.format}): use that version`)
+  const owner = copy.history?.at(-1)?.cluster
+  // A node that keeps its store may get the key of a new cluster, and its copy may then still name the old one.
+  if (standIn === undefined && owner && clusterId && owner !== clusterId && copy.storeId !== folder.storeId)
+    refuse(`belongs to another cluster (${owner}): give each cluster its own replica.schema`)
   const { marker } = folder
   if (standIn !== undefined || marker === '' || disk.files.size === 0) return true
   if (copy.files.length === 0) return false

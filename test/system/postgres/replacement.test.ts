@@ -1,8 +1,9 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { createBroker, ReplicaError } from '../../../src/index.ts'
-import { godwit, temporary } from '../../support/program.ts'
+import { initCluster } from '../../../src/base/platform/identity/cluster-directory.ts'
+import { freePort, godwit, root, temporary } from '../../support/program.ts'
 import { Broker } from './broker.ts'
 import { Link } from './link.ts'
 import { Load } from './load.ts'
@@ -46,6 +47,34 @@ test('a broker in a program emits `failed` when another one takes over its repli
   const failed = new Promise<{ error: Error }>((resolve) => old.on('failed', resolve))
   await start()
   expect((await failed).error).toBeInstanceOf(ReplicaError)
+})
+
+test('a new node does not take the copy of an equally named node of another cluster', async () => {
+  const { url, query } = await startPostgres()
+  const [ours, theirs] = [join(temporary(), 'key'), join(temporary(), 'key')]
+  await Promise.all([initCluster(ours), initCluster(theirs)])
+  const nodeOf = (node: string, cluster: object) =>
+    new Broker(node, { url }, { cluster: { node, listen: '127.0.0.1:0', ...cluster } })
+  const refusal = 'the replica of "a" belongs to another cluster'
+  const owner = nodeOf('a', { directory: ours })
+  await owner.startFirst()
+  const seed = `127.0.0.1:${await freePort()}`
+  const issuer = nodeOf('b', { directory: theirs, listen: seed })
+  await issuer.start()
+  const joinToken = (await godwit(['cluster', 'token', '--cluster', theirs]).ended()).out.trim()
+  await expect(nodeOf('a', { joinToken, join: [seed] }).start()).rejects.toThrow(refusal)
+  await issuer.kill(false)
+  await owner.kill(true)
+  const stranger = nodeOf('a', { directory: theirs })
+  await expect(stranger.start()).rejects.toThrow(refusal)
+  expect(await query("select epoch::int from godwit.replica_copies where node = 'a'")).toEqual([{ epoch: 1 }])
+
+  // The manual's statement for a cluster whose key is lost.
+  await query(
+    /^(update godwit\.replica_copies .*)$/m.exec(readFileSync(join(root, 'docs/guides/replication.md'), 'utf8'))![1]!,
+  )
+  await stranger.start()
+  expect(stranger.program.err.text).toContain('restoring the store from the replica')
 })
 
 test('the file `restored` in an empty data directory sets the gap of the streams', async () => {
