@@ -12,6 +12,7 @@ import { eventTopic } from '../broker/presence/event.ts'
 /** The message which says that a device has become silent, or is active again. */
 export function deviceEventMessage(event: DeviceEvent, device: Device, topics: TopicTable, wallMs: number): Message {
   const { id, user, groups, state, isConnected, lastMessageMs, attributes } = device
+  const unknownUntilMs = event === 'silent' ? device.unknownUntilMs() : undefined
   const text = JSON.stringify({
     event,
     id,
@@ -21,6 +22,7 @@ export function deviceEventMessage(event: DeviceEvent, device: Device, topics: T
     connected: isConnected,
     gateway: device.gateway?.client,
     lastMessage: lastMessageMs === undefined ? null : new Date(lastMessageMs).toISOString(),
+    unknownUntil: unknownUntilMs && new Date(unknownUntilMs).toISOString(),
     attributes: Object.fromEntries(attributes),
     time: new Date(wallMs).toISOString(),
   })

@@ -84,6 +84,10 @@ const device = z.object({
   firstConnect: time,
   lastConnect: time,
   lastMessage: time.describe('Can be up to a minute behind while the device is connected.'),
+  unknownUntil: z.iso
+    .datetime()
+    .optional()
+    .describe('Only if a node has stopped or does not answer: messages and connections up to this time may be missing.'),
   lastDisconnect: z.object(ending).nullable(),
   lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
   oldPasswordUntil: z
@@ -110,7 +114,7 @@ const incomplete = z
   .array(z.string())
   .optional()
   .describe(
-    'Sentences that say which devices may be missing: nameless clients, or those with a value that `where` cannot read.',
+    'Sentences that say which devices may be missing: nameless clients, those with a value that `where` cannot read, or those whose last message is not known.',
   )
 
 const summary = counts.extend({

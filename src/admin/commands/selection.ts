@@ -47,7 +47,7 @@ export async function selectDevices(
   const { where = '', ...others } = filter
   const skipped = new SkippedValues()
   const meetsWhere = filterTest({ where }, parts.clock.wall(), skipped)
-  const meetsOthers = filterTest(others, parts.clock.wall())
+  const meetsOthers = filterTest(others, parts.clock.wall(), skipped)
   const named = devices && (await inSlices(NamedDevices.of(devices), parts.clock))
   const ofCommands: DeviceTest[] = []
   if (failedIn !== undefined) ofCommands.push(await outcomeTest(parts, 'failedIn', failedIn))
@@ -64,6 +64,7 @@ export async function selectDevices(
   const doubts = new Doubts(named === undefined)
   const ofList = await parts.scans.complete()
   if (!named) for (const why of ofList) doubts.ofList(why)
+  if (parts.scans.needsTimes(filter)) skipped.isUnconfirmed = await parts.scans.fetchTimes(named?.ids ?? 'all')
   const mayBeSelected = gapTest(filter)
   const { user = '' } = filter
   const isOneUser = /^[^*]+$/.test(user) && unknown.size === 0

@@ -19,7 +19,7 @@ import type { AdminServices } from '../services.ts'
 import { DeviceCounts } from './counts.ts'
 import { gapTest, GapTexts } from './gaps.ts'
 import type { DeviceReader, DeviceScans } from './scans.ts'
-import { choicesText, deviceTest, isOwnedBy, SkippedValues } from './selection.ts'
+import { choicesText, type DeviceTest, deviceTest, isOwnedBy, SkippedValues } from './selection.ts'
 
 export type DeviceServices = Pick<AdminServices, 'devices' | 'clock' | 'store'>
 
@@ -31,7 +31,7 @@ const sortValues: Record<DeviceOrder, (device: Device) => string | number> = {
   lastConnect: ({ lastConnectMs }) => lastConnectMs ?? 0,
 }
 
-/** Lists and changes devices. Each node has the whole list, so it asks no other node. */
+/** Lists and changes devices. Each node has the whole list, and asks the others only for the times that they hold back. */
 export class DeviceAdmin {
   readonly #services: DeviceServices
   readonly #scans: DeviceScans
@@ -50,6 +50,8 @@ export class DeviceAdmin {
     const isSelected = deviceTest(request, wallMs, skipped)
     const valueOf = sortValues[request.sort]
     const selection = new PageSelection<Device>(request)
+    const needsTimes = request.sort !== 'id' || this.#scans.needsTimes(request)
+    if (needsTimes) skipped.isUnconfirmed = await this.#scans.fetchTimes('all')
     const incomplete = await this.#read(request, skipped, {
       visit(device) {
         if (!isSelected(device)) return
@@ -59,7 +61,11 @@ export class DeviceAdmin {
       },
       between: () => (selection.isOverfull ? selection.trim() : undefined),
     })
-    const page = showPage(await inSlices(selection.page(), clock), (device) => itemOf(device, wallMs))
+    const found = await inSlices(selection.page(), clock)
+    const show = needsTimes
+      ? (device: Device) => itemOf(device, wallMs, skipped.isUnconfirmed)
+      : await this.#withTimes(found.items, isSelected)
+    const page = showPage(found, show)
     return { ...(mergePages([page], request.limit, request.natural) as ListPage<DeviceItem>), ...incomplete }
   }
 
@@ -68,6 +74,7 @@ export class DeviceAdmin {
     const skipped = new SkippedValues()
     const isSelected = deviceTest(request, clock.wall(), skipped)
     const counts = new DeviceCounts(request.by)
+    if (this.#scans.needsTimes(request)) skipped.isUnconfirmed = await this.#scans.fetchTimes('all')
     const incomplete = await this.#read(request, skipped, {
       visit: (device) => void (isSelected(device) && counts.add(device)),
     })
@@ -76,7 +83,8 @@ export class DeviceAdmin {
 
   /** @throws AdminProblem unless exactly one device matches */
   async show(choice: DeviceChoice): Promise<DeviceItem> {
-    return itemOf(await this.find(choice), this.#services.clock.wall())
+    const isUnconfirmed = await this.#scans.fetchTimes([choice.id])
+    return itemOf(await this.find(choice), this.#services.clock.wall(), isUnconfirmed)
   }
 
   /** @returns the device with its new attributes @throws AdminProblem */
@@ -94,6 +102,7 @@ export class DeviceAdmin {
   /** @returns the device as it was @throws AdminProblem */
   async remove(choice: DeviceChoice): Promise<DeviceItem> {
     const { devices, store } = this.#services
+    const isUnconfirmed = await this.#scans.fetchTimes([choice.id])
     const device = await this.find(choice)
     if (device.state === 'never-seen')
       throw new AdminProblem(
@@ -103,10 +112,23 @@ export class DeviceAdmin {
       )
     refuseNameless(device, 'disconnect it instead')
     refuseStalled(store)
-    const item = itemOf(device, this.#services.clock.wall())
+    const item = itemOf(device, this.#services.clock.wall(), isUnconfirmed)
     devices.remove(device)
     await untilConfirmed(this.#services)
     return item
+  }
+
+  /** Reads the devices of a page again with the times that were held back. @returns shows one of them */
+  async #withTimes(devices: readonly Device[], isSelected: DeviceTest): Promise<(device: Device) => DeviceItem> {
+    const later = new Map<string, Device>()
+    let isUnconfirmed = false
+    if (this.#scans.holdsTimes && devices.length > 0) {
+      const names = devices.map(({ id }) => id)
+      isUnconfirmed = await this.#scans.fetchTimes(names)
+      await this.#scans.read({ names, visit: (one) => void (isSelected(one) && later.set(positionOf(one), one)) })
+    }
+    const wallMs = this.#services.clock.wall()
+    return (device) => itemOf(later.get(positionOf(device)) ?? device, wallMs, isUnconfirmed)
   }
 
   async #read(filter: DeviceFilter, skipped: SkippedValues, reader: DeviceReader): Promise<Incomplete> {
@@ -169,10 +191,12 @@ function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
   return shortKey(`${id}\0${tenant}\0${user}`)
 }
 
-function itemOf(device: Device, wallMs: number): DeviceItem {
+/** @param isUnconfirmed a node has not answered the request for its times */
+function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceItem {
   const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal, oldPasswordUntil } = device
   const { gateway, topics, certificateExpiresMs } = device
   const remedy = lastRefusal?.remedy
+  const unknownUntilMs = device.unknownUntilMs(isUnconfirmed)
   return {
     id,
     ...(user !== undefined && { user }),
@@ -189,6 +213,7 @@ function itemOf(device: Device, wallMs: number): DeviceItem {
     firstConnect: timeOf(device.firstConnectMs),
     lastConnect: timeOf(device.lastConnectMs),
     lastMessage: timeOf(device.lastMessageMs),
+    ...(unknownUntilMs !== undefined && { unknownUntil: timeText(Math.min(unknownUntilMs, wallMs)) }),
     lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
     lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
     ...(oldPasswordUntil !== undefined && { oldPasswordUntil }),

@@ -1,6 +1,8 @@
 import type { Device, ListGap } from '../../fleet/devices/device.ts'
 import type { Devices } from '../../fleet/devices/devices.ts'
+import type { WantedTimes } from '../../fleet/devices/row-calls.ts'
 import { inSlices, serial, type SliceClock, type Steps } from '../../base/util/steps.ts'
+import type { DeviceFilter } from '../api/devices.ts'
 import { counted } from '../alarms/alarm.ts'
 
 /** What one request does in a scan. */
@@ -13,7 +15,7 @@ export interface DeviceReader {
   between?(): Steps<unknown> | undefined
 }
 
-type ScannedList = Pick<Devices, 'refresh' | 'visit' | 'fetchConnections' | 'isFull'>
+type ScannedList = Pick<Devices, 'refresh' | 'visit' | 'fetchConnections' | 'fetchTimes' | 'heldWithinMs' | 'isFull'>
 
 /** Keeps a step of the scan short. */
 const maxReaders = 32
@@ -42,6 +44,23 @@ export class DeviceScans {
       ...(silent.length > 0 ? [`${counted(silent.length, 'node')} did not answer, such as ${silent[0]}`] : []),
       ...(this.#list.isFull ? ['the list of devices is full, so raise memory.limitBytes'] : []),
     ]
+  }
+
+  /** Whether the nodes of a cluster hold back times, so that a reader must fetch those that it shows. */
+  get holdsTimes(): boolean {
+    return this.#list.heldWithinMs > 0
+  }
+
+  /** @returns whether a node has not answered */
+  async fetchTimes(wanted: WantedTimes): Promise<boolean> {
+    if (!this.holdsTimes) return false
+    return new Promise((resolve) => this.#list.fetchTimes(wanted, (silent) => resolve(silent.length > 0)))
+  }
+
+  /** Whether times that are held back can decide if a device meets the filter. */
+  needsTimes({ silentSeconds = Infinity, reportedSeconds = Infinity }: DeviceFilter): boolean {
+    // An older row is complete, and a later one is within a longer time anyway.
+    return Math.min(silentSeconds, reportedSeconds) * 1000 < this.#list.heldWithinMs
   }
 
   /** Resolves when the reader has visited each device. */

@@ -11,8 +11,11 @@ export type DeviceTest = (device: Device) => boolean
 
 const maxQuotedChars = 40
 
-/** Remembers one value that a comparison could not read. */
+/** Remembers one value that a comparison could not read, and whether the time of a last message was not known. */
 export class SkippedValues {
+  /** A node has not answered the request for its times. */
+  isUnconfirmed = false
+  hasUnknownTime = false
   #example: string | undefined
 
   add(name: string, value: string): void {
@@ -20,8 +23,12 @@ export class SkippedValues {
   }
 
   get sentences(): string[] {
-    if (this.#example === undefined) return []
+    const ofTimes = this.hasUnknownTime
+      ? ['Devices that may have sent a later message are skipped, because a node has stopped or does not answer.']
+      : []
+    if (this.#example === undefined) return ofTimes
     return [
+      ...ofTimes,
       `Devices with values such as ${this.#example} are skipped, because the comparison cannot read their comma. ` +
         'Write these values with a decimal point, and without units or separators of thousands.',
     ]
@@ -43,22 +50,39 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
   if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
   if (id !== undefined) tests.push(textTest(id, (device) => device.id))
   if (user !== undefined) tests.push(textTest(user, (device) => device.user))
-  if (silentSeconds !== undefined)
-    tests.push(
-      (device) => (device.lastMessageMs ?? device.firstConnectMs ?? -Infinity) <= wallMs - silentSeconds * 1000,
-    )
-  if (reportedSeconds !== undefined)
-    tests.push((device) => (device.lastMessageMs ?? -Infinity) > wallMs - reportedSeconds * 1000)
   if (oldPassword !== undefined) tests.push((device) => (device.oldPasswordUntil !== undefined) === oldPassword)
   if (certificateExpiring !== undefined)
     tests.push((device) => isExpiring(device.expiryNotice, wallMs) === certificateExpiring)
   if (certificateExpiresSeconds !== undefined)
     tests.push((device) => (device.certificateExpiresMs ?? Infinity) <= wallMs + certificateExpiresSeconds * 1000)
   tests.push(...conditionsIn(where).map((condition) => attributeTest(condition, skipped)))
+  // These come last, so that only a device that meets the other conditions counts as skipped.
+  if (silentSeconds !== undefined) {
+    const sinceMs = wallMs - silentSeconds * 1000
+    tests.push(
+      (device) =>
+        (device.lastMessageMs ?? device.firstConnectMs ?? -Infinity) <= sinceMs && !isUnknown(device, sinceMs, skipped),
+    )
+  }
+  if (reportedSeconds !== undefined) {
+    const sinceMs = wallMs - reportedSeconds * 1000
+    tests.push((device) => {
+      if ((device.lastMessageMs ?? -Infinity) > sinceMs) return true
+      isUnknown(device, sinceMs, skipped)
+      return false
+    })
+  }
   return (device) => {
     for (const test of tests) if (!test(device)) return false
     return true
   }
+}
+
+/** Whether the device may have sent a message since then that is not in its row. It then counts as skipped. */
+function isUnknown(device: Device, sinceMs: number, skipped: SkippedValues | undefined): boolean {
+  if ((device.unknownUntilMs(skipped?.isUnconfirmed) ?? -Infinity) <= sinceMs) return false
+  if (skipped) skipped.hasUnknownTime = true
+  return true
 }
 
 /** Only the empty pattern matches a missing text. */

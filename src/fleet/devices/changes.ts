@@ -3,8 +3,9 @@ import { currentRow, withAttributes } from './attributes.ts'
 import type { DeviceContext } from './context.ts'
 import type { DeviceDisconnect } from './device.ts'
 import { settingsFor } from './groups.ts'
+import { HeldTimes, type Times } from './held-times.ts'
 import { LazyRow } from './lazy-row.ts'
-import { earlier, mergeDisconnects, mergePresence } from './merge.ts'
+import { earlier, mergeDisconnects, mergePresence, mergeReports } from './merge.ts'
 import { problemOf } from './problems.ts'
 import { hasRoomFor } from './retention.ts'
 import { type DeviceRow, emptyRow, isTombstone, type RowConnection, type RowPresence, type RowRefusal } from './row.ts'
@@ -16,12 +17,14 @@ export class DeviceChange {
   firstConnectMs = 0
   lastMessageMs = 0
   firstDeniedMs = 0
-  /** The connection gets its stamp when the row is written. */
+  /** The connection gets its stamp when the row is written, or its times are held back. */
   connection: RowConnection | undefined = undefined
   disconnects = emptyRow.disconnects
   refusal: RowRefusal | undefined = undefined
   attributes: Map<string, string> | undefined = undefined
   presence: RowPresence | undefined = undefined
+  /** The next node must know of this disconnect to see that the fault repeats. */
+  hasFault = false
 }
 
 /** Names the optional fields too, so that a new one is not forgotten. */
@@ -29,9 +32,20 @@ type Complete<T> = T & Record<keyof T, unknown>
 
 /** A waiting change takes about a quarter of this. */
 const limitBytesPerChange = 2000
+/** A device that sleeps between its reports has usually left again after this time. */
+const wakeMs = 5000
+
+/**
+ * What a write may leave out.
+ *
+ *   times   the times that `HeldTimes` takes
+ *   wakes   also a new connection that will probably end as the last one did, and is then one of these times
+ */
+type Saving = 'nothing' | 'times' | 'wakes'
 
 /** Collects the changes of each device, so that connections wait for no row, and a reconnect loop causes few writes. */
 export class PendingChanges {
+  readonly held: HeldTimes
   readonly #context: DeviceContext
   /** The oldest first. */
   readonly #changes = new Map<string, DeviceChange>()
@@ -40,6 +54,7 @@ export class PendingChanges {
 
   constructor(context: DeviceContext) {
     this.#context = context
+    this.held = new HeldTimes(context)
   }
 
   get size(): number {
@@ -89,7 +104,9 @@ export class PendingChanges {
 
   /** The latest first, with those that are not written yet. */
   disconnectsOf(key: string): readonly DeviceDisconnect[] {
-    return mergeDisconnects(this.#context.table.get(key)?.disconnects ?? [], this.get(key)?.disconnects ?? [])
+    const row = this.#context.table.get(key) ?? emptyRow
+    const known = mergeDisconnects(row.disconnects, this.held.get(key, row)?.disconnects ?? [])
+    return mergeDisconnects(known, this.get(key)?.disconnects ?? [])
   }
 
   /** Also if it is not written yet. */
@@ -99,40 +116,82 @@ export class PendingChanges {
   }
 
   /** Writes the changes that are waiting now, one in each step. */
-  writeAll(): Steps<void> {
-    return this.#writeEach(this.#changes)
+  writeAll(saving: Saving = 'times'): Steps<void> {
+    return this.#writeEach(this.#changes, (key) => this.write(key, saving))
   }
 
   /** As `writeAll`, but only for the devices that have connected or disconnected. */
   writeConnections(): Steps<void> {
-    return this.#writeEach(this.#connections)
+    return this.#writeEach(this.#connections, (key) => this.write(key, 'times'))
   }
 
-  write(key: string): void {
-    const context = this.#context
+  /** Writes the times that are held back, and looks at one device in each step. */
+  writeHeld(which: 'due' | 'all'): Steps<void> {
+    return this.#writeEach(this.held, (key) => {
+      if (which === 'all') this.writeTimes(key)
+      else if (this.held.isDue(key)) this.#write(key, this.get(key) ?? new DeviceChange(), 'wakes')
+    })
+  }
+
+  write(key: string, saving: Saving = 'nothing'): void {
     const change = this.#changes.get(key)
-    if (change === undefined) return
-    this.discard(key)
-    const row = this.#applied(currentRow(context, key), change)
-    if (isTombstone(row) || !(hasRoomFor(context, row) || context.table.rows.get(key) !== undefined)) return
+    if (change) this.#write(key, change, saving)
+  }
+
+  /** As `write`, but also if only times are held back. */
+  writeTimes(key: string): void {
+    if (this.held.has(key)) this.#write(key, this.get(key) ?? new DeviceChange(), 'nothing')
+    else this.write(key)
+  }
+
+  /** Writes or holds back a row that has a later report. @param next has the unchanged objects of `row`, which is the present one */
+  writeReport(key: string, row: DeviceRow, next: DeviceRow): void {
+    const whole = this.#applied(next, new DeviceChange(), this.held.get(key, row))
+    if (!this.held.hold(key, row, whole)) this.#set(key, whole)
+  }
+
+  #write(key: string, change: DeviceChange, saving: Saving): void {
+    const context = this.#context
+    const known = currentRow(context, key)
     const { attributes } = change
-    context.table.set(key, attributes && context.table.fill < 1 ? withAttributes(context, row, attributes) : row)
+    const row = this.#applied(known, change, this.held.get(key, known))
+    const next = attributes && context.table.fill < 1 ? withAttributes(context, row, attributes) : row
+    const maySave = saving !== 'nothing' && !change.hasFault
+    if (maySave && saving === 'wakes' && this.#isWake(key, known, next)) return
+    this.discard(key)
+    if (isTombstone(row) || !(hasRoomFor(context, row) || context.table.rows.get(key) !== undefined))
+      this.held.delete(key)
+    else if (!maySave || !this.held.hold(key, known, next)) this.#set(key, next)
+  }
+
+  #set(key: string, row: DeviceRow): void {
+    this.held.delete(key)
+    this.#context.table.set(key, row)
+  }
+
+  #isWake(key: string, known: DeviceRow, next: DeviceRow): boolean {
+    const { connection } = next
+    if (!connection?.isOpen || known.connection?.isOpen !== false || !this.#connections.has(key)) return false
+    if (this.#context.clock.wall() - connection.atMs >= wakeMs) return false
+    return this.held.isRoutine(key, known, { ...next, connection: { ...connection, isOpen: false } })
   }
 
   /** A full store keeps its reserve for other records. */
-  *#writeEach(keys: ReadonlySet<string> | ReadonlyMap<string, unknown>): Steps<void> {
+  *#writeEach(keys: { readonly size: number; keys(): Iterable<string> }, write: (key: string) => void): Steps<void> {
     let left = keys.size
     for (const key of keys.keys()) {
       if (left-- === 0 || this.#context.store.full) return
-      this.write(key)
+      write(key)
       yield
     }
   }
 
   /** It names each field, because a spread takes several times as long. */
-  #applied(row: DeviceRow, change: DeviceChange): Complete<DeviceRow> {
-    const lastMessageMs = Math.max(row.lastMessageMs, change.lastMessageMs)
-    const { connection, refusal } = change
+  #applied(row: DeviceRow, change: DeviceChange, held: Times = emptyRow): Complete<DeviceRow> {
+    const lastMessageMs = Math.max(row.lastMessageMs, held.lastMessageMs, change.lastMessageMs)
+    const { connection = held.connection, refusal } = change
+    // Several nodes may write their held connections at once, and the latest must win.
+    const stampMs = (change.connection ? undefined : connection?.stampMs) ?? Math.floor(this.#context.clock.wall())
     const hasReturned = connection && row.connection && !isSame(connection, row.connection)
     return {
       removedMs: row.removedMs,
@@ -143,22 +202,22 @@ export class PendingChanges {
       firstDeniedMs: lastMessageMs > 0 ? row.firstDeniedMs : earlier(row.firstDeniedMs, change.firstDeniedMs),
       silentEventMs: row.silentEventMs,
       activeEventMs: row.activeEventMs,
-      connection: connection ? this.#laterConnection(row.connection, connection) : row.connection,
-      disconnects: mergeDisconnects(row.disconnects, change.disconnects),
-      presence: mergePresence(row.presence, change.presence),
+      connection: connection ? this.#laterConnection(row.connection, connection, stampMs) : row.connection,
+      disconnects: mergeDisconnects(row.disconnects, mergeDisconnects(held.disconnects, change.disconnects)),
+      presence: mergePresence(row.presence, mergePresence(held.presence, change.presence)),
       refusal: refusal ? { ...refusal, atMs: Math.max(refusal.atMs, (row.refusal?.atMs ?? 0) + 1) } : row.refusal,
       attributes: row.attributes,
-      report: row.report,
+      report: mergeReports(row.report, held.report),
     }
   }
 
-  #laterConnection(known: RowConnection | undefined, own: RowConnection): RowConnection {
-    const { runs, clock } = this.#context
+  #laterConnection(known: RowConnection | undefined, own: RowConnection, stampMs: number): RowConnection {
+    const { runs } = this.#context
     // The device has moved to another node, which has written its row first.
     const hasMoved = known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)
     if (hasMoved && !displaces(this.#context, own, known)) return known
     // Only the change has this object, so it needs no copy.
-    return Object.assign(own, { stampMs: Math.max(Math.floor(clock.wall()), (known?.stampMs ?? 0) + 1) })
+    return Object.assign(own, { stampMs: Math.max(stampMs, (known?.stampMs ?? 0) + 1) })
   }
 }
 

@@ -19,11 +19,10 @@ import { isEvidence, NamelessUser } from './nameless-user.ts'
 import { type Faults, problemOf, recoveredAfterMs, repeatedFault } from './problems.ts'
 import { decodeRow, type DeviceRow, emptyRow, type RowConnection, type RowRefusal, rowText } from './row.ts'
 import type { DeviceSettings } from './settings.ts'
+import { maxPeriodMs } from './time-lag.ts'
 
 const maxReasonChars = 200
 const maxGroups = 32
-/** A device that reports all the time is written once in this time, or four times in its `silentAfter`. */
-export const maxPeriodMs = 45_000
 /** One connection of this length establishes a device, as does one of half its `silentAfter`. */
 const establishedAfterMs = 3_600_000
 
@@ -333,6 +332,7 @@ export class DeviceConnections {
     const disconnect = { atMs, remote: rowText(client.remote), reason: reasonText(reason) }
     const problem = faults && repeatedFault(faults, disconnect, this.#changes.disconnectsOf(watched.key!))
     if (problem) change.refusal = rowRefusalOf(client, problem, atMs, true)
+    change.hasFault ||= faults !== undefined
     change.disconnects = mergeDisconnects(change.disconnects, [disconnect])
   }
 

@@ -4,6 +4,7 @@ import type { BrokerServices } from '../../peers/broker-services.ts'
 import type { Runs } from './runs.ts'
 import type { DeviceSettings } from './settings.ts'
 import type { DeviceTable } from './table.ts'
+import type { TimeLag } from './time-lag.ts'
 
 export interface DirectoryUser extends Affiliation {
   /** Its old password was valid when the user was read. */
@@ -32,6 +33,7 @@ export const noUsers: UserDirectory = { size: 0, get: () => undefined, names: ()
 export interface DeviceContext extends Pick<BrokerServices, 'clock' | 'store' | 'accounts' | 'identities'> {
   readonly table: DeviceTable
   readonly runs: Runs
+  readonly lag: TimeLag
   // A reload replaces these two.
   settings: DeviceSettings
   users: UserDirectory

@@ -247,6 +247,19 @@ export class Device implements DeviceName {
     return this.#row.lastMessageMs || undefined
   }
 
+  /**
+   * A node that has ended may have held back later messages and connections, up to this time. Undefined: none has.
+   * @param isUnconfirmed a node that seems to be running has not answered the request for its times
+   */
+  unknownUntilMs(isUnconfirmed = false): number | undefined {
+    const { lag, runs, clock } = this.#context
+    const { lastMessageMs } = this.#row
+    if (lastMessageMs === 0 || lag.mostMs === 0) return undefined
+    const settledMs = lastMessageMs + lag.settledAfterMs
+    const isOpen = (isUnconfirmed && clock.wall() < settledMs) || runs.hasEndBetween(lastMessageMs, settledMs)
+    return isOpen ? lastMessageMs + lag.mostMs : undefined
+  }
+
   get lastDisconnect(): DeviceDisconnect | undefined {
     const row = this.#connectionRow
     const { connection } = row
@@ -330,7 +343,14 @@ export class Device implements DeviceName {
     // A client that only subscribes is silent when it has been away for the time.
     const heardMs = row.lastMessageMs || row.firstDeniedMs || (this.isConnected ? undefined : this.lastDisconnect?.atMs)
     if (heardMs === undefined) return Infinity
-    return heardMs + silentAfterMs > nowMs ? heardMs + silentAfterMs : this.#context.runs.after(heardMs, silentAfterMs)
+    if (heardMs + silentAfterMs > nowMs) return heardMs + silentAfterMs
+    const { runs, lag } = this.#context
+    const dueMs = runs.after(heardMs, silentAfterMs)
+    if (row.lastMessageMs === 0 || lag.mostMs === 0) return dueMs
+    // The second time is the later one only just after `silentAfter` was shortened, or while another node has a longer one.
+    const sureMs = Math.max(runs.after(this.unknownUntilMs() ?? heardMs, silentAfterMs), heardMs + lag.settledAfterMs)
+    // Only a message ends a silence that has had its event, which may be from a node of 0.7.0.
+    return row.silentEventMs > heardMs ? Math.min(sureMs, Math.max(dueMs, row.silentEventMs)) : sureMs
   }
 
   #findState(): DeviceState {

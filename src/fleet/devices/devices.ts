@@ -13,7 +13,7 @@ import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { TlsFailure } from '../../base/message/tls-failure.ts'
 import { changeAttributes, currentRow, meansUser, valuesOf } from './attributes.ts'
 import { PendingChanges } from './changes.ts'
-import { DeviceConnections, maxPeriodMs, type Urgency } from './connections.ts'
+import { DeviceConnections, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
 import type {
   AttributeChanges,
@@ -35,12 +35,13 @@ import { noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
 import { acceptsRow, fills } from './retention.ts'
 import { Rounds } from './rounds.ts'
-import { RowCalls } from './row-calls.ts'
+import { RowCalls, type WantedTimes } from './row-calls.ts'
 import { isTombstone } from './row.ts'
 import { Runs } from './runs.ts'
 import { DeviceScan, scanItemsPerStep } from './scan.ts'
 import { defaultDeviceSettings, type DeviceSettings } from './settings.ts'
 import { DeviceTable } from './table.ts'
+import { maxPeriodMs, TimeLag } from './time-lag.ts'
 import { DeviceView } from './view.ts'
 
 /** A tick with more connects, disconnects and copies of messages than this writes as few rows as it can. */
@@ -73,7 +74,7 @@ export class Devices {
   readonly #gateways: Gateways
   readonly #view: DeviceView
   readonly #scan: DeviceScan
-  readonly #rounds: Record<'sweep' | 'write' | 'reports' | 'scan', Rounds>
+  readonly #rounds: Record<'sweep' | 'write' | 'reports' | 'held' | 'scan', Rounds>
   #sync: LargeTableSync | undefined = undefined
   #calls: RowCalls | undefined = undefined
   #silenceMs = 0
@@ -91,7 +92,9 @@ export class Devices {
     const { clock, store, accounts, identities, memory } = (this.#parts = parts)
     const table = new DeviceTable(store, clock, memory)
     const runs = new Runs(table, clock)
-    const context = { clock, store, accounts, identities, table, runs, settings: defaultDeviceSettings, users: noUsers }
+    const lag = new TimeLag(clock)
+    const defaults = { settings: defaultDeviceSettings, users: noUsers }
+    const context = { clock, store, accounts, identities, table, runs, lag, ...defaults }
     this.#context = context
     const changes = (this.#changes = new PendingChanges(context))
     const connections = (this.connections = new DeviceConnections(context, changes))
@@ -106,6 +109,7 @@ export class Devices {
       publish,
       isResponsible: () => this.#leads(),
     }))
+    lag.onChange = () => scan.settled.reset()
     this.#calmMs = clock.now()
     this.#rounds = {
       sweep: new Rounds(
@@ -115,13 +119,18 @@ export class Devices {
       ),
       write: new Rounds(
         clock,
-        () => this.#writeWaiting(),
+        () => this.#writeWaiting(changes.writeAll('wakes')),
         () => changes.size + reports.urgent,
       ),
       reports: new Rounds(
         clock,
         () => reports.sweep('due'),
         () => reports.size,
+      ),
+      held: new Rounds(
+        clock,
+        () => changes.writeHeld('due'),
+        () => changes.held.size,
       ),
       scan: new Rounds(
         clock,
@@ -141,6 +150,7 @@ export class Devices {
     this.#context.settings = settings
     this.#scan.settled.reset()
     this.#silenceMs = shortestSilenceMs(settings)
+    this.#context.lag.configure(this.#silenceMs)
     this.readsMessages = settings.attributes.length + settings.topics.length > 0
   }
 
@@ -164,7 +174,11 @@ export class Devices {
       pullPauseMs,
       accepts: (key, row) => !store.full && acceptsRow(context, key, row),
     })
-    this.#calls = new RowCalls(this.#parts, () => this.#sendConnections())
+    this.#calls = new RowCalls(this.#parts, {
+      sendRows: (wanted) => this.#sendRows(wanted),
+      announced: (node, key, value) => context.lag.announced(node, key, value),
+    })
+    context.lag.share(this.#calls.channel)
     context.runs.node = this.#sync.channel.self
   }
 
@@ -254,17 +268,24 @@ export class Devices {
   }
 
   /** Brings the list up to date with the clients of this node. Run it before reading. @param names as in `visit` */
-  *refresh(names?: readonly string[]): Steps<void> {
-    if (names === undefined) return yield* this.#catchUp('values')
-    yield* this.#writeConnections()
-    if (this.#isStopped || this.#parts.store.full) return
-    yield* inGroups(this.#catchUpWith(names))
-    yield* this.#writeConnections()
+  refresh(names?: readonly string[]): Steps<void> {
+    return names === undefined ? this.#catchUp('values') : this.#refreshNamed(names, 'values')
   }
 
   /** Fetches the recent connects and disconnects of the other nodes. @param then gets the nodes that have not answered */
   fetchConnections(then: (silentNodes: readonly string[]) => void): void {
     if (this.#calls) this.#calls.fetch(then)
+    else then([])
+  }
+
+  /** Nodes may hold back later times of the devices whose last message is more recent than this. 0: they hold back none. */
+  get heldWithinMs(): number {
+    return this.#context.lag.settledAfterMs
+  }
+
+  /** Makes the nodes write the times that they hold back. @param then gets the reachable nodes that have not answered */
+  fetchTimes(wanted: WantedTimes, then: (silentNodes: readonly string[]) => void): void {
+    if (this.#calls) this.#calls.fetchTimes(wanted, then)
     else then([])
   }
 
@@ -329,7 +350,7 @@ export class Devices {
 
   tick(nowMs: number): void {
     if (this.#isStopped) return
-    const { sweep, write, reports, scan } = this.#rounds
+    const { sweep, write, reports, held, scan } = this.#rounds
     const part = (divisor: number, maxMs: number): number => Math.max(100, Math.min(maxMs, this.#silenceMs / divisor))
     const isBusy = this.#wasBusy()
     if (!isBusy) this.#calmMs = nowMs
@@ -355,6 +376,7 @@ export class Devices {
       stepsPerTick: isBusy ? 16 : 400,
       sliceMs,
     })
+    held.tick(nowMs, { everyMs: 15_000, withinMs: 15_000, stepsPerTick: isBusy ? 16 : 400, sliceMs })
     this.#warnIfFull(nowMs)
     this.#warnIfCrowded(nowMs)
     scan.tick(nowMs, { everyMs: part(8, 15_000), withinMs: 40_000, stepsPerTick: isBusy ? 2 : 32, sliceMs })
@@ -363,12 +385,14 @@ export class Devices {
   /** The node is stopping, so its refusals are not the fault of a device. */
   drain(): void {
     this.#takesRefusals = false
+    this.#changes.held.isOn = false
   }
 
   /** Writes what is waiting. */
   stop(): void {
     if (!this.#isStopped && !this.#parts.store.full) {
       finish(this.#catchUp('all'))
+      finish(this.#changes.writeHeld('all'))
       this.#context.runs.stop()
       this.#sync?.push()
     }
@@ -394,24 +418,32 @@ export class Devices {
       if (changes.fill > 0.5) yield* inGroups(changes.writeAll())
       yield
     }
-    yield* inGroups(this.#writeWaiting())
+    yield* inGroups(this.#writeWaiting(changes.writeAll()))
     yield* inGroups(this.reports.sweep(urgency))
     this.#updateTimes()
   }
 
-  *#writeWaiting(): Steps<void> {
-    yield* this.#changes.writeAll()
+  *#writeWaiting(changes: Steps<void>): Steps<void> {
+    yield* changes
     yield* this.reports.writeUrgent()
   }
 
-  *#catchUpWith(names: readonly string[]): Steps<void> {
+  *#refreshNamed(names: readonly string[], urgency: Urgency): Steps<void> {
+    yield* this.#writeConnections()
+    if (this.#isStopped || this.#parts.store.full) return
+    yield* inGroups(this.#catchUpWith(names, urgency))
+    yield* this.#writeConnections()
+  }
+
+  *#catchUpWith(names: readonly string[], urgency: Urgency): Steps<void> {
     const seen = new Set<Client>()
     for (const key of this.#context.table.index.keysOf(names)) {
       const clients = [...this.connections.withKey(deviceKey(nameOf(key)))].filter((client) => !seen.has(client))
       for (const client of clients) seen.add(client)
-      yield* this.connections.sweep('values', clients)
+      yield* this.connections.sweep(urgency, clients)
       this.#changes.write(key)
       this.reports.write(key)
+      this.#changes.writeTimes(key)
       yield
     }
   }
@@ -429,14 +461,20 @@ export class Devices {
     this.#updateTimes()
   }
 
-  *#sendConnections(): Steps<void> {
+  *#sendRows(wanted: readonly WantedTimes[]): Steps<void> {
     yield* this.#writeConnections()
+    for (const names of wanted) if (names !== 'all') yield* this.#refreshNamed(names, 'all')
+    if (wanted.includes('all')) {
+      yield* this.refresh()
+      yield* inGroups(this.#changes.writeHeld('all'))
+    }
     this.#sync!.push()
   }
 
   #updateTimes(): void {
     const { store, clock } = this.#parts
     this.#context.runs.update(this.#sync?.channel.nodes() ?? [], !store.full)
+    this.#context.lag.update()
     if (store.full) {
       this.#view.frozenMs = Math.min(this.#view.frozenMs, clock.wall())
       this.#thawMs = clock.now() + catchUpMs

@@ -11,6 +11,7 @@ import {
   type RowAttribute,
   type RowConnection,
   type RowPresence,
+  type RowReport,
 } from './row.ts'
 
 const keptDisconnects = 3
@@ -19,7 +20,7 @@ const keptDisconnects = 3
 export function mergeRows(one: DeviceRow, other: DeviceRow): DeviceRow {
   if (one.removedMs !== other.removedMs) return one.removedMs > other.removedMs ? one : other
   const presence = mergePresence(one.presence, other.presence)
-  const report = later(one.report, other.report, timeOf, reportText)
+  const report = mergeReports(one.report, other.report)
   return {
     removedMs: one.removedMs,
     account: one.account > other.account ? one.account : other.account,
@@ -41,6 +42,10 @@ export function mergeRows(one: DeviceRow, other: DeviceRow): DeviceRow {
 export function mergePresence(one: RowPresence | undefined, other: RowPresence | undefined): RowPresence | undefined {
   if (one === undefined || other === undefined) return one ?? other
   return { aliveMs: Math.max(one.aliveMs, other.aliveMs), hasSubscribed: one.hasSubscribed || other.hasSubscribed }
+}
+
+export function mergeReports(one: RowReport | undefined, other: RowReport | undefined): RowReport | undefined {
+  return later(one, other, timeOf, reportText)
 }
 
 /** Of two times, of which 0 means never. */

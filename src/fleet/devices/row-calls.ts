@@ -1,30 +1,54 @@
-import { ChannelKind } from '../../coordination/port/channel.ts'
+import { type Channel, ChannelKind, type ChannelListener } from '../../coordination/port/channel.ts'
 import { NodeCalls, type NodeCallsContext } from '../../coordination/port/node-calls.ts'
+import { bits, list, struct, text, trailing, writing } from '../../coordination/port/wire/fields.ts'
 import { BackgroundWork } from '../../base/util/background-work.ts'
 import type { Steps } from '../../base/util/steps.ts'
 
 const timeoutMs = 1000
+const allTimesTimeoutMs = 10_000
 const slice = { ms: 2, steps: Infinity } as const
 
-/** Nodes write their rows some seconds late. Before a command selects its recipients, it asks for those of recent connections. */
+/** Whose times are wanted: those of all devices, or of the devices that have one of these names as their id or user. */
+export type WantedTimes = 'all' | readonly string[]
+
+/** 0.7.0 sends no content, and reads none. */
+const request = trailing(struct({ flags: bits(['isAll']), names: list(text) }), undefined)
+
+interface RowSource extends Pick<ChannelListener, 'announced'> {
+  /** Sends the rows of the recent connections, and those with the wanted times. They precede the answer on the link. */
+  sendRows(wanted: readonly WantedTimes[]): Steps<void>
+}
+
+/**
+ * Nodes write their rows some seconds late. Before a command selects its recipients, it asks for those of recent connections. A
+ * reader that shows or compares times asks for the rows whose times are held back.
+ */
 export class RowCalls {
   readonly #calls: NodeCalls
   readonly #work: BackgroundWork
-  readonly #sendRows: () => Steps<void>
+  readonly #source: RowSource
   /** The calls that the next run answers. */
-  #waiting: (() => void)[] = []
+  readonly #waiting: (() => void)[] = []
+  readonly #wanted: WantedTimes[] = []
   #running: { readonly steps: Steps<void>; readonly answers: readonly (() => void)[] } | undefined = undefined
 
-  /** Create it before the cluster is restored. @param sendRows the rows precede the answer on the link */
-  constructor(context: NodeCallsContext, sendRows: () => Steps<void>) {
-    this.#sendRows = sendRows
+  /** Create it before the cluster is restored. */
+  constructor(context: NodeCallsContext, source: RowSource) {
+    this.#source = source
     this.#work = new BackgroundWork(context.clock, slice, () => this.#step())
     this.#calls = new NodeCalls(ChannelKind.deviceRows, context, {
-      called: (_, answer) => {
+      announced: (node, key, value) => source.announced?.(node, key, value),
+      called: (reader, answer) => {
+        const wanted = request.read(reader)
+        if (wanted) this.#wanted.push(wanted.flags.isAll ? 'all' : wanted.names)
         this.#waiting.push(() => answer(0))
         this.#work.wake()
       },
     })
+  }
+
+  get channel(): Channel {
+    return this.#calls.channel
   }
 
   /** @param then gets the nodes that have not answered */
@@ -42,13 +66,24 @@ export class RowCalls {
     )
   }
 
+  /** Asks the reachable nodes and this one. @param then gets those that have not answered */
+  fetchTimes(wanted: WantedTimes, then: (silent: readonly string[]) => void): void {
+    const asked = [this.channel.self, ...this.channel.nodes()]
+    const isAll = wanted === 'all'
+    const write = writing(request, { flags: { isAll }, names: isAll ? [] : wanted })
+    this.#calls.callAll(asked, isAll ? allTimesTimeoutMs : timeoutMs, write, (codes) =>
+      then(asked.filter((_, at) => codes[at] === undefined)),
+    )
+  }
+
   stop(): void {
     this.#work.stop()
   }
 
   #step(): boolean {
     if (this.#running === undefined && this.#waiting.length === 0) return false
-    const { steps, answers } = (this.#running ??= { steps: this.#sendRows(), answers: this.#waiting.splice(0) })
+    this.#running ??= { steps: this.#source.sendRows(this.#wanted.splice(0)), answers: this.#waiting.splice(0) }
+    const { steps, answers } = this.#running
     if (!steps.next().done) return true
     this.#running = undefined
     for (const answer of answers) answer()

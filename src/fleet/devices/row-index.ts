@@ -59,6 +59,11 @@ export class RowIndex {
     return keys.filter((key) => kindOf(key) === 'nameless' && isOf(nameOf(key), owner))
   }
 
+  /** The number of nameless connections with this user name, in all tenants. */
+  namelessCount(user = ''): number {
+    return this.#nameless.count(user)
+  }
+
   #change(key: string, action: 'add' | 'delete', row: string): void {
     const kind = kindOf(key)
     if (kind === undefined || kind === 'run' || kind === 'user' || kind === 'gateway') return

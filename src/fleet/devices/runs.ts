@@ -23,7 +23,7 @@ const clockStepMs = 60_000
 export class Runs {
   /** The name of this node; empty without a cluster. */
   node = ''
-  /** Called when `isLive`, `endOf` or `after` may give other results. */
+  /** Called when `isLive`, `endOf`, `after` or `hasEndBetween` may give other results. */
   onChange: () => void = () => {}
   readonly run: number
   readonly #rows: ReplicatedTable<string>
@@ -39,6 +39,7 @@ export class Runs {
   #stoppedMs: number | undefined = undefined
   /** Sorted. Undefined: they must be computed again. */
   #downtimes: (readonly [fromMs: number, untilMs: number])[] | undefined = undefined
+  #ends: number[] | undefined = undefined
 
   constructor({ rows, loadedRuns }: DeviceTable, clock: Clock) {
     this.#rows = rows
@@ -108,6 +109,12 @@ export class Runs {
     return atMs
   }
 
+  /** Whether a node of a cluster has stopped, or was lost, between these times. */
+  hasEndBetween(fromMs: number, untilMs: number): boolean {
+    this.#ends ??= this.#uptimes().flatMap((run) => (run.node === '' ? [] : run.untilMs))
+    return this.#ends.some((endMs) => endMs >= fromMs && endMs <= untilMs)
+  }
+
   get #own(): RunName {
     return { node: this.node, run: this.run, fromMs: this.#fromMs }
   }
@@ -119,7 +126,7 @@ export class Runs {
   }
 
   #outdate(): void {
-    this.#downtimes = undefined
+    this.#downtimes = this.#ends = undefined
     this.onChange()
   }
 
@@ -137,13 +144,18 @@ export class Runs {
     if (!latest || (run.run - latest.run || run.fromMs - latest.fromMs) >= 0) this.#latest.set(run.node, run)
   }
 
-  #findDowntimes(): [fromMs: number, untilMs: number][] {
+  /** A run that has not ended lasts until `Infinity`. */
+  #uptimes(): Run[] {
     const running = new Set(this.#reachable.map((node) => this.#latest.get(node)))
-    const uptimes = Array.from(this.#all.values(), (run) => ({
-      fromMs: run.fromMs,
+    running.add(this.#all.get(runKey(this.#own)))
+    return Array.from(this.#all.values(), (run) => ({
+      ...run,
       untilMs: running.has(run) ? Infinity : Math.max(run.untilMs, run === this.#previous ? (this.#stoppedMs ?? 0) : 0),
     }))
-    uptimes.push({ fromMs: this.#fromMs, untilMs: Infinity })
+  }
+
+  #findDowntimes(): [fromMs: number, untilMs: number][] {
+    const uptimes = [...this.#uptimes(), { fromMs: this.#fromMs, untilMs: Infinity }]
     uptimes.sort((one, other) => one.fromMs - other.fromMs)
     const downtimes: [number, number][] = []
     let upUntilMs = uptimes[0]!.fromMs

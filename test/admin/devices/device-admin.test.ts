@@ -32,6 +32,7 @@ function device(id: string, more: Partial<Device> = {}, attributes: Record<strin
     firstConnectMs: nowMs - 100 * hourMs,
     lastConnectMs: nowMs,
     lastMessageMs: nowMs,
+    unknownUntilMs: () => undefined,
     silentSinceMs: undefined,
     isEstablished: true,
     lastDisconnect: undefined,

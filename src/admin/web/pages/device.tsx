@@ -16,7 +16,7 @@ import { goTo, linkTo, type PageProps } from '../router.ts'
 import { BanNotice } from './bans.tsx'
 import { ClientEvents, Session } from './client.tsx'
 import { DeviceCommands } from './commands.tsx'
-import { certificateOf, linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
+import { certificateOf, lastMessageOf, linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
 
 interface OfDevice {
   readonly device: DeviceItem
@@ -90,7 +90,7 @@ function State({ device }: OfDevice): VNode {
   const remedy = state === 'refused' ? lastRefusal?.remedy : undefined
   const facts = {
     State: <Badge state={state} />,
-    'Last message': timeOf(device.lastMessage),
+    'Last message': lastMessageOf(device),
     ...connectionFacts(device),
     ...(device.node !== undefined && { Node: device.node }),
     ...(device.oldPasswordUntil !== undefined && {

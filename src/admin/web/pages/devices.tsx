@@ -30,7 +30,7 @@ const columns: Column<DeviceItem>[] = [
     head: 'Connected',
     cell: ({ connected, gateway }) => (gateway?.connected ? `through ${visible(gateway.client, 60)}` : connected),
   },
-  { head: 'Last message', cell: (row) => timeOf(row.lastMessage), sort: 'lastMessage' },
+  { head: 'Last message', cell: lastMessageOf, sort: 'lastMessage' },
   { head: 'Certificate expires', cell: certificateOf, isOptional: true },
   {
     head: 'User',
@@ -131,6 +131,10 @@ export function linkToDevice({ id, user, tenant }: DeviceItem): string {
 
 export function timeOf(at: string | null): string | undefined {
   return at === null ? undefined : time(at)
+}
+
+export function lastMessageOf({ lastMessage, unknownUntil }: DeviceItem): string | undefined {
+  return lastMessage === null ? undefined : time(lastMessage) + (unknownUntil ? ' or later' : '')
 }
 
 export function certificateOf({ certificateExpires, certificateExpiring }: DeviceItem): VNode | undefined {

@@ -33,7 +33,8 @@ export const listColumns: readonly Column<DeviceItem>[] = [
   {
     head: 'LAST MESSAGE',
     plain: ({ lastMessage }) => lastMessage ?? '-',
-    shown: ({ lastMessage }) => (lastMessage === null ? '-' : agoText(lastMessage)),
+    shown: ({ lastMessage, unknownUntil }) =>
+      lastMessage === null ? '-' : agoText(lastMessage) + (unknownUntil ? ' or later' : ''),
   },
   { head: 'WHY', plain: (device) => whyOf(device) ?? '-' },
   shortened('USER', ({ user }) => user),
@@ -75,6 +76,9 @@ export function csvColumns(devices: readonly DeviceItem[]): Column<DeviceItem>[]
     'lastConnect',
     column('LAST DISCONNECT', ({ lastDisconnect }) => lastDisconnect?.at),
     column('LAST REFUSAL', ({ lastRefusal }) => lastRefusal?.at),
+    ...(devices.some(({ unknownUntil }) => unknownUntil !== undefined)
+      ? [column('UNKNOWN UNTIL', ({ unknownUntil }) => unknownUntil)]
+      : []),
     ...(devices.some(({ oldPasswordUntil }) => oldPasswordUntil !== undefined)
       ? [column('OLD PASSWORD UNTIL', ({ oldPasswordUntil }) => oldPasswordUntil)]
       : []),
@@ -116,7 +120,7 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
     ['address', device.address ?? undefined],
     ['first connect', timeText(device.firstConnect)],
     ['last connect', timeText(device.lastConnect)],
-    ['last message', timeText(device.lastMessage)],
+    ['last message', timeText(device.lastMessage) + (device.unknownUntil ? ` or up to ${device.unknownUntil}` : '')],
     ['last disconnect', endingText(lastDisconnect)],
     ['last refusal', endingText(lastRefusal)],
     ['remedy', lastRefusal?.remedy],

@@ -29,7 +29,7 @@ export class ReportWriter {
   write(recent: RecentReport): boolean {
     const context = this.#context
     const { key, reporter, values } = recent
-    this.#changes.write(key)
+    this.#changes.write(key, 'wakes')
     const row = currentRow(context, key)
     const known = row.report
     const atMs = this.#timeOf(recent)
@@ -53,7 +53,7 @@ export class ReportWriter {
       report,
     }
     const takesValues = values !== undefined && report !== known && context.table.fill < 1
-    context.table.set(key, takesValues ? withAttributes(context, next, values) : next)
+    this.#changes.writeReport(key, row, takesValues ? withAttributes(context, next, values) : next)
     return report?.gateway !== known?.gateway
   }
 
