@@ -87,7 +87,9 @@ const device = z.object({
   unknownUntil: z.iso
     .datetime()
     .optional()
-    .describe('Only if a node has stopped or does not answer: messages and connections up to this time may be missing.'),
+    .describe(
+      'Only if a node has stopped or does not answer: messages and connections up to this time may be missing.',
+    ),
   lastDisconnect: z.object(ending).nullable(),
   lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
   oldPasswordUntil: z

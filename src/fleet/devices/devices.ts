@@ -176,6 +176,7 @@ export class Devices {
     })
     this.#calls = new RowCalls(this.#parts, {
       sendRows: (wanted) => this.#sendRows(wanted),
+      whenApplied: (then) => this.#sync!.whenApplied(then),
       announced: (node, key, value) => context.lag.announced(node, key, value),
     })
     context.lag.share(this.#calls.channel)

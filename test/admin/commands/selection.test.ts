@@ -39,6 +39,8 @@ async function select(to: To): Promise<string> {
   const list = {
     refresh: () => visitInSteps([], 0, () => {}),
     isFull: false,
+    heldWithinMs: 0,
+    fetchTimes: () => expect.unreachable(),
     fetchConnections: (then: (nodes: string[]) => void) => then([]),
     visit: (visitor: (one: Device) => void) => visitInSteps(fleet, fleet.length, visitor),
   }

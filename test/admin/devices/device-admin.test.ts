@@ -63,6 +63,8 @@ function routesOf(all: readonly Device[]) {
   }
   const devices = {
     isFull: false,
+    heldWithinMs: 0,
+    fetchTimes: () => expect.unreachable(),
     fetchConnections: (then: (nodes: string[]) => void) => then([]),
     refresh: () => visitInSteps([0], 1, () => seen.scans++),
     visit: (visitor: (one: Device) => void) =>

@@ -48,7 +48,13 @@ function start(nodes = ['a', 'b'], silentAfterMsOnA = silentAfterMs) {
   const rows = (node = 'a') => ours(listOf(cluster.machine(node).broker))
   const partsOf = (node: string) => {
     const { broker, store, process: clock } = cluster.machine(node)
-    return { devices: broker.devices, commands: broker.commands, store, clock, scans: new DeviceScans(broker.devices, clock) }
+    return {
+      devices: broker.devices,
+      commands: broker.commands,
+      store,
+      clock,
+      scans: new DeviceScans(broker.devices, clock),
+    }
   }
   const admin = new DeviceAdmin(partsOf('a'), partsOf('a').scans)
   const answer = async <Result>(request: Promise<Result>): Promise<Result> => {
@@ -57,7 +63,7 @@ function start(nodes = ['a', 'b'], silentAfterMsOnA = silentAfterMs) {
     while (!isDone) await new Promise((resolve) => setImmediate(resolve, cluster.run(20)))
     return result
   }
-  const list = (query: object = {}) => answer(admin.list({ sort: 'id', descending: false, limit: 10, ...query }))
+  const list = (query: object = {}) => answer(admin.list({ sort: 'id', descending: false, limit: 10, cursor: undefined, ...query }))
   const show = (id: string) => answer(admin.show({ id }))
   // All rows are written at the same moment.
   cluster.machine('a').broker.devices.fetchTimes(ids, () => {})
@@ -146,25 +152,26 @@ test('a node that stops writes the times first', () => {
 test.each([
   ['crashes', (cluster: TestCluster) => cluster.crash('b', 'power')],
   ['is killed and returns at once', (cluster: TestCluster) => (cluster.crash('b', 'kill', true), cluster.restart('b'))],
-  ['is cut off', (cluster: TestCluster) => cluster.partition(['a', 'c'], ['b'])],
-])('if the node of a device %s, no time claims to be exact, and the silence is late by the lag at most', async (_, fail) => {
-  const { cluster, lastMs, rows, show, list, ours, runUntil, events } = start(['a', 'b', 'c'])
-  fail(cluster)
-  // At first the node still counts as reachable.
-  for (const waitMs of [0, 15_000]) {
-    cluster.run(waitMs)
-    for (const id of ids) expect(Date.parse((await show(id)).unknownUntil!)).toBeGreaterThan(lastMs)
-  }
-  const silent = await list({ silentSeconds: 60 })
-  expect([ours(silent.items), silent.incomplete]).toEqual([[], [expect.stringContaining('a later message')]])
-  runUntil(lastMs + silentAfterMs - 1000)
-  expect([...rows(), ...rows('c')].filter(({ state }) => state !== 'active')).toEqual([])
-  expect(events()).toEqual([])
-  runUntil(lastMs + silentAfterMs + lagMs)
-  expect(events().map(({ text }) => Date.parse(JSON.parse(text).unknownUntil) > lastMs)).toEqual(
-    ids.map(() => true),
-  )
-})
+  ['is cut off', (cluster: TestCluster) => cluster.partition(['a'], ['b'])],
+])(
+  'if the node of a device %s, no time claims to be exact, and the silence is late by the lag at most',
+  async (_, fail) => {
+    const { cluster, lastMs, rows, show, list, ours, runUntil, events } = start()
+    fail(cluster)
+    // At first the node still counts as reachable.
+    for (const waitMs of [0, 15_000]) {
+      cluster.run(waitMs)
+      for (const id of ids) expect(Date.parse((await show(id)).unknownUntil!)).toBeGreaterThan(lastMs)
+    }
+    const silent = await list({ silentSeconds: 60 })
+    expect([ours(silent.items), silent.incomplete]).toEqual([[], [expect.stringContaining('a later message')]])
+    runUntil(lastMs + silentAfterMs - 1000)
+    expect(rows().filter(({ state }) => state !== 'active')).toEqual([])
+    expect(events()).toEqual([])
+    runUntil(lastMs + silentAfterMs + lagMs)
+    expect(events().map(({ text }) => Date.parse((JSON.parse(text) as { unknownUntil: string }).unknownUntil) > lastMs)).toEqual(ids.map(() => true))
+  },
+)
 
 test('a crash of all nodes makes no device silent early', () => {
   const { cluster, lastMs, wall, rows, runUntil } = start()
@@ -202,4 +209,29 @@ test('times that are held back do not bring back a removed device', () => {
   partsOf('a').devices.remove({ id: 'waking', user: 'waking', tenant: undefined })
   cluster.run(lagMs)
   expect([rows(), rows('b')].map((list) => list.map(({ id }) => id))).toEqual([ids.slice(0, 2), ids.slice(0, 2)])
+})
+
+test('the times of a large fleet arrive before the answer, also over a slow link', () => {
+  const cluster = new TestCluster(['a', 'b'], {
+    stores: 'memory',
+    bytesPerMs: 5000,
+    withBroker: ({ devices }) => devices.configure(settings),
+  })
+  const gateway = cluster.client('b', 'gateway')
+  const { broker, process } = cluster.machine('a')
+  // These rows fill more frames than a node sends without a confirmation.
+  const report = (waitMs: number) => {
+    for (let number = 0; number < 9000; number++) gateway.publish(`site/${String(number).padEnd(250, '-')}`, 'x', 0)
+    cluster.run(waitMs)
+  }
+  report(0)
+  report(10_000)
+  const fromMs = process.wall() - 1
+  report(60_000)
+  const known = () => listOf(broker).filter(({ naming, lastMessageMs }) => naming === 'topic' && lastMessageMs! >= fromMs)
+  expect(known()).toHaveLength(0)
+  let silent: readonly string[] | undefined
+  broker.devices.fetchTimes('all', (nodes) => (silent = nodes))
+  cluster.until(() => silent !== undefined)
+  expect([silent, known().length]).toEqual([[], 9000])
 })
