@@ -63,7 +63,8 @@ function start(nodes = ['a', 'b'], silentAfterMsOnA = silentAfterMs) {
     while (!isDone) await new Promise((resolve) => setImmediate(resolve, cluster.run(20)))
     return result
   }
-  const list = (query: object = {}) => answer(admin.list({ sort: 'id', descending: false, limit: 10, cursor: undefined, ...query }))
+  const list = (query: object = {}) =>
+    answer(admin.list({ sort: 'id', descending: false, limit: 10, cursor: undefined, ...query }))
   const show = (id: string) => answer(admin.show({ id }))
   // All rows are written at the same moment.
   cluster.machine('a').broker.devices.fetchTimes(ids, () => {})
@@ -169,7 +170,9 @@ test.each([
     expect(rows().filter(({ state }) => state !== 'active')).toEqual([])
     expect(events()).toEqual([])
     runUntil(lastMs + silentAfterMs + lagMs)
-    expect(events().map(({ text }) => Date.parse((JSON.parse(text) as { unknownUntil: string }).unknownUntil) > lastMs)).toEqual(ids.map(() => true))
+    expect(
+      events().map(({ text }) => Date.parse((JSON.parse(text) as { unknownUntil: string }).unknownUntil) > lastMs),
+    ).toEqual(ids.map(() => true))
   },
 )
 
@@ -228,7 +231,8 @@ test('the times of a large fleet arrive before the answer, also over a slow link
   report(10_000)
   const fromMs = process.wall() - 1
   report(60_000)
-  const known = () => listOf(broker).filter(({ naming, lastMessageMs }) => naming === 'topic' && lastMessageMs! >= fromMs)
+  const known = () =>
+    listOf(broker).filter(({ naming, lastMessageMs }) => naming === 'topic' && lastMessageMs! >= fromMs)
   expect(known()).toHaveLength(0)
   let silent: readonly string[] | undefined
   broker.devices.fetchTimes('all', (nodes) => (silent = nodes))
