@@ -32,10 +32,14 @@ export interface RetainedRefusal {
   readonly isQuota: boolean
 }
 
-/** Is notified of changes to messages and tombstones that have a stamp. `tombstone` is undefined for a message. */
+/** A message stays the same object when it is replaced. */
+export type RetainedEntry = PackedRetained | Tombstone
+
+/** Is notified of changes to messages and tombstones that have a stamp. */
 export interface RetainedWatcher {
-  added(name: string, stamp: Stamp, tombstone: Tombstone | undefined): void
-  removed(name: string, stamp: Stamp, tombstone: Tombstone | undefined): void
+  added(entry: RetainedEntry, stamp: Stamp): void
+  removed(entry: RetainedEntry, stamp: Stamp): void
+  replaced(entry: PackedRetained, before: Stamp, stamp: Stamp): void
 }
 
 /** More than packing adds to a message: its fixed parts and the session key of its publisher. */
@@ -121,7 +125,7 @@ export class RetainedStore {
     const kept = this.#messages.find(name)
     if (this.#refusal(packed, kept) !== undefined) return undefined
     // In a cluster, the message gets its stamp only when it is routed.
-    const lacksStamp = this.#watcher !== undefined && packed.stamp === undefined
+    const lacksStamp = this.#watcher !== undefined && packed.stampNode === undefined
     const demand = demandOf(packed, kept, owner, lacksStamp ? stampBytes : 0)
     const refusal = shares.refusal(demand)
     if (refusal !== undefined && isCounted) shares[refusal.limit].countRefusal(owner)
@@ -137,8 +141,8 @@ export class RetainedStore {
   /** Notifies `watcher` of everything that has a stamp, and then of all changes. */
   watch(watcher: RetainedWatcher): void {
     this.#watcher = watcher
-    for (const { name, stamp } of this.#messages.all()) if (stamp !== undefined) watcher.added(name, stamp, undefined)
-    for (const tombstone of this.#tombstones.all()) watcher.added(tombstone.name, tombstone.stamp, tombstone)
+    for (const kept of this.#messages.all()) this.#notify(kept, undefined, kept.stamp)
+    for (const tombstone of this.#tombstones.all()) watcher.added(tombstone, tombstone.stamp)
   }
 
   /** All messages, ordered by name. Do not change the store during the iteration. */
@@ -149,8 +153,8 @@ export class RetainedStore {
   /** Sets the stamp of all messages that have none and whose topic the cluster replicates. Call it before `watch`. */
   stampMissing(stamp: Stamp, isShared: (name: string) => boolean): void {
     for (const kept of this.#messages.all()) {
-      if (kept.stamp !== undefined || !isShared(kept.name)) continue
-      kept.stamp = stamp
+      if (kept.stampNode !== undefined || !isShared(kept.name)) continue
+      this.#packer.addStamp(kept, stamp)
       this.#shares?.resize(kept, stampBytes)
       this.#count(kept.name, 0, stampBytes)
     }
@@ -209,6 +213,7 @@ export class RetainedStore {
     if (message.payloadLength === 0) return this.clear(message.topic, message.stamp)
     const packed = this.#packer.pack(message)
     const kept = this.#messages.find(packed.name)
+    if (kept !== undefined) message.topic.shareName(kept.name)
     const owner = this.#limitedOwner(message)
     packed.owner = message.origin.retainedOwner
     const refusal = this.#refusal(packed, kept, quota, owner)
@@ -280,22 +285,22 @@ export class RetainedStore {
 
   /** @param kept the topic's current message */
   #store(message: PackedRetained, kept: PackedRetained | undefined, publisher: string | undefined): void {
-    const { name, stamp, expiresAtMs } = message
+    const { name, expiresAtMs } = message
+    const before = kept?.stamp
     message.owner = this.#shares === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
     this.#charge(message, kept, publisher)
     if (this.#tombstones.size > 0) this.removeTombstone(name)
     if (kept === undefined) this.#messages.insert(message)
     else {
       this.#expiry.remove(kept)
-      this.#notifyRemoved(name, kept.stamp)
       kept.packed = message.packed
       kept.expiresAtMs = expiresAtMs
-      kept.stamp = stamp
+      kept.stampNode = message.stampNode
     }
     const current = kept ?? message
     current.serial = ++this.#lastSerial
     if (expiresAtMs !== undefined) this.#expiry.add(current, expiresAtMs)
-    this.#notifyAdded(name, stamp)
+    this.#notify(current, before, current.stamp)
   }
 
   /** Counts `message` instead of `kept`, which gets its owner and publisher. */
@@ -351,7 +356,7 @@ export class RetainedStore {
     const tombstone = this.#tombstones.find(name)
     if (tombstone === undefined) return
     this.#tombstones.remove(tombstone)
-    this.#watcher?.removed(name, tombstone.stamp, tombstone)
+    this.#watcher?.removed(tombstone, tombstone.stamp)
   }
 
   /** The first topic with a message that is `start` or later. */
@@ -483,12 +488,10 @@ export class RetainedStore {
     }
   }
 
-  #notifyAdded(name: string, stamp: Stamp | undefined): void {
-    if (stamp !== undefined) this.#watcher?.added(name, stamp, undefined)
-  }
-
-  #notifyRemoved(name: string, stamp: Stamp | undefined): void {
-    if (stamp !== undefined) this.#watcher?.removed(name, stamp, undefined)
+  #notify(kept: PackedRetained, before: Stamp | undefined, stamp: Stamp | undefined): void {
+    if (before !== undefined && stamp !== undefined) this.#watcher?.replaced(kept, before, stamp)
+    else if (before !== undefined) this.#watcher?.removed(kept, before)
+    else if (stamp !== undefined) this.#watcher?.added(kept, stamp)
   }
 
   /** In a cluster, adds a tombstone, so that an older message of another node is not stored again. */
@@ -500,7 +503,7 @@ export class RetainedStore {
 
   #addTombstone(tombstone: Tombstone): void {
     this.#tombstones.add(tombstone)
-    this.#watcher?.added(tombstone.name, tombstone.stamp, tombstone)
+    this.#watcher?.added(tombstone, tombstone.stamp)
     const { tombstoneBytes = Infinity } = this.#limits
     while (this.#tombstones.size > this.#maxTombstones || this.#tombstones.bytes > tombstoneBytes) {
       this.droppedTombstones++
@@ -509,7 +512,7 @@ export class RetainedStore {
   }
 
   #remove(kept: PackedRetained): void {
-    this.#notifyRemoved(kept.name, kept.stamp)
+    this.#notify(kept, kept.stamp, undefined)
     this.#messages.remove(kept)
     this.#expiry.remove(kept)
     this.#shares?.release(kept)
@@ -550,7 +553,7 @@ function demandOf(
 function growthOf(message: PackedRetained, kept: PackedRetained | undefined, addedBytes = 0): number {
   const more = addedBytes + (kept === undefined ? message.bytes : message.contentBytes - kept.contentBytes)
   if (more <= 0 || more > shortStateBytes) return more
-  return message.packed.length - (message.publisher?.length ?? 0) <= shortStateBytes ? 0 : more
+  return message.unstampedLength - (message.publisher?.length ?? 0) <= shortStateBytes ? 0 : more
 }
 
 function tenantPrefixOf(topicName: string): string {

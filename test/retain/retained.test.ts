@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest'
 import { parseFilter, type TopicFilter, TopicTable } from '../../src/base/message/topic.ts'
 import { Message } from '../../src/base/message/message.ts'
 import { isNewer, type Stamp } from '../../src/base/message/stamp.ts'
-import { RetainedStore } from '../../src/retain/retained.ts'
-import type { Tombstone } from '../../src/retain/tombstones.ts'
+import { type RetainedEntry, RetainedStore } from '../../src/retain/retained.ts'
+import { Tombstone } from '../../src/retain/tombstones.ts'
 import { filters, naiveMatches, topicNames } from '../routing/naive.ts'
 import { MessagePacker } from '../../src/store/records/packed-message.ts'
 
@@ -344,11 +344,40 @@ describe('in a cluster', () => {
     const told: string[] = []
     const tell =
       (what: string) =>
-      (name: string, { ms }: Stamp, tombstone: Tombstone | undefined) =>
-        void told.push(`${what} ${name} ${ms}${tombstone ? (tombstone.expired ? ' expired' : ' cleared') : ''}`)
-    store.watch({ added: tell('came'), removed: tell('went') })
+      (entry: RetainedEntry, { ms }: Stamp) => {
+        const kind = entry instanceof Tombstone ? (entry.expired ? ' expired' : ' cleared') : ''
+        told.push(`${what} ${entry.name} ${ms}${kind}`)
+      }
+    const [added, removed] = [tell('came'), tell('went')]
+    store.watch({
+      added,
+      removed,
+      replaced(entry, before, after) {
+        removed(entry, before)
+        added(entry, after)
+      },
+    })
     return { store, told }
   }
+
+  test.each([1, 510, 511, 512, 2000])('a message of %i bytes keeps any stamp, which counts the same', (length) => {
+    const sizes = new Set<number>()
+    for (const given of [stamp(0), stamp(127, 128), stamp(1.8e12, 65_535, 'other'), stamp(2 ** 53 - 1, 2 ** 40)])
+      for (const isLate of [false, true]) {
+        const store = new RetainedStore(unlimited)
+        const payload = Buffer.alloc(length, 0xff)
+        const message = new Message(new TopicTable().named('t'), 1, true, payload)
+        if (!isLate) message.stamp = given
+        store.set(message)
+        store.stampMissing(given, () => true)
+        expect(store.stampOf('t')).toEqual(given)
+        expect(Buffer.from(store.get('t')!.payload())).toEqual(payload)
+        sizes.add(store.bytes)
+        store.clear(message.topic)
+        expect(store.bytes).toBe(0)
+      }
+    expect(sizes.size).toBe(1)
+  })
 
   test.each<[stamp: Stamp, than: Stamp | undefined, newer: boolean]>([
     [stamp(1), undefined, true],

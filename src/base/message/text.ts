@@ -1,4 +1,4 @@
-import { asBuffer } from './bytes.ts'
+import { asBuffer, copyInto, maxHeapBytes } from './bytes.ts'
 import { MqttError, Reason, orRefusal } from './reason.ts'
 
 /**
@@ -37,9 +37,13 @@ const maxShownBytes = 500
 
 /** Decodes `bytes[start, end)`, which has only ASCII characters. */
 export function asciiText(bytes: Uint8Array, start: number, end: number): string {
-  const buffer = asBuffer(bytes)
-  return buffer.toString('latin1', start, end)
+  if (bytes.length > maxHeapBytes) return asBuffer(bytes).toString('latin1', start, end)
+  // Node.js would first move a small array out of V8's heap, which takes longer than the copy, and adds work to each collection.
+  copyInto(shortText, 0, bytes, start, end)
+  return shortText.toString('latin1', 0, end - start)
 }
+
+const shortText = Buffer.allocUnsafeSlow(2 * maxHeapBytes)
 
 /**
  * Checks a string that is only forwarded, such as a user property: well-formed UTF-8 without U+0000.

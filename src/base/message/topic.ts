@@ -67,6 +67,11 @@ export class Topic {
     return (this.#name ??= asciiText(this.bytes, 0, this.bytes.length))
   }
 
+  /** Takes an equal text that is in memory anyway, so that those who keep `name` keep no second copy. */
+  shareName(name: string): void {
+    this.#name = name
+  }
+
   /** The name without the tenant prefix, for rules, hooks and messages. */
   get shown(): string {
     return this.name.slice(this.hiddenBytes)

@@ -25,6 +25,8 @@ export class OrderedItems<T extends { readonly name: string }> {
   // Where `#locate` has found its name, or where that name belongs.
   #leaf = 0
   #index = 0
+  /** The name for which they are valid, if it is not there. A new item is usually searched for before its insert. */
+  #missing: string | undefined = undefined
 
   get size(): number {
     return this.#size
@@ -47,6 +49,7 @@ export class OrderedItems<T extends { readonly name: string }> {
     if (isKnown || this.#index === leaf.length) leaf[this.#index] = item
     else leaf.splice(this.#index, 0, item)
     if (isKnown) return
+    this.#missing = undefined
     this.#version++
     this.#size++
     if (leaf.length <= maxLeafItems) return
@@ -101,6 +104,8 @@ export class OrderedItems<T extends { readonly name: string }> {
 
   /** Sets `#leaf` and `#index`, and returns whether the name is there. Names that repeat or come in order need no search. */
   #locate(name: string): boolean {
+    if (name === this.#missing) return false
+    this.#missing = undefined
     const recent = this.#leaves[this.#leaf]
     if (recent !== undefined) {
       if (this.#leaf === this.#leaves.length - 1 && recent.length > 0 && recent[recent.length - 1]!.name < name) {
@@ -112,7 +117,9 @@ export class OrderedItems<T extends { readonly name: string }> {
     this.#leaf = this.#leafOf(name)
     const leaf = this.#leaves[this.#leaf]!
     this.#index = lowerBound(leaf, name, 0)
-    return hasNameAt(leaf, this.#index, name)
+    if (hasNameAt(leaf, this.#index, name)) return true
+    this.#missing = name
+    return false
   }
 
   #itemAt(position: ItemPosition): T | undefined {

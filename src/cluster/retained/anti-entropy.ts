@@ -1,4 +1,5 @@
-import { isNewer } from '../../base/message/stamp.ts'
+import { isNewer, type Stamp } from '../../base/message/stamp.ts'
+import { Tombstone } from '../../retain/tombstones.ts'
 import type { BucketAgreements } from './agreements.ts'
 import { bucketCount, type RetainedBuckets } from './buckets.ts'
 import type { NodeId } from '../transport/peers.ts'
@@ -225,7 +226,7 @@ export class RetainedAntiEntropy {
       return this.#finish()
     }
     const bucket = buckets[comparison.at]!
-    const topics = this.#parts.buckets.names(bucket).size
+    const topics = this.#parts.buckets.entries(bucket).length
     if (open.size >= maxOpenBuckets || (open.size > 0 && comparison.openTopics + topics > maxOpenTopics)) return
     comparison.at++
     comparison.openTopics += topics
@@ -247,12 +248,12 @@ export class RetainedAntiEntropy {
   }
 
   #sendBucket(node: NodeId, bucket: number): void {
-    const { peers, retained } = this.#options
+    const { peers } = this.#options
     const { buckets, isFull } = this.#parts
-    const names = [...buckets.names(bucket)]
-    for (let at = 0; at === 0 || at < names.length; at += topicsPerFrame) {
-      const flags = { isLast: at + topicsPerFrame >= names.length, isFull: isFull() }
-      const topics = names.slice(at, at + topicsPerFrame).map((name) => [name, retained.stampOf(name)!] as const)
+    const all = buckets.entries(bucket).map(({ name, stamp }) => [name, stamp!] as const)
+    for (let at = 0; at === 0 || at < all.length; at += topicsPerFrame) {
+      const flags = { isLast: at + topicsPerFrame >= all.length, isFull: isFull() }
+      const topics = all.slice(at, at + topicsPerFrame)
       if (!retainedFrames.bucket.send(peers, node, { bucket, flags, topics })) return
     }
   }
@@ -290,13 +291,18 @@ export class RetainedAntiEntropy {
     const { buckets, isFull } = this.#parts
     const requested: string[] = []
     const newer: string[] = []
-    for (const [name, stamp] of stamps) {
-      const ours = retained.stampOf(name)
-      if (ours !== undefined && isNewer(ours, stamp)) newer.push(name)
-      else if (ours === undefined ? !isFull() : isNewer(stamp, ours)) requested.push(name)
+    const compare = (name: string, ours: Stamp | undefined, theirs: Stamp): void => {
+      if (ours !== undefined && isNewer(ours, theirs)) newer.push(name)
+      else if (ours === undefined ? !isFull() : isNewer(theirs, ours)) requested.push(name)
     }
-    for (const name of buckets.names(bucket))
-      if (!stamps.has(name) && !(isLeaderFull && retained.get(name) !== undefined)) newer.push(name)
+    for (const entry of buckets.entries(bucket)) {
+      const theirs = stamps.get(entry.name)
+      if (theirs !== undefined) compare(entry.name, entry.stamp, theirs)
+      else if (!isLeaderFull || entry instanceof Tombstone) newer.push(entry.name)
+      stamps.delete(entry.name)
+    }
+    // Only these need a search, which may find a retired tombstone.
+    for (const [name, theirs] of stamps) compare(name, retained.stampOf(name), theirs)
     flow.enqueue(newer, () => void retainedFrames.request.send(peers, node, { bucket, names: requested }))
   }
 }

@@ -1,12 +1,10 @@
 import type { Stamp } from '../../base/message/stamp.ts'
-import type { RetainedWatcher } from '../../retain/retained.ts'
-import type { Tombstone } from '../../retain/tombstones.ts'
+import type { RetainedEntry, RetainedWatcher } from '../../retain/retained.ts'
+import { Tombstone } from '../../retain/tombstones.ts'
 import { fnv, fnvSeed, fnvStep, mix } from '../../base/util/hash.ts'
 
 /** The bucket of a topic is derived from its hash. */
 export const bucketCount = 1024
-
-const noNames: ReadonlySet<string> = new Set<string>()
 
 /**
  * Index of the retained messages for comparing them with those of another node: the topics of each bucket, and a hash over their
@@ -21,7 +19,8 @@ export class RetainedBuckets implements RetainedWatcher {
   /** Two words for each bucket. */
   readonly hashes = new Int32Array(2 * bucketCount)
   readonly root = new Int32Array(2)
-  readonly #names: (Set<string> | undefined)[] = new Array<Set<string> | undefined>(bucketCount).fill(undefined)
+  /** An array takes a third of the memory of a set. Only a removal searches it, and compares nothing but references. */
+  readonly #entries = new Array<RetainedEntry[] | undefined>(bucketCount).fill(undefined)
   readonly #hash = new Int32Array(2)
   #size = 0
   #changes = 0
@@ -36,9 +35,9 @@ export class RetainedBuckets implements RetainedWatcher {
     return this.#changes
   }
 
-  /** The topics of a bucket. */
-  names(bucket: number): ReadonlySet<string> {
-    return this.#names[bucket] ?? noNames
+  /** The messages and tombstones of a bucket. Each has a stamp. */
+  entries(bucket: number): readonly RetainedEntry[] {
+    return this.#entries[bucket] ?? []
   }
 
   hasRoot(root: ArrayLike<number>): boolean {
@@ -50,21 +49,28 @@ export class RetainedBuckets implements RetainedWatcher {
     return this.hashes[2 * bucket] === theirs[2 * bucket] && this.hashes[2 * bucket + 1] === theirs[2 * bucket + 1]
   }
 
-  added(name: string, stamp: Stamp): void {
-    const bucket = this.#add(name, stamp, 1)
-    ;(this.#names[bucket] ??= new Set()).add(name)
+  added(entry: RetainedEntry, stamp: Stamp): void {
+    const bucket = this.#add(entry.name, stamp, 1)
+    ;(this.#entries[bucket] ??= []).push(entry)
     this.#size++
   }
 
-  removed(name: string, stamp: Stamp, tombstone: Tombstone | undefined): void {
-    if (tombstone !== undefined && tombstone.retiredAt > 0) return
-    this.#names[this.#add(name, stamp, -1)]!.delete(name)
+  removed(entry: RetainedEntry, stamp: Stamp): void {
+    if (entry instanceof Tombstone && entry.retiredAt > 0) return
+    const entries = this.#entries[this.#add(entry.name, stamp, -1)]!
+    entries[entries.indexOf(entry)] = entries.at(-1)!
+    entries.pop()
     this.#size--
+  }
+
+  replaced({ name }: RetainedEntry, before: Stamp, stamp: Stamp): void {
+    this.#add(name, before, -1)
+    this.#add(name, stamp, 1)
   }
 
   /** Excludes the tombstone from comparisons. The store still keeps it. */
   retire(tombstone: Tombstone): void {
-    this.removed(tombstone.name, tombstone.stamp, tombstone)
+    this.removed(tombstone, tombstone.stamp)
     tombstone.retiredAt = this.#changes
   }
 

@@ -3,6 +3,7 @@ import type { Clock } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
 import { isNewer, type Stamp } from '../../base/message/stamp.ts'
 import type { Topic } from '../../base/message/topic.ts'
+import { BucketMap } from '../../base/util/bucket-map.ts'
 import { clearingMessage } from '../../retain/tombstones.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
@@ -85,11 +86,11 @@ export class RetainedCorrections {
   readonly interests: RetainedInterests
   readonly #parts: CorrectionParts
   /** By topic name. */
-  readonly #corrections = new Map<string, Correction>()
+  readonly #corrections = new BucketMap<Correction>()
   /** Those that have changed in this turn. */
   readonly #changed = new Set<Correction>()
   /** Where the next tick continues. */
-  #round: Iterator<Correction, void> = this.#corrections.values()
+  #round = this.#corrections.entries()
   /** Sessions that have ever had a correction. The move of any other one needs no search. */
   readonly #corrected = new WeakSet<Session>()
   readonly #moves = new Set<WaitingMove>()
@@ -183,8 +184,8 @@ export class RetainedCorrections {
 
   #tryMove({ session, then, deadlineMs }: WaitingMove): boolean {
     const { clock, isCopying } = this.#parts
-    const all = this.#corrected.has(session) ? [...this.#corrections.values()] : []
-    const owed = all.filter(({ sessions }) => sessions.has(session))
+    const all = this.#corrected.has(session) && this.pending > 0 ? [...this.#corrections.entries()] : []
+    const owed = all.map(([, correction]) => correction).filter(({ sessions }) => sessions.has(session))
     const isAwaited = (correction: Correction): boolean =>
       correction.state === 'atBarrier' || this.#changed.has(correction)
     const waits = owed.some(isAwaited) || (session.subscriptions.size > 0 && this.#isClient(session) && isCopying())
@@ -197,12 +198,12 @@ export class RetainedCorrections {
   /** Repeats barriers that have failed, and continues with sessions that were busy. */
   tick(): void {
     const next: Correction[] = []
-    while (next.length < correctionsPerTick) {
+    while (next.length < correctionsPerTick && this.pending > 0) {
       const { done, value } = this.#round.next()
       if (done === true) break
-      next.push(value)
+      next.push(value[1])
     }
-    if (next.length < correctionsPerTick) this.#round = this.#corrections.values()
+    if (next.length < correctionsPerTick) this.#round = this.#corrections.entries()
     this.#advance(next)
     for (const move of this.#moves) if (this.#tryMove(move)) this.#moves.delete(move)
   }

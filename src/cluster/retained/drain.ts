@@ -98,7 +98,7 @@ export class RetainedDrain implements Drainable {
   *#differing(theirs: ArrayLike<number>): Iterable<string> {
     const { buckets, retained } = this.#parts
     for (let bucket = 0; bucket < bucketCount; bucket++)
-      if (!buckets.agrees(bucket, theirs)) yield* buckets.names(bucket)
+      if (!buckets.agrees(bucket, theirs)) for (const { name } of buckets.entries(bucket)) yield name
     for (const { name, retiredAt } of retained.tombstonesAfter('', Infinity))
       if (retiredAt > 0 && !buckets.agrees(bucketOf(name), theirs)) yield name
   }

@@ -74,6 +74,12 @@ export function readStamp(reader: RecordReader): Stamp {
   return { ms: reader.varint(), count: reader.varint(), node: reader.text() }
 }
 
+function isAsciiOf(text: string, bytes: Uint8Array, start: number, end: number): boolean {
+  if (text.length !== end - start) return false
+  for (let at = start; at < end; at++) if (bytes[at]! > 0x7f || bytes[at] !== text.charCodeAt(at - start)) return false
+  return true
+}
+
 /** Reads one message record at a time. Results are views of the record's buffer unless stated otherwise. */
 export class MessageReader {
   qos: QoS = 0
@@ -102,6 +108,7 @@ export class MessageReader {
   #sourceAt = -1
   /** Names of nodes. All stamps of a node share one string. */
   readonly #nodes = new Map<string, string>()
+  #lastNode = ''
 
   /**
    * Reads a record's body and trailer; `recipients.next` then goes through its recipients.
@@ -146,16 +153,16 @@ export class MessageReader {
   /** The stamp of a retained message. @throws CorruptRecordError */
   stamp(): Stamp | undefined {
     if (this.#stampAt < 0) return undefined
-    const stamp = readStamp(this.#fieldAt(this.#stampAt))
-    return { ...stamp, node: this.#nodeOf(stamp.node) }
+    const reader = this.#fieldAt(this.#stampAt)
+    return { ms: reader.varint(), count: reader.varint(), node: this.#readNode(reader) }
   }
 
-  /** The retained message: a copy, with the client id of its publisher. Of its origin it has only the owner. */
+  /** The retained message, with the client id of its publisher. Its payload is a view. Of its origin it has only the owner. */
   retained(topics: TopicTable, offsetMs: number): Message {
     const message = this.#message(topics, offsetMs, this.#publisherOfRetained())
     const { retainedOwner } = this.#origin()
     if (retainedOwner !== undefined) message.origin = { ...noOrigin, retainedOwner }
-    return message.keep()
+    return message
   }
 
   #publisherOfRetained(): { readonly clientId: string } | undefined {
@@ -172,12 +179,13 @@ export class MessageReader {
     const name = parseTopicName(buffer.toString('utf8', this.#topicStart, this.#topicEnd))
     const hasProperties = this.#propertiesStart >= 0
     const hasPublisher = this.#publisherStart >= 0
-    const writer = packer.begin(this.qos, true, hasProperties, hasPublisher)
+    const stamp = this.stamp()
+    const writer = packer.begin(this.qos, true, hasProperties, hasPublisher, stamp)
     if (hasProperties) writer.block(buffer, this.#propertiesStart, this.#propertiesEnd)
     if (hasPublisher) writer.block(buffer, this.#publisherStart, this.#publisherEnd)
     const packed = packer.end(buffer, this.payloadStart, this.payloadEnd)
     const expiry = this.expiryStoreMs === Infinity ? undefined : this.expiryStoreMs
-    const retained = new PackedRetained(name, packed, expiry, this.stamp())
+    const retained = new PackedRetained(name, packed, expiry, stamp?.node)
     retained.owner = this.#origin().retainedOwner
     return retained
   }
@@ -254,15 +262,19 @@ export class MessageReader {
 
   #readSource(message: Message): void {
     const reader = this.#fieldAt(this.#sourceAt)
-    const node = reader.text()
-    if (node !== '') message.firstNode = this.#nodeOf(node)
+    const node = this.#readNode(reader)
+    if (node !== '') message.firstNode = node
     message.serial = reader.varint()
   }
 
-  #nodeOf(name: string): string {
-    const node = this.#nodes.get(name)
-    if (node === undefined) this.#nodes.set(name, name)
-    return node ?? name
+  #readNode(reader: RecordReader): string {
+    const start = reader.skipBlock()
+    const { buffer, at } = reader
+    if (start === at) return ''
+    if (isAsciiOf(this.#lastNode, buffer, start, at)) return this.#lastNode
+    const name = buffer.toString('utf8', start, at)
+    if (!this.#nodes.has(name)) this.#nodes.set(name, name)
+    return (this.#lastNode = this.#nodes.get(name)!)
   }
 
   #fieldAt(at: number): RecordReader {

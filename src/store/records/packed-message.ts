@@ -11,12 +11,12 @@ import { SpareArrays } from './spare-arrays.ts'
 /**
  * A retained message without its topic, in one string or array. A string has one byte in each character.
  *
- *   flags u8 · [length · properties] · [length · client id of the publisher] · payload          '': the payload is empty
+ *   flags u8 · [stamp: ms varint · count varint] · [length · properties] · [length · client id of the publisher] · payload
  */
 export type PackedMessage = string | Uint8Array
 
 /** `shared`: an unpacked message may refer to the array, so the array is never reused. */
-const Flags = { qos: 3, properties: 4, publisher: 8, persistent: 16, shared: 32 } as const
+const Flags = { qos: 3, properties: 4, publisher: 8, persistent: 16, shared: 32, stamp: 64, empty: 128 } as const
 
 /**
  * Messages up to this size are strings, which take 16 bytes in V8's heap besides their content; an array takes 200.
@@ -32,6 +32,7 @@ const fixedBytes = 128
 const arrayBytes = 176
 /** The time, and the entry in the heap of expiries. */
 const expiryBytes = 40
+/** The stamp, and the entries in the tables of a cluster. */
 export const stampBytes = 64
 
 /** A retained message in a form that takes little memory. `MessagePacker` converts it. */
@@ -51,8 +52,16 @@ export class PackedRetained {
     public packed: PackedMessage,
     /** Undefined: never. `Infinity` would take 16 bytes more. */
     public expiresAtMs: number | undefined,
-    public stamp: Stamp | undefined,
+    /** The rest of the stamp is in `packed`, where it takes an eighth of the memory of an object. */
+    public stampNode: string | undefined,
   ) {}
+
+  get stamp(): Stamp | undefined {
+    const { packed, stampNode: node } = this
+    return node === undefined
+      ? undefined
+      : { ms: varintAt(packed, 1), count: varintAt(packed, varintEnd(packed, 1)), node }
+  }
 
   /** Memory that it takes, which counts in limits. */
   get bytes(): number {
@@ -64,16 +73,21 @@ export class PackedRetained {
   get contentBytes(): number {
     const { packed } = this
     return (
-      packed.length +
+      this.unstampedLength +
       (typeof packed === 'string' ? 0 : arrayBytes) +
       (this.expiresAtMs === undefined ? 0 : expiryBytes) +
-      (this.stamp === undefined ? 0 : stampBytes)
+      (this.stampNode === undefined ? 0 : stampBytes)
     )
+  }
+
+  /** The length of `packed` without the stamp, which is not known yet when the limits are checked. */
+  get unstampedLength(): number {
+    return 1 + this.packed.length - stampEnd(this.packed)
   }
 
   /** It records that its topic was cleared. */
   get isEmpty(): boolean {
-    return this.packed === ''
+    return (byteAt(this.packed, 0) & Flags.empty) !== 0
   }
 
   /** It is stored on disk: its durability class is not `memory`. */
@@ -87,8 +101,7 @@ export class PackedRetained {
     const at = publisherAt(packed)
     if (at === 0) return undefined
     const end = blockEnd(packed, at)
-    let start = at + 1
-    while (byteAt(packed, start - 1) > 0x7f) start++
+    const start = varintEnd(packed, at)
     if (typeof packed !== 'string') return asBuffer(packed).toString('utf8', start, end)
     const bytes = packed.slice(start, end)
     return hasCodesUpTo(bytes, 0x7f) ? bytes : Buffer.from(bytes, 'latin1').toString()
@@ -113,39 +126,61 @@ export class MessagePacker {
   /** Unpacked messages share pages. A page is freed with its last message. */
   #page = Buffer.allocUnsafeSlow(pageBytes)
   #used = 0
+  /** Of the message between `begin` and `end`. */
+  #stampLength = 0
 
   pack(message: Message): PackedRetained {
     const { topic, qos, persistent, properties, source, payloadStart, payloadEnd, expiresAtMs, stamp } = message
     const publisher = publisherOf(message)
-    const writer = this.begin(qos, persistent, properties !== undefined, publisher !== undefined)
+    const writer = this.begin(qos, persistent, properties !== undefined, publisher !== undefined, stamp)
     if (properties !== undefined) writer.block(properties, 0, properties.length)
     if (publisher !== undefined) writer.text(publisher)
     const packed = this.end(source, payloadStart, payloadEnd)
-    return new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp)
+    return new PackedRetained(topic.name, packed, expiresAtMs === Infinity ? undefined : expiresAtMs, stamp?.node)
+  }
+
+  /** Gives a stamp to a message that has none. */
+  addStamp(kept: PackedRetained, stamp: Stamp): void {
+    const message = this.peek(kept)
+    message.stamp = stamp
+    kept.packed = this.pack(message).packed
+    kept.stampNode = stamp.node
   }
 
   /**
    * Begins a message. The caller writes the properties and the publisher's client id as blocks, if it has them, and
    * calls `end`.
    */
-  begin(qos: QoS, isPersistent: boolean, hasProperties: boolean, hasPublisher: boolean): RecordWriter {
+  begin(
+    qos: QoS,
+    isPersistent: boolean,
+    hasProperties: boolean,
+    hasPublisher: boolean,
+    stamp: Stamp | undefined,
+  ): RecordWriter {
     const writer = this.#writer
     writer.clear()
     writer.u8(
       qos |
         (isPersistent ? Flags.persistent : 0) |
         (hasProperties ? Flags.properties : 0) |
-        (hasPublisher ? Flags.publisher : 0),
+        (hasPublisher ? Flags.publisher : 0) |
+        (stamp === undefined ? 0 : Flags.stamp),
     )
+    if (stamp !== undefined) {
+      writer.varint(stamp.ms)
+      writer.varint(stamp.count)
+    }
+    this.#stampLength = writer.at - 1
     return writer
   }
 
   /** `source[start, end)` is the payload. */
   end(source: Uint8Array, start: number, end: number): PackedMessage {
-    if (start === end) return ''
     const writer = this.#writer
+    if (start === end) writer.buffer[0]! |= Flags.empty
     const length = writer.at + end - start
-    if (length <= longestString) {
+    if (length - this.#stampLength <= longestString) {
       writer.bytes(source, start, end)
       return writer.buffer.toString('latin1', 0, length)
     }
@@ -176,7 +211,8 @@ export class MessagePacker {
     const start = isString ? this.#used : 0
     if (isString) this.#used += page.write(packed, start, 'latin1')
     const reader = this.#reader.over(isString ? page : packed, start, isString ? this.#used : packed.length)
-    const flags = packed === '' ? 0 : reader.u8()
+    const flags = reader.u8()
+    reader.at = start + stampEnd(packed)
     const properties = flags & Flags.properties ? reader.block() : undefined
     const publisher = flags & Flags.publisher ? { clientId: reader.text() } : undefined
     const { buffer, at, end } = reader
@@ -210,14 +246,28 @@ function byteAt(packed: PackedMessage, at: number): number {
 function publisherAt(packed: PackedMessage): number {
   const flags = byteAt(packed, 0)
   if ((flags & Flags.publisher) === 0) return 0
-  return flags & Flags.properties ? blockEnd(packed, 1) : 1
+  return flags & Flags.properties ? blockEnd(packed, stampEnd(packed)) : stampEnd(packed)
+}
+
+/** The position behind the flags and the stamp. */
+function stampEnd(packed: PackedMessage): number {
+  return byteAt(packed, 0) & Flags.stamp ? varintEnd(packed, varintEnd(packed, 1)) : 1
 }
 
 /** The end of the block whose length begins at `at`. */
 function blockEnd(packed: PackedMessage, at: number): number {
-  for (let length = 0, shift = 0; ; shift += 7) {
+  return varintEnd(packed, at) + (varintAt(packed, at) | 0)
+}
+
+function varintAt(packed: PackedMessage, at: number): number {
+  for (let value = 0, scale = 1; ; scale *= 128) {
     const byte = byteAt(packed, at++)
-    length |= (byte & 0x7f) << shift
-    if (byte <= 0x7f) return at + length
+    value += (byte & 0x7f) * scale
+    if (byte <= 0x7f) return value
   }
+}
+
+function varintEnd(packed: PackedMessage, at: number): number {
+  while (byteAt(packed, at) > 0x7f) at++
+  return at + 1
 }

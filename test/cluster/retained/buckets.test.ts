@@ -4,14 +4,16 @@ import type { Stamp } from '../../../src/base/message/stamp.ts'
 import { Message } from '../../../src/base/message/message.ts'
 import { Topic } from '../../../src/base/message/topic.ts'
 import { RetainedStore } from '../../../src/retain/retained.ts'
+import { Tombstone } from '../../../src/retain/tombstones.ts'
 import { SimulationRandom } from '../../sim/random.ts'
 
 /** The expected buckets, computed from the current retained messages. */
 function anew(retained: RetainedStore): RetainedBuckets {
   const buckets = new RetainedBuckets()
-  for (const { topic, stamp } of retained.all()) if (stamp !== undefined) buckets.added(topic.name, stamp)
-  for (const { name, stamp, retiredAt } of retained.tombstonesAfter('', Infinity))
-    if (retiredAt === 0) buckets.added(name, stamp)
+  for (const { topic, stamp } of retained.all())
+    if (stamp !== undefined) buckets.added(new Tombstone(topic.name, stamp, false, undefined), stamp)
+  for (const tombstone of retained.tombstonesAfter('', Infinity))
+    if (tombstone.retiredAt === 0) buckets.added(tombstone, tombstone.stamp)
   return buckets
 }
 
@@ -56,10 +58,11 @@ test('after any changes, a bucket lists all topics with a stamp, and its hash ma
     const right = anew(retained)
     expect([...buckets.hashes]).toEqual([...right.hashes])
     for (let bucket = 0; bucket < bucketCount; bucket++) {
-      expect([...buckets.names(bucket)].sort()).toEqual([...right.names(bucket)].sort())
-      for (const name of buckets.names(bucket)) {
+      const namesIn = (of: RetainedBuckets) => of.entries(bucket).map(({ name }) => name)
+      expect(namesIn(buckets).sort()).toEqual(namesIn(right).sort())
+      for (const { name, stamp } of buckets.entries(bucket)) {
         expect(bucketOf(name)).toBe(bucket)
-        expect(retained.stampOf(name)).toBeDefined()
+        expect(retained.stampOf(name)).toEqual(stamp)
       }
     }
   }

@@ -141,16 +141,19 @@ describe('planted bugs are found', () => {
           RetainedBuckets.prototype,
           'removed',
           (went) =>
-            function (this: RetainedBuckets, name, stamp, tombstone) {
+            function (this: RetainedBuckets, entry, stamp) {
               const [hashes, root] = [this.hashes.slice(), this.root.slice()]
-              went.call(this, name, stamp, tombstone)
+              went.call(this, entry, stamp)
               this.hashes.set(hashes)
               this.root.set(root)
             },
         ),
     ],
-    // An entry without a timestamp cannot be listed.
-    ['buckets keep what went', /^thrown: TypeError/, () => patch(RetainedBuckets.prototype, 'removed', () => () => {})],
+    [
+      'hashes of buckets miss a replacement',
+      /has another digest/,
+      () => patch(RetainedBuckets.prototype, 'replaced', () => () => {}),
+    ],
     [
       'tombstones go while others have something else',
       wrong,
