@@ -3,7 +3,7 @@ import type { QoS, Topic } from '../base/message/topic.ts'
 import { emptySlots, unrolled } from './slots.ts'
 import type { Publisher } from '../base/message/publisher.ts'
 
-/** The layout of the number that has the remaining fields of a copy. It stays below 2^30, so V8 stores it in the array itself. */
+/** The layout of the number that has the remaining fields of a copy. It stays below 2^31, so V8 stores it in the array itself. */
 const Field = {
   lengthShift: 15,
   flagsShift: 28,
@@ -11,6 +11,7 @@ const Field = {
   lengthMask: 0x1fff,
   qos2: 1,
   persistent: 2,
+  retain: 4,
 } as const
 
 /**
@@ -33,7 +34,10 @@ export class PlainCopies {
   /** @param message has QoS 1 or 2, and `isPlain` */
   set(at: number, message: Message, slab: Slab): void {
     const start = slab.append(message)
-    const flags = (message.qos === 2 ? Field.qos2 : 0) | (message.persistent ? Field.persistent : 0)
+    const flags =
+      (message.qos === 2 ? Field.qos2 : 0) |
+      (message.persistent ? Field.persistent : 0) |
+      (message.retain ? Field.retain : 0)
     this.#topics[at] = message.topic
     this.#publishers[at] = message.publisher
     this.#pages[at] = slab.page
@@ -50,7 +54,8 @@ export class PlainCopies {
     const end = start + ((fields >> Field.lengthShift) & Field.lengthMask)
     const flags = fields >> Field.flagsShift
     const qos: QoS = flags & Field.qos2 ? 2 : 1
-    const message = new Message(topic, qos, false, page, start, end, undefined, Infinity, this.#publishers[at])
+    const retain = (flags & Field.retain) !== 0
+    const message = new Message(topic, qos, retain, page, start, end, undefined, Infinity, this.#publishers[at])
     message.persistent = (flags & Field.persistent) !== 0
     message.markKept()
     return message

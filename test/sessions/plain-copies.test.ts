@@ -12,7 +12,7 @@ test('messages are built again after their chunk has changed and the ring has gr
   const slab = new Slab()
   const expected = sizes.map((size, at) => {
     const chunk = Buffer.alloc(size + 2, at + 1)
-    const message = new Message(topic, at % 2 ? 2 : 1, false, chunk, 2, size + 2, undefined, Infinity, {
+    const message = new Message(topic, at % 2 ? 2 : 1, at % 4 < 2, chunk, 2, size + 2, undefined, Infinity, {
       clientId: `c${at}`,
     })
     message.persistent = at % 3 === 0
@@ -29,7 +29,6 @@ test('messages are built again after their chunk has changed and the ring has gr
 })
 
 test.each([
-  ['the retain flag', new Message(topic, 1, true, Buffer.alloc(1))],
   ['properties', new Message(topic, 1, false, Buffer.alloc(1), 0, 1, Uint8Array.of(1, 1))],
   ['an expiry', new Message(topic, 1, false, Buffer.alloc(1), 0, 1, undefined, 1000)],
   ['a serial', Object.assign(new Message(topic, 1, false, Buffer.alloc(1)), { serial: 1 })],
@@ -37,10 +36,11 @@ test.each([
 ])('a message with %s is not plain', (_, message) => expect(message.isPlain).toBe(false))
 
 function fieldsOf(message: Message): object {
-  const { qos, persistent, publisher, bytes } = message
+  const { qos, retain, persistent, publisher, bytes } = message
   return {
     topic: message.topic.name,
     qos,
+    retain,
     persistent,
     publisher,
     bytes,

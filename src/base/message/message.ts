@@ -139,10 +139,9 @@ export class Message {
     return this.topic.wire.length + this.payloadLength + (this.properties?.length ?? 0)
   }
 
-  /** Whether it has only a topic, a QoS, a publisher, and a payload that fits into a `Slab` and has not been copied yet. */
+  /** Whether it has only a topic, a QoS, a retain flag, a publisher, and a payload that fits into a `Slab` and has not been copied yet. */
   get isPlain(): boolean {
-    const hasMore =
-      this.retain || this.properties !== undefined || this.expiresAtMs !== Infinity || this.#rare !== undefined
+    const hasMore = this.properties !== undefined || this.expiresAtMs !== Infinity || this.#rare !== undefined
     return !hasMore && !this.#isOwnCopy && this.payloadLength <= maxSlabPayloadBytes
   }
 
