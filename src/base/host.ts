@@ -82,6 +82,8 @@ export interface ByteStream {
   writeAll?(pieces: readonly Bytes[], written: () => void): boolean
   /** Gives the kernel as much of `bytes[0, length)` as it takes now, unless earlier writes wait. @returns how much */
   tryWrite?(bytes: Bytes, length: number): number
+  /** As `tryWrite`, for a few pieces in a row. */
+  tryWriteAll?(pieces: readonly Bytes[]): number
   /**
    * For a stream that another thread reads: calls `then` later, when all that has arrived so far is reported.
    * @returns false when there is nothing to wait for; `then` is not called
@@ -102,7 +104,7 @@ export interface ByteStream {
 /** Events of a stream. `closed` is the last one. */
 export interface StreamEvents {
   data(chunk: Bytes): void
-  /** Where the rest of a large packet belongs. A stream can read into it and at once pass that part to `data`, which saves a copy. */
+  /** Where a large packet, or its rest, belongs. A stream can read into it and at once pass that part to `data`, which saves a copy. */
   freeSpace?(): Bytes | undefined
   /** `fault` is undefined after an orderly close. */
   closed(error?: Error): void

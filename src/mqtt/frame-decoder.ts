@@ -1,4 +1,4 @@
-import { copyInto, varintLength } from '../base/message/bytes.ts'
+import { copyInto, varintLength, viewOf } from '../base/message/bytes.ts'
 import { malformed } from '../base/message/reader.ts'
 
 /** A shorter rest of a packet is not worth a read of its own. */
@@ -68,9 +68,12 @@ export class FrameDecoder {
     return bytes
   }
 
-  /** @returns whether a packet was passed on */
-  receive(chunk: Uint8Array): boolean {
-    if (!this.#held && !this.#backlog) return this.#decode(chunk)
+  /**
+   * @param hasSpaceBehind the chunk begins with a packet, and its memory has space for the rest of that
+   * @returns whether a packet was passed on
+   */
+  receive(chunk: Uint8Array, hasSpaceBehind = false): boolean {
+    if (!this.#held && !this.#backlog) return this.#decode(chunk, hasSpaceBehind)
     ;(this.#backlog ??= []).push(chunk)
     return false
   }
@@ -110,7 +113,7 @@ export class FrameDecoder {
   }
 
   /** @returns whether a packet was passed on */
-  #decode(chunk: Uint8Array): boolean {
+  #decode(chunk: Uint8Array, hasSpaceBehind = false): boolean {
     let at = this.#partial ? this.#continuePartial(chunk) : 0
     if (this.#partial) return false
     const end = chunk.length
@@ -137,7 +140,7 @@ export class FrameDecoder {
       this.#sink.frame(chunk, at, body, next)
       at = next
     }
-    if (at < end && !this.#closed) this.#startPartial(chunk, at)
+    if (at < end && !this.#closed) this.#startPartial(chunk, at, hasSpaceBehind)
     return at > 0
   }
 
@@ -156,10 +159,12 @@ export class FrameDecoder {
     throw malformed('MQTT-1.5.5-1', 'the remaining length has more than four bytes')
   }
 
-  /** Copies the start of a packet that continues in the next chunk. */
-  #startPartial(chunk: Uint8Array, at: number): void {
+  /** Keeps the start of a packet that continues in the next chunk. */
+  #startPartial(chunk: Uint8Array, at: number, hasSpaceBehind: boolean): void {
     this.#received = this.#frameBytes = 0
     this.#readHeader(chunk, at, chunk.length)
+    if (hasSpaceBehind && this.#capacityFor(chunk.length) === this.#frameBytes)
+      this.#setPartial(viewOf(chunk, 0, this.#frameBytes))
     this.#append(chunk, at, chunk.length)
   }
 

@@ -1,3 +1,4 @@
+import { LargeReads } from './large-reads.ts'
 import { OutputPages } from './output-pages.ts'
 import { Traffic } from './traffic.ts'
 
@@ -23,6 +24,7 @@ const noOutputs: readonly DirtyOutput[] = []
  */
 export class OutputTurn {
   readonly pages = new OutputPages()
+  readonly largeReads = new LargeReads()
   /** Memory is low, so clients count as congested earlier. */
   lowMemory = false
   /** The `inputBytes` of all clients. `makeSpace` closes clients until they are below the limit. */

@@ -152,6 +152,8 @@ export class Output {
     if (large && message.packetIdOffset >= directWriteBytes) return this.#forwardLongTopic(message, packetId)
     // Of a large packet, only the part before the payload is copied, as it changes.
     const copied = large ? frameStart + message.packetIdOffset + 2 : frameEnd
+    // More packets in the chunk, or in this turn, would share one write.
+    const isAlone = large && frameEnd === source.length && !this.#dirty && this.waitingBytes === 0
     const at = this.#reserve(copied - frameStart)
     const page = this.#page!
     this.#turn.pages.copy.into(page, at, source, frameStart, copied)
@@ -159,7 +161,20 @@ export class Output {
     page[at] = page[at]! & 0xf7
     page[at + message.packetIdOffset] = packetId >> 8
     page[at + message.packetIdOffset + 1] = packetId & 0xff
-    if (large) this.#writeDirect(source, copied, frameEnd)
+    if (isAlone) this.#writeAtOnce(source, copied, frameEnd)
+    else if (large) this.#writeDirect(source, copied, frameEnd)
+  }
+
+  /** Sends the page and a payload while that is in the CPU's cache. The empty page stays, so that `flush` reports the write. */
+  #writeAtOnce(source: Uint8Array, start: number, end: number): void {
+    const used = this.#used
+    const pieces = [viewOf(this.#page!, 0, used), viewOf(source, start, end)]
+    const sent = this.#closed ? 0 : (this.stream.tryWriteAll?.(pieces) ?? 0)
+    this.traffic.bytesOut += sent
+    if (sent === used + end - start) return void (this.#used = 0)
+    if (sent < used) this.#writePage(sent)
+    else this.#dropPage()
+    this.#writeDirect(source, start + Math.max(0, sent - used), end)
   }
 
   #forwardLongTopic({ source, frameStart, frameEnd, packetIdOffset }: Message, packetId: number): void {
@@ -297,7 +312,7 @@ export class Output {
     if (this.unsentBytes > 0 && !this.#closed) return this.#flushGathered()
     const page = this.#page
     if (!isIdle || page === undefined || this.stream.tryWrite === undefined || this.#closed) return this.#writePage()
-    const sent = this.stream.tryWrite(page, this.#used)
+    const sent = this.#used === 0 ? 0 : this.stream.tryWrite(page, this.#used)
     this.traffic.bytesOut += sent
     if (sent < this.#used) return this.#writePage(sent)
     this.writes++

@@ -52,6 +52,49 @@ describe('large payloads', () => {
     expect([calls.map((bytes) => bytes.equals(chunk)), stream.writes, turn.gatheredBytes]).toEqual([[true], [], 0])
   })
 
+  /** A client whose socket takes `taken` bytes at once, and a message with QoS 1 that is alone in its chunk. */
+  function withEagerSocket(taken: number) {
+    const runs: (() => void)[] = []
+    const { turn, stream, output } = setup(new OutputTurn((run) => runs.push(run)))
+    const atOnce: Buffer[] = []
+    const tryWriteAll = (pieces: Uint8Array[]) => {
+      atOnce.push(Buffer.concat(pieces).subarray(0, taken))
+      return atOnce.at(-1)!.length
+    }
+    Object.assign(stream, { tryWriteAll, tryWrite: () => 0 })
+    const { chunk, messages } = arrived(20_000)
+    const message = Object.assign(messages[0]!, { packetIdOffset: 7 })
+    return { turn, stream, output, atOnce, chunk, message, endTurn: () => runs.pop()!() }
+  }
+
+  test.each([0, 3, 9, 10, 20_006, 20_007])(
+    'are written at once if alone; the socket takes %i of 20,007 bytes',
+    (taken) => {
+      for (const isIdle of [true, false]) {
+        const { turn, stream, output, atOnce, chunk, message, endTurn } = withEagerSocket(taken)
+        let drained = 0
+        output.listener = { drained: () => drained++ }
+        output.forwardAs(message, 0)
+        const { lastWrite } = output
+        expect([bytesOf(atOnce), output.waitingBytes, drained]).toEqual([taken, chunk.length - taken, 0])
+        if (isIdle) endTurn()
+        else turn.flush()
+        stream.take()
+        expect(Buffer.concat([...atOnce, stream.bytes]).equals(chunk)).toBe(true)
+        expect([output.waitingBytes, turn.pages.lentBytes, turn.traffic.bytesOut]).toEqual([0, 0, chunk.length])
+        expect([drained > 0, output.writes >= Math.max(1, lastWrite)]).toEqual([true, true])
+      }
+    },
+  )
+
+  test('that follow in the same turn wait for its end', () => {
+    const { stream, output, atOnce, chunk, message, endTurn } = withEagerSocket(Infinity)
+    for (let count = 0; count < 3; count++) output.forwardAs(message, 0)
+    expect([atOnce.length, stream.writes]).toEqual([1, []])
+    endTurn()
+    expect(stream.bytes.equals(Buffer.concat([chunk, chunk]))).toBe(true)
+  })
+
   test('are not copied for each client of a fleet', () => {
     const { turn } = setup()
     const { messages } = arrived(9000)

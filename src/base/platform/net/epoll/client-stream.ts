@@ -92,6 +92,10 @@ export class ClientStream implements ByteStream, LayerEvents {
     return this.wire.tryWrite?.(bytes, length) ?? 0
   }
 
+  tryWriteAll(pieces: readonly Bytes[]): number {
+    return this.wire.tryWriteAll?.(pieces) ?? 0
+  }
+
   catchUp(then: () => void): boolean {
     return this.wire.catchUp?.(then) ?? false
   }

@@ -51,6 +51,13 @@ export class EpollSocket implements SocketWire, Watched {
     return this.#unsent === undefined && this.#linger === undefined ? this.#send(bytes, length) : 0
   }
 
+  tryWriteAll(pieces: readonly Bytes[]): number {
+    if (this.#unsent !== undefined || this.#linger !== undefined || this.#fd < 0) return 0
+    const sent = this.#engine.calls.writev(this.#fd, pieces)
+    if (sent < 0) this.#failed('write')
+    return Math.max(0, sent)
+  }
+
   write(bytes: Bytes, written: () => void): void {
     const sent = this.tryWrite(bytes, bytes.length)
     if (this.#unsent !== undefined) {

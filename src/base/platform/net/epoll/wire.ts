@@ -10,7 +10,7 @@ import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 /** A byte stream without the client's identity. */
 export type Wire = Pick<
   ByteStream,
-  'write' | 'writeAll' | 'tryWrite' | 'pause' | 'end' | 'destroy' | 'identified' | 'catchUp'
+  'write' | 'writeAll' | 'tryWrite' | 'tryWriteAll' | 'pause' | 'end' | 'destroy' | 'identified' | 'catchUp'
 >
 
 /** The lowest layer that the core's thread has. */
