@@ -2,6 +2,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { WebSocketLayer } from '../../../../src/base/platform/net/epoll/websocket-layer.ts'
 import { type LayerEvents, noEvents, noWire } from '../../../../src/base/platform/net/epoll/wire.ts'
 import { SeededRandom } from '../../../support/random.ts'
+import { fuzzWebSocket } from '../../../system/fuzz/websocket.ts'
 
 const upgrade = [
   'GET /mqtt HTTP/1.1',
@@ -71,6 +72,11 @@ test.each([1, 2, 3, 4, 5])('fragments, pings, cut frames and pauses keep the byt
   wire.pause(false)
   await nextTurn()
   expect(Buffer.concat(received).equals(Buffer.concat(sent))).toBe(true)
+})
+
+test('divided, fragmented and malformed frames are read as `ws` reads them', () => {
+  const { fault, outcomes } = fuzzWebSocket(4000, 1)
+  expect([fault, outcomes.size]).toEqual([undefined, 9])
 })
 
 test('an unfinished frame is passed on, so that the limits of incomplete packets apply', async () => {
