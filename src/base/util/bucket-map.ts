@@ -4,7 +4,11 @@ export const bucketCount = 4096
 
 /** Nodes compare their buckets, so this function must never change. */
 export function bucketOf(key: string): number {
-  const hash = fnv(key)
+  return bucketOfHash(fnv(key))
+}
+
+/** @param hash the `fnv` of a key */
+export function bucketOfHash(hash: number): number {
   return (hash ^ (hash >>> 16)) & (bucketCount - 1)
 }
 
@@ -13,27 +17,32 @@ export class BucketMap<V> {
   /** Sparse. */
   readonly #buckets: Map<string, V>[] = []
   #size = 0
+  readonly #bucketOf: (key: string) => number
+
+  constructor(bucketOfKey = bucketOf) {
+    this.#bucketOf = bucketOfKey
+  }
 
   get size(): number {
     return this.#size
   }
 
   get(key: string): V | undefined {
-    return this.#buckets[bucketOf(key)]?.get(key)
+    return this.#buckets[this.#bucketOf(key)]?.get(key)
   }
 
   has(key: string): boolean {
-    return this.#buckets[bucketOf(key)]?.has(key) === true
+    return this.#buckets[this.#bucketOf(key)]?.has(key) === true
   }
 
   set(key: string, value: V): void {
-    const bucket = (this.#buckets[bucketOf(key)] ??= new Map<string, V>())
+    const bucket = (this.#buckets[this.#bucketOf(key)] ??= new Map<string, V>())
     const { size } = bucket
     this.#size += bucket.set(key, value).size - size
   }
 
   delete(key: string): boolean {
-    const had = this.#buckets[bucketOf(key)]?.delete(key) === true
+    const had = this.#buckets[this.#bucketOf(key)]?.delete(key) === true
     if (had) this.#size--
     return had
   }

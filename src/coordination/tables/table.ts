@@ -59,6 +59,11 @@ export class ReplicatedTable<T> implements Iterable<[key: string, row: T]> {
     return this.#rows.size
   }
 
+  /** See `LargeTable.packedBytes`. */
+  get packedBytes(): number {
+    return (this.#rows as LargeTable<T>).packedBytes
+  }
+
   get(key: string): T | undefined {
     return this.#rows.get(key)
   }

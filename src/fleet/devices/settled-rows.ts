@@ -136,7 +136,7 @@ export class SettledRows {
     const expiryMs = expiryOf(context, row, nowMs)
     if (expiryMs <= nowMs || hasEnded(context, name.user, row.account)) return undefined
     if (kind === 'user') return { ...unlisted, untilMs: expiryMs }
-    const user = view.users.numberFor(key, name)
+    const user = view.users.numberFor(name)
     const device = view.deviceOfRow(name, row, view.users.affiliationOf(user), nowMs)
     if (device === undefined) return { ...unlisted, untilMs: expiryMs }
     if (device === 'refused-user' || device.naming === 'assumed' || dueEventOf(device, row)) return undefined

@@ -11,10 +11,12 @@ import { decodeRecord, encodeRecord, mergeRecords } from './nameless-record.ts'
 import { RowIndex } from './row-index.ts'
 import { decodeRow, type DeviceRow, emptyRow, encodeRow } from './row.ts'
 
-/** The headers of two strings, and the entries in the maps of the store and of `UserIndex`. */
-const overheadBytes = 150
-/** `GatewayIndex` also keeps the row of a gateway as objects. */
+/** What a row adds to its `BucketSummary`. */
+const summaryBytes = 10
+/** `GatewayIndex` also keeps the row of a gateway as objects, beside its text. */
 const gatewayBytes = 900
+/** A packed row takes about this, its key and half of its text. */
+const entryBytes = 20
 const twoByteCharacter = /[\u0100-\uffff]/
 
 /** The rows of the list, and the memory that they take. */
@@ -26,7 +28,7 @@ export class DeviceTable {
   readonly loadedRuns = new Map<string, string>()
   /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */
   hasUserRows = false
-  #rowBytes = 0
+  #gatewayBytes = 0
   readonly #clock: Pick<Clock, 'wall'>
   readonly #memory: { readonly limitBytes: number }
 
@@ -40,10 +42,10 @@ export class DeviceTable {
 
   /** An estimate. */
   get bytes(): number {
-    return this.#rowBytes + this.index.bytes
+    return this.rows.packedBytes + summaryBytes * this.rows.size + this.#gatewayBytes + this.index.bytes
   }
 
-  /** 4 MiB of a memory limit of 128 MiB, and 100 MiB of 512 MiB. The rows are in V8's heap, which is small also on a large machine. */
+  /** 4 MiB of a memory limit of 128 MiB, and 100 MiB of 512 MiB. The indexes are in V8's heap, which is small also on a large machine. */
   get limitBytes(): number {
     const { limitBytes } = this.#memory
     return Math.min(Math.max(limitBytes / 32, (limitBytes - 112 * 2 ** 20) / 4), 2 ** 29)
@@ -85,7 +87,7 @@ export class DeviceTable {
   #changed(key: string, before: string | undefined, row: string | undefined): void {
     const bytesBefore = bytesOf(key, before)
     const bytes = bytesOf(key, row)
-    this.#rowBytes += bytes - bytesBefore
+    if (kindOf(key) === 'gateway') this.#gatewayBytes += bytes - bytesBefore
     this.gateways.replace(key, before, row, bytesBefore, bytes)
     this.index.replace(key, before, row)
     this.hasUserRows ||= kindOf(key) === 'user'
@@ -98,9 +100,11 @@ function mergeTexts(known: string, other: string, key: string): string {
   return encodeRow(mergeRows(decodeRow(known), decodeRow(other)))
 }
 
+/** What a row counts for the share of its user. Unlike its packed size, this is the same on each node and after a start. */
 function bytesOf(key: string, row: string | undefined): number {
   if (row === undefined) return 0
-  return (kindOf(key) === 'gateway' ? gatewayBytes : overheadBytes) + textBytes(key) + textBytes(row)
+  if (kindOf(key) === 'gateway') return gatewayBytes + textBytes(key) + textBytes(row)
+  return entryBytes + textBytes(key) + Math.ceil(textBytes(row) / 2)
 }
 
 /** V8 takes two bytes for each character of a text that is not in Latin-1. */

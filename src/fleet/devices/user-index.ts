@@ -1,11 +1,14 @@
 import type { Affiliation } from '../../peers/access/identity.ts'
-import { BucketMap } from '../../base/util/bucket-map.ts'
+import { BucketMap, bucketOfHash } from '../../base/util/bucket-map.ts'
+import { fnv, fnvStep } from '../../base/util/hash.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import type { DirectoryUser, UserDirectory } from './context.ts'
 import type { DeviceOwner } from './device.ts'
+import { userDeviceKey } from './keys.ts'
 
 /** Further combinations of tenant and groups are not shared between their users. */
 const maxShared = 1000
+const keyStartHash = fnv(userDeviceKey({ user: '', tenant: undefined }))
 
 /**
  * Gives each user a number, and keeps its tenant and groups. A walk of the list needs these for each device, and would spend most
@@ -15,9 +18,7 @@ export class UserIndex {
   /** By number. A deleted user keeps its number, and has no affiliation. */
   readonly names: string[] = []
   readonly affiliations: (DirectoryUser | undefined)[] = []
-  readonly #numbers = new BucketMap<number>()
-  /** This map has the same buckets as the table, so a walk finds its entries in the cache of the CPU. */
-  readonly #numbersByRow = new BucketMap<number>()
+  readonly #numbers = new BucketMap<number>(bucketOfUser)
   readonly #shared = new Map<string, Affiliation>()
   #directory: UserDirectory
   /** Lists of users that are still to be read. */
@@ -39,14 +40,9 @@ export class UserIndex {
   }
 
   /** The number of the user in the key of a row. -1: the tenant has no such user. */
-  numberFor(key: string, { user, tenant }: DeviceOwner): number {
-    if (user === undefined) return -1
-    let number = this.#numbersByRow.get(key)
-    if (number === undefined) {
-      number = this.#numbers.get(user)
-      if (number === undefined) return -1
-      this.#numbersByRow.set(key, number)
-    }
+  numberFor({ user, tenant }: DeviceOwner): number {
+    const number = user === undefined ? undefined : this.#numbers.get(user)
+    if (number === undefined) return -1
     const known = this.affiliations[number]
     return known !== undefined && known.tenant === tenant ? number : -1
   }
@@ -58,10 +54,6 @@ export class UserIndex {
 
   numberOf(user: string): number | undefined {
     return this.#numbers.get(user)
-  }
-
-  forgetRow(key: string): void {
-    this.#numbersByRow.delete(key)
   }
 
   changed(user: string): void {
@@ -101,4 +93,11 @@ export class UserIndex {
     if (this.#shared.size < maxShared) this.#shared.set(key, affiliation)
     return affiliation
   }
+}
+
+/** The bucket of the row of a device that is named after its user. So a walk over such rows finds the users in the cache of the CPU. */
+function bucketOfUser(user: string): number {
+  let hash = keyStartHash
+  for (let at = 0; at < user.length; at++) hash = fnvStep(hash, user.charCodeAt(at))
+  return bucketOfHash(hash)
 }

@@ -54,9 +54,6 @@ export class DeviceView {
   constructor(context: DeviceContext) {
     this.#context = context
     this.users = new UserIndex(context.users)
-    context.table.rows.onChange(({ key, row }) => {
-      if (row === undefined) this.users.forgetRow(key)
-    })
   }
 
   /** Takes a step for every `itemsPerStep` rows and users. @param names as in `Devices.visit` */
@@ -154,7 +151,7 @@ export class DeviceView {
     const row = new LazyRow(text)
     if (visitor.row?.(key, row, name) === false || kind === 'user' || kind === 'gateway' || isTombstone(row)) return
     if (kind === 'nameless') return void rest.nameless.add(userDeviceKey(name))
-    const number = users.numberFor(key, name)
+    const number = users.numberFor(name)
     const device = this.deviceOfRow(name, row, users.affiliationOf(number), nowMs)
     if (device === undefined) return
     if (device === 'refused-user') return void rest.refused.set(name.id, row)

@@ -145,7 +145,7 @@ export class Checkpoint {
       tracked.dirty = true
     }
     for (const topic of this.#topics) dirtySessions.dirtyTopics.add(topic)
-    for (const [table, dirty] of this.#rows) for (const key of dirty.keys()) table.dirty.set(key, true)
+    for (const [table, dirty] of this.#rows) for (const key of dirty.keys()) table.dirty.set(key, '')
     this.#reset()
     this.#context.checkpointRefused(error)
   }

@@ -142,6 +142,12 @@ export const collectionTables = [
 /** Each is a `LargeTable`, and has `textCodec`. */
 export const largeTables = [...collectionTables, 'devices', 'commands'] as const
 
+/** These can have more rows than one `Map` takes, which is 2^24. Their rows are not in the order of insertion. */
+export const bucketedTables: ReadonlySet<TableName> = new Set([...largeTables, 'file-users', 'delayed-schedule'])
+
+/** These `largeTables` have a row for each device of the cluster. They are compressed in memory, which makes a read slower. */
+export const packedTables: ReadonlySet<TableName> = new Set(['devices'])
+
 export type TableName = keyof typeof tableNumbers
 
 /** Nobody waits for the rows of these tables, so a change causes no sync. */

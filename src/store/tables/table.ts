@@ -24,6 +24,8 @@ export interface Table<T> extends Iterable<[key: string, value: T]> {
 
 /** A table for millions of rows, which are in the order of their buckets. */
 export interface LargeTable<T> extends Table<T> {
+  /** The memory of the rows of one of `packedTables`, and otherwise 0. */
+  readonly packedBytes: number
   /** The rows whose keys have this result of `bucketOf`. */
   bucket(number: number): Iterable<[key: string, value: T]>
   /** The buckets in [from, to). Empty ones may be left out. */

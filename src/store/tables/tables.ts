@@ -1,8 +1,9 @@
 import type { Lsn } from '../port.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../records/codec.ts'
 import { BucketMap } from '../../base/util/bucket-map.ts'
+import { PackedMap } from '../../base/util/packed-map.ts'
 import { textCodec } from './codecs.ts'
-import { largeTables, type TableName, tableNames, tableNumbers } from './names.ts'
+import { bucketedTables, largeTables, packedTables, type TableName, tableNames, tableNumbers } from './names.ts'
 import type { Codec, Table } from './table.ts'
 
 // A row has the same form in the log and in the index:
@@ -15,14 +16,16 @@ const encoded: Codec<string> = {
   read: (reader) => reader.buffer.toString('latin1', reader.at, (reader.at = reader.end)),
 }
 
-type RowMap<V> = Map<string, V> | BucketMap<V>
+type RowMap<V> = Pick<BucketMap<V>, 'size' | 'get' | 'has' | 'set' | 'delete'> & {
+  keys(): Iterable<string>
+  entries(): IterableIterator<[string, V]>
+}
 
 export class StoredTable implements Table<unknown> {
   readonly rows: RowMap<unknown>
-  /** Keys that have changed since the last checkpoint began. */
-  dirty: RowMap<true>
+  /** Keys that have changed since the last checkpoint began. Their values are empty. */
+  dirty: RowMap<string>
   #codec: Codec<unknown>
-  readonly #isLarge: boolean
   readonly #tables: Tables
 
   constructor(
@@ -30,15 +33,18 @@ export class StoredTable implements Table<unknown> {
     tables: Tables,
   ) {
     this.#tables = tables
-    this.#isLarge = largeTables.some((large) => large === name)
     // The rows of a large table are texts, so the start need not pass over them again.
-    this.#codec = this.#isLarge ? textCodec : encoded
+    this.#codec = largeTables.some((large) => large === name) ? textCodec : encoded
     this.rows = this.#newMap()
     this.dirty = this.#newMap()
   }
 
   get size(): number {
     return this.rows.size
+  }
+
+  get packedBytes(): number {
+    return this.rows instanceof PackedMap ? this.rows.bytes : 0
   }
 
   [Symbol.iterator](): Iterator<[string, unknown]> {
@@ -77,7 +83,7 @@ export class StoredTable implements Table<unknown> {
   }
 
   /** Returns `dirty`, and begins a new one. */
-  takeDirty(): RowMap<true> {
+  takeDirty(): RowMap<string> {
     const { dirty } = this
     this.dirty = this.#newMap()
     return dirty
@@ -108,7 +114,7 @@ export class StoredTable implements Table<unknown> {
     const key = reader.text()
     if (reader.u8() === 0) this.rows.delete(key)
     else this.rows.set(key, this.#codec.read(reader))
-    if (!isIndexed) this.dirty.set(key, true)
+    if (!isIndexed) this.dirty.set(key, '')
   }
 
   /** Writes the current state of a row. */
@@ -121,8 +127,9 @@ export class StoredTable implements Table<unknown> {
     if (exists) this.#codec.write(writer, value)
   }
 
-  #newMap<V>(): RowMap<V> {
-    return this.#isLarge ? new BucketMap() : new Map()
+  #newMap(): RowMap<string> {
+    if (packedTables.has(this.name)) return new PackedMap()
+    return bucketedTables.has(this.name) ? new BucketMap() : new Map()
   }
 }
 

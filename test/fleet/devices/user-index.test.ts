@@ -17,7 +17,7 @@ function setUp(initial: Record<string, object>) {
   }
   const of = (user: string, tenant?: string) => {
     finish(index.update(1))
-    return index.affiliationOf(index.numberFor(`row of ${user}`, { user, tenant }))
+    return index.affiliationOf(index.numberFor({ user, tenant }))
   }
   return { index, change, of }
 }

@@ -249,7 +249,9 @@ test('a fleet with one user and random ids has one entry for each device, and on
     site.advance(5000)
     return devices.bytes
   })
-  expect([Object.keys(site.states), bytes[7]]).toEqual([['bob', ...numbered('s', 5)], bytes[4]])
+  expect(Object.keys(site.states)).toEqual(['bob', ...numbered('s', 5)])
+  // The packed size of a row varies a little. A further gateway would take over 900 bytes.
+  expect(Math.abs(bytes[7]! - bytes[4]!)).toBeLessThan(100)
   site.advance(90_000)
   expect(alarms()).toEqual([expect.stringContaining('5 of 5 devices')])
 })
