@@ -1,3 +1,4 @@
+import { BucketMap } from '../../../base/util/bucket-map.ts'
 import type { Store } from '../../../store/port.ts'
 import type { Codec, Table } from '../../../store/tables/table.ts'
 
@@ -21,38 +22,39 @@ const entryCodec: Codec<ScheduleEntry> = {
 export class ScheduleEntries {
   readonly #stored: Table<ScheduleEntry>
   /** For messages that are only in memory. */
-  readonly #volatile = new Map<number, ScheduleEntry>()
+  readonly #volatile = new BucketMap<ScheduleEntry>()
   /** The present numbers of moved messages, by their numbers of arrival. */
-  readonly #moved = new Map<number, number>()
+  readonly #moved = new BucketMap<number>()
 
   constructor(store: Pick<Store, 'table'>) {
     this.#stored = store.table('delayed-schedule', entryCodec)
   }
 
   get(seq: number): ScheduleEntry {
-    return this.#volatile.get(seq) ?? this.#stored.get(String(seq)) ?? { arrival: seq, unixSeconds: 0 }
+    const key = String(seq)
+    return this.#volatile.get(key) ?? this.#stored.get(key) ?? { arrival: seq, unixSeconds: 0 }
   }
 
   /** Call it before the message is recorded, so that a crash leaves no message without its entry. */
   set(seq: number, entry: ScheduleEntry, isStored: boolean): void {
     if (entry.arrival === seq && entry.unixSeconds === 0) return
     if (isStored) this.#stored.set(String(seq), entry)
-    else this.#volatile.set(seq, entry)
+    else this.#volatile.set(String(seq), entry)
   }
 
   /** The present number of a message. */
   seqOf(arrival: number): number {
-    return this.#moved.get(arrival) ?? arrival
+    return this.#moved.get(String(arrival)) ?? arrival
   }
 
   moved(arrival: number, seq: number): void {
-    this.#moved.set(arrival, seq)
+    this.#moved.set(String(arrival), seq)
   }
 
   delete(seq: number): void {
     const { arrival } = this.get(seq)
-    if (this.#moved.get(arrival) === seq) this.#moved.delete(arrival)
-    if (!this.#volatile.delete(seq)) this.#stored.delete(String(seq))
+    if (this.#moved.get(String(arrival)) === seq) this.#moved.delete(String(arrival))
+    if (!this.#volatile.delete(String(seq))) this.#stored.delete(String(seq))
   }
 
   /** Deletes the entries whose messages a crash or damage has removed. */
