@@ -5,7 +5,7 @@ import type { Store } from '../../store/port.ts'
 import { textCodec } from '../../store/tables/codecs.ts'
 import type { DeviceOwner } from './device.ts'
 import { GatewayIndex } from './gateways/gateway-index.ts'
-import { kindOf } from './keys.ts'
+import { kindOf, nameOf } from './keys.ts'
 import { mergeRows } from './merge.ts'
 import { decodeRecord, encodeRecord, mergeRecords } from './nameless-record.ts'
 import { RowIndex } from './row-index.ts'
@@ -13,10 +13,12 @@ import { decodeRow, type DeviceRow, emptyRow, encodeRow } from './row.ts'
 
 /** What a row adds to its `BucketSummary`. */
 const summaryBytes = 10
+/** The header of a key that `RowIndex` keeps, and its place in a set. */
+const indexedKeyBytes = 60
 /** `GatewayIndex` also keeps the row of a gateway as objects, beside its text. */
 const gatewayBytes = 900
-/** A packed row takes about this, its key and half of its text. */
-const entryBytes = 20
+/** A device by topic takes about this, its key twice and half of its text. */
+const entryBytes = 150
 const twoByteCharacter = /[\u0100-\uffff]/
 
 /** The rows of the list, and the memory that they take. */
@@ -28,7 +30,8 @@ export class DeviceTable {
   readonly loadedRuns = new Map<string, string>()
   /** Whether a user has ever had attributes. If not, a lookup for each device is saved. */
   hasUserRows = false
-  #gatewayBytes = 0
+  /** What the rows take beside the store's table and the names in `index`. */
+  #heapBytes = 0
   readonly #clock: Pick<Clock, 'wall'>
   readonly #memory: { readonly limitBytes: number }
 
@@ -42,7 +45,7 @@ export class DeviceTable {
 
   /** An estimate. */
   get bytes(): number {
-    return this.rows.packedBytes + summaryBytes * this.rows.size + this.#gatewayBytes + this.index.bytes
+    return this.rows.packedBytes + this.#heapBytes + this.index.bytes
   }
 
   /** 4 MiB of a memory limit of 128 MiB, and 100 MiB of 512 MiB. The indexes are in V8's heap, which is small also on a large machine. */
@@ -87,7 +90,9 @@ export class DeviceTable {
   #changed(key: string, before: string | undefined, row: string | undefined): void {
     const bytesBefore = bytesOf(key, before)
     const bytes = bytesOf(key, row)
-    if (kindOf(key) === 'gateway') this.#gatewayBytes += bytes - bytesBefore
+    if (kindOf(key) === 'gateway') this.#heapBytes += bytes - bytesBefore
+    else if (before === undefined || row === undefined)
+      this.#heapBytes += heapBytesOf(key) * (Number(row !== undefined) - Number(before !== undefined))
     this.gateways.replace(key, before, row, bytesBefore, bytes)
     this.index.replace(key, before, row)
     this.hasUserRows ||= kindOf(key) === 'user'
@@ -100,11 +105,18 @@ function mergeTexts(known: string, other: string, key: string): string {
   return encodeRow(mergeRows(decodeRow(known), decodeRow(other)))
 }
 
+/** `RowIndex` keeps the keys that do not follow from a single name. */
+function heapBytesOf(key: string): number {
+  const { id, user = id, tenant } = nameOf(key)
+  const isIndexed = user !== id || tenant !== undefined || kindOf(key) === 'nameless'
+  return summaryBytes + (isIndexed ? indexedKeyBytes + textBytes(key) : 0)
+}
+
 /** What a row counts for the share of its user. Unlike its packed size, this is the same on each node and after a start. */
 function bytesOf(key: string, row: string | undefined): number {
   if (row === undefined) return 0
   if (kindOf(key) === 'gateway') return gatewayBytes + textBytes(key) + textBytes(row)
-  return entryBytes + textBytes(key) + Math.ceil(textBytes(row) / 2)
+  return entryBytes + 2 * textBytes(key) + Math.ceil(textBytes(row) / 2)
 }
 
 /** V8 takes two bytes for each character of a text that is not in Latin-1. */

@@ -19,7 +19,7 @@ import type { Reporter, ReportSource } from './reporter.ts'
 
 const maxTopicBytes = 1024
 /** About what a row takes besides its key and its topic. */
-const rowBytes = 150
+const rowBytes = 250
 
 /**
  * Notes the messages that match `devices.topics`. A message only sets a time in memory. The row of a device is written soon after its
