@@ -5,6 +5,7 @@ import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../peers/connections/peer.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import type { RefusalReport } from '../../peers/monitoring/events.ts'
+import { fnv } from '../../base/util/hash.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
 import type { Steps } from '../../base/util/steps.ts'
 import { withAttributes } from './attributes.ts'
@@ -78,8 +79,8 @@ class Watched {
   lastSeenMs = -Infinity
   hasSubscribed = false
   presencePeriod = -1
-  /** The row when it last had this connection, and needed no change. */
-  checkedRow: string | undefined = undefined
+  /** A hash of the row when it last had this connection, and needed no change. The text would be an uncompressed copy. */
+  checkedHash: number | undefined = undefined
   isEstablished = false
   /** The connection has reached `recoveredAfterMs`. */
   hasLasted = false
@@ -429,13 +430,13 @@ export class DeviceConnections {
     if (key === undefined || this.#changes.get(key)?.connection?.isOpen) return
     const text = table.rows.get(key)
     const isDue = !watched.isEstablished && this.#establishes(watched)
-    if (text === undefined ? table.fill >= 1 : text === watched.checkedRow && !isDue) return
+    if (text === undefined ? table.fill >= 1 : fnv(text) === watched.checkedHash && !isDue) return
     const { connection, isEstablished } = text === undefined ? emptyRow : decodeRow(text)
     watched.isEstablished = isEstablished
     if (!connection || !runs.isLive(connection) || (isDue && !isEstablished)) {
       this.#noteConnection(client, watched, true)
       if (watched.role === 'shared') this.keysChanged(client)
-    } else if (connection.node === runs.node) watched.checkedRow = text
+    } else if (connection.node === runs.node) watched.checkedHash = fnv(text!)
   }
 }
 
