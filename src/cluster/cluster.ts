@@ -205,6 +205,11 @@ export class ClusterNode implements Cluster {
     return sharedMembersOf(this.forwarding)
   }
 
+  /** The memory of the gossip tables of all nodes, and of the tree of their filters. Nearly all of it is outside the heap. */
+  get routeBytes(): number {
+    return this.gossip.ownBytes + this.persistedTables.bytes + this.forwarding.subscriptions.bytes
+  }
+
   /** Dials the other nodes. Call it after the broker was restored. */
   start(): void {
     const { host, join } = this.#options
@@ -382,7 +387,7 @@ export class ClusterNode implements Cluster {
 
   #createGossip(): Gossip {
     const { clusterId, clientAddress, standInOn } = this.#options
-    const gossip = new Gossip({ ...this.#shared, key: clusterId })
+    const gossip = new Gossip({ ...this.#shared, key: clusterId, storedRows: this.#storedTables.peerValues.rows })
     gossip.own.set(KeyKind.start, StartState.restoring)
     // An empty table would not be sent, and other nodes would wait for it.
     gossip.own.set(nodeStateKey, standInOn === undefined ? NodeState.serving : NodeState.draining)

@@ -1,5 +1,6 @@
 import type { Store } from '../store/port.ts'
 import { jsonCodec, numberCodec } from '../store/tables/codecs.ts'
+import type { NodeTable } from '../store/tables/node-rows.ts'
 import type { Table } from '../store/tables/table.ts'
 import type { TableVersion } from './gossip/remote-tables.ts'
 import type { LastReceived, SerialRange } from './handover/snapshot-frame.ts'
@@ -38,7 +39,7 @@ export interface ClusterTables {
   /** By node. */
   readonly addresses: Table<string>
   /** By node and key of its gossip table. */
-  readonly peerValues: Table<number>
+  readonly peerValues: NodeTable
   /** By node. */
   readonly peerVersions: Table<TableVersion>
   /** By session number and index, see `SessionRows`. */
@@ -57,7 +58,7 @@ export function clusterTables(store: Store): ClusterTables {
     incomingStreams: store.table('incoming-streams', numberCodec),
     unserved: store.table('unserved-recipients', jsonCodec()),
     addresses: store.table('peer-addresses', jsonCodec()),
-    peerValues: store.table('peer-tables', numberCodec),
+    peerValues: store.table('peer-tables', numberCodec) as NodeTable,
     peerVersions: store.table('peer-versions', jsonCodec()),
     received: store.table('session-notes', jsonCodec()),
     exports: store.table('session-exports', jsonCodec()),

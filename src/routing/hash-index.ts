@@ -1,4 +1,4 @@
-/** Slots of a segment. It only has more when all its entries share the lowest `maxDepth` bits of their hash. */
+/** Slots of a segment. It only has more when all its entries share the lowest `maxDepth` bits of their hash. The first may have fewer. */
 const initialSlots = 1024
 /** The directory uses this many low bits of a hash at most. The higher bits choose the slot. */
 const maxDepth = 16
@@ -26,24 +26,30 @@ const splitting = new Int32Array(header + initialSlots * 2)
  */
 export class HashIndex {
   /** Invariant: its length is 2^depth, and a segment of depth d stands at 2^(depth - d) places. */
-  #directory: Int32Array[] = [segmentOf(initialSlots, 0)]
+  #directory: Int32Array[]
   #depth = 0
   /** Segments whose depth is that of the directory. When there are none, the directory is halved. */
   #atDepth = 1
   #size = 0
+  #segmentBytes: number
   // Position of the last result of `first` and `next`.
-  #slots = this.#directory[0]!
+  #slots: Int32Array
   #at = 0
   #hash = 0
+
+  /** @param firstSlots a power of two from 8 to `initialSlots` */
+  constructor(firstSlots = initialSlots) {
+    this.#slots = segmentOf(firstSlots, 0)
+    this.#directory = [this.#slots]
+    this.#segmentBytes = this.#slots.byteLength
+  }
 
   get size(): number {
     return this.#size
   }
 
   get bytes(): number {
-    let bytes = this.#directory.length * 8
-    for (const segment of new Set(this.#directory)) bytes += segment.byteLength
-    return bytes
+    return this.#directory.length * 8 + this.#segmentBytes
   }
 
   /** An id that was inserted with this hash; 0 when there is none. */
@@ -71,6 +77,21 @@ export class HashIndex {
     return slots[at + 1]!
   }
 
+  /** The ids of all hashes whose lowest `bits` bits are `suffix`. */
+  idsEndingIn(suffix: number, bits: number): number[] {
+    const ids: number[] = []
+    const step = 1 << bits
+    const places = this.#directory.length
+    for (let place = suffix & (places - 1); place < places; place += step) {
+      const slots = this.#directory[place]!
+      // The segment also stands at an earlier place.
+      if (place >= Math.max(step, 1 << slots[depthField]!)) continue
+      for (let at = header; at < slots.length; at += 2)
+        if (slots[at + 1] !== 0 && (slots[at]! & (step - 1)) === suffix) ids.push(slots[at + 1]!)
+    }
+    return ids
+  }
+
   /** @param id not 0 */
   insert(hash: number, id: number): void {
     let slots = this.#segment(hash)
@@ -93,10 +114,10 @@ export class HashIndex {
     return this.#directory[hash & (this.#directory.length - 1)]!
   }
 
-  /** Splits a full segment in two. At `maxDepth`, replaces it by a larger one. */
+  /** Splits a full segment in two. Replaces it by a larger one if it is small, or at `maxDepth`. */
   #split(slots: Int32Array, hash: number): void {
     const depth = slots[depthField]!
-    if (depth === maxDepth) return this.#replace(hash, depth, copyInto(slots, segmentOf(slotsOf(slots) * 2, depth)))
+    if (depth === maxDepth || slotsOf(slots) < initialSlots) return this.#resize(slots, hash, 2)
     if (depth === this.#depth) {
       this.#directory = this.#directory.concat(this.#directory)
       this.#depth++
@@ -104,6 +125,7 @@ export class HashIndex {
     }
     const bit = 1 << depth
     const upper = segmentOf(initialSlots, depth + 1)
+    this.#segmentBytes += upper.byteLength
     // Inserting all entries again is faster than closing the gap of each one that moves.
     splitting.set(slots)
     slots.fill(0)
@@ -118,16 +140,23 @@ export class HashIndex {
   /** Merges a nearly empty segment with its sibling, or makes a large segment smaller. */
   #shrink(slots: Int32Array, hash: number): void {
     const depth = slots[depthField]!
-    if (slotsOf(slots) > initialSlots)
-      return this.#replace(hash, depth, copyInto(slots, segmentOf(slotsOf(slots) / 2, depth)))
+    if (slotsOf(slots) > initialSlots) return this.#resize(slots, hash, 1 / 2)
     if (depth === 0) return
     const other = this.#segment(hash ^ (1 << (depth - 1)))
     if (other[depthField] !== depth || other[countField]! * 8 >= initialSlots) return
     slots[depthField] = depth - 1
+    this.#segmentBytes -= other.byteLength
     this.#replace(hash, depth - 1, copyInto(other, slots))
     if (depth < this.#depth) return
     this.#atDepth -= 2
     while (this.#atDepth === 0 && this.#depth > 0) this.#halveDirectory()
+  }
+
+  #resize(slots: Int32Array, hash: number, factor: number): void {
+    const depth = slots[depthField]!
+    const resized = copyInto(slots, segmentOf(slotsOf(slots) * factor, depth))
+    this.#segmentBytes += resized.byteLength - slots.byteLength
+    this.#replace(hash, depth, resized)
   }
 
   #halveDirectory(): void {

@@ -435,7 +435,7 @@ export class DiskStore implements Store {
       this.#messageRows.push([table, key])
       return this.#openMessage
     }
-    table.dirty.set(key, '')
+    table.markDirty(key)
     table.writeRow(this.log.begin(RecordType.row), key)
     return this.#endChange(syncs)
   }

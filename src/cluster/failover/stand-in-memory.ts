@@ -10,8 +10,8 @@ import type { NodeId } from '../transport/peers.ts'
 const brokerBytes = 6 * MiB
 /** The log keeps half as much as its cache in unused buffers. */
 const cacheFactor = 1.5
-/** A key of a gossip table, with its row in the store and its place in a subscription tree. */
-const keyBytes = 200
+/** A key of the node's own table, beyond `routeBytes`: its place in the broker's subscription tree, and among the recent changes. */
+const ownKeyBytes = 70
 /** The size of a session in `limits.sessionBytes` leaves out its queue, what the store keeps, and what its move needs. */
 const sessionFactor = 2.3
 const bytesOfItems: Partial<Record<HoldingKind, number>> = {
@@ -35,12 +35,12 @@ export function standInCacheBytes(configuredBytes: number): number {
  */
 export function standInBytes(
   node: NodeId,
-  { inventory, gossip, persistedTables }: Pick<ClusterNode, 'inventory' | 'gossip' | 'persistedTables'>,
+  { inventory, gossip, routeBytes }: Pick<ClusterNode, 'inventory' | 'gossip' | 'routeBytes'>,
   sharedBytes: number,
   cacheBytes = 0,
 ): number {
   let bytes = brokerBytes + cacheFactor * standInCacheBytes(cacheBytes) + sharedBytes
-  bytes += keyBytes * (gossip.own.size + persistedTables.size)
+  bytes += routeBytes + ownKeyBytes * gossip.own.size
   for (const { kind, count = 0 } of inventory.announcedBy(node)) bytes += count * (bytesOfItems[kind] ?? 0)
   return Math.ceil(bytes + sessionFactor * inventory.sessionBytesOf(node))
 }

@@ -2,8 +2,10 @@ import { ChannelKind } from '../../coordination/port/channel.ts'
 import { channelKindOf, KeyKind } from '../gossip/keys.ts'
 import type { TableVersion } from '../gossip/remote-tables.ts'
 import type { Lsn } from '../../store/port.ts'
+import type { NodeTable } from '../../store/tables/node-rows.ts'
+import { Column, type PackedKeys } from '../../store/tables/packed-keys.ts'
 import type { Table } from '../../store/tables/table.ts'
-import { type ClusterTables, parseRowKey, rowKey } from '../tables.ts'
+import type { ClusterTables } from '../tables.ts'
 import { SubscriberKind } from './subscriptions.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { itemsPerStep, type Steps } from '../../base/util/steps.ts'
@@ -27,12 +29,12 @@ const keysPerTurn = 2000
  * The version of the last change is stored, too: a third node may have an older table, which must not replace the stored one.
  */
 export class PersistedTables {
-  readonly #values: Table<number>
+  readonly #values: NodeTable
   readonly #versions: Table<TableVersion>
   readonly #hasDisk: boolean
   readonly #nodes = new Set<NodeId>()
-  /** Restored rows that `verify` has not compared yet. */
-  readonly #unverified = new Map<NodeId, string[]>()
+  /** Restored keys that `verify` has not compared yet. */
+  readonly #unverified = new Map<NodeId, Iterator<string>>()
   /** Nodes whose table has changed since its version was stored. */
   readonly #changed = new Set<NodeId>()
   /** The lsn of the last change. It must be durable before a barrier is answered. */
@@ -48,15 +50,15 @@ export class PersistedTables {
 
   /** @param onRestored called for each restored key */
   *restore(onRestored: (node: NodeId, key: string, value: number) => void): Steps<void> {
-    for (const node of this.#versions.keys()) this.#unverified.set(node, [])
+    for (const node of this.#versions.keys()) this.#unverified.set(node, [].values())
     let items = 0
-    for (const [row, value] of this.#values) {
-      const [node, key] = parseRowKey(row)
-      const rows = this.#unverified.get(node)
-      if (rows) rows.push(row)
-      else this.#unverified.set(node, [row])
-      onRestored(node, key, value)
-      if (++items % itemsPerStep === 0) yield
+    for (const [node, keys] of this.#values.rows.byNode) {
+      if (keys.size(Column.stored) === 0) continue
+      this.#unverified.set(node, keys.presentKeys(Column.stored)[Symbol.iterator]())
+      for (const [key, value] of keys.entries(Column.stored)) {
+        onRestored(node, key, value)
+        if (++items % itemsPerStep === 0) yield
+      }
     }
     for (const node of this.#unverified.keys()) this.#nodes.add(node)
   }
@@ -75,33 +77,39 @@ export class PersistedTables {
     return this.#values.size
   }
 
+  /** The memory of the tables of all other nodes. Gossip has no other copy of their keys. */
+  get bytes(): number {
+    return this.#values.rows.bytes
+  }
+
   has(node: NodeId): boolean {
     return this.#nodes.has(node)
   }
 
   get(node: NodeId, key: string): number {
-    return this.#values.get(rowKey(node, key)) ?? 0
+    return this.#tableOf(node)?.get(key, Column.stored) ?? 0
   }
 
-  /** The keys of the node that begin with `kind`. Reads the rows of all nodes. */
+  /** The keys of the node that begin with `kind`. */
   *keysOf(node: NodeId, kind: string): Iterable<string> {
-    const prefix = rowKey(node, kind)
-    for (const row of this.#values.keys()) if (row.startsWith(prefix)) yield parseRowKey(row)[1]
+    for (const [key] of this.#entriesOf(node)) if (key.startsWith(kind)) yield key
   }
 
   /** The keys of `keysOf` with their values. */
   valuesOf(node: NodeId, kind: string): Map<string, number> {
-    return new Map(Array.from(this.keysOf(node, kind), (key) => [key, this.get(node, key)]))
+    const values = new Map<string, number>()
+    for (const [key, value] of this.#entriesOf(node)) if (key.startsWith(kind)) values.set(key, value)
+    return values
   }
 
   /** Stores a changed value of a node's table, if it is about persistent sessions. */
   persist(node: NodeId, key: string, value: number): void {
     const persistent = persistentPart(key, value)
-    const row = rowKey(node, key)
-    if (!this.#hasDisk || (this.#values.get(row) ?? 0) === persistent) return
+    if (!this.#hasDisk || this.get(node, key) === persistent) return
     this.#nodes.add(node)
     this.#changed.add(node)
     if (persistent === 0 && key.startsWith(KeyKind.claim)) this.onClaimRemoved(node, key)
+    const row = this.#values.rows.rowOf(node, key)
     this.barrierLsn = persistent === 0 ? this.#values.delete(row) : this.#values.set(row, persistent)
   }
 
@@ -126,29 +134,37 @@ export class PersistedTables {
    * @param onRemoved called for each key that the node has removed
    */
   verify(node: NodeId, table: KnownTable, onRemoved: (key: string) => void): void {
-    const rows = this.#unverified.get(node) ?? []
-    for (const row of rows.splice(-keysPerTurn)) {
-      const [, key] = parseRowKey(row)
+    const keys = this.#unverified.get(node)
+    for (let left = keysPerTurn; keys !== undefined && left > 0; left--) {
+      const next = keys.next()
+      if (next.done) return void this.#unverified.delete(node)
+      const key = next.value
       const value = table.get(key)
       if (persistentPart(key, value) === this.get(node, key)) continue
       if (value === 0) onRemoved(key)
       this.persist(node, key, value)
     }
-    if (rows.length === 0) this.#unverified.delete(node)
   }
 
   /** The node has left or was evicted. @param onRemoved called for each of its keys */
   forget(node: NodeId, onRemoved: (key: string) => void): void {
-    const prefix = rowKey(node, '')
-    for (const row of this.#values.keys()) {
-      if (!row.startsWith(prefix)) continue
-      onRemoved(row.slice(prefix.length))
-      this.#values.delete(row)
-    }
+    const { rows } = this.#values
+    rows.deleteAll(node, (key) => {
+      onRemoved(key)
+      this.#values.delete(rows.rowOf(node, key))
+    })
     this.#versions.delete(node)
     this.#nodes.delete(node)
     this.#changed.delete(node)
     this.#unverified.delete(node)
+  }
+
+  #tableOf(node: NodeId): PackedKeys | undefined {
+    return this.#values.rows.byNode.get(node)
+  }
+
+  #entriesOf(node: NodeId): Iterable<[key: string, value: number]> {
+    return this.#tableOf(node)?.entries(Column.stored) ?? []
   }
 }
 

@@ -24,6 +24,7 @@ export const SubscriberKind = {
 
 /** This node's own table, which gossip copies to the others. */
 export interface SubscriptionTable {
+  get(key: string): number
   /** @param value 0 removes the key */
   set(key: string, value: number): void
 }
@@ -46,7 +47,7 @@ export class LocalSubscriptions {
   readonly #table: SubscriptionTable
   /**
    * Sessions by key: all in the lower 26 bits, persistent ones above. Several maps, because a large one blocks the process when it
-   * grows.
+   * grows. Most filters have one session, and need no entry: see `soleCountOf`.
    */
   readonly #counts: readonly Map<string, number>[] = Array.from({ length: shards }, () => new Map<string, number>())
   /** By key. There are few. */
@@ -77,18 +78,21 @@ export class LocalSubscriptions {
     if (isOfNode(filter)) return
     const key = group === undefined ? filterKey(filter) : groupKey(KeyKind.group, group, filter)
     const counts = this.#counts[shardOf(key)]!
-    const before = counts.get(key) ?? 0
+    const before = counts.get(key) ?? soleCountOf(this.#table.get(key))
     const now = before + change
-    if (now === 0) counts.delete(key)
-    else counts.set(key, now)
+    let implied = 0
     if (group === undefined) {
       const valueBefore = filterValue(before, this.#destinations.get(key) ?? noDestinations)
-      this.#update(key, valueBefore, filterValue(now, this.#countDestinations(key, destinationChange)))
+      const value = filterValue(now, this.#countDestinations(key, destinationChange))
+      this.#update(key, valueBefore, value)
+      implied = soleCountOf(value)
     } else {
       this.#update(key, weightOf(before % persistentUnit), weightOf(now % persistentUnit))
       const persistent = (count: number) => weightOf(Math.floor(count / persistentUnit))
       this.#update(groupKey(KeyKind.persistentGroup, group, filter), persistent(before), persistent(now))
     }
+    if (now === implied) counts.delete(key)
+    else counts.set(key, now)
   }
 
   #countDestinations(key: string, change: DestinationCounts): DestinationCounts {
@@ -116,6 +120,12 @@ function filterValue(count: number, { persistent, awaiting }: DestinationCounts)
     (awaiting > 0 ? SubscriberKind.awaiting : 0) |
     (awaiting === count % persistentUnit ? SubscriberKind.onlyAwaiting : 0)
   )
+}
+
+/** The count of a filter with this value, if it has at most one subscriber. */
+function soleCountOf(value: number): number {
+  if (value === 0) return 0
+  return value & SubscriberKind.persistent ? 1 + persistentUnit : 1
 }
 
 /** See `NodeDelivery.recipients`. @param value of a filter in a table */
@@ -235,6 +245,10 @@ export class RemoteSubscriptions<P extends RemoteNode> {
   constructor(hashKey: HashKey) {
     this.#tree = new SubscriptionTree({ hashKey, newDelivery: (node: P) => new NodeDelivery(node) })
     this.full = new RemoteFullSubscriptions<P>(hashKey)
+  }
+
+  get bytes(): number {
+    return this.#tree.bytes
   }
 
   match(topic: Topic): Match<P, NodeDelivery<P>> {

@@ -1,4 +1,5 @@
 import type { RecordReader } from '../../store/records/codec.ts'
+import type { NodeRows } from '../../store/tables/node-rows.ts'
 import type { MembershipOptions } from '../membership/membership.ts'
 import type { NodeId, ClusterModule } from '../transport/peers.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -43,6 +44,8 @@ const defaultSettings: GossipSettings = {
 export interface GossipOptions extends Pick<MembershipOptions, 'self' | 'incarnation' | 'clock' | 'random' | 'peers'> {
   /** For hashes; the same on all nodes of the cluster. */
   readonly key?: string
+  /** The stored tables of other nodes, which share their keys with the replicas. */
+  readonly storedRows?: NodeRows
   readonly settings?: Partial<GossipSettings>
 }
 
@@ -93,11 +96,17 @@ export class Gossip implements ClusterModule {
     this.#antiEntropy = new AntiEntropy(options, this.#replicas, this.#receiver)
     this.#confirmations = new Confirmations(clock, (node, version) => this.#sender.hasConfirmed(node, version))
     this.own = Object.assign(this.#replicas.own, { set: (key: string, value: number) => this.#setOwn(key, value) })
+    this.on({ changed: () => {}, reset: (node) => options.storedRows?.release(node) })
     this.#stopTicking = clock.every(settings.digestMs, () => this.#tick())
   }
 
   get counts(): GossipCounts & { readonly missed: number } {
     return { ...this.#receiver.counts, missed: this.#confirmations.missed }
+  }
+
+  /** The memory of our own table. */
+  get ownBytes(): number {
+    return this.#replicas.own.table.bytes
   }
 
   /** The table of `node`, which may be this one. The view changes with each update. */
@@ -245,12 +254,17 @@ export class Gossip implements ClusterModule {
   }
 }
 
-function createReplicas({ self, incarnation, key = '' }: GossipOptions, settings: GossipSettings): RemoteTables {
+function createReplicas(
+  { self, incarnation, key = '', storedRows }: GossipOptions,
+  settings: GossipSettings,
+): RemoteTables {
   const { ownChanges, otherChanges, shardAtKeys } = settings
   const hash = new KeyedHash(key)
+  storedRows?.useHash(hash)
   const replicas = new RemoteTables(self, hash, (node, nodeHash) => {
     const recentChanges = new RecentChanges(node === self ? ownChanges : otherChanges)
-    return new RemoteTable(node, nodeHash, new GossipTable(hash, shardAtKeys), recentChanges)
+    const table = new GossipTable(hash, shardAtKeys, node === self ? undefined : storedRows?.keysOf(node))
+    return new RemoteTable(node, nodeHash, table, recentChanges)
   })
   replicas.own.incarnation = incarnation
   return replicas

@@ -439,7 +439,7 @@ function* keysBetween(
 ): IterableIterator<string> {
   if (receivedKeys === undefined) return
   for (let at = position; at < to; at++) {
-    yield* table.shard(at).keys()
+    yield* table.keysOfShard(at)
     if (table.isUnsharded) return
   }
 }

@@ -1,112 +1,93 @@
 import { type KeyedHash, mix, upperBits } from '../../base/util/keyed-hash.ts'
+import { Column, PackedKeys, positionBits } from '../../store/tables/packed-keys.ts'
 
 /** Each key has a position in [0, positions), derived from its hash and the same on all nodes. Snapshots are sent in this order. */
-export const positions = 1024
-
-const emptyMap: ReadonlyMap<string, number> = new Map()
+export const positions = 1 << positionBits
 
 /**
  * The table of one node: keys with integer values, and a hash of the contents.
  *
- *   small table: one Map          large table: one Map for each position, so that no large Map is ever rehashed
+ *   small table: a snapshot has one shard       large table: a snapshot has one shard for each position
  *   hash: exclusive or of the hashes of all (key, value), so each change updates it, and the order does not matter
  */
 export class GossipTable {
-  size = 0
   /** The hash of the contents: two integers of 32 bits. */
   low = 0
   high = 0
   readonly #hash: KeyedHash
   readonly #shardAtKeys: number
-  /** Invariant: at most one of `#map` and `#shards` is defined. */
-  #map: Map<string, number> | undefined
-  #shards: (Map<string, number> | undefined)[] | undefined
+  readonly #keys: PackedKeys
+  #isSharded = false
   /** The `kindBit` of each key that was ever set. Each handover looks for relays and ends of sessions, which most tables lack. */
   #kinds = 0
 
-  constructor(hash: KeyedHash, shardAtKeys = 8192) {
+  /** @param keys with the same hash, and an empty `current` column */
+  constructor(hash: KeyedHash, shardAtKeys = 8192, keys = new PackedKeys(hash)) {
     this.#hash = hash
     this.#shardAtKeys = shardAtKeys
+    this.#keys = keys
+  }
+
+  get size(): number {
+    return this.#keys.size(Column.current)
+  }
+
+  get bytes(): number {
+    return this.#keys.bytes
   }
 
   /** 0: absent. */
   get(key: string): number {
-    if ((this.#kinds & kindBit(key)) === 0) return 0
-    if (this.#shards === undefined) return this.#map?.get(key) ?? 0
-    this.#hash.update(key)
-    return this.#shards[this.#hashedPosition()]?.get(key) ?? 0
+    return (this.#kinds & kindBit(key)) === 0 ? 0 : this.#keys.get(key, Column.current)
   }
 
   position(key: string): number {
     this.#hash.update(key)
-    return this.#hashedPosition()
+    return this.#hash.high >>> (32 - positionBits)
   }
 
   /** Returns the previous value. A value of 0 removes the key. */
   set(key: string, value: number): number {
-    this.#hash.update(key)
-    const map = this.#hashedMap()
-    const before = map.get(key) ?? 0
+    const before = this.#keys.set(key, Column.current, value)
     if (before === value) return before
     if (before !== 0) this.#toggle(before)
-    if (value === 0) {
-      map.delete(key)
-      this.size--
-      return before
-    }
+    if (value === 0) return before
     this.#toggle(value)
     this.#kinds |= kindBit(key)
-    map.set(key, value)
-    if (before === 0 && ++this.size > this.#shardAtKeys && this.#shards === undefined) this.#shard()
+    this.reserve(this.size)
     return before
   }
 
   /** Prepares the table for `size` keys. */
   reserve(size: number): void {
-    if (size > this.#shardAtKeys && this.#shards === undefined) this.#shard()
+    if (size > this.#shardAtKeys) this.#isSharded = true
   }
 
-  /** The table is one Map. Once sharded, it stays sharded. */
+  /** Once sharded, a table stays sharded. */
   get isUnsharded(): boolean {
-    return this.#shards === undefined
+    return !this.#isSharded
   }
 
-  /** The keys at `position`; all keys if the table is unsharded. */
-  shard(position: number): ReadonlyMap<string, number> {
-    return (this.#shards === undefined ? this.#map : this.#shards[position]) ?? emptyMap
+  /** The entries at `position`; all if the table is unsharded. Includes keys that are added meanwhile, or their receiver would sweep them. */
+  shard(position: number): IterableIterator<[key: string, value: number]> {
+    return this.#keys.entriesAt(this.#isSharded ? position : undefined, Column.current)
   }
 
-  *entries(): IterableIterator<[key: string, value: number]> {
-    for (const map of this.#shards ?? [this.#map]) if (map !== undefined) yield* map
+  /** The keys that `shard` has now. */
+  keysOfShard(position: number): Iterable<string> {
+    return this.#isSharded ? this.#keys.keysAt(position, Column.current) : this.#keys.presentKeys(Column.current)
   }
 
-  // The methods below apply to the key that was hashed last.
-
-  #hashedMap(): Map<string, number> {
-    if (this.#shards === undefined) return (this.#map ??= new Map<string, number>())
-    return (this.#shards[this.#hashedPosition()] ??= new Map<string, number>())
+  entries(): IterableIterator<[key: string, value: number]> {
+    return this.#keys.entries(Column.current)
   }
 
-  #hashedPosition(): number {
-    return this.#hash.high >>> 22
-  }
-
-  /** Adds the key with `value` to the hash of the contents, or removes it. */
+  /** Adds the key that was set last, with `value`, to the hash of the contents, or removes it. */
   #toggle(value: number): void {
-    const { low, high } = this.#hash
+    const { low, high } = this.#keys.keyHash
     const salt = mix((value | 0) + 0x3c6ef372) ^ upperBits(value)
     this.low ^= mix(low ^ salt)
     this.high ^= mix(high + salt)
-  }
-
-  #shard(): void {
-    const map = this.#map ?? emptyMap
-    this.#shards = new Array<undefined>(positions).fill(undefined)
-    this.#map = undefined
-    for (const [key, value] of map) {
-      this.#hash.update(key)
-      this.#hashedMap().set(key, value)
-    }
   }
 }
 

@@ -1,6 +1,9 @@
 import { claimKey, keyName, relayKey } from '../gossip/keys.ts'
 import type { Session } from '../../sessions/session.ts'
+import { hashOf } from '../../base/util/hash.ts'
 import { KeyedHash } from '../../base/util/keyed-hash.ts'
+import { HashIndex } from '../../routing/hash-index.ts'
+import { PagedArray } from '../../store/paged-array.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { relayValueOf } from './relay-codec.ts'
 import type { RelayTarget } from './relay-target.ts'
@@ -20,7 +23,10 @@ export interface SessionClaim {
 export class SessionClaims {
   readonly #own: { set(key: string, value: number): void }
   readonly #hash: KeyedHash
-  readonly #sessions = new Map<string, Session>()
+  /** hash of a claim key ─▶ number ─▶ session. The keys themselves are only in the table. */
+  readonly #numbers = new HashIndex()
+  readonly #sessions = new PagedArray<Session>()
+  readonly #freeNumbers: number[] = []
   /** Each step of a handover asks for the key of its client several times. */
   #lastClientId: string | undefined = undefined
   #lastKey = ''
@@ -45,28 +51,34 @@ export class SessionClaims {
   /** Claims a session that is here now, or whose epoch or persistence has changed. */
   claim(session: Session): void {
     const key = this.keyOf(session.clientId)
-    this.#sessions.set(key, session)
+    let number = this.#numberOf(key)
+    if (number === 0) {
+      number = this.#freeNumbers.pop() ?? this.#numbers.size + 1
+      this.#numbers.insert(indexHash(key), number)
+    }
+    this.#sessions.set(number, session)
     this.#own.set(key, session.epoch * 2 + (session.persistent ? 1 : 0))
   }
 
   withdraw(session: Session): void {
-    const key = this.keyOf(session.clientId)
-    if (this.#sessions.get(key) !== session) return
-    this.#sessions.delete(key)
-    this.#own.set(key, 0)
+    const key = this.hold(session)
+    if (key !== undefined) this.#own.set(key, 0)
   }
 
   /** The session has moved to another node, and its claim stays for now. Returns the key of the claim, for `release`. */
   hold(session: Session): string | undefined {
     const key = this.keyOf(session.clientId)
-    if (this.#sessions.get(key) !== session) return undefined
-    this.#sessions.delete(key)
+    const number = this.#numberOf(key)
+    if (this.#sessions.get(number) !== session) return undefined
+    this.#numbers.remove(indexHash(key), number)
+    this.#sessions.delete(number)
+    this.#freeNumbers.push(number)
     return key
   }
 
   /** Withdraws a claim that `hold` has kept, unless the client has a session here again. */
   release(key: string): void {
-    if (!this.#sessions.has(key)) this.#own.set(key, 0)
+    if (this.#numberOf(key) === 0) this.#own.set(key, 0)
   }
 
   /** Messages may still come here for a session that has moved to another node. */
@@ -81,13 +93,24 @@ export class SessionClaims {
 
   /** The session here for whose client another node has set this relay key. */
   relayedSession(key: string): Session | undefined {
-    return this.#sessions.get(claimKey(keyName(key)))
+    return this.sessionOf(claimKey(keyName(key)))
   }
 
   /** The session here that has this claim key. */
   sessionOf(key: string): Session | undefined {
-    return this.#sessions.get(key)
+    return this.#sessions.get(this.#numberOf(key))
   }
+
+  /** 0: no session here has this claim key. */
+  #numberOf(key: string): number {
+    let number = this.#numbers.first(indexHash(key))
+    while (number !== 0 && this.keyOf(this.#sessions.get(number)!.clientId) !== key) number = this.#numbers.next()
+    return number
+  }
+}
+
+function indexHash(key: string): number {
+  return hashOf(key) | 0
 }
 
 export function claimedEpoch(value: number): number {

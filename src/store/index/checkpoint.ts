@@ -1,6 +1,6 @@
 import type { Clock, DiskError } from '../../base/host.ts'
 import type { Lsn, StateSource } from '../port.ts'
-import type { StoredTable, Tables } from '../tables/tables.ts'
+import type { DirtyRows, StoredTable, Tables } from '../tables/tables.ts'
 import { chunkOf, TrackedSession, type DirtySessions } from './dirty-sessions.ts'
 import { FrameWriter, type Meta } from './format.ts'
 import type { IndexWriter } from './writer.ts'
@@ -54,7 +54,7 @@ export class Checkpoint {
   // What is dirty again if the checkpoint is refused.
   #sessions: TrackedSession[] = []
   #topics = new Set<string>()
-  readonly #rows = new Map<StoredTable, StoredTable['dirty']>()
+  readonly #rows = new Map<StoredTable, DirtyRows>()
   /** Lsn of the mark that the last frame waits for; 0: it does not wait. */
   #mark: Lsn = 0
 
@@ -145,7 +145,7 @@ export class Checkpoint {
       tracked.dirty = true
     }
     for (const topic of this.#topics) dirtySessions.dirtyTopics.add(topic)
-    for (const [table, dirty] of this.#rows) for (const key of dirty.keys()) table.dirty.set(key, '')
+    for (const [table, dirty] of this.#rows) for (const key of dirty.keys()) table.markDirty(key)
     this.#reset()
     this.#context.checkpointRefused(error)
   }

@@ -2,8 +2,9 @@ import type { Lsn } from '../port.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../records/codec.ts'
 import { BucketMap } from '../../base/util/bucket-map.ts'
 import { PackedMap } from '../../base/util/packed-map.ts'
-import { textCodec } from './codecs.ts'
+import { numberCodec, textCodec } from './codecs.ts'
 import { bucketedTables, largeTables, packedTables, type TableName, tableNames, tableNumbers } from './names.ts'
+import { NodeRows } from './node-rows.ts'
 import type { Codec, Table } from './table.ts'
 
 // A row has the same form in the log and in the index:
@@ -21,10 +22,12 @@ type RowMap<V> = Pick<BucketMap<V>, 'size' | 'get' | 'has' | 'set' | 'delete'> &
   entries(): IterableIterator<[string, V]>
 }
 
+export type DirtyRows = Pick<RowMap<string>, 'keys'>
+
 export class StoredTable implements Table<unknown> {
   readonly rows: RowMap<unknown>
   /** Keys that have changed since the last checkpoint began. Their values are empty. */
-  dirty: RowMap<string>
+  #dirty: RowMap<string>
   #codec: Codec<unknown>
   readonly #tables: Tables
 
@@ -36,7 +39,8 @@ export class StoredTable implements Table<unknown> {
     // The rows of a large table are texts, so the start need not pass over them again.
     this.#codec = largeTables.some((large) => large === name) ? textCodec : encoded
     this.rows = this.#newMap()
-    this.dirty = this.#newMap()
+    if (name === 'peer-tables') [this.rows, this.#codec] = [new NodeRows(), numberCodec]
+    this.#dirty = this.#newMap()
   }
 
   get size(): number {
@@ -82,17 +86,24 @@ export class StoredTable implements Table<unknown> {
     return (this.rows as BucketMap<unknown>).buckets(from, to)
   }
 
-  /** Returns `dirty`, and begins a new one. */
-  takeDirty(): RowMap<string> {
-    const { dirty } = this
-    this.dirty = this.#newMap()
+  /** The next checkpoint must write the row. */
+  markDirty(key: string): void {
+    if (this.rows instanceof NodeRows) this.rows.markDirty(key)
+    else this.#dirty.set(key, '')
+  }
+
+  /** Includes the rows that were marked since the last call. */
+  takeDirty(): DirtyRows {
+    if (this.rows instanceof NodeRows) return this.rows.takeDirty()
+    const dirty = this.#dirty
+    this.#dirty = this.#newMap()
     return dirty
   }
 
   /** Includes all keys that exist now and stay, and ends even if the table grows faster than it is read. */
   *presentKeys(): Generator<string, void, void> {
     let left = this.rows instanceof Map ? this.size : Infinity
-    for (const key of this.rows.keys()) {
+    for (const key of this.rows instanceof NodeRows ? this.rows.presentKeys() : this.rows.keys()) {
       if (left-- === 0) return
       yield key
     }
@@ -114,7 +125,8 @@ export class StoredTable implements Table<unknown> {
     const key = reader.text()
     if (reader.u8() === 0) this.rows.delete(key)
     else this.rows.set(key, this.#codec.read(reader))
-    if (!isIndexed) this.dirty.set(key, '')
+    if (!isIndexed) this.markDirty(key)
+    else if (this.rows instanceof NodeRows) this.rows.markIndexed(key)
   }
 
   /** Writes the current state of a row. */

@@ -213,7 +213,10 @@ export class Node implements Peers {
     const clock = this.process
     this.interest = new RemoteSubscriptions<NodeQueue>([1, 2])
     this.table.clear()
-    const own = new LocalSubscriptions({ set: (key, value) => this.#tell(key, value) })
+    const own = new LocalSubscriptions({
+      get: (key) => this.table.get(key) ?? 0,
+      set: (key, value) => this.#tell(key, value),
+    })
     this.forwarding = new Forwarding({
       deliverToMoved: () => 0,
       deliverToReturned: () => undefined,

@@ -31,6 +31,7 @@ test('announces only relevant changes: the table is equal to a new count', () =>
     const table = new Map<string, number>()
     let told = 0
     const own = new LocalSubscriptions({
+      get: (key) => table.get(key) ?? 0,
       set(key, value) {
         expect(table.get(key) ?? 0, `${key} is told anew`).not.toBe(value)
         told++
@@ -63,7 +64,7 @@ test('announces only relevant changes: the table is equal to a new count', () =>
 
 test('announces a filter with many subscriptions twice: with the first and the last one', () => {
   const told: [string, number][] = []
-  const own = new LocalSubscriptions({ set: (key, value) => told.push([key, value]) })
+  const own = new LocalSubscriptions({ get: () => told.at(-1)?.[1] ?? 0, set: (key, value) => told.push([key, value]) })
   for (const present of [true, false]) for (let i = 0; i < 1000; i++) own.changed(parseFilter('t/#'), false, present)
   expect(told).toEqual([
     ['ft/#', 1],

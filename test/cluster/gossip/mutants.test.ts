@@ -33,16 +33,7 @@ const models: readonly (readonly [what: string, rule: RegExp, inject: () => () =
   [
     'a snapshot does not remove old keys',
     /not what its hash says|tables differ/,
-    () =>
-      patch(
-        GossipTable.prototype,
-        'shard',
-        (part) =>
-          function (this: GossipTable, position) {
-            const keys = part.call(this, position)
-            return Object.assign(new Map(keys), { keys: () => new Map<string, number>().keys() })
-          },
-      ),
+    () => patch(GossipTable.prototype, 'keysOfShard', () => () => []),
   ],
   [
     'the list of recent changes is not cleared by a snapshot',
