@@ -3,7 +3,7 @@ import { entryFor } from './gateways/device-topic.ts'
 import { settingsFor, silenceOf } from './groups.ts'
 import { kindOf, nameOf, userDeviceKey } from './keys.ts'
 import { decodeRecord, isValidRecord, type NamelessRecord } from './nameless-record.ts'
-import { decodeRow, type DeviceRow, isByTopic, isTombstone, isValidRow, lastContactMs } from './row.ts'
+import { decodeValidRow, type DeviceRow, isByTopic, isTombstone, lastContactMs } from './row.ts'
 import { isValidRun } from './runs.ts'
 
 // Which rows the list keeps. Each node forgets rows by these rules, and does not take such rows from the others.
@@ -97,8 +97,8 @@ export function acceptsRow(context: DeviceContext, key: string, text: string): b
   const kind = kindOf(key)
   if (kind === 'run') return isValidRun(key, text)
   if (kind === 'nameless-user') return isValidRecord(text) && keepsRecord(context, key, decodeRecord(text))
-  if (kind === undefined || !isValidRow(text)) return false
-  const row = decodeRow(text)
+  const row = kind && decodeValidRow(text)
+  if (row === undefined) return false
   const worth = worthOf(context, key, row, clock.wall())
   if (worth === 'expired' || (exceedsShare(context, key, row, worth) && table.rows.get(key) === undefined)) return false
   return table.fill < (worth === 'kept' ? 1 : fills.evictTo) || table.rows.get(key) !== undefined

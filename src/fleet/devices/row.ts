@@ -186,7 +186,7 @@ function flagText(flag: boolean): string {
   return flag ? '1' : ''
 }
 
-/** Accepts any text. See `isValidRow`. */
+/** Accepts any text. See `decodeValidRow`. */
 export function decodeRow(text: string): DeviceRow {
   const reader = new RowReader(text, 0)
   const row = {
@@ -278,9 +278,11 @@ export function readValue(reader: RowReader): string | undefined {
 
 const maxRowChars = 128 * 1024
 
-/** Checks the row of another node. */
-export function isValidRow(text: string): boolean {
-  return text.length <= maxRowChars && encodeRow(decodeRow(text)) === text
+/** For the row of another node. Undefined: it is malformed. */
+export function decodeValidRow(text: string): DeviceRow | undefined {
+  if (text.length > maxRowChars) return undefined
+  const row = decodeRow(text)
+  return encodeRow(row) === text ? row : undefined
 }
 
 /** The last time at which the device is known to have been connected. */

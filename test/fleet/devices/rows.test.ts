@@ -3,7 +3,7 @@ import { settingsFor } from '../../../src/fleet/devices/groups.ts'
 import { deviceKey, nameOf } from '../../../src/fleet/devices/keys.ts'
 import { LazyRow } from '../../../src/fleet/devices/lazy-row.ts'
 import { mergeDisconnects, mergeRows } from '../../../src/fleet/devices/merge.ts'
-import { decodeRow, type DeviceRow, emptyRow, encodeRow, isValidRow } from '../../../src/fleet/devices/row.ts'
+import { decodeRow, decodeValidRow, type DeviceRow, emptyRow, encodeRow } from '../../../src/fleet/devices/row.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { SeededRandom } from '../../support/random.ts'
 
@@ -50,7 +50,7 @@ test('a row survives its encoding, and a merge depends neither on the order nor 
       [a, mergeRows(c, b)],
     ]
     const results = new Set(orders.map((rows) => encodeRow(rows.reduce(mergeRows))))
-    expect([...results].map(isValidRow), `seed ${seed}`).toEqual([true])
+    expect([...results].map((text) => decodeValidRow(text) !== undefined), `seed ${seed}`).toEqual([true])
   }
 })
 
@@ -78,7 +78,7 @@ test('a certificate is in the field in which 0.7.0 keeps any text, and other row
 const empty = encodeRow(emptyRow)
 test.each(['', 'x', `${empty}\u0001`, `Z${empty}`, `0${empty}`, `zzzzzzzzzzzz${empty}`, `${empty}a\u0002`])(
   '%j is no valid row',
-  (text) => expect(isValidRow(text)).toBe(false),
+  (text) => expect(decodeValidRow(text)).toBeUndefined(),
 )
 
 test.each([
