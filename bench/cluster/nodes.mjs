@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { freePorts, pinned, removeFolder, temporaryFolder } from '../support/processes.mjs'
 
-const startMs = 20_000
+const startMs = 60_000
 const watcher = new URL('watch.mjs', import.meta.url).href
 const running = new Set()
 process.on('exit', () => {
