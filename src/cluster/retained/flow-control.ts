@@ -10,6 +10,8 @@ import { FrameType, WireError } from '../transport/wire.ts'
 const windowBytes = 1024 * 1024
 /** The same for differences that a comparison found. The receiver may get all of it in one turn, and needs about 15 ms for it. */
 const repairBytes = 256 * 1024
+/** Handled bytes are confirmed in steps of this size, so that a single change needs no answer. It must be below both limits. */
+const reportBytes = repairBytes / 8
 /** Limits for one node and turn: less than a millisecond. */
 const turnBytes = 128 * 1024
 const turnMessages = 128
@@ -34,7 +36,6 @@ export class RetainedFlowControl {
   #handledBytes = 0
   #reportedBytes = 0
   #refusedBytes = 0
-  #isReportScheduled = false
   readonly #batches: RetainedBatch[] = []
   #isPumpScheduled = false
   readonly #node: NodeId
@@ -138,23 +139,12 @@ export class RetainedFlowControl {
   handled(message: Message, hadSpace: boolean): void {
     this.#handledBytes += message.bytes
     if (!hadSpace) this.#refusedBytes = this.#handledBytes
-    if (this.#isReportScheduled) return
-    this.#isReportScheduled = true
-    this.#options.clock.endOfTurn(() => {
-      this.#isReportScheduled = false
-      this.sendApplied()
-    })
+    this.sendApplied()
   }
 
   /** Confirms the handled bytes, unless the disk is behind: then the node has to wait. */
   sendApplied(): void {
-    if (
-      this.#closed ||
-      this.#isReportScheduled ||
-      this.#reportedBytes === this.#handledBytes ||
-      this.#options.store.behind
-    )
-      return
+    if (this.#closed || this.#handledBytes - this.#reportedBytes < reportBytes || this.#options.store.behind) return
     if (retainedFrames.applied.send(this.#options.peers, this.#node, this.#handledBytes))
       this.#reportedBytes = this.#handledBytes
   }
