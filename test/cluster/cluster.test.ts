@@ -232,7 +232,8 @@ describe('a will that becomes due at a start', () => {
     ['its session', 'wait', false],
   ] as const)('reaches all nodes when its client gets %s elsewhere', (_what, absentOwner, clean) => {
     const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner } })
-    const watcher = cluster.client('c', 'w')
+    // Node b may learn the filter from node a before its link to node c is up. It then keeps only messages for persistent sessions.
+    const watcher = cluster.client('c', 'w', { clean: false, expirySeconds: 1000 })
     const reconnect = () => cluster.dial('a', 'x', { clean, expirySeconds: 1000 })
     cluster.client('b', 'x', { clean: false, expirySeconds: 1000, will })
     cluster.run(100)
