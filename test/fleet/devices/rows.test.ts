@@ -50,7 +50,10 @@ test('a row survives its encoding, and a merge depends neither on the order nor 
       [a, mergeRows(c, b)],
     ]
     const results = new Set(orders.map((rows) => encodeRow(rows.reduce(mergeRows))))
-    expect([...results].map((text) => decodeValidRow(text) !== undefined), `seed ${seed}`).toEqual([true])
+    expect(
+      [...results].map((text) => decodeValidRow(text) !== undefined),
+      `seed ${seed}`,
+    ).toEqual([true])
   }
 })
 
