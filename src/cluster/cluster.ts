@@ -465,6 +465,8 @@ export class ClusterNode implements Cluster {
 
   #tick(): void {
     this.#announceEarlyClaim()
+    // No acknowledgement waits for the copies of other nodes' state, so those of one tick share a sync.
+    this.#options.store.requestSync(Math.max(this.persistedTables.barrierLsn, this.retained.unsyncedLsn))
     this.nodes.tick()
     this.leases.tick()
     this.#addresses.tick()

@@ -407,6 +407,7 @@ export class NodeQueue implements StreamLink {
   barrier(id: number, isForMove = false): void {
     const { serial } = this.#context
     const barrierLsn = this.#context.barrierLsn()
+    this.#context.store.requestSync(barrierLsn)
     const stalledLsn = isForMove ? this.#context.exportedAt() : barrierLsn
     const ends = this.streams.map((stream) => [stream, stream.outbox.next] as const)
     this.#barriers.push({ id, serial, barrierLsn, stalledLsn, ends })

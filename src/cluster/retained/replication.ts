@@ -3,7 +3,7 @@ import { MqttError } from '../../base/message/reason.ts'
 import type { Stamp } from '../../base/message/stamp.ts'
 import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
-import { recordDurability, takesDeletions } from '../../store/port.ts'
+import { type Lsn, recordDurability, takesDeletions } from '../../store/port.ts'
 import { MessageReader } from '../../store/records/message.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import { BucketAgreements } from './agreements.ts'
@@ -53,6 +53,8 @@ export class RetainedReplication implements ClusterModule {
   readonly family = 0x40
   readonly counts = new RetainedCounts()
   readonly departures: Departures
+  /** The last change of another node whose durability asks for a sync, which `ClusterNode` requests with its next tick. */
+  unsyncedLsn: Lsn = 0
   readonly #options: RetainedOptions
   readonly #clock: HybridClock
   readonly #buckets = new RetainedBuckets()
@@ -299,7 +301,9 @@ export class RetainedReplication implements ClusterModule {
       return false
     }
     if (durabilityClass !== 'memory') {
-      const lsn = store.message(message, true, 0, 0, recordDurability(message, durabilityClass))
+      const wanted = recordDurability(message, durabilityClass)
+      const lsn = store.message(message, true, 0, 0, wanted === 'fsync' ? 'os' : wanted)
+      if (wanted === 'fsync') this.unsyncedLsn = lsn
       this.#durability.note(lsn, durabilityClass)
     }
     corrections?.missed(topic, stamp, isVisible)

@@ -150,7 +150,7 @@ export const packedTables: ReadonlySet<TableName> = new Set(['devices'])
 
 export type TableName = keyof typeof tableNumbers
 
-/** Nobody waits for the rows of these tables, so a change causes no sync. */
-export const unsyncedTables: ReadonlySet<TableName> = new Set(['devices'])
+/** A change of these tables causes no sync, because no client waits for it. Code that needs a row on disk requests the sync. */
+export const unsyncedTables: ReadonlySet<TableName> = new Set(['devices', 'peer-tables', 'peer-versions'])
 
 export const tableNames = Object.keys(tableNumbers) as TableName[]
