@@ -17,6 +17,7 @@ import type { Match } from '../routing/delivery.ts'
 import type { LocalSubscriber } from '../sessions/local-subscriber.ts'
 import type { Session } from '../sessions/session.ts'
 import type { Durability, RecoveredSession } from '../store/port.ts'
+import { Capacity } from './capacity/capacity.ts'
 import { Channels } from './channels.ts'
 import { NodeDeparture } from './departure.ts'
 import type { DrainProgress } from './drain.ts'
@@ -96,6 +97,7 @@ export class ClusterNode implements Cluster {
   readonly handover: Handover
   readonly channel: OpenChannel
   readonly inventory: Inventory
+  readonly capacity: Capacity
   readonly leases: Leases
   readonly firstJoin: FirstJoin
   broker!: BrokerSide
@@ -190,6 +192,7 @@ export class ClusterNode implements Cluster {
       now: () => clock.now(),
       broker: () => this.broker,
     })
+    this.capacity = new Capacity(this, () => clock.now())
     const { links, membership, nodes, gossip, persistedTables } = this
     const voters = () => this.broker.parts.voters.all()
     this.leases = new Leases({ clock, peers: links, membership, nodes, voters, replica: store.replica })
@@ -479,6 +482,7 @@ export class ClusterNode implements Cluster {
     this.corrections.tick()
     this.#departure.tick()
     this.inventory.tick()
+    this.capacity.tick()
     this.#tableChanges.withdrawOutdated()
     this.firstJoin.tick()
     this.#readiness.tick(this.firstJoin.isWaiting)

@@ -34,7 +34,6 @@ import { answerRecall, type RecalledStandIn } from '../store/replica/recall.ts'
 import type { Replicator } from '../store/replica/replicator.ts'
 import { sealedListName } from '../store/replica/sealed-files.ts'
 import { WarmCopies } from '../store/replica/warm-copies.ts'
-import { collectionTables } from '../store/tables/names.ts'
 import type { OpenCluster, StandIn } from './cluster.ts'
 import { checkFreePorts } from './free-ports.ts'
 
@@ -181,7 +180,7 @@ export class Replication {
       disk: replicator.disk,
       sizes: this.#config.store,
       memory,
-      sharedBytes: () => sharedBytesOf(broker),
+      sharedBytes: () => broker.sharedBytes,
     }))
     this.#failover = new Failover({
       host,
@@ -302,13 +301,4 @@ function addressHashOf({ replica }: Config): number {
 
 function hasLocalClasses(config: Config): boolean {
   return [config, ...config.listeners, ...config.durabilityByTopic].some(({ durability }) => durability === 'fsync')
-}
-
-/** A row of a collection. */
-const rowBytes = 250
-
-/** An estimate of the memory for the retained messages, collections, devices and commands, of which each node has a copy. */
-function sharedBytesOf({ parts, devices, commands }: FleetBroker): number {
-  const rows = collectionTables.reduce((sum, name) => sum + parts.collections.of(name).size, 0)
-  return parts.retained.bytes + rowBytes * rows + devices.bytes + commands.bytes
 }

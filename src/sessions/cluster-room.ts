@@ -10,11 +10,9 @@ export interface Room {
   readonly marginBytes: number
   /** The limit that decides, with the name of its node. */
   readonly key: string
-  /** False: the limit stops only the sessions of this node. */
-  readonly isOfCluster: boolean
 }
 
-const unlimited: Room = { bytes: Infinity, marginBytes: Infinity, key: '', isOfCluster: false }
+const unlimited: Room = { bytes: Infinity, marginBytes: Infinity, key: '' }
 /** A session is small while what is left of the margin has space for so many like it. */
 const smallSessionsInMargin = 10
 /** Small sessions may exceed the share of their owner by this part, which is a quarter of what the default share leaves to others. */
@@ -96,8 +94,7 @@ export class ClusterRoom {
   }
 
   get #fullText(): string {
-    const { key, isOfCluster } = this.#room
-    return `${isOfCluster ? 'the cluster' : 'this node'} is full: ${key} is reached`
+    return `the cluster is full: ${this.#room.key} is reached`
   }
 
   #counted(why: string): string {

@@ -48,6 +48,15 @@ const status = z.object({
   lost: z.record(z.string(), int),
   merged: volume,
   nodes: z.array(nodeStatus).describe('This node first, the others by name.'),
+  room: z
+    .object({
+      devices: int.describe(
+        'About how many more devices with persistent sessions fit, if they are like the present ones.',
+      ),
+      node: z.string().describe('The node that is full first.'),
+    })
+    .optional()
+    .describe('Absent without a cluster, and if no node has a memory limit.'),
   unmoved: z.array(z.string()).optional().describe('In a drain: what is still to be moved, besides sessions.'),
   copies: z.array(copyAdvice).optional().describe('What the replica has of unreachable nodes, and how to use it.'),
   unbalanced: z

@@ -66,6 +66,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       nodes: cluster.status(),
       ...(cluster.draining && { unmoved: cluster.unmoved() }),
     }),
+    room: () => cluster.capacity.estimate(),
     leftBehind: () => leftBehind(sessions.values(), cluster.status()),
     inventory: (node = cluster.node) => cluster.inventory.of(statusOf(cluster, node).node).map(givenUp),
     leave,

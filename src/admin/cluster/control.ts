@@ -3,6 +3,8 @@ import type { ClusterStatus, DrainReport, Evicted, GivenUp, LeftBehind, TableRep
 /** Cluster operations of the admin API. `cluster-control.ts` implements them for a `ClusterNode`, `single-node-control.ts` without a cluster. */
 export interface ClusterControl {
   status(): ClusterStatus
+  /** It visits all users, so it is not part of `status`. A node without a cluster has none. */
+  room?(): ClusterStatus['room']
   /** What would remain on this node after `leave`. */
   leftBehind(): LeftBehind
   /** Everything that is given up with a node; by default with this one. A node without a cluster has none. @throws AdminProblem */

@@ -25,7 +25,8 @@ export function clusterRoutes(
   return bind(clusterContract, {
     status: () => {
       const status = control.status()
-      return { ...status, ...absentCopies(status, copyOf), ...unbalanced(planned()) }
+      const room = control.room?.()
+      return { ...status, ...(room && { room }), ...absentCopies(status, copyOf), ...unbalanced(planned()) }
     },
     routes: async ({ query }) => {
       const tables = control.routes()

@@ -37,7 +37,11 @@ export function statusCommand(io: Io): Command {
   })
 }
 
-function* statusNotes({ nodes, copies = [], unbalanced = [] }: ClusterStatus): Iterable<string> {
+function* statusNotes({ nodes, room, copies = [], unbalanced = [] }: ClusterStatus): Iterable<string> {
+  if (room?.devices === 0)
+    yield `no more devices fit, because node ${room.node} is full: give it more memory, or delete devices`
+  else if (room)
+    yield `about ${plural(Number(room.devices.toPrecision(2)), 'more device')} would fit; node ${room.node} is full first`
   for (const { text, remedy } of copies) yield* [text, remedy]
   for (const { node, standInOn } of nodes)
     if (standInOn !== undefined)
