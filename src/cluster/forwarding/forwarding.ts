@@ -9,7 +9,6 @@ import type { Clock } from '../../base/host.ts'
 import { type Message, Slab } from '../../base/message/message.ts'
 import type { Topic, TopicTable } from '../../base/message/topic.ts'
 import type { Match } from '../../routing/delivery.ts'
-import type { SharedGroup } from '../../routing/shared.ts'
 import { Ledger } from '../../sessions/ledger.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { OutboxContext } from '../../sessions/outbox-context.ts'
@@ -27,7 +26,7 @@ import type { NodeId, ClusterModule, Peers } from '../transport/peers.ts'
 import { keepForOthers, type SubscriberKeeper } from './eviction.ts'
 import { forwardingFrames } from './frames.ts'
 import { kindOf, LocalFullSubscriptions } from './full-subscriptions.ts'
-import { pickMember } from './pick-member.ts'
+import { GroupNodes, isAmong, noNodes } from './group-nodes.ts'
 import { type QueueLoss, StreamDeliveryOptions } from './stream.ts'
 import { UnservedMessages } from './unserved.ts'
 import { FrameType } from '../transport/wire.ts'
@@ -92,8 +91,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     recorded: false,
     wait: undefined,
   }
-  /** The shared subscriptions of the current message, by the node that was selected for them. */
-  readonly #groupsByNode = new Map<NodeQueue, SelectedGroups>()
+  readonly #groupNodes: GroupNodes
   readonly #barriers: BarrierRequests
   #serial: number
   #expireAtMs = 0
@@ -111,6 +109,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     this.deliverToReturned = parts.deliverToReturned
     this.settings = parts.settings
     this.subscriptions = parts.subscriptions
+    this.#groupNodes = new GroupNodes(parts.subscriptions)
     this.#delayedUnsubscribes = new DelayedUnsubscribes({
       now: () => this.now(),
       isLinkedToAll: parts.isLinkedToAll,
@@ -285,7 +284,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     const rejecting = full.any ? full.rejecting(message.topic, kindOf(code)) : undefined
     if (rejecting !== undefined) return subscriberIsFull(rejecting)
     for (const { name } of groups) {
-      const queue = isAmong(local.groups, name) ? undefined : this.#pickMember(name, code, noNodes, true)
+      const queue = isAmong(local.groups, name) ? undefined : this.#groupNodes.pick(name, code, noNodes, true)
       if (queue === undefined) continue
       if (full.rejectsFor(queue, name, kindOf(code))) return subscriberIsFull(queue)
       const reason = queue.refusal(message, this.subscriptions.group(name)!.persists(queue), isStored, ahead)
@@ -302,9 +301,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     forwarded.wait = undefined
     if (isLocal(message.topic)) return forwarded
     const { deliveries, groups } = this.subscriptions.match(message.topic)
-    const selected = this.#groupsByNode
+    const selected = this.#groupNodes.selected
     const code = encodeDurability(durability, this.store)
-    if (groups.length > 0) this.#selectNodes(groups, local.groups, code)
+    if (groups.length > 0) this.#groupNodes.select(groups, local.groups, code)
     for (let i = 0; i < deliveries.length; i++) {
       const delivery = deliveries[i]!
       const { subscriber, isPersistent } = delivery
@@ -335,9 +334,9 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** Sends the message to selected nodes that have no other subscribers. */
   #forwardToGroups(message: Message, durabilityCode: number, handling: Handling): void {
-    for (const [queue, { groups, persistent }] of this.#groupsByNode)
+    for (const [queue, { groups, persistent }] of this.#groupNodes.selected)
       this.#enqueue(queue, message, new StreamDeliveryOptions(durabilityCode, false, groups, persistent), handling)
-    this.#groupsByNode.clear()
+    this.#groupNodes.selected.clear()
   }
 
   /** See `Cluster.forwarding.isSubscribed`. */
@@ -353,11 +352,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
 
   /** See `Cluster.forwarding.hasCapacityIn`. */
   hasCapacityIn(group: string, durability: Durability, mustBeOnline: boolean): boolean {
-    const code = encodeDurability(durability, this.store)
-    const queue = this.#pickMember(group, code, noNodes, true)
-    const { full } = this.subscriptions
-    if (queue?.reachable !== true || queue.full || full.isFull(queue, group, kindOf(code))) return false
-    return !mustBeOnline || !full.isOffline(queue, group)
+    return this.#groupNodes.hasCapacity(group, encodeDurability(durability, this.store), mustBeOnline)
   }
 
   /** Sends a message to a member of a shared subscription, in a record of its own. False if no member is known. */
@@ -399,34 +394,6 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
     queue.slowDown(message.publisher?.connection)
   }
 
-  /** Selects a node for each shared subscription without a member on this node. */
-  #selectNodes(
-    groups: readonly SharedGroup<NodeQueue>[],
-    local: readonly SharedGroup<LocalSubscriber>[],
-    durabilityCode: number,
-  ): void {
-    for (const { name } of groups) {
-      if (isAmong(local, name)) continue
-      const queue = this.#pickMember(name, durabilityCode, noNodes, false)
-      if (queue === undefined) continue
-      const selected = this.#groupsByNode.get(queue)
-      const persistent = this.subscriptions.group(name)!.persists(queue)
-      if (selected === undefined) this.#groupsByNode.set(queue, { groups: [name], persistent })
-      else {
-        selected.groups.push(name)
-        selected.persistent ||= persistent
-      }
-    }
-  }
-
-  /** See `pickMember`. @param name of the shared subscription */
-  #pickMember(name: string, durabilityCode: number, tried: readonly NodeId[], peek: boolean): NodeQueue | undefined {
-    const group = this.subscriptions.group(name)
-    const { full } = this.subscriptions
-    const states = full.any ? full.statesOf(name, kindOf(durabilityCode)) : undefined
-    return group && pickMember(group, tried, peek, states)
-  }
-
   /** Sends a message for a shared subscription to another member, here or on another node. False if no member is known. */
   #reroute(
     message: Message,
@@ -444,7 +411,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       if (pendingWait && lsn > pendingWait.lsn) pendingWait.lsn = lsn
       return true
     }
-    const queue = this.#pickMember(name, durabilityCode, tried, false) ?? fallback
+    const queue = this.#groupNodes.pick(name, durabilityCode, tried, false) ?? fallback
     if (queue === undefined || message.expiresAtMs <= this.now()) return false
     message.persistent = this.store.hasDisk && durability !== 'memory'
     const persists = queue === fallback || this.subscriptions.group(name)!.persists(queue)
@@ -562,13 +529,7 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
   }
 }
 
-interface SelectedGroups {
-  readonly groups: string[]
-  persistent: boolean
-}
-
 const noGroups: readonly string[] = []
-const noNodes: readonly NodeId[] = []
 
 /** The outboxes have no limits, because `Forwarding.refusal` applies those of the configuration before a message is queued. */
 function outboxContext(store: Store, ledger: Ledger): OutboxContext {
@@ -593,9 +554,4 @@ const dollar = 0x24
 
 function isLocal(topic: Topic): boolean {
   return topic.bytes[0] === dollar && isOfNode(topic.name)
-}
-
-function isAmong(groups: readonly SharedGroup<LocalSubscriber>[], name: string): boolean {
-  for (let i = 0; i < groups.length; i++) if (groups[i]!.name === name) return true
-  return false
 }
