@@ -190,7 +190,9 @@ test('two cells behind HAProxy keep their devices, and fill one table while one 
   const tls = { protocol: 'mqtts', port: proxy.port(8883), ca: proxy.ca } as const
   for (const [at, [form, options]] of Object.entries({ ...forms, TLS: tls }).entries()) {
     const device = await open(port, idsOfOne[at]!, options)
-    expect([device?.hasSession, await nodeOf(one, idsOfOne[at]!)], form).toEqual([true, nodesInOne[at]])
+    // The CONNACK of MQTT 3.1 has no flag for a present session.
+    const expected = [form !== 'MQTT 3.1', nodesInOne[at]]
+    expect([device?.hasSession, await nodeOf(one, idsOfOne[at]!)], form).toEqual(expected)
     await device!.client.endAsync()
   }
   const socket = connectTcp({ host, port, noDelay: true })
