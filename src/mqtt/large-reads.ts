@@ -1,8 +1,8 @@
 import { copyInto } from '../base/message/bytes.ts'
 
-/** Smaller packets are copied quickly. Of larger ones, the first read is a small part. */
+/** Smaller packets are copied quickly. For larger ones, the buffers would raise the peak of memory and save no time. */
 const minPacketBytes = 16 * 1024
-const maxPacketBytes = 256 * 1024 + 1024
+const maxPacketBytes = 64 * 1024 + 1024
 /** So many packets in a row must fit before the next one is expected to fit too. */
 const similarPackets = 4
 /** After so many small chunks in a row, no large packet is expected any more. */

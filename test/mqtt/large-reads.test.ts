@@ -29,9 +29,9 @@ function afterPacketsOf(payloadBytes: number) {
 
 test.each([
   [16 * KiB, Infinity],
-  [128 * KiB, Infinity],
-  [128 * KiB, 40 * KiB],
-  [256 * KiB, 64 * KiB],
+  [48 * KiB, Infinity],
+  [48 * KiB, 40 * KiB],
+  [64 * KiB, 40 * KiB],
 ])('after similar packets, one of %i bytes stays where its first read of up to %d has put it', (bytes, most) => {
   const line = afterPacketsOf(bytes)
   const memory = receive(line, publish(Buffer.alloc(bytes, 7)), most)
@@ -42,14 +42,14 @@ test.each([
 test.each([100, 1400, 20 * KiB])(
   'a client that has sent only %i bytes of a large packet gets no large buffer',
   (most) => {
-    const line = afterPacketsOf(128 * KiB)
-    read(line, publish(Buffer.alloc(128 * KiB)), most)
+    const line = afterPacketsOf(64 * KiB)
+    read(line, publish(Buffer.alloc(64 * KiB)), most)
     expect(line.connection.inputBytes).toBe(2 * most)
   },
 )
 
-test.each([100, 20 * KiB, 100 * KiB])('a smaller packet of %i bytes does not keep the large buffer', (bytes) => {
-  const line = afterPacketsOf(128 * KiB)
+test.each([100, 20 * KiB, 50 * KiB])('a smaller packet of %i bytes does not keep the large buffer', (bytes) => {
+  const line = afterPacketsOf(64 * KiB)
   const memory = receive(line, publish(Buffer.alloc(bytes)))
   expect(line.messages[0]!.source.buffer === memory).toBe(false)
 })
@@ -65,7 +65,7 @@ test.each([1, 2, 3])('no payload changes, whatever clients send and however it i
   const random = new SeededRandom(seed)
   const setup = new TestContext({ packetBytes: 1024 * KiB })
   const clients = [0, 1, 2].map(() => ({ line: setup.open(4), sent: [] as Buffer[], unread: Buffer.alloc(0) }))
-  const usual = [17, 50, 100][seed - 1]! * KiB
+  const usual = [17, 50, 64][seed - 1]! * KiB
   for (let step = 0; step < 400; step++) {
     const client = random.pick(clients)
     if (client.unread.length === 0 || random.once(30)) {
