@@ -1,5 +1,4 @@
 import type { Message } from '../base/message/message.ts'
-import type { RetainedStore } from '../retain/retained.ts'
 import type { Quota } from '../base/quotas/quotas.ts'
 
 /** What the nodes of the cluster can still take. */
@@ -50,7 +49,7 @@ export class ClusterRoom {
   }
 
   /** Whether the message of a client would need a new retained topic, although the margin for known devices is used up. */
-  lacksRoomFor(message: Message, retained: Pick<RetainedStore, 'serialOf'>): boolean {
+  lacksRoomFor(message: Message, retained: { serialOf(topic: string): number | undefined }): boolean {
     return (
       this.#room.marginBytes <= 0 && message.payloadLength > 0 && retained.serialOf(message.topic.name) === undefined
     )
