@@ -178,7 +178,11 @@ export class MessagePacker {
   /** `source[start, end)` is the payload. */
   end(source: Uint8Array, start: number, end: number): PackedMessage {
     const writer = this.#writer
-    if (start === end) writer.buffer[0]! |= Flags.empty
+    if (start === end) {
+      // Of a deletion, only the stamp matters.
+      writer.buffer[0] = (writer.buffer[0]! & Flags.stamp) | Flags.empty
+      writer.at = 1 + this.#stampLength
+    }
     const length = writer.at + end - start
     if (length - this.#stampLength <= longestString) {
       writer.bytes(source, start, end)
