@@ -85,9 +85,9 @@ describe('the messages of a queue that are kept', () => {
     })
 
   test('drop-oldest removes no message on disk for one in memory', () => {
-    const { offline, send, receive, parts } = setUp({ keeping: keeping('drop-oldest') })
-    parts().memory.setLimit(4 * 10_000)
+    const { cluster, offline, send, receive, parts } = setUp({ keeping: keeping('drop-oldest') })
     offline('backend', '#')
+    parts().memory.setLimit(4 * (10_000 + cluster.node('a').routeBytes - cluster.node('a').gossip.ownBytes))
     send('t', ['stored'])
     send('fast/t', numbers(100))
     const [first, ...others] = receive('backend')

@@ -32,12 +32,12 @@ function company() {
     return password === 'pw'
   }
   const table: Authenticator = {
-    source: 'users',
+    source: 'sql',
     lookUp,
     async authenticate({ username, password, turn }) {
       const record = await lookUp()
       const isRight = await turn!.take(() => compare(Buffer.from(password!).toString()))
-      return isRight ? { identity: userIdentity(username!, record, 'users') } : { denied: 'wrong password' }
+      return isRight ? { identity: userIdentity(username!, record, 'sql') } : { denied: 'wrong password' }
     },
   }
   const chain = new Chain([table], new PasswordCheck(blockingHasher, digests, new SeededRandom(1)))
@@ -49,7 +49,7 @@ function company() {
     clock: parts.clock,
     requests: peers.authentication.requests,
     bans: bans.index,
-    sources: () => ({ chain, methods: ['users'], fileUsers: undefined }),
+    sources: () => ({ chain, methods: ['sql'], fileUsers: undefined }),
     replacedBy: () => undefined,
   })
   people.groups = new Map([['admins', 'admin']])
