@@ -20,9 +20,6 @@ const maxChainLength = 3
 /** A shard is compacted when it is full, and then gets this much free room. */
 const sparePart = 1 / 8
 
-/** Keeps clients from choosing keys of one chain. No result or order depends on it, so simulations still replay. */
-const secret = crypto.getRandomValues(new Int32Array(1))[0]!
-
 /** The key that was last given to `encodeKey`. */
 let keyBuffer = Buffer.alloc(1024)
 let keyLength = 0
@@ -35,6 +32,7 @@ export class PackedMap {
   /** Sparse. */
   readonly #shards: (Shard | undefined)[] = []
   readonly #packer = new TextPacker()
+  readonly #secret: number
   #size = 0
   #entryBytes = 0
   /** A change reads its entry several times. */
@@ -43,6 +41,11 @@ export class PackedMap {
   // The results of `#find`.
   #shardNumber = 0
   #label = 0
+
+  /** @param secret keeps clients from choosing keys of one chain. No result or order depends on it */
+  constructor(secret: number) {
+    this.#secret = secret
+  }
 
   get size(): number {
     return this.#size
@@ -139,7 +142,7 @@ export class PackedMap {
   /** @returns the place of the entry in its shard, or `none` */
   #find(key: string): number {
     const bucket = bucketOf(encodeKey(key))
-    let hash = secret
+    let hash = this.#secret
     for (let at = 0; at < keyLength; at++) {
       hash = Math.imul(hash ^ keyBuffer[at]!, 0x9e3779b1)
       hash ^= hash >>> 15

@@ -1,6 +1,7 @@
 import type { Lsn } from '../port.ts'
 import { CorruptRecordError, RecordReader, type RecordWriter } from '../records/codec.ts'
 import { BucketMap } from '../../base/util/bucket-map.ts'
+import { hashSeed } from '../../base/platform/hash-seed.ts'
 import { PackedMap } from '../../base/util/packed-map.ts'
 import { numberCodec, textCodec } from './codecs.ts'
 import { bucketedTables, largeTables, packedTables, type TableName, tableNames, tableNumbers } from './names.ts'
@@ -140,7 +141,7 @@ export class StoredTable implements Table<unknown> {
   }
 
   #newMap(): RowMap<string> {
-    if (packedTables.has(this.name)) return new PackedMap()
+    if (packedTables.has(this.name)) return new PackedMap(hashSeed)
     return bucketedTables.has(this.name) ? new BucketMap() : new Map()
   }
 }

@@ -43,7 +43,7 @@ test('each packed text stays readable while later ones add samples', () => {
 })
 
 test('long texts are packed, also when the samples are full', () => {
-  const map = new PackedMap()
+  const map = new PackedMap(0x5eed)
   const valueOf = (at: number) => noise(at * 1000, 500)
   // Only these counts give a sample.
   for (let at = 1, sampled = 1; at < 400_000; at++)
@@ -67,7 +67,7 @@ test('runs of changes agree with a map, also during an iteration', () => {
   })
   fc.assert(
     fc.property(fc.array(run, { minLength: 20 }), (runs) => {
-      const map = new PackedMap()
+      const map = new PackedMap(0x5eed)
       const model = new Map<string, string>()
       let walk: { entries: Iterator<[string, string], void>; owed: Set<string>; seen: Set<string> } | undefined
       const next = () => {
@@ -120,7 +120,7 @@ test('runs of changes agree with a map, also during an iteration', () => {
 })
 
 test('half a surrogate pair becomes U+FFFD, and the key stays in the bucket of that spelling', () => {
-  const map = new PackedMap()
+  const map = new PackedMap(0x5eed)
   map.set('a\ud800', 'b\udc00')
   expect(map.get('a\ud800')).toBe('b\ufffd')
   expect([...map.bucket(bucketOf('a\ufffd'))]).toEqual([['a\ufffd', 'b\ufffd']])
@@ -128,7 +128,7 @@ test('half a surrogate pair becomes U+FFFD, and the key stays in the bucket of t
 
 test('changed and deleted entries leave no garbage, and `bytes` follows the memory', () => {
   const count = 20_000
-  const map = new PackedMap()
+  const map = new PackedMap(0x5eed)
   for (let round = 0; round < 5; round++) {
     for (let at = 0; at < count; at++) map.set(`device-${at}`, rowOf(at, round))
     expect(map.allocatedBytes / count).toBeLessThan(60)
