@@ -59,7 +59,9 @@ export class Voters {
     if (voters.length === 0) return this.#whyNoFounders(reached)
     const missing = voters.filter((node) => !reached.includes(node))
     const reach = reachOf(voters.length - missing.length, voters.length)
-    if (reach === 'majority' || (reach === 'half' && work === 'creation' && missing[0] !== voters[0])) return undefined
+    // A node that was not a voter when it was last reached may have become one on the other side.
+    const isTie = reach === 'half' && this.#nodes().every(({ node }) => voters.includes(node) || reached.includes(node))
+    if (reach === 'majority' || (isTie && work === 'creation' && missing[0] !== voters[0])) return undefined
     return `it needs a majority of the nodes, and these are not reachable: ${missing.join(', ')}`
   }
 

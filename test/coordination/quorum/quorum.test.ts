@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
-import { noChannel } from '../../../src/coordination/port/channel.ts'
+import { noChannel, type OpenChannel } from '../../../src/coordination/port/channel.ts'
 import { isLeader } from '../../../src/coordination/quorum/leader.ts'
 import { majoritySinceMs, reachOf } from '../../../src/coordination/quorum/majority.ts'
+import { voterKey, Voters } from '../../../src/coordination/quorum/voters.ts'
+import { MemoryStore } from '../../../src/store/memory-store.ts'
 
 test.each([
   [1, 1, 'majority'],
@@ -38,4 +40,21 @@ test.each([
     return isLeader({ draining: nodes.isDraining(self), nodes }, channel)
   }
   expect(all.filter(leads)).toEqual(leaders)
+})
+
+test.each([
+  ['c', 'b', true],
+  ['ac', 'ab', true],
+  ['ac', 'b', false],
+])('b and c vote: if b knows "%s" and reaches "%s", it may create: %s', (others, reached, mayCreate) => {
+  const members = () => [...others].map((node) => ({ node, isReachable: reached.includes(node), hasFeature: true }))
+  let announce = (): void => {}
+  const channel: OpenChannel = (_kind, listener) => {
+    announce = () => listener.announced!('c', voterKey, 1)
+    return { ...noChannel, self: 'b', members }
+  }
+  const voters = new Voters({ channel }, new MemoryStore())
+  announce()
+  voters.admit()
+  expect(voters.whyNoMajority([...reached], 'creation') === undefined).toBe(mayCreate)
 })
