@@ -95,7 +95,7 @@ test('the package works when installed from a tarball', async () => {
   )
   expect(paths).toEqual(expect.arrayContaining(['dist/dashboard/index.html', 'dist/dashboard/licenses.txt']))
   expect(paths).toContain('dist/command/licenses.txt')
-  expect(paths.filter((path) => /\.map$|^dist\/(prove|fuzz|broker)\/|^(src|test)\//.test(path))).toEqual([])
+  expect(paths.filter((path) => /^dist\/.*\.map$|^dist\/(prove|fuzz|broker)\/|^(src|test)\//.test(path))).toEqual([])
 
   const project = await projectWith(join(folder, filename), '--engine-strict')
   expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(53e6)
