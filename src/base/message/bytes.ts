@@ -68,7 +68,7 @@ const copiesBeforeViews = 4
  * Maglev of Node.js 24 takes a valid access to the last bytes of a view for one that is out of bounds, if it follows another access.
  * V8 then compiles all accesses of that function as calls, which halves their speed.
  */
-export const viewMarginBytes = 16
+const viewMarginBytes = 16
 export const dataViewOf = ({ buffer, byteOffset, length }: Uint8Array): DataView =>
   new DataView(buffer, byteOffset, length)
 

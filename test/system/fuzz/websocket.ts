@@ -56,10 +56,11 @@ function checkConnection(random: SeededRandom, count: number): string {
   const controls = modelReader()
   const payloads: Uint8Array[] = []
   let isInvalid = false
-  const ours = new WebSocketFrames(
-    { data: (chunk) => payloads.push(chunk) },
-    { control: (part) => controls.receiver.write(part), invalid: () => (isInvalid = true) },
-  )
+  const ours = new WebSocketFrames({
+    payload: (chunk) => payloads.push(chunk),
+    control: (part) => controls.receiver.write(part),
+    invalid: () => (isInvalid = true),
+  })
   const longest = random.pick([3, 20, 200, 5000, 200_000])
   for (let at = 0, end = 0; at < bytes.length; at = end)
     ours.read(bytes.subarray(at, (end = at + 1 + random.below(longest))))

@@ -71,8 +71,8 @@ export class WebSocketStream extends BaseWebSocket {
     const toSocket = transport.listeners('data').at(-1) as (bytes: Bytes) => void
     let fault: Error | undefined
     const frames = new WebSocketFrames(
-      events,
       {
+        payload: (bytes) => events.data(bytes),
         control: (bytes) => this.#betweenFrames(() => toSocket.call(transport, bytes)),
         invalid: (kind) => {
           const [status, why] = refusals[kind]

@@ -46,48 +46,16 @@ export class WebSocketLayer {
  * writes, so that a slow client shows no progress.
  */
 class WireWebSocket extends WebSocketStream {
-  readonly #below = (this.transport as WireSocket).below
-
   tryWrite(bytes: Bytes, length: number): number {
     const { socket } = this
-    if (socket.readyState !== socket.OPEN || !this.framer.tryWrite(bytes, length, this)) return 0
+    if (socket.readyState !== socket.OPEN || !this.framer.tryWrite(bytes, length, this.transport as WireSocket))
+      return 0
     this.releaseControls()
     return length
   }
 
-  /** False: the wire has taken nothing. If it takes only a part, the rest is queued. */
-  writeNow(bytes: Bytes, length: number): boolean {
-    const sent = this.#below.tryWrite?.(bytes, length) ?? 0
-    if (sent > 0 && sent < length) this.#below.write(chunkOf(bytes, sent, length), nothing)
-    return sent > 0
-  }
-
   protected override writeFrames(frames: Bytes, written: () => void): void {
-    this.#below.write(frames, written)
-  }
-}
-
-/** Passes chunks to the reader of frames without the stream, whose objects are seldom in the CPU's cache when there are many clients. */
-class WireInput implements WireEvents {
-  /** Set after CONNECT, while the stream is not paused and has no data. */
-  frames: WebSocketFrames | undefined = undefined
-  readonly #socket: WireSocket
-
-  constructor(socket: WireSocket) {
-    this.#socket = socket
-  }
-
-  data(chunk: Bytes): void {
-    if (this.frames === undefined) this.#socket.receive(chunk)
-    else this.frames.read(chunk)
-  }
-
-  ended(): void {
-    this.#socket.push(null)
-  }
-
-  closed(error?: Error): void {
-    this.#socket.wireClosed(error)
+    ;(this.transport as WireSocket).below.write(frames, written)
   }
 }
 
@@ -95,7 +63,6 @@ class WireInput implements WireEvents {
 class WireSocket extends Duplex {
   readonly events: LayerEvents
   readonly below: Wire
-  readonly wireEvents = new WireInput(this)
   readonly #separatesPackets: boolean
   readonly #certificate: Bytes | undefined
   #frames: WebSocketFrames | undefined = undefined
@@ -116,19 +83,19 @@ class WireSocket extends Duplex {
     this.once('close', () => this.#frames ?? events.closed())
   }
 
-  receive(chunk: Bytes): void {
-    if (this.#frames && this.readableFlowing === true && this.readableLength === 0) {
-      if (this.#isIdentified) this.wireEvents.frames = this.#frames
-      this.#frames.read(chunk)
-    } else if (!this.push(chunk) && !this.#isPaused) this.below.pause((this.#isPaused = true))
-    // After the event, so that the bytes of an accepted CONNECT do not count.
-    if (this.#frames && !this.#isIdentified) this.events.received(chunk.length)
-  }
-
-  wireClosed(error: Error | undefined): void {
-    this.#isWireClosed = true
-    if (this.#destroyed) this.#destroyed()
-    else this.destroy(this.#frames && error instanceof TlsFailure ? error : undefined)
+  readonly wireEvents: WireEvents = {
+    data: (chunk) => {
+      if (this.#frames && this.readableFlowing === true && this.readableLength === 0) this.#frames.read(chunk)
+      else if (!this.push(chunk) && !this.#isPaused) this.below.pause((this.#isPaused = true))
+      // After the event, so that the bytes of an accepted CONNECT do not count.
+      if (this.#frames && !this.#isIdentified) this.events.received(chunk.length)
+    },
+    ended: () => void this.push(null),
+    closed: (error) => {
+      this.#isWireClosed = true
+      if (this.#destroyed) this.#destroyed()
+      else this.destroy(this.#frames && error instanceof TlsFailure ? error : undefined)
+    },
   }
 
   checkUpgrade(request: UpgradeRequest, answer: (answer: UpgradeAnswer) => void): void {
@@ -143,9 +110,11 @@ class WireSocket extends Duplex {
     this.events.opened(stream, this.#certificate)
   }
 
-  override pause(): this {
-    this.wireEvents.frames = undefined
-    return super.pause()
+  /** False: the wire has taken nothing. If it takes only a part, the rest is queued. */
+  writeNow(bytes: Bytes, length: number): boolean {
+    const sent = this.below.tryWrite?.(bytes, length) ?? 0
+    if (sent > 0 && sent < length) this.below.write(chunkOf(bytes, sent, length), nothing)
+    return sent > 0
   }
 
   override _read(): void {
