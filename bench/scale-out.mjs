@@ -4,7 +4,7 @@
 // All settings but the memory limit are the defaults, and a single node belongs to no cluster. The devices are those of large-fleet.mjs,
 // and connect to the nodes in turn, `--at-once` at a time. Refused devices try again after a pause. The nodes count as full when they
 // refuse those again, or need a third pause. `--devices` stops earlier. Then 200 known devices resume their sessions, and a new client
-// on the next node sends each a message.
+// on the next node sends each a message. That is repeated after a restart of all nodes.
 // CPU time and bytes are sums over all nodes, from the first device until two seconds after the last. "Stored" is the growth of the data
 // folders, and "disk" is what the kernel writes, in whole pages for each sync. The bytes on the links include TLS, and need `ss`.
 import { spawnSync } from 'node:child_process'
@@ -57,7 +57,8 @@ function count(name, text) {
 async function measure(main, nodeCount) {
   const settings = { memory: { limitBytes: values['memory-limit'] } }
   const names = Array.from({ length: nodeCount }, (_, at) => `n${at + 1}`)
-  const { nodes, stop } = await (nodeCount > 1 ? startCluster(main, names, { settings }) : startAlone(main, settings))
+  const cluster = await (nodeCount > 1 ? startCluster(main, names, { settings }) : startAlone(main, settings))
+  const { nodes, stop } = cluster
   try {
     const before = totalsOf(nodes)
     const devices = await fill(nodes)
@@ -72,10 +73,12 @@ async function measure(main, nodeCount) {
     )
     const asked = Math.min(knownDevices, devices)
     const served = await countServed(nodes, devices, asked)
-    if (isTiny && served < knownDevices) process.exitCode = 1
+    const servedAgain = (await restart(cluster)) ? await countServed(nodes, devices, asked) : 'no start'
+    if (isTiny && (served !== knownDevices || servedAgain !== knownDevices)) process.exitCode = 1
     return {
       devices,
       'known served': `${served} of ${asked}`,
+      'after a restart': servedAgain,
       'CPU ms/device': each('cpuMs', 2),
       'stored B/device': each('storedBytes'),
       'disk B/device': each('diskBytes'),
@@ -84,6 +87,19 @@ async function measure(main, nodeCount) {
     }
   } finally {
     await stop()
+  }
+}
+
+/** The nodes are killed, because nodes that stop in order would move their sessions. @returns whether all have started */
+async function restart({ nodes, whole }) {
+  await Promise.all(nodes.map((node) => node.end('SIGKILL')))
+  try {
+    await Promise.all(nodes.map((node) => node.start()))
+    await whole?.()
+    return true
+  } catch (error) {
+    console.error(error.message)
+    return false
   }
 }
 
