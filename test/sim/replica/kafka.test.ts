@@ -133,6 +133,23 @@ test('an isolated node redirects the clients that have continued on its stand-in
   expect(valuesFrom(current, baseOffset)).toEqual(['v0', 'v1', 'v2'])
 })
 
+test('an isolated stand-in and its runner are no majority for offsets after the node has returned', () => {
+  const { site, connect, runner, client } = takeOver()
+  const member = connect(second)
+  member.call(createTopics, { topics: [{ name: 't', partitions: 1, replicationFactor: 3 }] })
+  expect(site.machine(second).broker.destinations.directory.nodesOf('$stream/t')).toEqual([second])
+  site.run(1000)
+  expect(member.commit(1, '', 't')).toBe(ErrorCode.none)
+  site.run(100)
+  site.database.cut.add(runner)
+  site.partition([runner], [first, second])
+  site.restart(first)
+  site.until(() => site.machine(first).ready)
+  site.run(6000)
+  expect(connect(first).commit(2, '', 't')).toBe(ErrorCode.none)
+  expect(client.fetch('t')).toEqual({ errorCode: ErrorCode.coordinatorLoadInProgress, offset: undefined })
+})
+
 test.each([
   ['batch', batch(3)],
   ['transaction', encodeBatch([{ value: 'v' }], { producer: 8, sequence: 0, attributes: 0x10 })],

@@ -108,7 +108,7 @@ export class StoredOffsets {
   serve(from: string, call: OffsetCall, answer: (result: OffsetResult) => void): void {
     if (call.type === 'list') return answer(this.#list(call.tenant, call.group))
     if (call.type === 'keep') return answer(this.#keep(new Set(call.keys)))
-    if (call.type === 'barrier') return this.#store.whenDurable(this.#copied.copies.lsn, () => answer(done))
+    if (call.type === 'barrier') return this.#passBarrier(() => answer(done))
     const stream = servedStream(this.#destinations, call.address)
     const coordinator = stream && this.#coordinatorOf(groupKey(tenantOf(stream), call.group))
     // Without an epoch, a fetch fences nobody, so any node may send it.
@@ -119,6 +119,16 @@ export class StoredOffsets {
     // Also for a fetch, which may have read a commit that is not durable yet.
     const recorded = (): void => answer(result)
     stream.whenRecorded(unlessOutage(this.#store, recorded, () => answer(tryAgain)))
+  }
+
+  /**
+   * The node of a stand-in can return at any time, and both would then vote. So a stand-in votes only after a new record has shown that
+   * it still has the replica.
+   */
+  #passBarrier(vote: () => void): void {
+    const store = this.#store
+    if (!store.replica?.isStandIn) store.whenDurable(this.#copied.copies.lsn, vote)
+    else if (!store.full) store.whenDurable(store.sync(), vote)
   }
 
   /** Answers from the copies in place of an unreachable node. It applies the commits when it returns. */

@@ -71,10 +71,10 @@ export class Consumer extends KafkaTestClient {
     return this.call(offsetCommit, { ...this.claim, topics }).topics[0]!.partitions[0]!.errorCode
   }
 
-  fetch() {
+  fetch(name = 's') {
     const { errorCode, topics } = this.call(
       offsetFetch,
-      { group: this.claim.group, topics: [{ name: 's', partitions: [0] }] },
+      { group: this.claim.group, topics: [{ name, partitions: [0] }] },
       7,
     )
     return { errorCode, offset: topics[0]?.partitions[0]!.offset }
