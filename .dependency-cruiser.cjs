@@ -24,10 +24,7 @@ const groups = [
  */
 const modulesOf = {
   cli: [['main.ts'], ['cli']],
-  library: [
-    ['library/testing', 'library/client'],
-    ['index.ts', 'library/aedes'],
-  ],
+  library: [['library/testing'], ['index.ts', 'library/aedes'], ['library/embedded'], ['library/client']],
   node: [['node'], ['node/config']],
   admin: [['admin', 'admin/web'], ['admin/api']],
   outputs: [['outputs/bridges'], ['outputs']],

@@ -7,6 +7,11 @@ import { checkOptions, givenLimits, type LimitOptions, optionPrefix } from './no
 import type { BridgeOptions, ConnectorSettings, DeviceOptions, OutputSettings } from './node/config/outputs/sections.ts'
 import type { Log } from './base/host.ts'
 import type { QoS } from './base/message/topic.ts'
+import { ConfirmedPublisher, ownMessageOf, type PublishOptions } from './library/embedded/publish.ts'
+import type { SubscribeOptions } from './library/embedded/source.ts'
+import type { MessageListener } from './library/embedded/subscription.ts'
+import { ProgramSubscriptions } from './library/embedded/subscriptions.ts'
+import { checkGivenStream, type GivenRequest, type GivenStream } from './base/platform/net/given-streams.ts'
 import { startNode } from './node/node.ts'
 import { availableMemory } from './base/platform/process/memory.ts'
 import { readText } from './base/platform/files/read-file.ts'
@@ -40,6 +45,9 @@ export type {
   SessionOwner,
   WhyOptions,
 } from './admin/methods.ts'
+export type { MessageProperties } from './library/embedded/publish.ts'
+export type { ReceivedMessage } from './library/embedded/subscription.ts'
+export type { MessageListener, PublishOptions, SubscribeOptions }
 export { AdminProblem } from './admin/http/problem.ts'
 export type { ListPage } from './admin/api/pages.ts'
 export type { BrokerStatus } from './admin/api/status.ts'
@@ -88,6 +96,10 @@ export interface BrokerOptions extends Hooks {
   readonly devices?: DeviceOptions
   /** Accept clients of other machines although there is no `authenticate`. */
   readonly allowPublic?: boolean
+  /** Origins of web pages that may connect through `handle` or a listener; `*` allows all. Default: pages of the same host. */
+  readonly origins?: readonly string[]
+  /** Addresses and networks of proxies whose `X-Forwarded-For` names the client of a request for `handle`. */
+  readonly proxy?: readonly string[]
   /** The broker's log, for example `pino()`. Default: none. */
   readonly log?: Log
 }
@@ -118,14 +130,6 @@ export interface BrokerEvents {
   failed: { readonly error: Error }
 }
 
-export interface PublishOptions {
-  readonly topic: string
-  readonly payload: string | Uint8Array
-  /** Default 0. */
-  readonly qos?: QoS
-  readonly retain?: boolean
-}
-
 export interface GodwitBroker extends AdminMethods {
   /** Addresses with the actual ports. */
   readonly listeners: readonly { readonly url: string }[]
@@ -135,9 +139,23 @@ export interface GodwitBroker extends AdminMethods {
    * Publishes as the broker itself, without permission checks.
    * @returns false if it is refused: a queue or the disk is full, the replica is not reachable, or the queue or stream in its
    *   topic does not exist
-   * @throws MqttError for an invalid topic
+   * @throws MqttError for an invalid topic, TypeError for a field of the wrong type
    */
   publish(message: PublishOptions): boolean
+  /** As `publish`, but with QoS 1 by default. Resolves when what the broker stores of the message is on disk, and rejects with the reason of a refusal. */
+  publishAsync(message: PublishOptions): Promise<void>
+  /**
+   * Calls `listener` with the messages that a client with this filter would get, without permission checks. A job of a queue is
+   * acknowledged when the listener has finished, and returns to the queue if it fails.
+   * @returns a function that ends the subscription
+   * @throws MqttError for an invalid filter, or if the subscription is refused
+   */
+  subscribe(filter: string, listener: MessageListener, options?: SubscribeOptions): Promise<() => void>
+  /**
+   * Serves an MQTT client on a duplex stream that the program has accepted.
+   * @param request the HTTP request of a WebSocket, for the client's address, its `Origin` and the headers that hooks get
+   */
+  readonly handle: (stream: GivenStream, request?: GivenRequest) => void
   /** Adds a listener for an event. @returns a function that removes it */
   on<Name extends keyof BrokerEvents>(name: Name, listener: (event: BrokerEvents[Name]) => void): () => void
   /** Closes the listeners, disconnects all clients and closes the store. */
@@ -154,7 +172,7 @@ export interface GodwitBroker extends AdminMethods {
  */
 export async function createBroker(options: BrokerOptions = {}): Promise<GodwitBroker> {
   checkOptions(options, optionKinds)
-  const { listen, data, config: file, limits, log = silentLog } = options
+  const { listen, data, config: file, limits, origins, proxy, log = silentLog } = options
   const config = loadConfig({
     flags: {
       ...(listen !== undefined && { listen: typeof listen === 'string' ? [listen] : listen }),
@@ -179,28 +197,44 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
   const events = new BrokerEmitter(log)
   const given = givenLimits(limits)
   const growsWindow = config.growsWindow === true && given.inflightMessages === undefined
-  const node = await startNode({ ...config, limits: { ...config.limits, ...given }, growsWindow }, log, {
+  const listeners = config.listeners.map((listener) => ({ ...listener, origins: origins ?? listener.origins }))
+  const node = await startNode({ ...config, listeners, limits: { ...config.limits, ...given }, growsWindow }, log, {
     hooks: options,
     observer: events.observer,
+    givenStreams: { origins, proxy },
+    draining: (graceMs): Promise<void> => subscriptions.finish(graceMs),
   })
-  void node.failed.then((error) => events.emit('failed', { error }))
+  const subscriptions = new ProgramSubscriptions(node.broker, options.log ?? consoleLog)
+  const publisher = new ConfirmedPublisher(node.broker)
+  void node.failed.then((error) => {
+    subscriptions.abort()
+    publisher.end(error)
+    events.emit('failed', { error })
+  })
   return {
     listeners: node.listeners,
     get clients() {
-      return node.clients
+      return node.clients - subscriptions.online
     },
-    publish: ({ topic, payload, qos = 0, retain = false }) =>
-      node.broker.inject({ topic, payload: bytesOf(payload), qos, retain }),
+    publish: (message) => node.broker.inject(ownMessageOf(message, 0)),
+    publishAsync: (message) => publisher.publish(message),
+    subscribe: (filter, listener, more) => subscriptions.add(filter, listener, more),
+    handle(stream, request) {
+      checkGivenStream(stream, request)
+      node.handle(stream, request)
+    },
     on: (name, listener) => events.on(name, listener),
-    close: () => node.drain(),
+    close: () => node.drain().finally(() => publisher.end()),
     ...adminMethods(() => node.api),
   }
 }
 
-function bytesOf(payload: string | Uint8Array): Uint8Array {
-  if (typeof payload === 'string') return Buffer.from(payload)
-  if (ArrayBuffer.isView(payload)) return payload
-  throw new TypeError('payload: must be a string or a Uint8Array; use JSON.stringify for other values')
+/** A program without a log must still learn that its listener fails. */
+const consoleLog: Pick<Log, 'warn' | 'error'> = { warn: print, error: print }
+
+function print(fields: object, message: string): void {
+  // oxlint-disable-next-line no-console -- see `consoleLog`
+  console.error('godwit: %s', message, fields)
 }
 
 const optionKinds = {
@@ -214,11 +248,13 @@ const optionKinds = {
   connectors: 'section',
   devices: 'section',
   allowPublic: 'boolean',
+  origins: 'origins',
+  proxy: 'networks',
   log: 'log',
-  authenticate: 'function',
-  authorizePublish: 'function',
-  authorizeSubscribe: 'function',
-  exchange: 'function',
+  authenticate: 'hook',
+  authorizePublish: 'hook',
+  authorizeSubscribe: 'hook',
+  exchange: 'hook',
 } as const
 
 type ObservedEvent = Exclude<keyof BrokerEvents, 'failed'>

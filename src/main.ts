@@ -47,5 +47,6 @@ process.exitCode = await run(process.argv.slice(2), processIo())
 // An interrupted command may have requests in progress, which would keep the process running. The empty write flushes stdout.
 if (process.exitCode === Exit.interrupted) process.stdout.write('', () => process.exit())
 if (process.exitCode === Exit.failure) await systemCalls?.skipNativeDestructors()
-// A blocked stderr must not keep a stopped broker running.
-if (process.argv[2] === 'start') setTimeout(() => process.exit(), 3000).unref()
+// Neither a blocked stderr nor a connection of the module in `hooks` may keep the process running.
+if (process.argv[2] === 'start' || process.argv.slice(2, 4).join(' ') === 'config check')
+  setTimeout(() => process.exit(), 3000).unref()

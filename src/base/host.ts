@@ -53,6 +53,12 @@ export interface PeerPsk {
   readonly identity: string
 }
 
+/** As Node.js gives them, with names in lower case. */
+export type RequestHeaders = Readonly<Record<string, string | readonly string[] | undefined>> & {
+  readonly cookie?: string | undefined
+  readonly authorization?: string | undefined
+}
+
 /** One peer's byte stream, as the core uses it. */
 export interface ByteStream {
   /** Address and port of the peer, for logs and permissions. */
@@ -64,6 +70,10 @@ export interface ByteStream {
   /** Why the optional certificate that the peer has sent is not valid, such as `CERT_HAS_EXPIRED`. */
   readonly certificateFault?: string | undefined
   readonly psk?: PeerPsk | undefined
+  /** Of the HTTP request, if the host program has accepted the stream. */
+  readonly headers?: RequestHeaders | undefined
+  /** Why the client of such a stream may not connect. It learns that from CONNACK, because the upgrade has been answered. */
+  readonly denial?: { readonly why: string; readonly remedy: string } | undefined
   /** When the connection was accepted, by the host's clock; undefined: now. */
   readonly openedMs?: number | undefined
   /** For a stream that joins writes and completes them together: what the kernel has not taken of those. */

@@ -3,6 +3,7 @@ import { defaultReconnectLoops } from '../peers/access/bans/reconnect-loops.ts'
 import type { ByteStream } from '../base/host.ts'
 import type { ListenerRules } from '../mqtt/listener-rules.ts'
 import { Message } from '../base/message/message.ts'
+import { type ApplicationProperties, encodeMessageProperties } from '../base/message/message-properties.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 import { isTenantTopic } from '../base/message/tenant-name.ts'
 import { parseFilter, type QoS, type Topic } from '../base/message/topic.ts'
@@ -58,6 +59,8 @@ export interface OwnMessage {
   readonly payload: Uint8Array
   readonly qos: QoS
   readonly retain: boolean
+  readonly properties?: ApplicationProperties | undefined
+  readonly expirySeconds?: number | undefined
 }
 
 interface BrokerProtocol extends ProtocolServer {
@@ -259,13 +262,25 @@ export class Broker implements BrokerSide {
 
   // ── messages of the host program and of other nodes ────────────────────────────────────────────────────────────
 
+  /** As `submitOwn`. @returns false if the message is refused */
+  inject(message: OwnMessage): boolean {
+    return !(this.submitOwn(message) instanceof MqttError)
+  }
+
   /**
    * Publishes a message of the host program. Permissions do not apply.
-   * @returns false if it is refused because a recipient or the disk has no space
-   * @throws MqttError 0x90 for an invalid topic, and for a topic of a tenant that its clients cannot have
+   * @param mustRetain refuse a message that a limit keeps from being retained, instead of only delivering it
+   * @returns as `PublishPort.submit`
+   * @throws MqttError for invalid properties, an invalid topic, and a topic of a tenant that its clients cannot have
    */
-  inject({ topic, payload, qos, retain }: OwnMessage): boolean {
-    const message = new Message(this.parts.topics.named(topic), qos, retain, payload).keep()
+  submitOwn(
+    { topic, payload, qos, retain, properties, expirySeconds }: OwnMessage,
+    mustRetain = false,
+  ): Lsn | MqttError {
+    const { topics, limits, clock } = this.parts
+    const block = properties && encodeMessageProperties(properties, limits)
+    const expiresAtMs = expirySeconds === undefined ? Infinity : clock.now() + expirySeconds * 1000
+    const message = new Message(topics.named(topic), qos, retain, payload, 0, payload.length, block, expiresAtMs).keep()
     const address = this.admission.address('library', message.topic)
     if (address instanceof MqttError) throw address
     const { name, hiddenBytes, shown } = address.topic
@@ -275,10 +290,12 @@ export class Broker implements BrokerSide {
         'MQTT-4.7.2-1',
         'a tenant has no topics that are empty or begin with "$"',
       )
+    const full = mustRetain && retain && payload.length > 0 ? this.retained.refusal(message) : undefined
+    if (full) return new MqttError(Reason.quotaExceeded, 'godwit', `the limit limits.${full.limit} is reached`)
     const result = this.publishing.submit('library', message)
-    if (!(result instanceof MqttError)) return true
-    this.publishing.receipts.refuseLater('library', { client: '', username: undefined }, message, result)
-    return false
+    if (result instanceof MqttError)
+      this.publishing.receipts.refuseLater('library', { client: '', username: undefined }, message, result)
+    return result
   }
 
   /** Deletes a retained message as clients do it, with an empty one. Earlier releases could retain any topic. */
@@ -426,12 +443,13 @@ export class Broker implements BrokerSide {
 
   // ── shutdown ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Refuses new connections and disconnects all clients: v5 with 0x8B. */
+  /** Refuses new connections and disconnects all clients: v5 with 0x8B. The host program ends its subscriptions itself. */
   drain(): void {
     for (const feature of this.#features.toReversed()) feature.drain?.()
     this.peers.stop()
     for (const server of this.protocols.values()) server.stop?.()
-    for (const client of [...this.parts.watchdogs.keys()]) client.close(Reason.serverShuttingDown)
+    for (const client of [...this.parts.watchdogs.keys()])
+      if (!client.listener.isProgram) client.close(Reason.serverShuttingDown)
     this.parts.turn.flush()
   }
 

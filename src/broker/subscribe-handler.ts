@@ -179,7 +179,7 @@ export class SubscribeHandler {
       sendRetained()
       answer.lsn = this.#unconfirmed.get(session) ?? 0
     } else answer.lsn = store.atomically(() => Math.max(sessions.recordSubscription(session, filter), sendRetained()))
-    observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
+    if (!from.listener.isProgram) observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (destination) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
     const why = whyNoDestination(parsed)
@@ -238,7 +238,7 @@ export class SubscribeHandler {
     cluster.retained.unsubscribed(session, filter)
     this.#consuming.port.unsubscribe(from, filter)
     const lsn = sessions.recordSubscription(session, filter)
-    observer.unsubscribed?.(clientIdOf(session.clientId), filter)
+    if (!from.listener.isProgram) observer.unsubscribed?.(clientIdOf(session.clientId), filter)
     return lsn
   }
 

@@ -88,6 +88,7 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   connected(peer: Peer): void {
+    if (peer.listener.isProgram) return
     if (isMqttClient(peer)) this.devices.connected(peer)
     else this.devices.sourceConnected(peer)
   }
@@ -101,7 +102,7 @@ export class Fleet implements ClientObserver, Feature {
   }
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
-    this.devices.refused(peer, report, reason)
+    if (!peer.listener.isProgram) this.devices.refused(peer, report, reason)
   }
 
   closed(peer: Peer, error: Error | undefined): void {

@@ -25,6 +25,11 @@ export interface ListenerRules {
   /** A reload keeps these two, because CONNACK has told them to the clients. */
   readonly maxQos: QoS
   readonly retainAvailable: boolean
+  /**
+   * The client is a subscription of the host program. It needs no log-in or permission, counts in no rate or limit of connections,
+   * and is no device.
+   */
+  readonly isProgram?: true
 }
 
 export const defaultListenerRules: ListenerRules = {

@@ -247,7 +247,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       // Before the log-ins: clients of removed tenants are disconnected, too.
       broker.reload({ ...reloadableOf(next), memoryLimitBytes: next.memory?.limitBytes })
       afterSettings?.()
-      this.comparison?.use({ ...next, listeners: this.listeners.inUse })
+      this.comparison?.use({ ...next, listeners: this.listeners.inUse, hooks: this.#config.hooks })
     } finally {
       // A failure of another setting must not leave a revoked client connected.
       const judge = changeLogIns()

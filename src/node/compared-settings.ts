@@ -159,7 +159,11 @@ function* logInRows({ tenants }: Config, entrances: readonly Entrance[], hooks: 
   ]
 }
 
-function* permissionRows({ permissions }: Config, entrances: readonly Entrance[], hooks: Hooks): Steps<SettingRow[]> {
+function* permissionRows(
+  { permissions, hooks: module }: Config,
+  entrances: readonly Entrance[],
+  hooks: Hooks,
+): Steps<SettingRow[]> {
   const sums = new Map<Policy, number>()
   for (const { auth } of entrances)
     if (auth?.acl && !sums.has(auth.acl)) sums.set(auth.acl, yield* sumOf(linesOf(auth.acl), (line) => line))
@@ -171,6 +175,8 @@ function* permissionRows({ permissions }: Config, entrances: readonly Entrance[]
     ['acl_file', access, setOf([...sums.values()])],
     ['the hook authorizePublish', access, hooks.authorizePublish !== undefined],
     ['the hook authorizeSubscribe', access, hooks.authorizeSubscribe !== undefined],
+    // Another text can have the same rules, so it raises only the alarm.
+    ['the module in hooks', other, module?.digest],
   ]
 }
 

@@ -8,10 +8,16 @@ import { addressUrl, type Listener, schemeOf } from './config/listener.ts'
 import { isOriginAllowed } from './config/origins.ts'
 import { hasPacketBoundaries, protocolNameOf } from './config/protocols.ts'
 import { type ByteStream, destroyed, type Host, type StreamEvents } from '../base/host.ts'
-import type { ListenerRules } from '../mqtt/listener-rules.ts'
+import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
 import { extraStoreFiles } from '../base/platform/process/descriptors.ts'
 import { timeText } from '../base/platform/host.ts'
 import { EndedSockets } from '../base/platform/net/ended-sockets.ts'
+import {
+  type GivenRequest,
+  type GivenStream,
+  type GivenStreamOptions,
+  serveGivenStream,
+} from '../base/platform/net/given-streams.ts'
 import { isHttp, isSecure, type ListenSettings, type OpenListener } from '../base/platform/net/listen-options.ts'
 import { openListener } from '../base/platform/net/listener.ts'
 import { minWaitMs } from '../base/platform/net/handshake-queue.ts'
@@ -26,6 +32,7 @@ import { handshakeRemedy } from '../base/platform/tls/handshake-remedy.ts'
 import { watchRenewal } from '../base/platform/tls/renewal.ts'
 import type { Peer } from '../peers/connections/peer.ts'
 import type { ProtocolServer } from '../peers/connections/protocol-server.ts'
+import { denialOf, type GivenStreamRules } from './given-streams.ts'
 import { ListenError } from './listen-error.ts'
 import { disconnectRevoked } from './revoked-certificates.ts'
 
@@ -50,8 +57,8 @@ interface Clients {
   /** The streams that the broker has ended and their peers have not closed yet, oldest first. */
   readonly closing: Set<ByteStream>
   tls: TlsContexts | undefined
-  /** The listener with the changes of reloads. */
-  listener: Listener
+  /** The listener with the changes of reloads. Undefined: the host program accepts the streams. */
+  listener: Listener | undefined
 }
 
 /** A stream whose client has not logged in yet. */
@@ -93,6 +100,8 @@ export class ClientListeners {
   readonly #limits: ConnectionShares['limits']
   /** Callers of `empty` that still wait. */
   readonly #whenEmpty = new Set<() => void>()
+  #givenStreams: GivenStreamOptions | undefined
+  #isClosed = false
 
   constructor(options: ClientListenersOptions) {
     this.#options = options
@@ -116,7 +125,7 @@ export class ClientListeners {
 
   /** The listeners of the start, with the changes of reloads. */
   get inUse(): readonly Listener[] {
-    return this.#clients.map(({ listener }) => listener)
+    return this.#clients.flatMap(({ listener }) => listener ?? [])
   }
 
   /** What serves the sockets of each listener. */
@@ -197,7 +206,7 @@ export class ClientListeners {
       pending,
       endedSockets: this.#endedSockets,
       threads: this.#threads,
-      accept: (stream, isStomp) => this.#accept(stream, listener, isStomp ? forStomp() : clients),
+      accept: (stream, isStomp) => this.#accept(stream, isStomp ? forStomp() : clients, listener),
       closed: (stream) => this.#ended(stream, clients),
     })
     if (server.probeSeconds !== probeSeconds && listener.transport !== 'unix')
@@ -207,11 +216,39 @@ export class ClientListeners {
     return { server, settings, clients }
   }
 
+  /** Serves an MQTT client that the host program has accepted. @param rules the same in each call */
+  handle(stream: GivenStream, request: GivenRequest | undefined, rules: GivenStreamRules): void {
+    if (this.#isClosed) stream.on('error', () => {}).destroy()
+    else serveGivenStream(stream, request, (this.#givenStreams ??= this.#givenStreamOptions(rules)))
+  }
+
+  #givenStreamOptions(rules: GivenStreamRules): GivenStreamOptions {
+    const clients: Clients = {
+      protocol: this.#options.broker.protocols.get('mqtt')!,
+      name: 'handle',
+      scheme: 'tcp',
+      rules: { ...defaultListenerRules },
+      closing: new Set(),
+      tls: undefined,
+      listener: undefined,
+    }
+    this.#clients.push(clients)
+    return {
+      pending: this.#options.pending,
+      endedSockets: this.#endedSockets,
+      proxies: new TrustedProxies(rules.proxy ?? []),
+      denialOf: (source) => denialOf(rules, source),
+      accept: (stream) => this.#accept(stream, clients, {}),
+      closed: (stream) => this.#ended(stream, clients),
+    }
+  }
+
   #accept(
     stream: ByteStream,
-    { url, durability }: Listener,
-    { protocol, name, scheme, rules, tls, listener: { maxConnections } }: Clients,
+    { protocol, name, scheme, rules, tls, listener }: Clients,
+    { url, durability }: Partial<Listener>,
   ): StreamEvents {
+    const maxConnections = listener?.maxConnections
     // The stream's handshake has begun before the current revocation lists or keys were loaded.
     if (tls?.revokes(stream)) return destroyed(stream)
     if (stream.certificateFault !== undefined) this.#logIgnoredCertificate(stream.remote, stream.certificateFault)
@@ -351,6 +388,7 @@ export class ClientListeners {
 
   /** Accepts no more connections. Open ones stay. */
   async close(): Promise<void> {
+    this.#isClosed = true
     for (const { stopWatching } of this.#servers) stopWatching?.()
     const closed = this.#servers.splice(0).map(({ server }) => server.close())
     this.#options.pending.close()

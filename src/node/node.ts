@@ -18,6 +18,9 @@ import type { DiskError, Host, Log } from '../base/host.ts'
 import type { OpenHasher } from './access.ts'
 import { loadAdminRoutes, NodeAdmin } from './admin.ts'
 import type { StandIn } from './cluster.ts'
+import type { GivenStreamRules } from './given-streams.ts'
+import { checkLogInHook, loadHooks } from './hooks-module.ts'
+import type { GivenRequest, GivenStream } from '../base/platform/net/given-streams.ts'
 import { ClientListeners } from './listeners.ts'
 import { ListenError } from './listen-error.ts'
 import { type ConfigurationSource, Reloads } from './reloads.ts'
@@ -38,7 +41,12 @@ import type { StartStandIn } from './replication.ts'
 export { ListenError, loadAdminRoutes }
 
 export interface NodeOptions {
+  /** Those of `Config.hooks` are added. */
   readonly hooks?: Hooks | undefined
+  /** For `handle`. */
+  readonly givenStreams?: Pick<GivenStreamRules, 'origins' | 'proxy'>
+  /** Called when a drain has disconnected the clients. The store stays open until its promise resolves. */
+  readonly draining?: (graceMs: number) => Promise<void>
   readonly observer?: Observer | undefined
   /** Default: hashes passwords on threads. */
   readonly hasher?: OpenHasher | undefined
@@ -58,17 +66,18 @@ export interface NodeOptions {
 
 /**
  * Starts a broker with its store, cluster and listeners.
- * @throws DataFolderError when the data directory cannot be used, ClusterIdentityError or JoinError when there is no certificate for
+ * @throws ConfigError when the module of `hooks` cannot be used, DataFolderError when the data directory cannot be used, ClusterIdentityError or JoinError when there is no certificate for
  * the cluster, ListenError when a listener cannot be opened; nothing runs then
  */
 export async function startNode(config: Config, log: Log, options: NodeOptions = {}): Promise<RunningNode> {
   const { hasher = passwordPoolOf(config), restored = freeAfterRestore, logLevels } = options
   const hostOf: HostOf = (component) => nodeHost(logLevels?.of(component) ?? log)
   holdProgramFiles()
+  const hooks = await loadHooks(config, options.hooks)
   if (!options.defersAdminRoutes || config.cluster) await loadAdminRoutes()
   const parts = await openParts(config, hostOf, hasher, undefined, options.importsDamaged)
   // Other nodes may connect from now on, so the broker is created and restored before the next event.
-  const node = await createNode(config, parts, options)
+  const node = await createNode(config, parts, { ...options, hooks })
   node.broker.restore(parts.recovered)
   await restored(node.broker.sessions.size)
   await node.start()
@@ -280,12 +289,21 @@ export class RunningNode {
     })
   }
 
+  /** Serves an MQTT client that the host program has accepted. */
+  handle(stream: GivenStream, request: GivenRequest | undefined): void {
+    const { allowPublic, auth, hooks: module } = this.#config
+    const { hooks, givenStreams } = this.#options
+    const acceptsOtherMachines = allowPublic || auth !== undefined || (module && hooks?.authenticate) !== undefined
+    this.#clientListeners.handle(stream, request, { ...givenStreams, acceptsOtherMachines })
+  }
+
   // Callers may take the following functions from the object, so they are fields.
 
   /** Applies all settings that can change while the node runs. @throws on an error, and changes nothing */
   readonly reload = async (next: Config): Promise<void> => {
     // Reads all files first: on an error nothing has changed.
     this.#assembly.fileUsers.check(next)
+    checkLogInHook(next, this.#options.hooks ?? {})
     const outputs = await loadOutputs(next.outputs)
     const changeListeners = await this.#clientListeners.prepareReload(next)
     const changeCallers = this.#admin.callers.prepareReload(next)
@@ -332,7 +350,7 @@ export class RunningNode {
 
   async #drain(graceMs: number): Promise<void> {
     const closing = this.#clientListeners.close()
-    await runSequence(this.#assembly.drain(graceMs))
+    await Promise.all([runSequence(this.#assembly.drain(graceMs)), this.#options.draining?.(graceMs)])
     await (this.#stopped ??= this.#stop())
     await closing
   }

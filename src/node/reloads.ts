@@ -221,6 +221,8 @@ export class Reloads implements ConfigurationControl {
     for (const [address, { kind }] of this.#current.destinations ?? [])
       if (!next.destinations?.has(address))
         problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind) })
+    if (next.hooks && this.#first.hooks && next.hooks.digest !== this.#first.hooks.digest)
+      problems.unshift({ source: 'hooks', message: 'the module has changed; that takes effect at the next start' })
     return [...this.#outputs.problemsWith(next), ...firstProblems(problems)]
   }
 }

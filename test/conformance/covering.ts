@@ -10,6 +10,12 @@ import { test } from 'vitest'
  */
 export const clauses: ReadonlyMap<string, boolean> = new Map([...standard('5', '5.0'), ...standard('3.1.1', '3.1.1')])
 
+/** With `handle`, the program's own server accepts the WebSocket, and the broker sees only its bytes. */
+const ofWebSocketServers = [
+  'requires the WebSocket subprotocol "mqtt"',
+  'closes the connection at a text frame, and ignores its content',
+]
+
 /**
  * Registers a test that covers the clauses `claimed`. Both arguments must be literals (the title may contain `${…}`), because
  * `cover.test.ts` reads them from the source.
@@ -17,7 +23,8 @@ export const clauses: ReadonlyMap<string, boolean> = new Map([...standard('5', '
  */
 export function covers(claimed: readonly string[], title: string, body: () => void | Promise<void>): void {
   for (const clause of claimed) if (!clauses.has(clause)) throw new Error(`no standard has a clause ${clause}`)
-  test(`${title} · ${claimed.join(' ')}`, body)
+  const isSkipped = process.env['TEST_LISTENERS'] === 'handle' && ofWebSocketServers.includes(title)
+  test.skipIf(isSkipped)(`${title} · ${claimed.join(' ')}`, body)
 }
 
 /** The rows of a table in this folder, without the header. */

@@ -23,7 +23,7 @@ test('the programs compile, and those of the README run', async () => {
   const modules = join(folder, 'node_modules')
   mkdirSync(join(modules, '@types'), { recursive: true })
   symlinkSync(root, join(modules, 'godwit'))
-  for (const name of ['aedes', 'amqplib', 'kafkajs', 'mqtt', '@stomp', '@types/node'])
+  for (const name of ['aedes', 'amqplib', 'kafkajs', 'mqtt', 'ws', '@stomp', '@types/node', '@types/ws'])
     symlinkSync(join(root, 'node_modules', name), join(modules, name))
   const programs = all.flatMap(({ name, examples }) =>
     examples

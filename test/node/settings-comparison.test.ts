@@ -23,6 +23,9 @@ const files = {
   '/secret': secret,
   '/other/secret': secret,
   '/second': `${secret}!`,
+  '/hooks.mjs': 'export const authorizePublish = () => true\n',
+  '/other/hooks.mjs': 'export const authorizePublish = () => true\r\n',
+  '/strict.mjs': 'export const authorizePublish = () => false\n',
   '/key.pem': tokenKey,
   '/other.pem': '-----BEGIN CERTIFICATE-----\nothers\n',
 }
@@ -99,6 +102,8 @@ test.for<[string, object, object, string[]]>([
   ['a rule', { permissions: [rule('a')] }, { permissions: [rule('#')] }, ['node-open permissions']],
   ['the acl_file', logIn(), logIn('/passwd', '/wider'), ['node-open permissions']],
   ['the acl_file of a listener', listener(logIn()), listener(logIn('/passwd', '/wider')), ['node-open permissions']],
+  ['a copy of the hooks', { hooks: '/hooks.mjs' }, { hooks: '/other/hooks.mjs' }, []],
+  ['other hooks', { hooks: '/hooks.mjs' }, { hooks: '/strict.mjs' }, ['settings-differ permissions']],
   ['a missing Kafka listener', listener({}, 'kafka://127.0.0.1:1'), {}, ['settings-differ listeners']],
   ['the addresses of Kafka listeners', listener({}, 'kafka://127.0.0.1:1'), listener({}, 'kafka://127.0.0.2:2'), []],
   ['a missing stream', { streams: { s: {} } }, {}, ['settings-differ queues']],

@@ -15,6 +15,7 @@ import type { Log, PasswordHasher } from '../../src/base/host.ts'
 import type { OpenHasher } from '../../src/node/access.ts'
 import type { RunningNode } from '../../src/node/node.ts'
 import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
+import { ownServers } from './own-servers.ts'
 import { root } from './program.ts'
 
 // test/broker/without-fleet.test.ts sets the variable.
@@ -137,10 +138,15 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     expectBalance(node.broker)
   })
   const [tcp = '', ws = '', tls = '', wss = ''] = node.listeners.map(({ url }) => url)
+  // test/library/handle-conformance.test.ts sets the variable.
+  const plain =
+    process.env['TEST_LISTENERS'] === 'handle'
+      ? await ownServers((stream, request) => node.handle(stream, request))
+      : { tcp, ws }
   return {
     node,
-    port: Number(new URL(tcp).port),
-    ws,
+    port: Number(new URL(plain.tcp).port),
+    ws: plain.ws,
     tls,
     wss,
     config: first,

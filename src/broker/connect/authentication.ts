@@ -135,7 +135,8 @@ export class ClientAuthentication {
   }
 
   /** Undefined: the client need not log in. */
-  #logInsOf({ listener: { authName } }: Peer): LogInSources | undefined {
+  #logInsOf({ listener: { authName, isProgram } }: Peer): LogInSources | undefined {
+    if (isProgram) return undefined
     const { logIns, byListener } = this.#parts.access
     if (authName === undefined) return logIns
     const own = byListener?.get(authName)
@@ -346,7 +347,7 @@ export class ClientAuthentication {
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
   #askHost(client: Peer, { clientId, password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
-    if (!hooks.authenticate) return then(data)
+    if (!hooks.authenticate || client.listener.isProgram) return then(data)
     const hook = () => hooks.authenticate!(clientInfo(client), password)
     const ask = (): void =>
       hookRunner.run(client, hook, (result) => {

@@ -76,7 +76,10 @@ export class ConnectedPeers {
   identify(peer: Peer, request: PeerLogIn, then: (data: Uint8Array | undefined) => void): void {
     const { host, limits } = this.#parts
     const { listener } = peer
-    const refusal = clientIdRefusal(request.clientId, limits)
+    const { denial } = peer.transport
+    const refusal = denial
+      ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', denial.why, { remedy: denial.remedy })
+      : clientIdRefusal(request.clientId, limits)
     if (refusal) return peer.fail(refusal)
     if (request.clientId === '' && listener.requireClientId)
       return peer.fail(invalidClientId('this listener needs a client id', { remedy: remedies.requiredClientId }))

@@ -43,6 +43,7 @@ export class ConnectionShares {
 
   /** Why the user of a client may not have a further connection. */
   refusal(client: Peer): string | undefined {
+    if (client.listener.isProgram) return undefined
     const tenant = client.topicPrefix?.tenant
     const user = this.#userOf(client)
     const owner = ownerOf(tenant, user)
@@ -85,6 +86,7 @@ export class ConnectionShares {
   }
 
   #count({ listener, topicPrefix }: Peer, user: string | undefined, change: typeof take): void {
+    if (listener.isProgram) return
     const owner = ownerOf(topicPrefix?.tenant, user)
     change(this.#ofNode, owner)
     change(this.#ofSockets, owner)

@@ -71,7 +71,8 @@ export class Presence {
     this.#isOn = isOn
     if (isOn) {
       for (const { clientId: key, connection } of this.#parts.sessions.values())
-        if (connection?.state === 'connected') this.#online.set(key, this.#record(key, connection))
+        if (connection?.state === 'connected' && this.#reports(connection))
+          this.#online.set(key, this.#record(key, connection))
       return this.#repeatLater(this.#online.keys())
     }
     for (const key of [...this.#rows.keys()]) this.#rows.delete(key)
@@ -81,7 +82,7 @@ export class Presence {
 
   /** A client has got its session. @returns the record that CONNACK must wait for */
   opened(client: Client): Lsn {
-    return this.#isOn ? this.#rows.set(client.session!.clientId, visitOf(client)) : 0
+    return this.#reports(client) ? this.#rows.set(client.session!.clientId, visitOf(client)) : 0
   }
 
   /** What CONNACK waits for in a cluster. @param other what it waits for besides */
@@ -95,7 +96,7 @@ export class Presence {
 
   /** A client has got CONNACK. */
   connected(client: Client): void {
-    if (!this.#isOn) return
+    if (!this.#reports(client)) return
     const key = client.session!.clientId
     const crashed = this.#crashed.get(key)
     this.#crashed.delete(key)
@@ -137,6 +138,10 @@ export class Presence {
       if (visit) this.#publish(key, visit, { repeated: true })
       if (--left === 0) return
     }
+  }
+
+  #reports({ listener }: Client): boolean {
+    return this.#isOn && !listener.isProgram
   }
 
   #reportCrashed(): void {

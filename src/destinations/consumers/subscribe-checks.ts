@@ -65,7 +65,7 @@ export function authorizeFilters(
   subject: ClientFacts = from,
 ): void {
   checkPermissions(subject, requests)
-  if (!hooks.authorizeSubscribe) return then()
+  if (!hooks.authorizeSubscribe || from.listener.isProgram) return then()
   const info = clientInfo(subject)
   const questions = requests.flatMap((request) => hookFilters(request, subject).map((asked) => ({ request, ...asked })))
   let at = 0

@@ -4,10 +4,14 @@ const maxTextBytes = 1000
 /** The bytes of a PUBACK besides the text of its Reason String. */
 const pubackBytes = 11
 
-/** The Reason String for a failed job. It is valid in MQTT, and fits into a packet, whatever the job has thrown. */
 export function reasonStringOf(thrown: unknown, client: MqttClient): string {
   // Earlier versions of mqtt.js put the limit of the broker into the options.
   const { maximumPacketSize = Infinity } = client.serverProperties ?? client.options.properties ?? {}
+  return failureText(thrown, maximumPacketSize)
+}
+
+/** The Reason String for a failed job. It is valid in MQTT, and fits into a packet, whatever the job has thrown. */
+export function failureText(thrown: unknown, maximumPacketSize: number): string {
   const bytes = Math.max(0, Math.min(maxTextBytes, maximumPacketSize - pubackBytes))
   // A broker may close the connection for these characters [MQTT-1.5.4-1, -2].
   const text = errorText(thrown)

@@ -19,10 +19,10 @@ export async function createTestBroker(options: TestBrokerOptions = {}): Promise
   checkOptions(options, {
     limits: 'limits',
     log: 'log',
-    authenticate: 'function',
-    authorizePublish: 'function',
-    authorizeSubscribe: 'function',
-    exchange: 'function',
+    authenticate: 'hook',
+    authorizePublish: 'hook',
+    authorizeSubscribe: 'hook',
+    exchange: 'hook',
   })
   return TestBroker.start(options)
 }

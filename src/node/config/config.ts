@@ -19,6 +19,7 @@ import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
 import { besideFile, type ReadFile, type ReadPieces, tryRead } from './files.ts'
 import { type FirstUser, firstUserOf, firstUserVariables } from './first-user.ts'
+import { type HooksConfig, hooksOf } from './hooks.ts'
 import type { Listener } from './listener.ts'
 import { type LogDestination, logDestinationsOf } from './log.ts'
 import { type AvailableMemory, defaultMemoryLimit, limitsWithin } from './memory.ts'
@@ -89,6 +90,7 @@ export interface Config {
   readonly firstUser?: FirstUser | undefined
   /** What replaces `auth` for some listeners, by their `authName`. */
   readonly listenerAuth?: ReadonlyMap<string, AuthConfig> | undefined
+  readonly hooks?: HooksConfig | undefined
   /** Audit log of log-ins, refusals and administrative changes; undefined: none. */
   readonly audit: AuditConfig | undefined
   /** Permission rules; undefined: everything is allowed. */
@@ -192,7 +194,12 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
   const allowPublic = publicByOverride ?? values?.allowPublic ?? false
   const hasFirstUser = Boolean(env[firstUserVariables.name])
   const firstUser = running ? undefined : firstUserOf(env, readFile, problems)
-  checkTogether(wanted, { allowPublic, auth: hasFirstUser || values?.auth !== undefined }, problems)
+  const withoutLogIn = checkTogether(
+    wanted,
+    { allowPublic, auth: hasFirstUser || values?.auth !== undefined },
+    problems,
+  )
+  const hooks = hooksOf(file, readFile, withoutLogIn, problems)
   checkProxyCertificates(wanted, values?.auth, problems)
   const replica = replicaOf({ override: replicaUrl, file, node: cluster?.node, onDisk, readFile }, problems)
   const asked = { flags: fromFlags.admin, env: fromEnv.admin, file, allowPublic, onDisk, byDefault: adminByDefault }
@@ -249,6 +256,7 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
     auth,
     firstUser,
     listenerAuth,
+    hooks,
     audit: file && values?.audit && auditOf(file.source, values.audit.file),
     permissions,
     rates: values?.rates,

@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { AddressRange } from '../../peers/access/address-range.ts'
 import { maxPartitions } from '../../destinations/definition.ts'
 import type { Durability } from '../../store/port.ts'
 import { parsedText, wholeNumber } from '../../admin/api/fields.ts'
@@ -7,6 +6,7 @@ import { listenerAuthSchema } from './auth-schema.ts'
 import { parseHostPort } from '../../base/util/host-port.ts'
 import { parseAddress } from './listener.ts'
 import { fileName, flag, nonEmptyText, object } from './schema-parts.ts'
+import { isNetwork, networkShape } from './networks.ts'
 import { isOrigin, originShape } from './origins.ts'
 
 // The strictest first.
@@ -121,8 +121,7 @@ const tls = object(
       context.addIssue({ code: 'invalid_type', expected: 'string', input: undefined, path: [key] })
 })
 
-const peers = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
-const peer = z.string(peers).refine((text) => isNetwork(text), peers)
+const peer = z.string(networkShape).refine((text) => isNetwork(text), networkShape)
 export const proxyAddresses = z.array(peer, 'must be a list').min(1, 'must list a peer, or be left out')
 const origin = z.string(originShape).refine((text) => isOrigin(text), originShape)
 
@@ -220,8 +219,3 @@ export const listenerSchema = object(
   'a map with a url',
 )
 export type FileListener = z.output<typeof listenerSchema>
-
-function isNetwork(text: string): boolean {
-  // Without a zone, and without leading zeros in the length.
-  return !/%|\/0\d/.test(text) && AddressRange.parse(text) !== undefined
-}

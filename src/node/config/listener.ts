@@ -47,7 +47,7 @@ export interface Listener extends ListenAddress {
   /** The proxies end TLS, and send the names of client certificates. */
   readonly proxyCertificates?: boolean
   /** Origins of web pages that may open a WebSocket; undefined: those of the same host. */
-  readonly origins?: readonly string[]
+  readonly origins?: readonly string[] | undefined
   /** MQTT packets may share a TLS record or a WebSocket frame. */
   readonly joinPackets?: boolean
   /** A WebSocket listener also accepts STOMP clients. */

@@ -195,12 +195,13 @@ function checkHosts(
     }
 }
 
-/** Checks that need all listeners: ports used twice, and public access without log-in. */
+/** Checks that need all listeners: ports used twice, and public access without log-in. @returns the problems of the second kind */
 export function checkTogether(
   listeners: readonly RequestedListener[],
   { allowPublic, auth: hasGeneralAuth }: { readonly allowPublic: boolean; readonly auth: boolean },
   problems: Problem[],
-): void {
+): Problem[] {
+  const withoutLogIn: Problem[] = []
   const taken = new Map<string, string>()
   for (const { address, allowAnonymous, auth: own, tls, where } of listeners) {
     const auth = hasGeneralAuth || own !== undefined
@@ -217,8 +218,9 @@ export function checkTogether(
     if (allowPublic || isLoopback(address.host) || needsKey || (auth && !allowAnonymous)) continue
     const place = where('url')
     const why = auth ? 'accepts anonymous clients (allowAnonymous)' : 'clients need no log-in (auth)'
-    problems.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })
+    withoutLogIn.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })
   }
+  return withoutLogIn
 }
 
 function howToOpen({ source, line }: ProblemPlace): string {

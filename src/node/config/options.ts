@@ -2,7 +2,10 @@ import { parseAmount, plainAmounts, unitOfKey } from '../../admin/api/units.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import { definedOnly } from '../../base/util/defined-only.ts'
 import { closest } from '../../base/platform/text/spelling.ts'
+import { hookShape, isHook } from '../../peers/connections/hooks.ts'
 import { defaultLimits, type Limits } from '../../peers/limits/limits.ts'
+import { isNetwork, networkShape } from './networks.ts'
+import { isOrigin, originShape } from './origins.ts'
 import { ConfigError, type Problem, shown } from './problem.ts'
 import { didYouMean } from './suggest.ts'
 
@@ -24,13 +27,15 @@ export function givenLimits(options: LimitOptions | undefined): Partial<Limits> 
   return definedOnly(plainAmounts(options ?? {}))
 }
 
-type OptionType = 'function' | 'boolean' | 'text' | 'texts' | 'limits' | 'section' | 'log'
+type OptionType = 'hook' | 'boolean' | 'text' | 'texts' | 'origins' | 'networks' | 'limits' | 'section' | 'log'
 
 const kinds: Record<OptionType, readonly [fits: (value: unknown) => boolean, message: string]> = {
-  function: [isFunction, 'must be a function'],
+  hook: [isHook, hookShape],
   boolean: [(value) => typeof value === 'boolean' || value === null, 'must be true or false'],
   text: [(value) => typeof value === 'string', 'must be a string'],
   texts: [(value) => [value].flat().every((text) => typeof text === 'string'), 'must be a string or a list of strings'],
+  origins: [(value) => isListOf(value, isOrigin), `must be a list, and each entry ${originShape}`],
+  networks: [(value) => isListOf(value, isNetwork), `must be a list, and each entry ${networkShape}`],
   limits: [(value) => typeof value === 'object', 'must be an object with limits'],
   section: [
     (value) =>
@@ -94,6 +99,10 @@ function unknownIn(options: object, known: readonly string[]): readonly string[]
   for (let from = prototype as object; from !== Object.prototype; from = Object.getPrototypeOf(from) as object)
     inherited.push(...Object.getOwnPropertyNames(from).filter((name) => !known.includes(name)))
   return [...own, ...inherited].filter((name) => closest(name, known) !== undefined)
+}
+
+function isListOf(value: unknown, fits: (text: string) => boolean): boolean {
+  return Array.isArray(value) && value.every((one) => typeof one === 'string' && fits(one))
 }
 
 function isFunction(value: unknown): boolean {

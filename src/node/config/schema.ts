@@ -372,6 +372,11 @@ export const fileSchema = object(
         'The HTTP API for administration. A reload applies `tokens`, `groups` and `proxy`; the others need a restart.',
       ),
     auth: authSchema.optional().describe('How clients log in. Without this section no client needs to.'),
+    hooks: fileName
+      .optional()
+      .describe(
+        'A JavaScript module that exports [hooks](library.md#hooks), which can deny log-ins, messages and subscriptions. Changes need a restart.',
+      ),
     audit: audit.optional().describe('Record of log-ins, refusals and administrative changes.'),
     permissions: permissionsSchema
       .optional()

@@ -28,9 +28,9 @@ export function restartKeysOf(before: Config, after: Config, given: GivenSources
     const written = Object.fromEntries(Object.entries(file?.written ?? {}).filter(([key]) => needsRestart(key)))
     return settingsWithSecrets({ ...config, file: file && { ...file, written } }, given, false)
   }
-  return changesOf(settings(before), settings(after))
-    .map(({ key }) => key)
-    .filter(needsRestart)
+  const keys = changesOf(settings(before), settings(after)).map(({ key }) => key)
+  if (before.hooks?.digest !== after.hooks?.digest && !keys.includes('hooks')) keys.push('hooks')
+  return keys.filter(needsRestart)
 }
 
 /**
@@ -82,7 +82,7 @@ const reloadedListenerKey =
 export function needsRestart(key: string): boolean {
   if (/^listeners\./.test(key)) return !reloadedListenerKey.test(key) || key.endsWith('.tls.psk.hint')
   if (/^admin\.(tokens|groups|proxy)(\.|$)/.test(key)) return false
-  return /^(listeners|data|mosquittoDb|store|replica|cluster|admin|audit|tracing|durability|logTo|user|threads|limits\.probeSeconds)(\.|$)/.test(
+  return /^(listeners|data|mosquittoDb|store|replica|cluster|admin|audit|hooks|tracing|durability|logTo|user|threads|limits\.probeSeconds)(\.|$)/.test(
     key,
   )
 }
@@ -101,6 +101,7 @@ export function valuesInUse(config: Config): object {
     // The others have no value without the file.
     auth: undefined,
     audit: undefined,
+    hooks: undefined,
     permissions: undefined,
     tenants: undefined,
     file: undefined,

@@ -1,3 +1,4 @@
+import type { RequestHeaders } from '../../base/host.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
 import type { QoS } from '../../base/message/topic.ts'
 import { remedies } from '../../base/message/remedies.ts'
@@ -16,6 +17,8 @@ export interface ClientInfo {
   readonly version: 3 | 4 | 5
   /** Undefined: the client has no verified certificate, or the request is for a will or a message that it has left earlier. */
   readonly certificate?: ClientCertificate | undefined
+  /** Of the request that was passed to `handle`. Like `certificate`, they are known only while the client is connected. */
+  readonly headers?: RequestHeaders | undefined
 }
 
 export interface PublishRequest {
@@ -74,6 +77,16 @@ export interface Hooks {
    */
   exchange?(client: ClientInfo, step: ExchangeStep): MaybePromise<ExchangeAnswer>
 }
+
+export const hookNames = ['authenticate', 'authorizePublish', 'authorizeSubscribe', 'exchange'] as const
+
+/** A hook of Aedes has more parameters. It returns undefined before it calls back, which would allow each request. */
+export function isHook(value: unknown): boolean {
+  return typeof value === 'function' && value.length <= 2
+}
+
+export const hookShape =
+  'must be a function with at most two parameters, which returns its answer instead of calling back'
 
 /** Thrown by a hook to deny a request with a reason code and a text. */
 export class Denied extends MqttError {
@@ -140,5 +153,8 @@ function resultOf<T>(value: T): HookResult<T> {
 
 function denial(error: unknown): MqttError {
   if (error instanceof MqttError) return error
-  return new Denied(Reason.notAuthorized, error instanceof Error ? error.message : String(error))
+  // A module of hooks may have another copy of this package, or none.
+  const { reason } = (error ?? {}) as { reason?: unknown }
+  const code = Object.values(Reason).find((known) => known === reason && known >= Reason.unspecifiedError)
+  return new Denied(code, error instanceof Error ? error.message : String(error))
 }

@@ -21,7 +21,7 @@ export interface Peer {
   readonly remote: string
   readonly transport: Pick<
     ByteStream,
-    'remote' | 'protocol' | 'certificate' | 'psk' | 'certificateFault' | 'joinedBytes'
+    'remote' | 'protocol' | 'certificate' | 'psk' | 'certificateFault' | 'joinedBytes' | 'headers' | 'denial'
   >
   /** The scheme of the peer's listener, if that is not the protocol of `transport`. */
   readonly scheme?: string
@@ -128,7 +128,7 @@ export interface ClientFacts extends Pick<
   Peer,
   'clientId' | 'username' | 'topicPrefix' | 'remote' | 'version' | 'session'
 > {
-  readonly transport: Pick<ByteStream, 'certificate'>
+  readonly transport: Pick<ByteStream, 'certificate' | 'headers'>
 }
 
 /** What hooks learn about a client. A shared id gets a suffix, so that it gains nothing that a hook allows the owner of the id. */
@@ -137,7 +137,9 @@ export function clientInfo(client: ClientFacts): ClientInfo {
   const id = session?.sharesId ? `${clientId}~` : clientId
   const info = { id, username, tenant: topicPrefix?.tenant, remote, version }
   const certificate = certificateOf(client.transport)
-  return certificate ? { ...info, certificate } : info
+  const { headers } = client.transport
+  if (certificate === undefined && headers === undefined) return info
+  return { ...info, ...(certificate && { certificate }), ...(headers && { headers }) }
 }
 
 /** Runs a step for one client. An error closes that client, and does not stop the steps for others. */

@@ -130,13 +130,13 @@ export class EventLog {
     const { clientId: id, username, remote, topicPrefix } = client
     const tenant = topicPrefix?.tenant
     this.#add({ type: 'connected', client: id, tenant, remote })
-    this.#observer.connected?.({ id, username, tenant, remote })
+    if (!client.listener.isProgram) this.#observer.connected?.({ id, username, tenant, remote })
   }
 
   /** @param report undefined: the client or the network has ended the connection */
-  disconnected({ clientId: id, remote, topicPrefix }: Peer, reason: string, report?: RefusalReport): void {
+  disconnected({ clientId: id, remote, topicPrefix, listener }: Peer, reason: string, report?: RefusalReport): void {
     this.#add({ type: 'disconnected', client: id, tenant: topicPrefix?.tenant, remote, reason, ...report })
-    this.#observer.disconnected?.({ id, reason })
+    if (!listener.isProgram) this.#observer.disconnected?.({ id, reason })
   }
 
   /** @param by address or node that has the client id now */

@@ -1,7 +1,9 @@
-import { cpSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
+import { connect } from '../../library/support.ts'
+import { pages } from '../../support/markdown.ts'
 import { freePort, Program, root, run, readListeners, temporary } from '../../support/program.ts'
 
 // Installs the package in an empty project.
@@ -84,6 +86,34 @@ async function expectWorks(project: string, typescript: string): Promise<void> {
   expect(await succeeds(project, process.execPath, '--input-type=module', '-e', count)).toBe('4\n')
 }
 
+/** Type-checks and runs the programs of the guide, and bundles the first one. */
+async function expectGuideWorks(project: string): Promise<void> {
+  for (const name of ['mqtt', 'ws', '@types/ws'])
+    if (!existsSync(join(project, 'node_modules', name)))
+      symlinkSync(join(root, 'node_modules', name), join(project, 'node_modules', name))
+  const { examples } = pages().find(({ name }) => name === 'docs/guides/library.md')!
+  const programs = examples.filter(({ language }) => language === 'js')
+  const files = programs.map((_, at) => `guide-${at}.mts`)
+  for (const [at, { text }] of programs.entries()) writeFileSync(join(project, files[at]!), text)
+  const node = (...args: string[]): Promise<string> => succeeds(project, process.execPath, ...args)
+  rmSync(join(project, 'tsconfig.json'))
+  const options = ['--strict', '--module', 'nodenext', '--types', 'node', '--skipLibCheck']
+  await node(join(root, 'node_modules/typescript-native/bin/tsc'), ...options, ...files)
+
+  expect(await node('guide-0.mjs')).toBe('sensor-1 has 1 subscriptions\n')
+  expect(await node('guide-1.mjs')).toBe('sensors/hall: 21.5 °C\n')
+  const port = await freePort()
+  const server = new Program(process.execPath, ['guide-2.mjs'], { cwd: project, env: { PORT: String(port) } })
+  await server.out.until('listening')
+  const withCookie = (cookie: string) => connect(`ws://127.0.0.1:${port}`, { wsOptions: { headers: { cookie } } })
+  await withCookie('session=secret')
+  await expect(withCookie('session=guessed')).rejects.toThrow('Not authorized')
+
+  const bundler = join(root, 'node_modules/rolldown/bin/cli.mjs')
+  await node(bundler, 'guide-1.mjs', '--platform', 'node', '--external', 'godwit', '--file', 'bundle.mjs')
+  expect(await node('bundle.mjs')).toBe('sensors/hall: 21.5 °C\n')
+}
+
 test('the package works when installed from a tarball', async () => {
   const folder = temporary()
   // Without --ignore-scripts, npm would rebuild `dist` while other tests use it.
@@ -100,6 +130,7 @@ test('the package works when installed from a tarball', async () => {
   const project = await projectWith(join(folder, filename), '--engine-strict')
   expect(bytesOnDisk(join(project, 'node_modules'))).toBeLessThan(53e6)
   await expectWorks(project, 'typescript')
+  await expectGuideWorks(project)
 }, 300_000)
 
 test(

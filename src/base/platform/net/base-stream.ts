@@ -22,7 +22,7 @@ interface SocketHandle {
 export const lingerMs = 2000
 
 /** The part of a `ByteStream` that is the same for TCP, TLS and WebSocket. */
-export abstract class BaseStream<S extends Socket | WebSocket> {
+export abstract class BaseStream<S extends Duplex | WebSocket> {
   readonly openedMs: number | undefined
   readonly psk: PeerPsk | undefined
   /** Set by a listener of Node.js. */

@@ -51,9 +51,13 @@ export class Boundaries {
     this.#lengthOf = lengthOf
   }
 
+  get isBetweenUnits(): boolean {
+    return this.#left === 0 && this.#header === undefined
+  }
+
   /** Moves on to the end of the current unit in `bytes[start, end)`, or else to `end`. @returns that position */
   next(bytes: Bytes, start: number, end: number): number {
-    if (this.#left === 0 && this.#header === undefined) this.#left = this.#lengthOf(bytes, start, end)
+    if (this.isBetweenUnits) this.#left = this.#lengthOf(bytes, start, end)
     if (this.#left === 0 && !this.#completesHeader(bytes.subarray(start, end))) return end
     const length = Math.min(this.#left, end - start)
     this.#left -= length

@@ -243,7 +243,7 @@ function certificateRequest({ requestCert, settings }: TlsContexts): TlsOptions 
 }
 
 /** A class, because two closures for each connection would take three times the memory. */
-class ClientEvents implements StreamEvents {
+export class ClientEvents implements StreamEvents {
   constructor(
     readonly stream: ByteStream,
     readonly client: StreamEvents,

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { Bytes, Clock, Log } from '../../host.ts'
 import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
@@ -418,7 +419,7 @@ export class PendingConnection<S extends Closable = Closable> {
   }
 
   /** Counts the bytes of `carrier` (the socket, or TLS on it) until CONNECT. */
-  countBytesFrom(carrier: Socket): void {
+  countBytesFrom(carrier: Duplex): void {
     const count = (chunk: Buffer): void => this.count(chunk.length)
     carrier.on('data', count)
     this.#stopCounting = () => void carrier.off('data', count)

@@ -12,6 +12,7 @@ import type { Flags } from '../../../node/config/overrides.ts'
 import { claimWarnings } from '../../../node/config/permissions.ts'
 import { ConfigError, firstProblems, type Problem, problemText } from '../../../node/config/problem.ts'
 import { reviewRules } from '../../../node/config/rule-review/context.ts'
+import { loadHooks } from '../../../node/hooks-module.ts'
 import { skippedImport } from '../../../node/mosquitto-db/skipped.ts'
 import { readToken } from '../../../base/platform/files/admin-files.ts'
 import { ClusterDirectory } from '../../../base/platform/identity/cluster-directory.ts'
@@ -38,6 +39,7 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   try {
     const { config, paths } = loadWithPaths(flags, io.env)
     ;({ problems, warnings } = await checkNamedFiles(config, io.env))
+    await loadHooks(config)
     const unreadable = unreadableFiles(config, paths).map(({ file, message, advice }) => ({
       source: file,
       message: `${message}; ${advice}`,

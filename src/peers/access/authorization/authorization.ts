@@ -88,6 +88,7 @@ export class SessionPermissions {
 
   /** Undefined: everything. */
   of(client: Peer, session = client.session): Rights | undefined {
+    if (client.listener.isProgram) return undefined
     const rules = this.#rules.get(client.listener.authName)
     assert(rules !== undefined, 'a reload keeps the rules of open listeners')
     const holder = this.#identities.holderOf(client)

@@ -37,6 +37,7 @@ export class Throttle {
 
   /** A client gets its session. */
   begin(client: Peer): void {
+    if (client.listener.isProgram) return
     const { username, clientId, topicPrefix } = client
     const { tenants, now } = this.#parts
     const tenant = topicPrefix && { name: topicPrefix.tenant, rates: tenants.rates(topicPrefix.tenant) }

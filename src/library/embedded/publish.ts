@@ -1,0 +1,115 @@
+import type { ApplicationProperties } from '../../base/message/message-properties.ts'
+import { errorOf, MqttError, Reason } from '../../base/message/reason.ts'
+import type { QoS } from '../../base/message/topic.ts'
+import type { Broker, OwnMessage } from '../../broker/broker.ts'
+import type { AckRecipient } from '../../peers/connections/ack-gate.ts'
+import { fullStore } from '../../store/port.ts'
+
+/** The properties of MQTT 5, in the form that mqtt.js has. */
+export interface MessageProperties extends Omit<ApplicationProperties, 'userProperties'> {
+  /** Seconds. */
+  readonly messageExpiryInterval?: number | undefined
+  readonly userProperties?: Readonly<Record<string, string | readonly string[]>> | undefined
+}
+
+export interface PublishOptions {
+  readonly topic: string
+  readonly payload: string | Uint8Array
+  /** Default: 0 for `publish`, and 1 for `publishAsync`. */
+  readonly qos?: QoS
+  readonly retain?: boolean
+  readonly properties?: MessageProperties | undefined
+}
+
+/** @throws TypeError */
+export function ownMessageOf(options: PublishOptions, defaultQos: QoS): OwnMessage {
+  const { topic, payload, qos = defaultQos, retain = false, properties } = options
+  const message = { topic, payload: bytesOf(payload), qos, retain }
+  if (!properties) return message
+  checkProperties(properties)
+  const { messageExpiryInterval: expirySeconds, userProperties, ...others } = properties
+  const pairs = Object.entries(userProperties ?? {}).flatMap(([name, values]) =>
+    [values].flat().map((value) => [name, value] as const),
+  )
+  return { ...message, expirySeconds, properties: { ...others, userProperties: pairs } }
+}
+
+function bytesOf(payload: string | Uint8Array): Uint8Array {
+  if (typeof payload === 'string') return Buffer.from(payload)
+  if (ArrayBuffer.isView(payload)) return payload
+  throw new TypeError('payload: must be a string or a Uint8Array; use JSON.stringify for other values')
+}
+
+const isText = (value: unknown): boolean => typeof value === 'string'
+
+const propertyTypes = new Map<string, readonly [fits: (value: unknown) => boolean, shape: string]>([
+  ['payloadFormatIndicator', [(value) => typeof value === 'boolean', 'true or false']],
+  [
+    'messageExpiryInterval',
+    [(value) => typeof value === 'number' && value >>> 0 === value, 'a whole number from 0 on'],
+  ],
+  ['contentType', [isText, 'a string']],
+  ['responseTopic', [isText, 'a string']],
+  ['correlationData', [(value) => value instanceof Uint8Array, 'a Uint8Array']],
+  ['userProperties', [isMapOfTexts, 'an object with strings, or lists of strings']],
+])
+
+/** A packet from mqtt.js can have these. They belong to its connection, and not to the message. */
+const ofConnections = ['topicAlias', 'subscriptionIdentifier']
+
+function isMapOfTexts(value: unknown): boolean {
+  const isMap = typeof value === 'object' && value !== null && !(Symbol.iterator in value)
+  return isMap && Object.values(value).flat().every(isText)
+}
+
+function checkProperties(properties: MessageProperties): void {
+  if (typeof properties !== 'object') throw new TypeError('properties: must be an object')
+  for (const [name, value] of Object.entries(properties)) {
+    if (value === undefined || ofConnections.includes(name)) continue
+    const type = propertyTypes.get(name)
+    if (!type) throw new TypeError(`properties.${name}: unknown; a message has ${[...propertyTypes.keys()].join(', ')}`)
+    if (!type[0](value)) throw new TypeError(`properties.${name}: must be ${type[1]}`)
+  }
+}
+
+/** Publishes messages whose callers wait for the disk. */
+export class ConfirmedPublisher {
+  readonly #broker: Broker
+  readonly #rejects = new Set<(error: Error) => void>()
+  #ended: Error | undefined = undefined
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  publish(options: PublishOptions): Promise<void> {
+    const { gate, store } = this.#broker.parts
+    return new Promise((resolve, reject) => {
+      const lsn = this.#ended ?? this.#broker.submitOwn(ownMessageOf(options, 1), true)
+      if (lsn instanceof Error) return reject(lsn)
+      const settle = (error?: Error): void => {
+        this.#rejects.delete(settle)
+        recipient.state = 'closed'
+        if (error) reject(error)
+        else resolve()
+      }
+      const recipient: Recipient = { state: 'connected', heldAcks: 0, heldSyncs: 0, fail: settle }
+      const confirm = (): void => settle()
+      confirm.refuse = (): void => settle(errorOf(fullStore(store), 'MQTT-4.3.2'))
+      this.#rejects.add(settle)
+      gate.sendWhenDurable(recipient, lsn, confirm, 0, 0, store.highestDurability)
+    })
+  }
+
+  /** The store is closed, or has failed with this error. */
+  end(error: Error = closedError()): void {
+    this.#ended ??= error
+    for (const reject of this.#rejects) reject(error)
+  }
+}
+
+type Recipient = { -readonly [Name in keyof AckRecipient]: AckRecipient[Name] }
+
+export function closedError(): MqttError {
+  return new MqttError(Reason.serverShuttingDown, 'godwit', 'the broker is closed')
+}
