@@ -39,6 +39,7 @@ export const tinySizes = {
   devices: { runs: ['--devices 200 --rounds 1'], node: '--expose-gc' },
   gateways: { runs: ['--devices 200 --seconds 1'] },
   'disk-writes': { runs: [`--seconds 1 ${tmpdir()}`], needs: [blockDevice] },
+  embedded: { runs: ['--rounds 1 --messages 2000'], needs: mqload },
   explorer: { runs: ['--topics 1000'], node: '--expose-gc' },
   fairness: { runs: ['--rounds 1'] },
   fleet: { runs: ['--rounds 1 --contenders godwit --only pairs,connect-tls'], needs: mqload },
