@@ -23,7 +23,7 @@ test('the manual lists exactly the differences from Mosquitto on the wire', { ti
     godwit.push(...ours)
   }
   const found = differences(mosquitto, godwit)
-  const listed = listedDifferences()
+  const listed = ['docs/reference/mosquitto.md', 'bench/results/devices.md'].flatMap(listedDifferences)
   expect({
     unlisted: found.filter((row) => !listed.includes(row)),
     outdated: listed.filter((row) => !found.includes(row)),
@@ -31,8 +31,8 @@ test('the manual lists exactly the differences from Mosquitto on the wire', { ti
 })
 
 /** The first three cells of each row that has an explanation in its fourth. */
-function listedDifferences(): string[] {
-  const page = readFileSync(join(root, 'docs/reference/mosquitto.md'), 'utf8')
+function listedDifferences(file: string): string[] {
+  const page = readFileSync(join(root, file), 'utf8')
   const section = page.split('\n## ').find((text) => text.startsWith('On the wire')) ?? ''
   const tables = section.split('\n\n').filter((text) => text.startsWith('|'))
   return tables
