@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# scripts/test-nodes.sh [MAJOR …]: runs the tests on other versions of Node, by default 22 and 24. Installs each version from npm in a
-# temporary folder (about 200 MB).
+# scripts/test-nodes.sh [MAJOR …]: runs the tests on other versions of Node, by default 22, 24 and 26. Installs each version from npm
+# in a temporary folder (about 200 MB).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 versions=("$@")
-[ ${#versions[@]} -gt 0 ] || versions=(22 24)
+[ ${#versions[@]} -gt 0 ] || versions=(22 24 26)
 package=node-linux-$(node -p process.arch)
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

@@ -7,7 +7,7 @@ import { parseFile } from '../../src/node/config/file.ts'
 import type { Problem } from '../../src/node/config/problem.ts'
 import { fileSchema } from '../../src/node/config/schema.ts'
 import { commandsOf } from '../support/examples.ts'
-import { pages, sourcePages } from '../support/markdown.ts'
+import { pages, sourcePages, testPages } from '../support/markdown.ts'
 import { root, run } from '../support/program.ts'
 
 const textOf = (name: string): string => readFileSync(join(root, name), 'utf8')
@@ -15,7 +15,7 @@ const textOf = (name: string): string => readFileSync(join(root, name), 'utf8')
 const matches = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map(([, group]) => group!)
 
 const groupPages = sourcePages()
-const all = [...pages(), ...groupPages]
+const all = [...pages(), ...groupPages, ...testPages()]
 const manual = all.filter(({ name }) => name.startsWith('docs/'))
 const allText = all.map(({ name }) => textOf(name)).join('\n')
 const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
@@ -52,6 +52,14 @@ test('each page is within three links of the README', () => {
     for (const link of links) reached.add(link.replace(/#.*/, ''))
   }
   expect(manual.map(({ name }) => name).filter((name) => !reached.has(name))).toEqual([])
+})
+
+test('the index begins with a path of at most ten pages and 12,000 words', () => {
+  const path = matches(textOf('docs/README.md'), /^\d+\. \[[^\]]+\]\(([^)]+)\)/gm)
+  const words = path.flatMap((name) => textOf(`docs/${name}`).split(/\s+/))
+  expect(path.length).toBeGreaterThan(4)
+  expect(path.length).toBeLessThanOrEqual(10)
+  expect(words.length).toBeLessThanOrEqual(12_000)
 })
 
 test('each guide is named in the code of a test that runs it', () => {

@@ -36,6 +36,12 @@ export function sourcePages(): readonly Page[] {
     .map((name) => read(`src/${name}`))
 }
 
+/** The pages in test/ and bench/, which describe the tests and report measurements. */
+export function testPages(): readonly Page[] {
+  const reports = readdirSync(join(root, 'bench/reports')).map((name) => `bench/reports/${name}`)
+  return ['test/README.md', 'bench/README.md', ...reports].map(read)
+}
+
 function read(name: string): Page {
   const tree = parsers.markdown.parse(readFileSync(join(root, name), 'utf8'), {} as never) as Node
   const nodes = [...within(tree)]

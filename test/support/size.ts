@@ -1,4 +1,4 @@
-// The size of randomized tests. docs/contributing.md describes the variables.
+// The size of randomized tests. test/README.md describes the variables.
 
 const sizes = ['short', 'medium', 'full'] as const
 

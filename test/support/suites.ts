@@ -1,4 +1,4 @@
-// The suites, kinds and tags of the tests. docs/contributing.md describes them, and test/repo/gates.test.ts checks that each has a gate.
+// The suites, kinds and tags of the tests. test/README.md describes them, and test/repo/gates.test.ts checks that each has a gate.
 import { dependentsOf, importersAmong, modulesIn, sourceOf } from './imports.ts'
 
 /** The parts of a path that put a file into a suite. All other files are in `core`. */

@@ -1,4 +1,4 @@
-// The intended differences from RabbitMQ that the random operations avoid. docs/reference/amqp.md lists them for users.
+// The intended differences from RabbitMQ that the random operations avoid. docs/reference/amqp.md and src/protocols/README.md list them.
 import type { FieldsOf } from '../../../../src/protocols/amqp/wire/method.ts'
 import { methods } from '../../../../src/protocols/amqp/wire/methods.ts'
 import { encodeContentProperties } from '../../../../src/base/message/amqp/content-properties.ts'
