@@ -1,17 +1,18 @@
-import type { IPublishPacket, MqttClient } from 'mqtt'
+import type { IPublishPacket, MqttClient, Packet } from 'mqtt'
 import { type IPubackPacket, unspecifiedError } from './mqtt-client.ts'
 
 // mqtt.js has no manual acknowledgements. All that depends on its internals is in this file. It handles a QoS 1 message so:
 //
 //   customHandleAcks ─▶ event `message`, unless there is a reason code ─▶ handleMessage ─▶ PUBACK, unless there is an error
 //
+// From 5.18 on, it sends PUBACK with a reason code at once, without `handleMessage`.
 // It reads no further packet until both hooks have answered, so a job that waited in one of them could not await a publish.
 
 type AckHook = NonNullable<MqttClient['options']['customHandleAcks']>
 
 interface MqttInternals {
   readonly _resubscribeTopics: Record<string, unknown>
-  _sendPacket(packet: IPubackPacket): void
+  _sendPacket: (packet: Packet, done?: () => void, ...more: unknown[]) => void
 }
 
 /** A message that the broker holds until it is answered. */
@@ -97,7 +98,7 @@ export class ManualAcks {
         // After a slow hook, mqtt.js would send PUBACK on the next connection, where the packet id may be that of a job.
         this.#withHandler(
           (_, next) => handle(packet, (error) => next(isOpen() ? error : noPuback)),
-          () => done(...result),
+          () => (isOpen() ? done(...result) : this.#withoutPuback(packet, () => done(...result))),
         )
       })
     const answer = (reasonCode: number, reasonString?: string): void => {
@@ -108,8 +109,23 @@ export class ManualAcks {
     if (isOpen()) this.#routes.get(id)?.receive({ topic, packet, answer })
     this.#withHandler(
       (_, next) => next(noPuback),
-      () => done(unspecifiedError),
+      () => this.#withoutPuback(packet, () => done(unspecifiedError)),
     )
+  }
+
+  /** Drops the PUBACK that mqtt.js sends for this message during `run`. */
+  #withoutPuback({ messageId }: IPublishPacket, run: () => void): void {
+    const internals = this.#internals
+    const send = internals._sendPacket
+    internals._sendPacket = (packet, done, ...more): void => {
+      if (packet.cmd === 'puback' && packet.messageId === messageId) done?.()
+      else send.call(internals, packet, done, ...more)
+    }
+    try {
+      run()
+    } finally {
+      internals._sendPacket = send
+    }
   }
 
   /** Replaces `handleMessage` for one message, so the program can set its own at any time. */

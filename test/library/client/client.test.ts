@@ -535,9 +535,10 @@ describe('transaction', () => {
     expect(jobs.messages).toBe(published)
   })
 
-  test.each<[string, object]>([
+  test.each<[string | RegExp, object]>([
     ['0x95', { payload: Buffer.alloc(3e6) }],
-    ['0x95', { payload: 'ä'.repeat(1.1e6) }],
+    // From 5.18 on, mqtt.js itself refuses a packet that is too large.
+    [/0x95|Maximum Packet Size/, { payload: 'ä'.repeat(1.1e6) }],
     ['levels', { topic: 'a/'.repeat(99) + 'a' }],
     ['levels', { topic: 'a/'.repeat(99) + 'a', qos: 2 }],
     ['responseTopic', { properties: { responseTopic: 'a/#' } }],

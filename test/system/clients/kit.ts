@@ -1,5 +1,5 @@
 import {
-  connect,
+  connect as connectInstalled,
   type IClientOptions,
   type IConnackPacket,
   type IPublishPacket,
@@ -11,6 +11,12 @@ import { Condition } from '../../support/condition.ts'
 import type { TestBroker } from '../../support/broker.ts'
 
 // Tests with mqtt.js, an independent client implementation.
+
+// test/library/client/newest-mqtt.test.ts sets the variable.
+const connect =
+  process.env['TEST_MQTT'] === 'newest'
+    ? ((await import('mqtt-newest')).connect as unknown as typeof connectInstalled)
+    : connectInstalled
 
 export const versions = [3, 4, 5] as const
 export type Version = (typeof versions)[number]
