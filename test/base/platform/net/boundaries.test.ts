@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { createServer as createHttpsServer } from 'node:https'
-import type { AddressInfo, Socket } from 'node:net'
+import { type AddressInfo, connect as connectTcp, type Socket } from 'node:net'
+import { Duplex } from 'node:stream'
 import { connect as connectTls, createServer as createTlsServer, type SecureVersion } from 'node:tls'
 import mqttPacket from 'mqtt-packet'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -89,6 +90,27 @@ test('makes one frame of each packet, wherever the writes end and whichever the 
 })
 
 /** A flowing TLS socket has one event for each record. */
+/** A TLS client that gets one record at a time, because Node.js 26 joins those that it reads together. */
+function connectByRecord(port: number, maxVersion: SecureVersion = 'TLSv1.3'): Socket {
+  const tcp = connectTcp(port, '127.0.0.1')
+  const socket = new Duplex({
+    read() {},
+    write: (bytes: Buffer, _encoding, done) => tcp.write(bytes, done),
+  })
+  let rest = Buffer.alloc(0)
+  tcp.on('error', () => {}).on('close', () => socket.destroy())
+  tcp.on('data', (bytes: Buffer) => {
+    rest = Buffer.concat([rest, bytes])
+    while (rest.length >= 5 && rest.length >= 5 + rest.readUInt16BE(3)) {
+      const end = 5 + rest.readUInt16BE(3)
+      socket.push(rest.subarray(0, end))
+      rest = rest.subarray(end)
+    }
+  })
+  onTestFinished(() => void tcp.destroy())
+  return connectTls({ socket, rejectUnauthorized: false, maxVersion })
+}
+
 function recordsOf(socket: Socket): Buffer[] {
   const records: Buffer[] = []
   socket.on('data', (record: Buffer) => records.push(Buffer.from(record)))
@@ -116,7 +138,7 @@ function send(stream: ByteStream, writes = cut(packets, new SeededRandom(1))): v
 
 async function openTls(setup: Setup, maxVersion: SecureVersion = 'TLSv1.3') {
   const { server, accepted } = await listen({ tls, separatesPackets: true, ...setup })
-  const socket = connectTls({ host: '127.0.0.1', port: server.port, rejectUnauthorized: false, maxVersion })
+  const socket = connectByRecord(server.port, maxVersion)
   const records = recordsOf(socket.on('error', () => {}))
   await expect.poll(() => accepted.length, { interval: 2 }).toBe(1)
   return { records, ...accepted[0]! }
@@ -125,7 +147,7 @@ async function openTls(setup: Setup, maxVersion: SecureVersion = 'TLSv1.3') {
 async function openWebSocket(setup: Setup) {
   const { server, accepted } = await listen({ hasWebSockets: true, separatesPackets: true, ...setup })
   const webSocket = new WebSocket(`${setup.tls ? 'wss' : 'ws'}://127.0.0.1:${server.port}`, 'mqtt', {
-    rejectUnauthorized: false,
+    ...(setup.tls && { createConnection: () => connectByRecord(server.port) }),
   })
   const [{ socket }] = (await once(webSocket, 'upgrade')) as [{ socket: Socket }]
   await expect.poll(() => accepted.length, { interval: 2 }).toBe(1)
