@@ -23,7 +23,7 @@ import { digests } from '../base/platform/passwords/digests.ts'
 import { timeText } from '../base/platform/host.ts'
 import { connectSql } from '../base/platform/sql/drivers.ts'
 import type { Collections } from '../coordination/collections/collections.ts'
-import { ListedUsers, reviewListed, scopeOf } from './listed-users.ts'
+import { ListedUsers, provesNames, reviewListed, scopeOf } from './listed-users.ts'
 import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { reviewOf } from './review.ts'
 import { reviewStored, type UserLookup } from './stored-users.ts'
@@ -70,6 +70,7 @@ export class NodeAccess {
   ) {
     const storedUsers = collections.of<StoredUser>('stored-users')
     this.listedUsers = new ListedUsers(storedUsers, collections.of('listed-names'))
+    storedUsers.onChange((name, user) => user === undefined && this.rememberListed(name))
     this.#hasher = hasher
     this.remoteKeys = new RemoteKeys(host.clock, host.log, getJwks)
     let key: Bytes | undefined
@@ -77,7 +78,7 @@ export class NodeAccess {
       ...host,
       hasher,
       storedUsers,
-      rememberListed: (user) => this.listedUsers.remember(user),
+      rememberListed: (user) => this.rememberListed(user),
       oldPasswords,
       keepsWeakHashes: config.cluster !== undefined,
       rehashed: new Map(),
@@ -94,6 +95,11 @@ export class NodeAccess {
     this.access.audit = this.#file && new Audit(this.#file, () => timeText(host.clock.wall()))
     this.#stopFlushing = host.clock.every(flushMs, () => this.access.audit?.flush())
     this.#prepare(config)()
+  }
+
+  /** This user has logged in, or is removed. Its certificate may connect for the first time only after its removal. */
+  rememberListed(user: string): void {
+    if ([this.#auth, ...(this.#listenerAuth?.values() ?? [])].some(provesNames)) this.listedUsers.remember(user)
   }
 
   /** Undefined: clients need not log in. */

@@ -183,6 +183,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     const { remoteKeys } = access
     this.stored.oldPasswords.onReview = (judge) => broker.reviewLogIns(judge)()
     fileUsers.database = () => access.logIns?.chain.directories.find(({ source }) => source === 'sql')
+    fileUsers.onRemoved = (user) => access.rememberListed(user)
     access.onRehash = (user, hash) => {
       fileUsers.rehashed(user, hash)
       this.#host.rehashed?.(hash)

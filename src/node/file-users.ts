@@ -44,6 +44,8 @@ const expiryCheckMs = 60_000
 export class FileUsers {
   /** The authenticator of `auth.sql`, if there is one. */
   database: () => Pick<Authenticator, 'lookUp'> | undefined = () => undefined
+  /** A reload has removed this user from the files. */
+  onRemoved: (user: string) => void = () => {}
   readonly #accounts: Accounts
   readonly #sessions: BrokerServices['sessions']
   readonly #stored: Collection<StoredUser>
@@ -201,6 +203,7 @@ export class FileUsers {
       for (const user of file.keys()) {
         if (this.#state === 'stopped') return
         if (!has(after, user)) {
+          this.onRemoved(user)
           this.#record(user, before)
           this.#miss(user)
         }

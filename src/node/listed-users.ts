@@ -16,8 +16,8 @@ import { storedUserOf, type UserLookup } from './stored-users.ts'
 //
 //   file of the listener ─▶ general files ─▶ store ─▶ files of other listeners ─▶ database ─▶ unlisted: no groups, no tenant
 //
-// A name that has once logged in this way as a listed user is refused when it is unlisted. Otherwise the removal of a user would
-// free its certificate from the rules of its groups, and from its tenant.
+// A name is refused when it is unlisted if it has once logged in as a listed user, in any way, or if the node has seen the removal of
+// its user. Otherwise the removal of a user would free its certificate from the rules of its groups, and from its tenant.
 
 type AuthSections = Pick<Config, 'auth' | 'listenerAuth'>
 
@@ -100,7 +100,6 @@ export class ListedUsers {
     }
   }
 
-  /** Also for a client that sends a password beside its certificate: without the user, its certificate would be asked next. */
   remember(user: string): void {
     if (!this.#onceListed.has(user)) this.#onceListed.setInitial(user, { wasListed: true })
   }

@@ -82,7 +82,8 @@ export function openLogIns(
     authenticators.splice(afterFiles, 0, storedAuthenticator(auth, host.storedUsers, host.check, host.oldPasswords))
   }
   return {
-    chain: new Chain(authenticators, host.check, auth.certificate && host.rememberListed),
+    chain: new Chain(authenticators, host.check, host.rememberListed),
+    onListed: host.rememberListed,
     methods: logInMethodsOf(auth),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',

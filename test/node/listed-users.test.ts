@@ -207,6 +207,13 @@ describe.each(inMqtt)('with %s', (method) => {
     expect([session === client.session, site.tellsSecret(session)]).toEqual([true, false])
   })
 
+  test.each(all)('a user that is removed from the %s before its first connection is refused', async (listing) => {
+    const site = await siteOf(method, listing)
+    await site.list({})
+    await site.list(undefined)
+    expect(await site.enter()).toBeUndefined()
+  })
+
   // As in 0.7.0, the session of an unlisted name has no tenant and the account "x".
   test.each([
     [{ tenant: 'north' }, [{ sessions: 1, clients: ['panel'] }]],

@@ -1,11 +1,15 @@
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls'
 import { inspect } from 'node:util'
 import { MqttClient, type IClientOptions } from 'mqtt'
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
+import { digests } from '../../src/base/platform/passwords/digests.ts'
+import { makeVerifier } from '../../src/peers/access/login/scram.ts'
 import { makeCertificate } from '../cli/certificates.ts'
 import { godwit } from '../cli/godwit.ts'
-import { AuthFiles, quickHash } from '../support/auth.ts'
+import { CountingHasher } from '../peers/access/kit.ts'
+import { AuthFiles, authPacket, quickHash, ScramClient } from '../support/auth.ts'
+import { SeededRandom } from '../support/random.ts'
 import { temporary } from '../support/program.ts'
 import { nodeOf, passwordLine } from './kit.ts'
 
@@ -39,11 +43,17 @@ function withKey(version: (typeof versions)[number], identity = 'meter', hex = k
 }
 
 /** `outcome` is `connected`, the reason code of CONNACK, or `closed`. */
-async function device(port: number, tls: ConnectionOptions, mqtt: IClientOptions = {}) {
+async function device(
+  port: number,
+  tls: ConnectionOptions,
+  mqtt: IClientOptions = {},
+  handleAuth?: MqttClient['handleAuth'],
+) {
   const socket: TLSSocket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false, ...tls })
   const sessions: Buffer[] = []
   socket.on('session', (session) => sessions.push(session))
   const client = new MqttClient(() => socket, { protocolVersion: 5, reconnectPeriod: 0, ...mqtt })
+  if (handleAuth) client.handleAuth = handleAuth
   onTestFinished(() => void client.end(true))
   const closed = new Promise<'closed'>((resolve) => socket.once('close', () => resolve('closed')))
   const answered = new Promise((resolve) => {
@@ -102,7 +112,9 @@ describe.each(versions)('%s', (version) => {
     const tls = `cert: ${cert}, key: ${key}, ca: ${cert}, requestCert: true`
     const { ports } = await nodeOf(files, listener(tls))
     expect((await device(ports[0]!, withKey(version))).outcome).toBe('connected')
-    expect((await device(ports[0]!, { maxVersion: version })).outcome).toBe('closed')
+    const foreign = await makeCertificate(temporary())
+    for (const other of [{}, { cert: readFileSync(foreign.cert), key: readFileSync(foreign.key) }])
+      expect((await device(ports[0]!, { maxVersion: version, ...other })).outcome).toBe('closed')
   })
 })
 
@@ -208,3 +220,28 @@ describe('the file of keys', () => {
     expect(inspect(config, { depth: null, showHidden: true }) + JSON.stringify(config)).not.toContain(key)
   })
 })
+
+test.each(['a password', 'SCRAM'])(
+  'the key of a user that has logged in by %s is refused after a start without its user',
+  async (method) => {
+    const user = {
+      password: await quickHash('x'),
+      scram: await makeVerifier(new CountingHasher(), digests, new SeededRandom(1), 'x'),
+    }
+    const start = (users: object) => {
+      files.write('users.yaml', `${JSON.stringify({ users })}\n`)
+      return nodeOf(files, `${listener()}\nauth: { users: users.yaml, psk: true, scram: true }`)
+    }
+    const first = await start({ meter: user })
+    const scram = new ScramClient('meter', 'x')
+    const logIn =
+      method === 'SCRAM'
+        ? { properties: authPacket(0x18, scram.first).properties }
+        : { username: 'meter', password: 'x' }
+    const answer: MqttClient['handleAuth'] = ({ properties }, done) =>
+      done(undefined, authPacket(0x18, scram.final(properties!.authenticationData!)))
+    expect((await device(first.ports[0]!, withKey('TLSv1.2'), logIn, answer)).outcome).toBe('connected')
+    await first.node.close()
+    expect((await device((await start({ other: user })).ports[0]!, withKey('TLSv1.2'))).outcome).toBe(0x87)
+  },
+)

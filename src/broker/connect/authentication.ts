@@ -64,6 +64,8 @@ export interface LogInSources {
   readonly methods?: readonly CredentialSource[]
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined
+  /** Called for a user that has logged in by SCRAM. */
+  readonly onListed?: ((user: string) => void) | undefined
   /** Users have separate client ids. */
   readonly separate: boolean
   /** A client may have the session of another user. */
@@ -308,6 +310,7 @@ export class ClientAuthentication {
     const answer = message ? scram.exchange.final(message) : noScramData
     if ('denied' in answer) return deny(answer)
     if (this.#changesUser(client, answer.identity)) return deny({ denied: `SCRAM: ${anotherUser.message}` })
+    scram.sources.onListed?.(answer.identity.user)
     this.#handleLogIn(client, user, answer, () => {
       this.#exchanges.delete(client)
       if (exchange.packet) this.#askHost(client, exchange.packet, answer.data, exchange.then)

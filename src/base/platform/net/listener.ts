@@ -218,7 +218,9 @@ class ConnectionAcceptor {
     if (socket.authorizationError) socket.getPeerCertificate()
     const tls = this.#settings.tls!
     // A client with a pre-shared key is not asked for a certificate.
-    const fault = usedPsk(socket) ? undefined : tls.revocationFault(socket, Date.now())
+    if (usedPsk(socket)) return
+    const isRejected = tls.settings.requestCert === true && !socket.authorized
+    const fault = isRejected ? 'no valid certificate' : tls.revocationFault(socket, Date.now())
     if (fault === undefined) return
     if (tls.settings.requestCert === true) this.#tlsFailed(new Error(fault), socket)
     else if (socket.authorized) Object.assign(socket, { authorized: false, authorizationError: fault })
@@ -239,7 +241,8 @@ class ConnectionAcceptor {
 }
 
 function certificateRequest({ requestCert, settings }: TlsContexts): TlsOptions {
-  return { requestCert, rejectUnauthorized: settings.requestCert === true }
+  // Newer versions of Node.js would also reject a client with a pre-shared key, so `#checkCertificate` decides for these listeners.
+  return { requestCert, rejectUnauthorized: settings.requestCert === true && !settings.psk }
 }
 
 /** A class, because two closures for each connection would take three times the memory. */

@@ -34,7 +34,7 @@ export class Chain {
   readonly #check: PasswordCheck
   readonly #onListed: ((user: string) => void) | undefined
 
-  /** @param onListed called when a directory accepts the password of a client that also has a certificate */
+  /** @param onListed called when a directory accepts a password */
   constructor(authenticators: readonly Authenticator[], check: PasswordCheck, onListed?: (user: string) => void) {
     this.#onListed = onListed
     this.#authenticators = authenticators
@@ -52,7 +52,7 @@ export class Chain {
       const answer = await answerOf(() => authenticator.authenticate(credentials))
       if (answer === 'not-mine') continue
       if ('denied' in answer) return { ...answer, by: source }
-      if (credentials.certificate && authenticator.lookUp) this.#onListed?.(answer.identity.user)
+      if (authenticator.lookUp) this.#onListed?.(answer.identity.user)
       return this.#lacksCertificate(answer.identity) ? { denied: onlyCertificate, by: source } : answer
     }
     if (username === undefined) return { denied: 'no user name or other credentials', by: undefined }
