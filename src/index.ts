@@ -12,6 +12,8 @@ import type { SubscribeOptions } from './library/embedded/source.ts'
 import type { MessageListener } from './library/embedded/subscription.ts'
 import { ProgramSubscriptions } from './library/embedded/subscriptions.ts'
 import { checkGivenStream, type GivenRequest, type GivenStream } from './base/platform/net/given-streams.ts'
+import type { AdminApi } from './admin/http/api.ts'
+import { AdminProblem } from './admin/http/problem.ts'
 import { startNode } from './node/node.ts'
 import { availableMemory } from './base/platform/process/memory.ts'
 import { readText } from './base/platform/files/read-file.ts'
@@ -48,7 +50,7 @@ export type {
 export type { MessageProperties } from './library/embedded/publish.ts'
 export type { ReceivedMessage } from './library/embedded/subscription.ts'
 export type { MessageListener, PublishOptions, SubscribeOptions }
-export { AdminProblem } from './admin/http/problem.ts'
+export { AdminProblem }
 export type { ListPage } from './admin/api/pages.ts'
 export type { BrokerStatus } from './admin/api/status.ts'
 export type { SessionDetails, SessionSummary } from './admin/api/sessions.ts'
@@ -137,8 +139,8 @@ export interface GodwitBroker extends AdminMethods {
   readonly clients: number
   /**
    * Publishes as the broker itself, without permission checks.
-   * @returns false if it is refused: a queue or the disk is full, the replica is not reachable, or the queue or stream in its
-   *   topic does not exist
+   * @returns false if it is refused: a queue or the disk is full, the replica is not reachable, the queue or stream in its
+   *   topic does not exist, or the broker is closed
    * @throws MqttError for an invalid topic, TypeError for a field of the wrong type
    */
   publish(message: PublishOptions): boolean
@@ -211,6 +213,10 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     publisher.end(error)
     events.emit('failed', { error })
   })
+  const call: AdminApi['call'] = (method, target, body) =>
+    node.isStopping && method !== 'GET'
+      ? Promise.reject(new AdminProblem(503, 'closed', 'the broker is closed'))
+      : node.api.call(method, target, body)
   return {
     listeners: node.listeners,
     get clients() {
@@ -225,7 +231,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     },
     on: (name, listener) => events.on(name, listener),
     close: () => node.drain().finally(() => publisher.end()),
-    ...adminMethods(() => node.api),
+    ...adminMethods(() => ({ call })),
   }
 }
 

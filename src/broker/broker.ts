@@ -277,6 +277,7 @@ export class Broker implements BrokerSide {
     { topic, payload, qos, retain, properties, expirySeconds }: OwnMessage,
     mustRetain = false,
   ): Lsn | MqttError {
+    if (this.#isStopped) return closedError()
     const { topics, limits, clock } = this.parts
     const block = properties && encodeMessageProperties(properties, limits)
     const expiresAtMs = expirySeconds === undefined ? Infinity : clock.now() + expirySeconds * 1000
@@ -473,4 +474,8 @@ export class Broker implements BrokerSide {
     this.#stopTicking()
     for (const feature of this.#features.toReversed()) feature.stop?.()
   }
+}
+
+export function closedError(): MqttError {
+  return new MqttError(Reason.serverShuttingDown, 'godwit', 'the broker is closed')
 }

@@ -243,6 +243,11 @@ export class RunningNode {
     return this.#admin.api
   }
 
+  /** The store takes no more changes, or will do so only for a moment. */
+  get isStopping(): boolean {
+    return this.#stopped !== undefined
+  }
+
   /** Undefined: the node has no cluster. */
   get cluster():
     { readonly node: string; readonly address: string; readonly directory: string | undefined } | undefined {

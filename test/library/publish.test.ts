@@ -79,3 +79,26 @@ test('`publishAsync` rejects with the reason of a refusal', async () => {
   await broker.close()
   await expect(publish('t')).rejects.toMatchObject({ reason: Reason.serverShuttingDown })
 })
+
+test('after `close`, messages and changes are refused', async () => {
+  const { broker } = await start({}, {})
+  await broker.close()
+  expect(broker.publish({ topic: 't', payload: 'x', qos: 1, retain: true })).toBe(false)
+  await expect(broker.retained.set('t', 'x')).rejects.toThrow('the broker is closed')
+})
+
+test.each([Float32Array.of(21.5, 1013.25), new DataView(Uint8Array.of(1, 2, 3).buffer, 1)])(
+  'a payload of another view has all its bytes: %o',
+  async (view) => {
+    const { broker } = await start()
+    const got = new Collected<Buffer>()
+    await broker.subscribe('t', ({ payload }) => got.add(payload))
+    await broker.publishAsync({ topic: 't', payload: view as never })
+    expect(await got.until(1)).toEqual([Buffer.from(view.buffer, view.byteOffset, view.byteLength)])
+  },
+)
+
+test.each([3, -1, 'once'])('the QoS %j is refused', async (qos) => {
+  const { broker } = await start()
+  expect(() => broker.publish({ topic: 't', payload: '', qos: qos as never })).toThrow('qos:')
+})

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { createBroker, Reason } from '../../src/index.ts'
+import { createBroker, Denied, Reason } from '../../src/index.ts'
 import { connect, start } from '../library/support.ts'
 import { pages } from '../support/markdown.ts'
 import { freePort, godwit, startGodwit, temporary } from '../support/program.ts'
@@ -119,6 +119,11 @@ test('a program adds its hooks to those of the module, but cannot replace one', 
   await expect((await connect(broker)).publishAsync('t', '', { qos: 1 })).rejects.toMatchObject({
     code: Reason.notAuthorized,
   })
+})
+
+test.each([new Error('no'), Promise.resolve(new Denied())])('a hook that returns %o denies', async (answer) => {
+  const { broker } = await start({ authenticate: () => answer as never })
+  await expect(connect(broker)).rejects.toMatchObject({ code: Reason.notAuthorized })
 })
 
 test('a hook with the callback of Aedes is refused as an option too', async () => {

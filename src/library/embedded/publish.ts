@@ -1,7 +1,7 @@
 import type { ApplicationProperties } from '../../base/message/message-properties.ts'
-import { errorOf, MqttError, Reason } from '../../base/message/reason.ts'
+import { errorOf } from '../../base/message/reason.ts'
 import type { QoS } from '../../base/message/topic.ts'
-import type { Broker, OwnMessage } from '../../broker/broker.ts'
+import { type Broker, closedError, type OwnMessage } from '../../broker/broker.ts'
 import type { AckRecipient } from '../../peers/connections/ack-gate.ts'
 import { fullStore } from '../../store/port.ts'
 
@@ -24,6 +24,7 @@ export interface PublishOptions {
 /** @throws TypeError */
 export function ownMessageOf(options: PublishOptions, defaultQos: QoS): OwnMessage {
   const { topic, payload, qos = defaultQos, retain = false, properties } = options
+  if (qos !== 0 && qos !== 1 && qos !== 2) throw new TypeError('qos: must be 0, 1 or 2')
   const message = { topic, payload: bytesOf(payload), qos, retain }
   if (!properties) return message
   checkProperties(properties)
@@ -36,7 +37,8 @@ export function ownMessageOf(options: PublishOptions, defaultQos: QoS): OwnMessa
 
 function bytesOf(payload: string | Uint8Array): Uint8Array {
   if (typeof payload === 'string') return Buffer.from(payload)
-  if (ArrayBuffer.isView(payload)) return payload
+  // Other typed arrays count their length in elements.
+  if (ArrayBuffer.isView(payload)) return Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength)
   throw new TypeError('payload: must be a string or a Uint8Array; use JSON.stringify for other values')
 }
 
@@ -109,7 +111,3 @@ export class ConfirmedPublisher {
 }
 
 type Recipient = { -readonly [Name in keyof AckRecipient]: AckRecipient[Name] }
-
-export function closedError(): MqttError {
-  return new MqttError(Reason.serverShuttingDown, 'godwit', 'the broker is closed')
-}

@@ -1,7 +1,6 @@
 import type { Log } from '../../base/host.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
-import type { Broker } from '../../broker/broker.ts'
-import { closedError } from './publish.ts'
+import { type Broker, closedError } from '../../broker/broker.ts'
 import { sourceOf, type SubscribeOptions } from './source.ts'
 import { type MessageListener, Subscription } from './subscription.ts'
 

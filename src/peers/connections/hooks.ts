@@ -147,6 +147,7 @@ function isThenable<T>(answer: T | PromiseLike<T>): answer is PromiseLike<T> {
 }
 
 function resultOf<T>(value: T): HookResult<T> {
+  if (value instanceof Error) return { denied: denial(value) }
   // `user && user.isActive` can give null, 0 or ''. A hook that only throws gives undefined.
   return value !== undefined && !value ? { denied: new Denied() } : { value }
 }
