@@ -166,7 +166,8 @@ test.each(['file', 'store'])('a CSV file marks users with certificates: %s', asy
   expect((await load('name\na\n', '--replace', '--generate', `${generated}2`)).err).toContain('0 users imported')
   expect((await load('name,certificate\na,false\n', '--replace')).err).toContain('"a" has no password')
   expect((await load('name,certificate\nd,d.pem\n')).err).toContain('"d" has no password')
-  await load('name,certificate\nb,no\nc,1\n', '--replace')
+  const marked = await load('name,certificate\nb,no\nc,1\n', '--replace')
+  expect(marked.err).toContain('the passwords of 1 user with a certificate stay valid')
   expect(await listed()).toEqual([imported[0], ['b', true, undefined], ['c', true, true]])
 })
 

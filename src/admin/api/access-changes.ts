@@ -46,7 +46,7 @@ export function previewLines(preview: AccessPreview): string[] {
 export function delayedLine(count: number): string {
   return count === 1
     ? '1 delayed message would not be published, and become a dead letter'
-    : `${count} delayed messages would not be published, and become dead letters`
+    : `${count} delayed messages would not be published, and become dead letters as far as deadLetters has room`
 }
 
 /** Counts the delayed messages of a user on all nodes. */

@@ -42,7 +42,7 @@ const statesHelp = `
 States:
   active      has published within devices.silentAfter, or is connected and has never published
   silent      has not published within that time, whether it is connected or not
-  refused     is not connected, and its last attempt was refused
+  refused     its last attempt or all its messages were refused, or it fails at each wake
   never-seen  a user that has never connected`
 
 interface DeviceListFlags extends ListFlags, FilterFlags {

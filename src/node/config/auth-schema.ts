@@ -94,7 +94,7 @@ const http = object(
     ca: fileName.optional().describe('Authorities that the certificate of the service is checked against (PEM).'),
     timeoutMs: duration(100, 60_000, 'milliseconds')
       .default(5000)
-      .describe('Time for an answer. Without one in time, the log-in is denied.'),
+      .describe('Time for an answer. Without one in time, the log-in gets a temporary refusal.'),
     concurrency: wholeNumber(1, 1000).default(32).describe('Requests at the same time.'),
     waiting: wholeNumber(0, 100_000).default(1000).describe('Log-ins that may wait for a free request.'),
     cacheSeconds: duration(0, 86_400).default(30).describe('Time for which an `allow` is remembered.'),

@@ -7,7 +7,14 @@ import { makeVerifier } from '../../../peers/access/login/scram.ts'
 import type { StoredUser } from '../../../peers/access/stored-access.ts'
 import { passwordsCsv } from '../../../admin/api/csv-text.ts'
 import { faultText } from '../../../node/config/files.ts'
-import { entryOf, isChange, needsPassword, type PlannedUser, planUser } from '../../../fleet/devices/csv/plan.ts'
+import {
+  entryOf,
+  isChange,
+  keepsPasswordBesideCertificate,
+  needsPassword,
+  type PlannedUser,
+  planUser,
+} from '../../../fleet/devices/csv/plan.ts'
 import { type CsvUser, type CsvUsers, parseCsvUsers } from '../../../fleet/devices/csv/reader.ts'
 import { sync } from '../../../base/platform/files/file-system.ts'
 import { random } from '../../../base/platform/host.ts'
@@ -27,6 +34,8 @@ import { checkKeepOld, noteKept, untilOf } from './old-passwords.ts'
 
 /** Without the setting, commands that select such devices end as unconfirmed. */
 const identifyByAdvice = 'if each user is one device without a fixed client id, set devices.identifyBy: user'
+
+const stayValid = 'with a certificate stay valid; godwit users passwd NAME --certificate removes one'
 
 export type UsersByName = ReadonlyMap<string, StoredUser>
 
@@ -118,13 +127,15 @@ async function importUsers(
       replaced.some(({ old }) => old!.scram !== undefined),
       io,
     )
+  const withBoth = rows.filter((row) => keepsPasswordBesideCertificate(row, target.users.get(row.name)))
+  if (withBoth.length > 0) note(io, `warning: the passwords of ${plural(withBoth.length, 'user')} ${stayValid}`)
   if (flags.endOld) note(io, `${plural(rows.filter(endsOld).length, 'old password')} ${dryRun ? 'would end' : 'ended'}`)
   const changed = new Set([...planned.map(({ row }) => row.name), ...compared.changed])
   if (changed.size < rows.length)
     note(io, `${plural(rows.length - changed.size, 'user')} already in ${target.name} with the same password`)
   if (generated.length > 0)
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
-  else if (generate !== undefined) note(io, `each user has a password, so ${generate} is not written`)
+  else if (generate !== undefined) note(io, `no user needs a new password, so ${generate} is not written`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
   if (planned.some(({ old }) => old === undefined)) note(io, identifyByAdvice)
   if (!rows.some((row) => row.attributes.size > 0)) return

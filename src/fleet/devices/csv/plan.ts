@@ -33,6 +33,14 @@ export function needsPassword({ password, certificate }: CsvUser, old: StoredUse
   return password === undefined && !hasSecret(old) && !(certificate ?? old?.certificate)
 }
 
+/** The row looks like that of a user without a password, but an import removes none. */
+export function keepsPasswordBesideCertificate(
+  { password, certificate }: CsvUser,
+  old: StoredUser | undefined,
+): boolean {
+  return certificate === true && password === undefined && hasSecret(old)
+}
+
 export async function planUser(row: CsvUser, old: StoredUser | undefined, options: PlanOptions): Promise<PlannedUser> {
   const { hasher, random, regenerates } = options
   const keepsPassword =
