@@ -36,10 +36,10 @@ export function sourcePages(): readonly Page[] {
     .map((name) => read(`src/${name}`))
 }
 
-/** The pages in test/ and bench/, which describe the tests and report measurements. */
+/** The pages in test/, scripts/ and bench/, which describe the tests and the build, and report measurements. */
 export function testPages(): readonly Page[] {
   const reports = readdirSync(join(root, 'bench/reports')).map((name) => `bench/reports/${name}`)
-  return ['test/README.md', 'bench/README.md', ...reports].map(read)
+  return ['test/README.md', 'scripts/README.md', 'bench/README.md', ...reports].map(read)
 }
 
 function read(name: string): Page {
