@@ -285,7 +285,11 @@ test('each thing that does not fit is named with advice, and without secrets', a
     ...shop,
     permissions: [may('shop', { vhost: '/' }), may('shop', { read: '^orders' })],
     exchanges: [exchange('orders', 'x-random')],
-    queues: [...shop.queues, queue('mqtt-subscription-lampqos1')],
+    queues: [
+      ...shop.queues,
+      queue('mqtt-subscription-lampqos1'),
+      queue('once', { arguments: { 'x-message-deduplication': true } }),
+    ],
     policies: [policy('^orders', { 'ha-mode': 'all', 'message-ttl': 5000 })],
     parameters: [{ vhost, component: 'shovel', name: 'old\u001b[2J', value: { 'src-uri': 'amqp://a:secret@b' } }],
   })
@@ -295,6 +299,7 @@ test('each thing that does not fit is named with advice, and without secrets', a
     /exchange "orders" .*x-random"; use one of/,
     /binding from "orders" to "orders.new"/,
     /lampqos1.*must subscribe again/,
+    /queue "once" .*keeps duplicates/,
     /ha-mode is left out; .*replica/,
     /declare future ones .* with x-message-ttl/,
     /shovel "old\\u001b.*keep it on a RabbitMQ/,

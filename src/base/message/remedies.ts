@@ -69,7 +69,8 @@ export const remedies = {
   subscriberFull:
     'find the subscriber with godwit events --type limit, and raise the limit that the event names, or change overflow',
   // Clusters, queues and streams.
-  nodeUnreachable: 'start the node that godwit cluster status shows as missing, or remove it with godwit cluster evict',
+  nodeUnreachable:
+    'start the node that godwit cluster status shows as missing; use godwit cluster evict only if it is lost, and no takeover runs',
   nodeQueueFull:
     'check the nodes with godwit cluster status, or raise cluster.handoffMessages and cluster.handoffBytes',
   destinationAbsent:

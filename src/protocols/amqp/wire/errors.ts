@@ -29,9 +29,9 @@ export class AmqpError extends MqttError {
   readonly replyText: string
   readonly closesConnection: boolean
 
-  constructor(name: ReplyName, why: string) {
+  constructor(name: ReplyName, why: string, remedy?: string) {
     const [code, scope, reason] = replyCodes[name]
-    super(reason, 'godwit', why)
+    super(reason, 'godwit', why, remedy === undefined ? undefined : { remedy })
     this.replyCode = code
     this.replyText = `${name.replace(/[A-Z]/g, '_$&').toUpperCase()} - ${why}`
     this.closesConnection = scope === 'connection'

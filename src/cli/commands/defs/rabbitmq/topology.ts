@@ -82,6 +82,8 @@ function queuesOf(
       warn(subjectOf('queue', queue), `is left out: ${why}`)
       return []
     }
+    if (rest['x-message-deduplication'] === true)
+      warn(subjectOf('queue', queue), 'keeps duplicates, because godwit lacks the plugin for x-message-deduplication')
     // Applications do not name the default type of their virtual host.
     const ofHost = type === hostType && type !== 'classic' && { 'x-queue-type': type }
     return {
@@ -132,7 +134,7 @@ function exchangeMisfit(exchange: RabbitmqFile['exchanges'][number]): string | u
   if (!durable) return temporary
   const routing = exchange.type === 'x-delayed-message' ? given['x-delayed-type'] : exchange.type
   if (!exchangeTypes.some((one) => one === routing))
-    return `godwit lacks the type ${JSON.stringify(routing)}; use one of ${exchangeTypes.join(', ')}`
+    return `godwit lacks the type ${JSON.stringify(routing)}; use one of ${exchangeTypes.join(', ')}, also in an x-delayed-message`
   const hashesOther = routing === 'x-consistent-hash' && ('hash-header' in given || 'hash-property' in given)
   return hashesOther ? 'godwit hashes only routing keys, so publish the value as the key' : undefined
 }
