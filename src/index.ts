@@ -6,6 +6,7 @@ import { loadConfig } from './node/config/config.ts'
 import { checkOptions, givenLimits, type LimitOptions, optionPrefix } from './node/config/options.ts'
 import type { BridgeOptions, ConnectorSettings, DeviceOptions, OutputSettings } from './node/config/outputs/sections.ts'
 import type { Log } from './base/host.ts'
+import { asError } from './base/message/reason.ts'
 import type { QoS } from './base/message/topic.ts'
 import { ConfirmedPublisher, ownMessageOf, type PublishOptions } from './library/embedded/publish.ts'
 import type { SubscribeOptions } from './library/embedded/source.ts'
@@ -128,7 +129,7 @@ export interface BrokerEvents {
   }
   /** A message for this client was not delivered. It is lost, unless `isDeadLetter` is set. */
   lost: { readonly id: string; readonly topic: string; readonly reason: string; readonly isDeadLetter?: true }
-  /** The broker has stopped serving: its disk has failed, or another broker has taken over its replica (`ReplicaError`). */
+  /** The broker has stopped serving: its disk has failed, another broker has its replica (`ReplicaError`), or it has left its cluster. */
   failed: { readonly error: Error }
 }
 
@@ -140,7 +141,7 @@ export interface GodwitBroker extends AdminMethods {
   /**
    * Publishes as the broker itself, without permission checks.
    * @returns false if it is refused: a queue or the disk is full, the replica is not reachable, the queue or stream in its
-   *   topic does not exist, or the broker is closed
+   *   topic does not exist, or the broker is closed or being drained
    * @throws MqttError for an invalid topic, TypeError for a field of the wrong type
    */
   publish(message: PublishOptions): boolean
@@ -213,6 +214,11 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
     publisher.end(error)
     events.emit('failed', { error })
   })
+  const close = (): Promise<void> => node.drain().finally(() => publisher.end())
+  void node.left.then(async () => {
+    const error = await close().then(() => new Error('the node has been drained, and has left its cluster'), asError)
+    events.emit('failed', { error })
+  })
   const call: AdminApi['call'] = (method, target, body) =>
     node.isStopping && method !== 'GET'
       ? Promise.reject(new AdminProblem(503, 'closed', 'the broker is closed'))
@@ -230,7 +236,7 @@ export async function createBroker(options: BrokerOptions = {}): Promise<GodwitB
       node.handle(stream, request)
     },
     on: (name, listener) => events.on(name, listener),
-    close: () => node.drain().finally(() => publisher.end()),
+    close,
     ...adminMethods(() => ({ call })),
   }
 }

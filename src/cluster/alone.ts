@@ -10,6 +10,7 @@ export const alone: Cluster = {
   ready: true,
   hasJoined: true,
   draining: false,
+  drained: false,
   isMember: () => false,
   onDrain() {},
   setBroker() {},

@@ -251,6 +251,10 @@ export class ClusterNode implements Cluster {
     return this.#departure.hasBegun || this.#options.standInOn !== undefined
   }
 
+  get drained(): boolean {
+    return this.#departure.isDone
+  }
+
   /**
    * Accepts no new clients, disconnects the others, and gives all sessions and other state to other nodes. A repeated call
    * continues the drain. Returns false when no node can take over.

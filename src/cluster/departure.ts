@@ -16,6 +16,8 @@ const drainingText = 'this node is being drained'
 export class NodeDeparture {
   /** The state of features that a drain moves. */
   readonly drainables: Drainable[] = []
+  /** Everything is handed over, and the node is about to leave. */
+  isDone = false
   readonly #parts: DepartureParts
   readonly #store: Store
   readonly #clock: Clock
@@ -55,7 +57,10 @@ export class NodeDeparture {
         settle: (settled) => this.#settle(settled),
       },
       clientsPerSecond,
-      then,
+      (progress) => {
+        this.isDone ||= progress.done
+        then(progress)
+      },
     )
     return true
   }

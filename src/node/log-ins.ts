@@ -44,7 +44,7 @@ export interface LogInHost extends Host {
   readonly remoteKeys?: RemoteKeys
 }
 
-export interface LogIns extends Pick<LogInSources, 'scram' | 'separate' | 'takesOver'> {
+export interface LogIns extends Pick<LogInSources, 'scram' | 'onListed' | 'separate' | 'takesOver'> {
   readonly chain: Chain
   readonly methods: readonly CredentialSource[]
   readonly fileUsers: ReadonlyMap<string, UserTraits> | undefined

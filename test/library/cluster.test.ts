@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { initCluster } from '../../src/base/platform/identity/cluster-directory.ts'
-import { freePort, temporary } from '../support/program.ts'
+import { freePort, godwit, temporary } from '../support/program.ts'
 import { Collected, connect, start, textOf, watch } from './support.ts'
 
 test('a subscription gets the messages and jobs of another node', { tags: ['slow'] }, async () => {
@@ -26,4 +26,30 @@ test('a subscription gets the messages and jobs of another node', { tags: ['slow
   await client.publishAsync('jobs/1', 'x', { qos: 1 })
   expect(await jobs.until(2)).toEqual(['jobs/1=x', 'jobs/1=x'])
   await expect.poll(async () => (await a.queues.peek('jobs')).items).toEqual([])
+})
+
+test('a drain loses no confirmed message of the program, and closes its broker', { tags: ['slow'] }, async () => {
+  const directory = join(temporary(), 'cluster')
+  await initCluster(directory)
+  const [first, second, admin] = [await freePort(), await freePort(), await freePort()].map(
+    (port) => `127.0.0.1:${port}`,
+  )
+  const a = (await start({}, { cluster: { directory, node: 'a', listen: first } })).broker
+  const got = await watch(a, 't')
+  const cluster = { directory, node: 'b', listen: second, join: [first] }
+  const { broker, folder } = await start({}, { admin: { listen: admin }, cluster })
+  // A new node accepts a client when it knows the subscriptions of the others.
+  await watch(broker, 'ready')
+  const failed = new Collected<Error>()
+  broker.on('failed', ({ error }) => failed.add(error))
+  const drain = godwit(['cluster', 'drain', '--data', join(folder, 'data')]).code
+
+  const confirmed: string[] = []
+  while (broker.publish({ topic: 't', payload: String(confirmed.length), qos: 1 })) {
+    confirmed.push(`t=${confirmed.length}`)
+    await got.until(confirmed.length)
+  }
+  expect([await drain, (await failed.until(1))[0]!.message]).toEqual([0, expect.stringContaining('drained')])
+  expect(got.items).toEqual(confirmed)
+  await expect(broker.publishAsync({ topic: 't', payload: '' })).rejects.toThrow('closed')
 })

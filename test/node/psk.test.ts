@@ -239,7 +239,7 @@ test.each(['a password', 'SCRAM'])(
         ? { properties: authPacket(0x18, scram.first).properties }
         : { username: 'meter', password: 'x' }
     const answer: MqttClient['handleAuth'] = ({ properties }, done) =>
-      done(undefined, authPacket(0x18, scram.final(properties!.authenticationData!)))
+      void done(undefined, authPacket(0x18, scram.final(properties!.authenticationData!)))
     expect((await device(first.ports[0]!, withKey('TLSv1.2'), logIn, answer)).outcome).toBe('connected')
     await first.node.close()
     expect((await device((await start({ other: user })).ports[0]!, withKey('TLSv1.2'))).outcome).toBe(0x87)

@@ -233,6 +233,8 @@ export interface Cluster {
   whenReady(then: () => void): void
   /** A drain has begun, so this node must not take over anything from others. It stays true until a restart. */
   readonly draining: boolean
+  /** The drain is done, so no further message reaches the other nodes. */
+  readonly drained: boolean
   /** Whether a node belongs to the cluster, reachable or not. False after it has left or was evicted. */
   isMember(node: string): boolean
   onDrain(state: Drainable): void
