@@ -12,8 +12,10 @@ const stepsPerClockRead = { within: 64, over: 8 }
 const stepsPerEnd = 16
 /** Time per turn for packets as they arrive: when no client is waiting, and when some are. */
 const readMs = { alone: 8, withWaiting: 4 }
-/** Time per turn for waiting clients. */
-const waitingMs = 8
+/** Limits of the time per turn for waiting clients. */
+const waitingMs = { least: 8, most: 100 }
+/** Within these limits they get this share of the time of the other work. A fixed time would starve them when turns are long. */
+const waitingShare = 1 / 4
 /** Time that each client gets in any case. Most chunks take less; dividing them would reduce the throughput. */
 const sliceMs = 2
 
@@ -23,7 +25,7 @@ const sliceMs = 2
  *   one turn:  1. Packets are handled as they arrive, for 8 ms (4 ms while clients are waiting).
  *                 After that, each client gets 2 ms, and the rest of its chunk waits.
  *              2. The outputs are flushed.
- *              3. Waiting clients get 2 ms each in rotation, for 8 ms.
+ *              3. Waiting clients get 2 ms each in rotation, for 8 ms, or for a quarter of the rest of a long turn.
  *
  * The packets of one client stay in order.
  */
@@ -38,6 +40,8 @@ export class Pace {
   #active = false
   /** No client has to wait before this time. Not an integer at first, as V8 would discard optimized code when that changes. */
   #untilMs = -Infinity
+  /** When the work began that waiting clients have had to wait for. */
+  #otherSinceMs = -Infinity
 
   /** @param flush sends the data in the outputs */
   constructor(clock: Clock, flush: () => void) {
@@ -69,12 +73,13 @@ export class Pace {
   }
 
   #isOverdue(client: PacedClient, work: PacedClient, sinceMs: number, minMs: number): boolean {
+    const nowMs = this.#clock.now()
     if (!this.#active) {
       this.#active = true
+      this.#otherSinceMs = nowMs
       this.#untilMs = sinceMs + readMs.alone
       this.#clock.endOfTurn(this.#serveWaiting)
     }
-    const nowMs = this.#clock.now()
     const isOver = nowMs >= this.#untilMs
     this.steps = isOver ? stepsPerClockRead.over : stepsPerClockRead.within
     if (!isOver || nowMs - sinceMs < minMs) return false
@@ -99,9 +104,10 @@ export class Pace {
   }
 
   readonly #serveWaiting = (): void => {
+    const sharedMs = (this.#clock.now() - this.#otherSinceMs) * waitingShare
     // Send what other clients have caused before the long work begins.
     this.#flush()
-    const endMs = this.#clock.now() + waitingMs
+    const endMs = this.#clock.now() + Math.min(Math.max(waitingMs.least, sharedMs), waitingMs.most)
     this.#untilMs = 0
     for (const [client, work] of this.#waiting) {
       this.#waiting.delete(client)
@@ -111,7 +117,8 @@ export class Pace {
     }
     this.#active = this.#waiting.size > 0
     if (!this.#active) return
-    this.#untilMs = this.#clock.now() + readMs.withWaiting
+    this.#otherSinceMs = this.#clock.now()
+    this.#untilMs = this.#otherSinceMs + readMs.withWaiting
     this.#clock.endOfTurn(this.#serveWaiting)
   }
 }

@@ -150,3 +150,36 @@ test.each(['closes', 'reconnects'])('handles all packets of a client that %s dur
   else server.open(4).connection.data(mqttPacket.generate({ cmd: 'connect', clientId: 'burst' }))
   expect(handled).toEqual([...topics, 'burst'])
 })
+
+/** Other work takes `otherMs` in each turn while a client sends a burst. @returns the time that the burst got in each turn */
+function burstTimes(otherMs: number): number[] {
+  const { server, handled } = slowBroker(0.5)
+  const { chunk, topics } = burst('burst')
+  const { connection } = server.client('burst', {}, 4)
+  const times: number[] = []
+  let sinceMs = server.nowMs
+  const work = (): void => {
+    times.push(server.nowMs - sinceMs)
+    sinceMs = server.nowMs += otherMs
+    if (handled.length < messages) server.atEndOfTurn(work)
+  }
+  server.atEndOfTurn(work)
+  connection.data(chunk)
+  server.runTurns()
+  expect(handled).toEqual(topics)
+  return times
+}
+
+test('gives a waiting client more time in long turns', () => {
+  // The burst needs a second, which is 20 times a quarter of 200 ms.
+  expect(burstTimes(200).length).toBeLessThan(25)
+})
+
+test.each([
+  [20, 15],
+  [200, 60],
+  [5000, 110],
+])('after %d ms of other work, gives a waiting client less than %d ms', (otherMs, mostMs) => {
+  // The first entry is the time in which the chunk has arrived.
+  expect(Math.max(...burstTimes(otherMs).slice(1))).toBeLessThan(mostMs)
+})

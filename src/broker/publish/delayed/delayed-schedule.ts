@@ -13,6 +13,8 @@ import { shortKey } from '../../../base/platform/fingerprint.ts'
 
 /** Messages that are published in one turn of the event loop. */
 const messagesPerTurn = 100
+/** Due messages that are read from the disk together. The store runs no more reads at a time. */
+const messagesPerRead = 16
 const maxRetrySeconds = 30
 /** How soon a step of the wall clock is noticed. */
 const wallCheckMs = 500
@@ -58,6 +60,8 @@ export interface ScheduleContext {
     settle(seq: number, due: DueMessage, refusal: MqttError | undefined): boolean
     /** Undefined: it is not in memory. `fetched` is called when it is, or when it was removed as damaged. */
     due(seq: number, fetched: () => void): DueMessage | undefined
+    /** Begins to read it, unless it is in memory or gone. */
+    prefetch(seq: number): void
   }
 }
 
@@ -84,6 +88,8 @@ export class DelayedSchedule implements Timed {
   readonly #linesByFirst = new Map<number, WaitingLine>()
   /** Messages of deleted users. Each has a further entry at the top of `#heap`. */
   readonly #withdrawn = new Set<number>()
+  /** The messages of the last `#readAhead`. */
+  readonly #requested = new Set<number>()
   /** It continues after a read from the disk, or in the next turn. */
   #isRunning = false
 
@@ -157,7 +163,7 @@ export class DelayedSchedule implements Timed {
         from.add(second, seq)
         this.#run()
       })
-      if (due === undefined) return
+      if (due === undefined) return this.#readAhead(seq)
       if (second === 0 && this.#withdrawn.delete(seq)) {
         // With a full disk it stays, and is refused when it is due.
         if (messages.settle(seq, due, userDeleted)) this.#finish(seq)
@@ -169,6 +175,23 @@ export class DelayedSchedule implements Timed {
     }
     this.#isRunning = false
     this.#setTimer()
+  }
+
+  /** Reads the next due messages while `missing` is read. A read takes whole turns, so single reads fall behind on a busy node. */
+  #readAhead(missing: number): void {
+    const requested = this.#requested
+    // A small cache may have dropped it again. Repeating the whole group for each message would multiply the reads.
+    if (requested.has(missing)) return
+    requested.clear()
+    requested.add(missing)
+    const taken: [heap: Heap<number>, second: number, seq: number][] = []
+    for (let heap = this.#dueHeap(); heap !== undefined && taken.length < messagesPerRead - 1; heap = this.#dueHeap())
+      taken.push([heap, heap.firstTime, heap.take()])
+    for (const [heap, second, seq] of taken) {
+      heap.add(second, seq)
+      requested.add(seq)
+      this.#context.messages.prefetch(seq)
+    }
   }
 
   #offer(seq: number, due: DueMessage): void {

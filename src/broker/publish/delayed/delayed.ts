@@ -77,6 +77,7 @@ export class DelayedMessages extends StoredMessages {
       has: (arrival) => this.has(entries.seqOf(arrival)),
       remove: (arrival) => this.remove(entries.seqOf(arrival)),
       due: (arrival, fetched) => this.#due(entries.seqOf(arrival), fetched),
+      prefetch: (arrival) => this.#prefetch(entries.seqOf(arrival)),
       settle: (arrival, due, refusal) => this.#settle(entries.seqOf(arrival), due, refusal),
     }
     this.#schedule = new DelayedSchedule({ wheel, clock, store, messages, target: context.target })
@@ -306,6 +307,11 @@ export class DelayedMessages extends StoredMessages {
       fetched()
     })
     return undefined
+  }
+
+  /** `#due` handles damage when it is the turn of the message. */
+  #prefetch(seq: number): void {
+    if (this.has(seq) && this.copyOf(seq, false) === undefined) this.context.store.fetch(this.lsnOf(seq), () => {})
   }
 
   #dueMessage(seq: number, stored: Message, publisher: StoredPublisher | undefined): DueMessage {
