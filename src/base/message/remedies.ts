@@ -104,8 +104,10 @@ export const remedies = {
   tlsRevocationList: 'put a current revocation list for each authority of the client into listeners.tls.crl',
   webSocket:
     'let the client use the path in listeners.url and the subprotocol mqtt; a web page must be in listeners.origins',
-  givenStream: 'pass authenticate or allowPublic: true to createBroker',
-  givenOrigin: 'add the origin of the page to the option origins of createBroker',
+  givenStream:
+    'pass authenticate or allowPublic: true to createBroker, or give its configuration a log-in such as auth.users',
+  givenOrigin:
+    'add the origin of the page to the option origins of createBroker, which has the form of listeners.origins',
   proxyCertificate: 'give the client a valid certificate, or correct the TLS settings of the proxy in listeners.proxy',
   proxy: 'let the proxy send a valid header with the address of the client, or remove the proxy from listeners.proxy',
   wrongListener: 'let the client use the port and the protocol of a listener in listeners.url',

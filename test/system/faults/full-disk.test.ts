@@ -1,9 +1,9 @@
 // @run first
-import { writeFileSync } from 'node:fs'
+import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { check } from '../prove/checker.ts'
-import { type Program, type StartedProgram, startGodwit, temporary } from '../../support/program.ts'
+import { freePort, godwit, type Program, type StartedProgram, startGodwit, temporary } from '../../support/program.ts'
 import { noMounts } from './machine.ts'
 import { TrackedClients } from './tracked-clients.ts'
 import { SmallDisk } from './small-disk.ts'
@@ -172,3 +172,18 @@ async function untilAccepted(clients: TrackedClients, cycle: number): Promise<vo
   }
   hopeful.leave()
 }
+
+test.skipIf(noMounts)('the commands find a broker that has started on a full disk', async () => {
+  const disk = new SmallDisk(24)
+  onTestFinished(() => disk.close())
+  const data = join(disk.folder, 'data')
+  const args = ['--listen', 'tcp://127.0.0.1:0', '--data', data, '--admin', `127.0.0.1:${await freePort()}`]
+  for (const isFull of [false, true]) {
+    if (isFull) disk.fill(0)
+    const { program } = await startGodwit(args)
+    expect(await godwit(['status', '--data', data]).code).toBe(0)
+    program.signal('SIGTERM')
+    await program.code
+    expect(readdirSync(data)).not.toContain('admin')
+  }
+})

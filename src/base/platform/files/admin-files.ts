@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { readFileSync, rmSync, statSync } from 'node:fs'
+import { lstatSync, readFileSync, readlinkSync, rmSync, statSync, symlinkSync, unlinkSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { ifPresent, isMissing, writeAtomically } from './file-system.ts'
 import { EncodingError, readText } from './read-file.ts'
@@ -9,7 +9,7 @@ import { mountPrivately } from './remedy.ts'
 
 // Two files in the data directory, with which commands on this machine find a running node and authenticate to it:
 //
-//   admin         URL of the admin listener while the node runs: http://127.0.0.1:18083
+//   admin         URL of the admin listener while the node runs: http://127.0.0.1:18083. On a full disk, it is a link to the URL
 //   admin-token   the bearer token, readable only by the owner (0600)
 
 /** Default path of the token file. */
@@ -78,12 +78,22 @@ function noTokenIn(file: string): AdminTokenError {
  */
 export function writeAdminUrl(data: string, url: string): void {
   removeAdminUrl(data)
-  // Not synced: the file is useful only while the process runs.
-  writeAtomically(join(resolve(data), 'admin'), `${url}\n`, false)
+  try {
+    // Not synced: the file is useful only while the process runs.
+    writeAtomically(urlFileOf(data), `${url}\n`, false)
+  } catch (error) {
+    if (!['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    // The operator needs the commands to free space. A short link is kept in its inode, so it needs no block.
+    symlinkSync(url, urlFileOf(data))
+  }
+}
+
+function urlFileOf(data: string): string {
+  return join(resolve(data), 'admin')
 }
 
 export function removeAdminUrl(data: string): void {
-  rmSync(join(resolve(data), 'admin'), { force: true })
+  ifPresent(() => unlinkSync(urlFileOf(data)))
 }
 
 /**
@@ -97,5 +107,6 @@ export async function readAdminUrl(data: string): Promise<string | undefined> {
   } catch (error) {
     if (!(error instanceof LockedError)) throw error
   }
-  return ifPresent(() => readFileSync(join(resolve(data), 'admin'), 'utf8').trim())
+  const file = urlFileOf(data)
+  return ifPresent(() => (lstatSync(file).isSymbolicLink() ? readlinkSync(file) : readFileSync(file, 'utf8').trim()))
 }
