@@ -44,7 +44,7 @@ const expiryCheckMs = 60_000
 export class FileUsers {
   /** The authenticator of `auth.sql`, if there is one. */
   database: () => Pick<Authenticator, 'lookUp'> | undefined = () => undefined
-  /** A reload has removed this user from the files. */
+  /** A reload or start has not found this user in the files any more. */
   onRemoved: (user: string) => void = () => {}
   readonly #accounts: Accounts
   readonly #sessions: BrokerServices['sessions']
@@ -100,6 +100,11 @@ export class FileUsers {
     if (mayHaveMoved && this.#nextDeletionMs === Infinity) return undefined
     const deletionMs = mayHaveMoved ? undefined : Math.min(this.#nextDeletionMs, example![1])
     return { count: this.#missing.size, example: example![0], files: this.#paths, deletionMs }
+  }
+
+  /** Whether the files have lost this user. It needs no comparison, which a start begins only after the listeners have opened. */
+  hasLost(user: string): boolean {
+    return this.#known.has(user) && this.#files.length > 0 && !has(this.#files, user)
   }
 
   /** Call it before a start or reload. @throws ConfigError if a file seems to be cut off: it has lost its last line feed, and users */
@@ -203,7 +208,6 @@ export class FileUsers {
       for (const user of file.keys()) {
         if (this.#state === 'stopped') return
         if (!has(after, user)) {
-          this.onRemoved(user)
           this.#record(user, before)
           this.#miss(user)
         }
@@ -265,6 +269,7 @@ export class FileUsers {
   }
 
   #miss(user: string): void {
+    this.onRemoved(user)
     if (this.#forgetIfEnded(user)) return
     if (this.#followToStore(user)) return
     if (this.database() === undefined) return this.#keepMissing(user)

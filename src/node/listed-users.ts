@@ -17,7 +17,7 @@ import { storedUserOf, type UserLookup } from './stored-users.ts'
 //   file of the listener ─▶ general files ─▶ store ─▶ files of other listeners ─▶ database ─▶ unlisted: no groups, no tenant
 //
 // A name is refused when it is unlisted if it has once logged in as a listed user, in any way, or if the node has seen the removal of
-// its user. Otherwise the removal of a user would free its certificate from the rules of its groups, and from its tenant.
+// its user, also at a start. Otherwise the removal of a user would free its certificate from the rules of its groups, and from its tenant.
 
 type AuthSections = Pick<Config, 'auth' | 'listenerAuth'>
 
@@ -70,6 +70,7 @@ export function reviewListed(scope: ListingScope, stored: UserLookup, identity: 
 export class ListedUsers {
   /** If not, a new user concerns no connected client. */
   hasAcceptedOthers = false
+  isLostFromFiles: (user: string) => boolean = () => false
   readonly #stored: UserLookup
   readonly #onceListed: Collection<{ readonly wasListed: true }>
 
@@ -112,7 +113,8 @@ export class ListedUsers {
   #unlisted(identity: Identity, { auth, listenerAuth }: AuthSections): AuthenticationResult {
     const { user } = identity
     const listsUsers = (one: AuthConfig | undefined) => one?.stored || (one?.users ?? one?.mosquitto ?? one?.sql)
-    if (this.#onceListed.has(user) && [auth, ...(listenerAuth?.values() ?? [])].some(listsUsers))
+    const wasListed = this.#onceListed.has(user) || this.isLostFromFiles(user)
+    if (wasListed && [auth, ...(listenerAuth?.values() ?? [])].some(listsUsers))
       return { denied: 'its user was removed; list the user again to let it in', verifiedUser: user }
     return { identity: { ...identity, listedIn: 'nowhere' } }
   }

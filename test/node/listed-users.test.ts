@@ -1,8 +1,9 @@
 import { connect as connectTls } from 'node:tls'
 import amqplib from 'amqplib'
 import mqttPacket, { type IConnectPacket } from 'mqtt-packet'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { WebSocket } from 'ws'
+import { FileUsers } from '../../src/node/file-users.ts'
 import type { Peer } from '../../src/peers/connections/peer.ts'
 import { metadata } from '../../src/protocols/kafka/tables/metadata.ts'
 import { encodeRequest } from '../protocols/kafka/support/client.ts'
@@ -212,6 +213,31 @@ describe.each(inMqtt)('with %s', (method) => {
     await site.list({})
     await site.list(undefined)
     expect(await site.enter()).toBeUndefined()
+  })
+
+  /** The data of a node at which `lamp` has logged in only before certificates were configured. */
+  async function fromBeforeCertificates(): Promise<AuthFiles> {
+    const files = new AuthFiles()
+    files.write('users.yaml', `${JSON.stringify({ users: { lamp: { password } } })}\n`)
+    const site = await nodeOf(files, "listeners: [{ url: 'tcp://127.0.0.1:0' }]\nauth: { users: users.yaml }")
+    await site.connect(0, as('lamp', 'x'))
+    await site.node.close()
+    return files
+  }
+
+  test('a user that a start finds missing is refused, also after its deletion', async () => {
+    const site = await siteOf(method, 'users file', await fromBeforeCertificates())
+    expect(await site.node.deleteMissingUsers('lamp', false)).toMatchObject({ users: 1 })
+    expect(await site.enter()).toBeUndefined()
+    await site.list({})
+    expect(await site.enter()).toBeDefined()
+  })
+
+  test('a missing user is refused before the start has compared the files', async () => {
+    const files = await fromBeforeCertificates()
+    const start = vi.spyOn(FileUsers.prototype, 'start').mockImplementation(() => {})
+    onTestFinished(() => start.mockRestore())
+    expect(await (await siteOf(method, 'users file', files)).enter()).toBeUndefined()
   })
 
   // As in 0.7.0, the session of an unlisted name has no tenant and the account "x".
