@@ -18,6 +18,7 @@ import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { AddUserFlags, FileFlags, ImportUsersFlags, ListUsersFlags, PasswdFlags } from '../users.ts'
 import { changeUsers, checkName, fileOf, owningConfig, readUsers, userMissing } from './file.ts'
+import { checkNotStored } from './hidden.ts'
 import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
@@ -62,6 +63,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   groups?.forEach((group) => checkName(group, 'group'))
   // Checked before the user types a password, and again when the file is written.
   if (readUsers(file, true).has(name)) throw userExists(name, file)
+  await checkNotStored([name], flags, io)
   const generated = flags.generate && generatePassword(random)
   const secrets =
     getsPassword(flags) &&
@@ -188,6 +190,8 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   }
   const before = readUsers(file, true)
   let changed = changedIn(before)
+  const added = changed.filter((name) => !before.has(name))
+  await checkNotStored(added, flags, io)
   const replacedUsers = new Map(changed.flatMap((name) => (before.has(name) ? [[name, before.get(name)!]] : [])))
   if (flags.keepOld !== undefined) checkKeepOld(await withValidOldPasswords(replacedUsers, flags, io))
   const until = untilOf(flags)

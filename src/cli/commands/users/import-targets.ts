@@ -19,6 +19,7 @@ import { plural } from '../../support/text.ts'
 import { warnOfMissing } from './missing.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { changeUsers, fileOf, readUsers, tenantProblems } from './file.ts'
+import { checkNotStored } from './hidden.ts'
 import { importQuestion } from './import.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
 import { noOldPassword, withValidOldPasswords } from './old-passwords.ts'
@@ -38,6 +39,8 @@ export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersF
     async check(users) {
       const problems = tenantProblems(users, flags, io)
       if (problems.length > 0) throw new ConfigError(problems)
+      const added = [...users.keys()].filter((name) => !before.has(name))
+      await checkNotStored(added, flags, io)
       await confirmReplacing(users, before, flags, io)
     },
     store: (users) =>

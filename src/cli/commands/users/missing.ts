@@ -90,7 +90,7 @@ export async function warnOfMissing(
 }
 
 /** @throws CliError, also if the broker does not use the file */
-async function brokerOf(file: string | undefined, flags: FileFlags, io: Io): Promise<AdminClient> {
+export async function brokerOf(file: string | undefined, flags: FileFlags, io: Io): Promise<AdminClient> {
   if (file === undefined) return AdminClient.of(await located(flags, io.env), io.env)
   const client = await AdminClient.of(nodeOf(flags, io.env), io.env)
   // Without names this changes nothing.

@@ -1,0 +1,52 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { api } from '../../../admin/api/index.ts'
+import { attempt } from '../../../base/util/attempt.ts'
+import { allOf } from '../../support/admin/all-items.ts'
+import { nodeOf } from '../../support/admin/apply.ts'
+import { AdminClient } from '../../support/admin/client.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import type { FileFlags } from '../users.ts'
+import { fileOf, owningConfig } from './file.ts'
+import { brokerOf } from './missing.ts'
+
+/**
+ * Call it before the users file gets new users. Each would hide a stored user with its name, and so lock out the clients of that user.
+ * @throws CliError
+ */
+export async function checkNotStored(names: readonly string[], flags: FileFlags, io: Io): Promise<void> {
+  // A faulty configuration is reported when the change is applied.
+  const node = attempt(() => nodeOf(flags, io.env))
+  if (names.length === 0 || !node) return
+  const hidden = await AdminClient.of(node, io.env)
+    .then((client) => storedAmong(names, client))
+    .catch(() => undefined)
+  if (!hidden) {
+    // A broker that has never started has no stored users.
+    if (node.admin !== undefined || existsSync(join(node.data, 'store.json')))
+      note(
+        io,
+        'warning: the stored users are not known without a broker that answers; a user in the file hides a stored user with its name',
+      )
+    return
+  }
+  if (hidden.length === 0) return
+  const file = fileOf(flags, io)
+  const listed = hidden.slice(0, 5).map(escapeControls).join(', ') + (hidden.length > 5 ? ' …' : '')
+  const effect = `would hide ${plural(hidden.length, 'stored user')} (${listed})`
+  const usesFile = owningConfig(flags, io) ?? (await brokerOf(file, flags, io).catch(() => undefined))
+  if (!usesFile) return note(io, `warning: if the broker uses ${file}, this ${effect}`)
+  throw new CliError(
+    Exit.refused,
+    `${file} ${effect}: change a stored user with --stored, or first remove it with godwit users rm --stored`,
+  )
+}
+
+async function storedAmong(names: readonly string[], client: AdminClient): Promise<string[]> {
+  const search = names.length === 1 ? names[0] : undefined
+  const stored = await allOf((page) => client.call(api.access.users, { ...page, search, stored: true }))
+  const wanted = new Set(names)
+  return stored.filter(({ name, readOnly }) => !readOnly && wanted.has(name)).map(({ name }) => name)
+}
