@@ -155,7 +155,7 @@ export class ClientListeners {
     for (const { url, settings } of this.#servers) if (settings.tls?.settings.cert) yield [url, settings.tls.expiresMs]
   }
 
-  /** The expiry of all certificates in use, also of chains and authorities. */
+  /** The expiry of all certificates in use, also of chains and authorities, and of the revocation lists. */
   get expiries(): readonly Expiry[] {
     return this.#servers.flatMap(({ expiries = [] }) => expiries)
   }
@@ -370,7 +370,7 @@ export class ClientListeners {
     open.stopWatching?.()
     // A reload may end after `close`.
     if (!settings.tls || !this.#servers.includes(open)) return
-    open.expiries = expiriesOf(settings.tls.settings)
+    open.expiries = [...expiriesOf(settings.tls.settings), ...settings.tls.listExpiries]
     open.chains.use(settings.tls.settings)
     const repaired = (): void => (open.renewalFault = this.#reloadFault = undefined)
     open.stopWatching = watchRenewal(settings.tls.settings, clock, {

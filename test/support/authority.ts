@@ -88,10 +88,14 @@ export class Authority {
   }
 
   /** Creates a revocation list. @param toMs its expiry time; default: an hour from now */
-  async revoke(revoked: readonly IssuedCertificate[], toMs = Date.now() + hourMs): Promise<PemFile> {
+  async revoke(
+    revoked: readonly IssuedCertificate[],
+    toMs = Date.now() + hourMs,
+    fromMs = Math.min(Date.now(), toMs) - hourMs,
+  ): Promise<PemFile> {
     const list = await x509.X509CrlGenerator.create({
       issuer: `CN=${this.#name}`,
-      thisUpdate: new Date(Math.min(Date.now(), toMs) - hourMs),
+      thisUpdate: new Date(fromMs),
       nextUpdate: new Date(toMs),
       signingAlgorithm: algorithm,
       signingKey: this.#keys.privateKey,

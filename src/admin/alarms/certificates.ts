@@ -17,6 +17,9 @@ export interface NodeCertificates {
 
 const remedies = {
   listener: 'replace the file with a renewed certificate and chain; the broker loads them by itself',
+  list:
+    'replace the file with a current revocation list, which the broker loads by itself; ' +
+    'an expired list locks out all clients with a certificate of its authority',
   cluster:
     'the log says why the node could not renew it; for an authority that expires, run godwit cluster rotate-key, ' +
     'and for an expired node certificate, restart the node with --cluster DIR or a new --join-token',
@@ -25,7 +28,7 @@ const remedies = {
     'then run godwit config reload',
 }
 
-/** Alarms for certificates that expire soon or have expired, and for renewals that cannot be loaded or lack their chain. */
+/** Alarms for certificates and revocation lists that expire soon or have expired, and for renewals that cannot be loaded or lack their chain. */
 export function* certificateAlarms({ listeners, cluster }: NodeCertificates, wallMs: number): Generator<AlarmCause> {
   const { expiries, renewalFaults, lostChains } = listeners
   if (renewalFaults.length > 0)
@@ -46,15 +49,16 @@ export function* certificateAlarms({ listeners, cluster }: NodeCertificates, wal
   yield* expiryAlarms(cluster, remedies.cluster, wallMs)
 }
 
-/** One for each file, about its certificate that expires first. */
-function* expiryAlarms(expiries: readonly Expiry[], remedy: string, wallMs: number): Generator<AlarmCause> {
+/** One for each file, about its certificate or revocation list that expires first. */
+function* expiryAlarms(expiries: readonly Expiry[], certificateRemedy: string, wallMs: number): Generator<AlarmCause> {
   const overdue = expiries.filter(({ overdueMs }) => overdueMs <= wallMs).sort((a, b) => a.expiresMs - b.expiresMs)
   const reported = new Set<string>()
-  for (const { file, subject, expiresMs } of overdue) {
+  for (const { file, subject, isList, expiresMs } of overdue) {
     if (reported.has(file)) continue
     reported.add(file)
     const names = { file }
-    const which = `the certificate ${shortened(subject)} in ${file}`
+    const which = `the ${isList ? 'revocation list of' : 'certificate'} ${shortened(subject)} in ${file}`
+    const remedy = isList ? remedies.list : certificateRemedy
     const time = timeText(expiresMs)
     yield expiresMs <= wallMs
       ? { alarm: 'certificate-expired', names, text: `${which} has expired at ${time}`, remedy }

@@ -15,8 +15,11 @@ export const alarmKinds = {
   overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },
   'output-full': { severity: 'critical', summary: 'the buffer of an output is full, and refuses messages' },
   'output-blocked': { severity: 'critical', summary: 'an output has an error that only an operator can remove' },
-  'certificate-expired': { severity: 'critical', summary: 'a certificate has expired' },
-  certificate: { severity: 'warning', summary: 'a certificate expires soon, or its renewal is faulty' },
+  'certificate-expired': { severity: 'critical', summary: 'a certificate or revocation list has expired' },
+  certificate: {
+    severity: 'warning',
+    summary: 'a certificate or revocation list expires soon, or its renewal is faulty',
+  },
   'output-failing': { severity: 'warning', summary: 'the target of an output keeps failing' },
   'output-degraded': { severity: 'warning', summary: 'an output skips or rejects most messages' },
   'output-impaired': { severity: 'warning', summary: 'a part of an output or bridge does not work' },

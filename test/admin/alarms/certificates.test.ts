@@ -7,10 +7,12 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { certificateAlarms } from '../../../src/admin/alarms/certificates.ts'
 import type { BrokerStatus } from '../../../src/admin/api/status.ts'
 import { clock } from '../../../src/base/platform/host.ts'
-import type { TlsSettings } from '../../../src/base/platform/tls/contexts.ts'
+import { TlsContexts, type TlsSettings } from '../../../src/base/platform/tls/contexts.ts'
 import { expiriesOf } from '../../../src/base/platform/tls/expiry.ts'
 import { watchRenewal } from '../../../src/base/platform/tls/renewal.ts'
+import { dayMs } from '../../../src/base/util/units.ts'
 import { Godwit, godwit } from '../../cli/godwit.ts'
+import { Authority } from '../../support/authority.ts'
 import { temporaryFolder } from '../../support/broker.ts'
 import { datedCertificate, listenerTls } from '../../support/certificates.ts'
 import { alarmsAt, patient, useClock, useCluster } from './kit.ts'
@@ -61,6 +63,55 @@ test('chains, certificates for host names and the last authority for clients cou
   expect(alarmsFor({ ...good, sni: [{ hosts: ['a'], cert: file(old.cert), key: file(old.key) }] })).toEqual(alarm)
   expect(alarmsFor({ ...good, requestCert: true, ca: file(old.cert) })).toEqual(alarm)
   expect(alarmsFor({ ...good, requestCert: true, ca: file(old.cert + authority.cert) })).toEqual([])
+})
+
+const [ours, theirs] = [await Authority.make('ours'), await Authority.make('theirs')]
+
+async function listOf(issuer: Authority, fromDay: number, toDay: number): Promise<string> {
+  return `${(await issuer.revoke([], Date.now() + toDay * dayMs, Date.now() + fromDay * dayMs)).pem}\n`
+}
+
+async function alarmsForLists(...pems: string[]): Promise<string[]> {
+  const ca = { file: 'ca', pem: `${ours.cert.pem}\n${theirs.cert.pem}` }
+  const crl = pems.map((pem, at) => ({ file: `${at}.crl`, pem }))
+  const { listExpiries } = await TlsContexts.open({ ...listenerTls(current, true), ca, crl }, Date.now())
+  const listeners = { expiries: listExpiries, renewalFaults: [], lostChains: [] }
+  return Array.from(certificateAlarms({ listeners, cluster: [] }, Date.now()), ({ alarm, text }) => `${alarm}: ${text}`)
+}
+
+test.for([
+  [0, 30, []],
+  [-26, 4, []],
+  [-28, 2, ['certificate']],
+  [0, 1, []],
+  [-0.8, 0.2, []],
+  [-0.95, 0.05, ['certificate']],
+  [-340, 25, []],
+  [-31, -1, ['certificate-expired']],
+] as const)('a revocation list that is valid from day %d to %d: alarms %j', async ([from, to, kinds]) => {
+  expect((await alarmsForLists(await listOf(ours, from, to))).map((line) => line.split(':')[0])).toEqual(kinds)
+})
+
+test('the last revocation list of each authority counts', async () => {
+  const expired = await listOf(ours, -31, -1)
+  const alarm = [
+    expect.stringMatching(/^certificate-expired: the revocation list of CN=ours in 0.crl has expired at 2/),
+  ]
+  expect(await alarmsForLists(expired, await listOf(ours, -2, 28))).toEqual([])
+  expect(await alarmsForLists(expired + (await listOf(theirs, -2, 28)))).toEqual(alarm)
+  expect(await alarmsForLists(expired, await listOf(await Authority.make('ours'), -2, 28))).toEqual(alarm)
+})
+
+test('an expired revocation list raises an alarm until its file is renewed', async () => {
+  const { write, run, alarms, check } = await startTls()
+  write('ca', ours.cert.pem)
+  write('crl', await listOf(ours, -31, -1))
+  const tls = '{ cert: cert, key: key, ca: ca, requestCert: true, crl: [crl] }'
+  write('godwit.yaml', `data: data\nlisteners: [{ url: 'tls://127.0.0.1:0', tls: ${tls} }]`)
+  await run('config', 'reload')
+  expect(await alarms()).toContain('the revocation list of CN=ours')
+  write('crl', await listOf(ours, 0, 30))
+  await expect.poll(check, patient).toBe('')
 })
 
 test('a node that has not renewed its cluster certificate has an alarm', async () => {

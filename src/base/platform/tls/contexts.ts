@@ -6,6 +6,7 @@ import type { ByteStream } from '../../host.ts'
 import { type RevocationList, revocationLists } from '../identity/certificates.ts'
 import { chainWarnings } from './chains.ts'
 import { tlsErrorText } from './error-text.ts'
+import { type Expiry, listExpiriesOf, type ListInFile } from './expiry.ts'
 import { keyPairsOf } from './key-pairs.ts'
 import { pskCiphers, type PskSettings, pskSuites } from './psk.ts'
 
@@ -67,11 +68,13 @@ export class TlsContexts {
   readonly warnings: readonly string[]
   /** When the first of the certificates expires, in Unix time. Infinity: there is none. */
   readonly expiresMs: number
+  readonly listExpiries: readonly Expiry[]
   readonly #hosts: ReadonlyMap<string, SecureContext>
   readonly #lists: readonly RevocationList[]
 
-  private constructor(settings: TlsSettings, warnings: readonly string[], lists: readonly RevocationList[]) {
+  private constructor(settings: TlsSettings, warnings: readonly string[], lists: readonly ListInFile[]) {
     this.#lists = lists
+    this.listExpiries = listExpiriesOf(lists)
     const checks = verificationOptions(settings)
     this.options = { ...identityOptions(settings), ...checks }
     this.settings = settings
@@ -199,10 +202,10 @@ function decrypted({ file, pem }: PemFile, passphrase: string | undefined): KeyO
 }
 
 /** Adds to `warnings`. */
-async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: string[]): Promise<RevocationList[]> {
+async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: string[]): Promise<ListInFile[]> {
   if (ca) checked(ca, (pem) => new X509Certificate(pem))
   if (!crl) return []
-  const all: RevocationList[] = []
+  const all: ListInFile[] = []
   for (const file of crl) {
     const lists = listsIn(file.pem)
     // An empty file would turn the check off.
@@ -212,7 +215,7 @@ async function checkLists({ ca, crl }: TlsSettings, nowMs: number, warnings: str
       throw new TlsFileError(`${file.file} cannot be used: ${(cause as Error).message}`, { cause })
     })
     for (const list of parsed) {
-      all.push(list)
+      all.push({ ...list, file: file.file })
       const { issuer, endsMs, hasWrongSignature } = list
       if (hasWrongSignature)
         warnings.push(`${file.file}: the revocation list of ${issuer} is not signed by that authority in ca`)

@@ -1,13 +1,16 @@
 import { X509Certificate } from 'node:crypto'
 import { attempt } from '../../util/attempt.ts'
+import type { RevocationList } from '../identity/certificates.ts'
 import type { PemFile, TlsSettings } from './contexts.ts'
 import { keyPairsOf } from './key-pairs.ts'
 import { overdueAheadMs } from './overdue.ts'
 
-/** The end of a certificate in use. Times are in Unix milliseconds. */
+/** The end of a certificate or revocation list in use. Times are in Unix milliseconds. */
 export interface Expiry {
   readonly file: string
+  /** For a revocation list, its issuer. */
   readonly subject: string
+  readonly isList?: true
   /** From then on, its renewal is overdue. */
   readonly overdueMs: number
   readonly expiresMs: number
@@ -25,6 +28,21 @@ export function lastExpiryIn(authorities: PemFile): Expiry[] {
   return expiriesIn(authorities)
     .sort((a, b) => b.expiresMs - a.expiresMs)
     .slice(0, 1)
+}
+
+export interface ListInFile extends RevocationList {
+  readonly file: string
+}
+
+/** The last list of each authority, because TLS ignores an expired list beside a current one. */
+export function listExpiriesOf(lists: readonly ListInFile[]): Expiry[] {
+  const last = new Map<string, Expiry>()
+  for (const { file, issuer, startsMs, endsMs: expiresMs = Infinity, hasWrongSignature } of lists) {
+    if (hasWrongSignature || expiresMs <= (last.get(issuer)?.expiresMs ?? -Infinity)) continue
+    const overdueMs = expiresMs - overdueAheadMs(expiresMs - startsMs, 'list')
+    last.set(issuer, { file, subject: issuer, isList: true, overdueMs, expiresMs })
+  }
+  return [...last.values()]
 }
 
 export function expiriesIn(file: PemFile): Expiry[] {
