@@ -1,4 +1,4 @@
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
@@ -184,11 +184,9 @@ export class DeviceSender implements Timed {
       return this.#resumeAfter(recipient)
     }
     if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
-    commands.advance(
-      recipient,
-      'acknowledged',
-      this.deviceId === undefined ? this.doubtOf(recipient.command) : 'gateway-acknowledged',
-    )
+    // A bridge also acknowledges a message for which its broker has no subscriber.
+    const isGateway = this.deviceId !== undefined || isBridge(this.#client)
+    commands.advance(recipient, 'acknowledged', isGateway ? 'gateway-acknowledged' : this.doubtOf(recipient.command))
     if (unproven) this.#resumeAfter(recipient)
   }
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/host.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
 import type { Progress, Recipient } from '../command.ts'
 import type { Commands } from '../commands.ts'
 import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
@@ -14,7 +14,7 @@ export interface Answer {
 }
 
 interface Connection {
-  readonly client: Pick<Client, 'bridge'>
+  readonly client: Pick<Client, 'bridge' | 'producer'>
   readonly connectedMs: number
 }
 
@@ -124,7 +124,7 @@ export class Questions {
   mayBeOlder(taker: Recipient): boolean {
     const { client, connectedMs } = this.#connection
     if (taker.command.answerIf !== undefined || taker.command.createdMs >= connectedMs) return false
-    return this.#commands.progressOf(taker).state !== 'acknowledged' || client.bridge === true || this.#tookOldMessage
+    return this.#commands.progressOf(taker).state !== 'acknowledged' || isBridge(client) || this.#tookOldMessage
   }
 
   /** Takes an answer without correlation data. */
