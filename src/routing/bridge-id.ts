@@ -62,6 +62,13 @@ export function isRetainedCopy({ properties }: Message): boolean {
   return sameBytes(retainedCopyProperty, properties, properties.length - retainedCopyProperty.length, properties.length)
 }
 
+/** Whether a bridge has marked a message as the copy of a retained one. */
+export function isMarkedCopy(message: Message): boolean {
+  if (isRetainedCopy(message)) return true
+  const id = message.properties && bridgeIdOf(message)
+  return id === retainedCopyId || id === retainOnlyId
+}
+
 /** Whether a message may be a copy of a retained one. A later expiry shows that the payload was published again. */
 export function isCopyOf(retained: Message, other: Message): boolean {
   const isRenewed = other.expiresAtMs !== Infinity && other.expiresAtMs > retained.expiresAtMs + expiryToleranceMs

@@ -1,6 +1,7 @@
 import type { Message } from '../../../base/message/message.ts'
 import type { OutputRecord } from '../../../payloads/expressions/record.ts'
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
+import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
 import type { Borrower } from '../../../sessions/lent-ids.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
 import type { Command, Recipient } from '../command.ts'
@@ -67,6 +68,7 @@ export class ClientSenders implements Borrower {
     const isReserved = topic === reservedAnswerTopic
     let matching = this.awaited.find(topic)
     if (matching.length === 0 && !isReserved) return
+    if (message.retain && isBridge(this.client) && isMarkedCopy(message)) return
     const correlation = correlationOf(message)
     if (isReserved) matching = this.senders.get(correlation?.deviceId)?.awaitedOn(topic) ?? []
     matching = matching.filter(
@@ -96,16 +98,26 @@ export class ClientSenders implements Borrower {
   /** A command whose `answerIf` holds comes before those without one. Of several, the latest gets the answer as ambiguous. */
   #answerByOrder(matching: readonly AwaitedAnswers[], record: OutputRecord): void {
     const claims: { readonly sender: DeviceSender; readonly taker: Recipient }[] = []
+    const mayBeCopy = this.#mayBeCopy(record.message)
     for (const { sender, questions } of matching) {
-      const taker = questions.takerOf((recipient) => sender.isInFlight(recipient))
+      const taker = questions.takerOf((recipient) => sender.isInFlight(recipient), mayBeCopy)
       if (taker) claims.push({ sender, taker })
       else questions.dropAnswer()
     }
     claims.sort((one, other) => (one.taker.command.id < other.taker.command.id ? 1 : -1))
     const selective = claims.filter(({ taker }) => taker.command.answerIf !== undefined)
     const [latest, ...rivals] = selective.length > 0 ? selective : claims
-    latest?.sender.answer(latest.taker, this.#answerTo(latest.sender, latest.taker.command, record, rivals.length > 0))
+    latest?.sender.answer(latest.taker, {
+      ...this.#answerTo(latest.sender, latest.taker.command, record, rivals.length > 0),
+      mayBeCopy,
+    })
     for (const { taker } of rivals) this.#parts.commands.mark(taker, 'isContested')
+  }
+
+  /** Mosquitto sends its retained messages again after it has connected, without a mark, and can do so more than once. */
+  #mayBeCopy(message: Message): boolean {
+    const retained = message.retain && isBridge(this.client) ? this.#parts.retained.peek(message.topic.name) : undefined
+    return retained !== undefined && isCopyOf(retained, message)
   }
 
   #answerTo(sender: DeviceSender, command: Command, record: OutputRecord, isDoubtful: boolean): Answer {

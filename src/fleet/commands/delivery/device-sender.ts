@@ -40,7 +40,7 @@ interface InFlight {
   readonly recipient: Recipient
   readonly history: CommandHistory
   /** The last message that `mayBeOlder`. It must not end the command before PUBACK, because the device may still need a repeat. */
-  unproven?: Answer
+  unproven?: Answer | undefined
 }
 
 /** The message at which the queue of the session has stopped. */
@@ -207,8 +207,8 @@ export class DeviceSender implements Timed {
   /** Takes an answer without correlation data. */
   answer(taker: Recipient, answer: Answer): void {
     const [questions, copy] = [this.#questionsOf(taker)!, this.#copyOf(taker)]
-    if (copy && questions.mayBeOlder(taker)) copy.unproven = answer
-    else questions.answer(taker, answer)
+    if (copy) copy.unproven = questions.mayBeOlder(taker, answer) ? answer : undefined
+    if (copy?.unproven === undefined) questions.answer(taker, answer)
   }
 
   /** Gives the next of these questions its turn. */

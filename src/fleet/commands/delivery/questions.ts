@@ -11,6 +11,8 @@ export interface Answer {
   readonly reason: 'error-answer' | 'nameless-client' | undefined
   /** A command with another answer topic or another `answerIf` would have taken it too. */
   readonly isDoubtful: boolean
+  /** A bridge has repeated the retained message. That may have met `answerIf` before the command, so it identifies nothing. */
+  readonly mayBeCopy?: boolean
 }
 
 interface Connection {
@@ -109,10 +111,10 @@ export class Questions {
   }
 
   /** The question that an answer without correlation data goes to. */
-  takerOf(isInFlight: (recipient: Recipient) => boolean): Recipient | undefined {
+  takerOf(isInFlight: (recipient: Recipient) => boolean, mayBeCopy: boolean): Recipient | undefined {
     const takers = this.#outstanding().filter((one) => {
       const { recipient, progress } = one
-      if (recipient.command.answerIf !== undefined) return true
+      if (recipient.command.answerIf !== undefined && !mayBeCopy) return true
       if (progress.result !== 'open' && !this.#competes(one)) return false
       // An unacknowledged copy of an earlier connection may never have arrived.
       return isDelivered(progress) || progress.reason === 'no-answer' || isInFlight(recipient)
@@ -121,18 +123,19 @@ export class Questions {
   }
 
   /** A client that connects may first send what it has kept. The backlog of a bridge can also follow its PUBACK. */
-  mayBeOlder(taker: Recipient): boolean {
+  mayBeOlder(taker: Recipient, { mayBeCopy }: Answer): boolean {
     const { client, connectedMs } = this.#connection
-    if (taker.command.answerIf !== undefined || taker.command.createdMs >= connectedMs) return false
+    if ((taker.command.answerIf !== undefined && !mayBeCopy) || taker.command.createdMs >= connectedMs) return false
     return this.#commands.progressOf(taker).state !== 'acknowledged' || isBridge(client) || this.#tookOldMessage
   }
 
   /** Takes an answer without correlation data. */
-  answer(taker: Recipient, { payload, reason, isDoubtful }: Answer): void {
+  answer(taker: Recipient, answer: Answer): void {
+    const { payload, reason, isDoubtful } = answer
     const commands = this.#commands
     const { id } = taker.command
     const others = this.#outstanding().filter(({ recipient }) => recipient.command.id !== id)
-    const mayBeOlder = this.mayBeOlder(taker)
+    const mayBeOlder = this.mayBeOlder(taker, answer)
     const isAmbiguous =
       mayBeOlder ||
       isDoubtful ||

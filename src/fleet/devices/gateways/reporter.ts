@@ -4,7 +4,7 @@ import { canEnd } from '../../../peers/access/authorization/accounts.ts'
 import { type Client, isMqttClient } from '../../../peers/connections/mqtt-client.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
 import type { RetainedStore } from '../../../retain/retained.ts'
-import { bridgeIdOf, isCopyOf, isRetainedCopy, retainedCopyId, retainOnlyId } from '../../../routing/bridge-id.ts'
+import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
 import type { DeviceOwner, GatewayKind } from '../device.ts'
 import { boundedName, userDeviceKey } from '../keys.ts'
 import { rowText } from '../row.ts'
@@ -92,9 +92,7 @@ export class Reporter {
 
   /** Whether a message with the retain flag is a deletion, or a bridge's copy of an old message. Ask before it is retained. */
   isStale(message: Message): boolean {
-    if (deletesRetained(message) || isRetainedCopy(message)) return true
-    const id = message.properties && bridgeIdOf(message)
-    if (id === retainedCopyId || id === retainOnlyId) return true
+    if (deletesRetained(message) || isMarkedCopy(message)) return true
     if (this.#lastSerial === undefined) return false
     // Mosquitto does not mark its copies. It sends one for each topic after it has connected.
     const { name } = message.topic
