@@ -73,7 +73,9 @@ const request = z.strictObject({
   succeedsIf: z.string().optional().describe('A CEL condition. An answer that does not meet it is a failure.'),
   answerWithin: duration(1, commandLimits.expiresSeconds)
     .optional()
-    .describe('A device fails if it has not answered this long after it got the command.'),
+    .describe(
+      'A device fails if it has not answered this long after it acknowledged. With `stopAfterFailures`, it also fails if it does not acknowledge in this time.',
+    ),
   stopAfterFailures: failures
     .optional()
     .describe(

@@ -75,7 +75,9 @@ export class Silences {
           if (progress?.result !== 'open' || progress.atMs > latestMs) continue
           const recipient = { command, index: chunk.number * chunkSize + offset }
           if (isDelivered(progress)) parts.advance(recipient, progress.state, 'no-answer')
-          else parts.advance(recipient, 'expired', 'no-acknowledgement')
+          // Without PUBACK, the device may sleep with its connection open, and must get the command at its wake. But a device that the
+          // command has killed looks the same, and a limit of failures must count that one.
+          else if (isBounded(command)) parts.advance(recipient, 'expired', 'no-acknowledgement')
         }
         yield
       }

@@ -50,8 +50,8 @@ devices are named by their ids.
 
 With --wait, the outcome is printed instead, or the answer if there is only one device. The exit code is 0 only if all
 devices have acknowledged the command, or have answered it if an answer is expected. A device that subscribes with QoS 0
-or is behind a gateway cannot acknowledge. The exit code is also 1 if devices are missing from the selection. Ctrl-C
-ends the wait, but not the command.`
+or is behind a gateway or bridge cannot acknowledge. The exit code is also 1 if devices are missing from the selection.
+Ctrl-C ends the wait, but not the command.`
 
 /** `godwit commands send`. */
 export function sendCommand(io: Io): Command {
@@ -82,7 +82,7 @@ export function sendCommand(io: Io): Command {
     .option('--succeeds-if <expression>', "any other answer is a failure: 'payload.ok'")
     .option(
       '--answer-within <time>',
-      'a device fails if it has not answered this long after it got the command',
+      'a device fails if it has not answered this long after it acknowledged; with --stop-after-failures, also if it does not acknowledge in this time',
       duration(commandLimits.expiresSeconds / 86_400),
     )
     .option(

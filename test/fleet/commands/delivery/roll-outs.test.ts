@@ -132,6 +132,19 @@ describe('the time for an answer', () => {
     expect(plant.outcomes(command)).toEqual(['acknowledged no-answer'])
   })
 
+  test('does not run without PUBACK and a limit of failures, so a device that sleeps with its connection open gets the command at its wake', () => {
+    const { plant, wake } = start(1)
+    const command = plant.command('update', { ...update, answerWithinSeconds: 5 })
+    plant.advance(20_000)
+    expect(plant.outcomes(command)).toEqual(['sent'])
+    const pump = wake(0)
+    expect(acknowledge(pump)).toEqual(['update'])
+    plant.advance(4000)
+    expect(plant.outcomes(command)).toEqual(['acknowledged'])
+    plant.advance(3000)
+    expect(plant.outcomes(command)).toEqual(['acknowledged no-answer'])
+  })
+
   test('needs an expected answer', () => {
     expect(() => start(1).plant.command('update', { answerWithinSeconds: 5 })).toThrow(/^answerWithin: /)
   })
