@@ -1,4 +1,4 @@
-import type { Client } from '../../../peers/connections/mqtt-client.ts'
+import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
@@ -40,7 +40,7 @@ interface InFlight {
   readonly recipient: Recipient
   readonly history: CommandHistory
   /** The last message that `mayBeOlder`. It must not end the command before PUBACK, because the device may still need a repeat. */
-  unproven?: Answer
+  unproven?: Answer | undefined
 }
 
 /** The message at which the queue of the session has stopped. */
@@ -184,11 +184,9 @@ export class DeviceSender implements Timed {
       return this.#resumeAfter(recipient)
     }
     if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
-    commands.advance(
-      recipient,
-      'acknowledged',
-      this.deviceId === undefined ? this.doubtOf(recipient.command) : 'gateway-acknowledged',
-    )
+    // A bridge also acknowledges a message for which its broker has no subscriber.
+    const isGateway = this.deviceId !== undefined || isBridge(this.#client)
+    commands.advance(recipient, 'acknowledged', isGateway ? 'gateway-acknowledged' : this.doubtOf(recipient.command))
     if (unproven) this.#resumeAfter(recipient)
   }
 
@@ -209,8 +207,8 @@ export class DeviceSender implements Timed {
   /** Takes an answer without correlation data. */
   answer(taker: Recipient, answer: Answer): void {
     const [questions, copy] = [this.#questionsOf(taker)!, this.#copyOf(taker)]
-    if (copy && questions.mayBeOlder(taker)) copy.unproven = answer
-    else questions.answer(taker, answer)
+    if (copy) copy.unproven = questions.mayBeOlder(taker, answer) ? answer : undefined
+    if (copy?.unproven === undefined) questions.answer(taker, answer)
   }
 
   /** Gives the next of these questions its turn. */
