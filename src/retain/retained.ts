@@ -85,6 +85,7 @@ export class RetainedStore {
   readonly #verifiesUsers = (): boolean => this.#shares?.quotas.verifiesUsers() === true
   #bytes = 0
   #lastSerial = 0
+  #lastRestoredSerial = 0
 
   constructor(limits: RetainedLimits, tombstones = defaultMaxTombstones) {
     this.#limits = limits
@@ -281,6 +282,7 @@ export class RetainedStore {
   restore(message: PackedRetained): void {
     if (message.isEmpty) return void this.clear(message, message.stamp, anonymous)
     this.#store(message, this.#messages.find(message.name), message.publisher)
+    this.#lastRestoredSerial = this.#lastSerial
   }
 
   /** @param kept the topic's current message */
@@ -434,6 +436,11 @@ export class RetainedStore {
   /** When the message was set; for one that was restored, when the broker was started. Accurate to a tick. */
   setAtMs({ serial }: PackedRetained, nowMs: number): number {
     return this.#setTimes.of(serial, nowMs)
+  }
+
+  /** Whether the message is from before the start, so that it can be much older than `setAtMs` says. */
+  isRestored({ serial }: PackedRetained): boolean {
+    return serial <= this.#lastRestoredSerial
   }
 
   /** Call it regularly. */

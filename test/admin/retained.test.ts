@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { RetainedAdmin } from '../../src/admin/messages/retained.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import type { RetainedItem, RetainedSearch } from '../../src/admin/api/retained.ts'
-import { startBroker } from '../support/broker.ts'
+import { startBroker, temporaryFolder } from '../support/broker.ts'
 
 const content = { payload: 'x', encoding: 'utf8', qos: 0 } as const
 
@@ -82,4 +82,16 @@ test('ages count from the last change', async () => {
     (await pages({ filter: '#', ...search }, 10)).flat().map(({ topic }) => topic)
   expect(await topics({ olderSeconds: 90 })).toEqual(['old'])
   expect(await topics({ newerSeconds: 90 })).toEqual(['new'])
+})
+
+test('a message from before the start does not count as new', async () => {
+  const data = temporaryFolder()
+  const first = await startBroker({ data })
+  await new RetainedAdmin(adminServices(first.node.broker)).set('old', undefined, content)
+  await first.node.close()
+  const { node } = await startBroker({ data })
+  const retained = new RetainedAdmin(adminServices(node.broker))
+  await retained.set('new', undefined, content)
+  expect(await retained.removeAll({ filter: '#', newerSeconds: 3600 }, { limit: 10 })).toEqual({ deleted: 1 })
+  expect((await retained.list({ filter: '#' }, { limit: 10 }, false)).items).toMatchObject([{ topic: 'old' }])
 })

@@ -11,7 +11,7 @@ const search = {
   bytesAbove: count.optional().describe('With a larger payload.'),
   bytesBelow: count.optional().describe('With a smaller payload.'),
   olderSeconds: count.optional().describe('Set at least so long ago.'),
-  newerSeconds: count.optional().describe('Set at most so long ago.'),
+  newerSeconds: count.optional().describe('Set at most so long ago; without a cluster, only since the start.'),
 }
 const cursor = z.string().optional().describe('`next` of the previous answer.')
 const payload = payloadFlag.describe('Include the payload and the properties.')

@@ -138,6 +138,8 @@ export class RetainedAdmin {
 
   #isWanted(stored: PackedRetained, search: RetainedSearch): boolean {
     const { bytesAbove, bytesBelow, olderSeconds, newerSeconds } = search
+    // A deletion of recent messages must not take all those from before the start.
+    if (newerSeconds !== undefined && !stored.stamp?.ms && this.#services.retained.isRestored(stored)) return false
     if (olderSeconds !== undefined || newerSeconds !== undefined) {
       const ageSeconds = this.#ageMs(stored) / 1000
       if (ageSeconds < (olderSeconds ?? 0) || ageSeconds > (newerSeconds ?? Infinity)) return false
