@@ -230,7 +230,7 @@ describe('startup errors', () => {
       code: 3,
       out: '',
       err:
-        '--listen: tcp://0.0.0.0:0 is open to other machines, and clients need no log-in (auth). ' +
+        '--listen: tcp://0.0.0.0:0 is open to other machines, and clients need no log-in (auth, or GODWIT_FIRST_USER). ' +
         'To open it all the same, add: --allow-public\nerror: a mistake in the configuration\n',
     })
   })

@@ -217,7 +217,9 @@ export function checkTogether(
     const needsKey = tls?.psk !== undefined && tls.cert === undefined
     if (allowPublic || isLoopback(address.host) || needsKey || (auth && !allowAnonymous)) continue
     const place = where('url')
-    const why = auth ? 'accepts anonymous clients (allowAnonymous)' : 'clients need no log-in (auth)'
+    // The library reads no variables.
+    const settings = place.source.startsWith(optionPrefix) ? 'auth' : 'auth, or GODWIT_FIRST_USER'
+    const why = auth ? 'accepts anonymous clients (allowAnonymous)' : `clients need no log-in (${settings})`
     withoutLogIn.push({ ...place, message: `${url} is open to other machines, and ${why}. ${howToOpen(place)}` })
   }
   return withoutLogIn

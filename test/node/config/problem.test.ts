@@ -3,7 +3,8 @@ import type { Environment } from '../../../src/node/config/overrides.ts'
 import { shown } from '../../../src/node/config/problem.ts'
 import { errorText, type Given } from './given.ts'
 
-const opens = 'is open to other machines, and clients need no log-in (auth). To open it all the same,'
+const opens =
+  'is open to other machines, and clients need no log-in (auth, or GODWIT_FIRST_USER). To open it all the same,'
 const publicCases: readonly [string, Given, string][] = [
   [
     'every address',
