@@ -86,7 +86,7 @@ export function isHook(value: unknown): boolean {
 }
 
 export const hookShape =
-  'must be a function with at most two parameters, which returns its answer instead of calling back'
+  'must be a function with at most two parameters (a hook returns its answer instead of calling back)'
 
 /** Thrown by a hook to deny a request with a reason code and a text. */
 export class Denied extends MqttError {
