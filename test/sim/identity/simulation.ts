@@ -189,8 +189,12 @@ export class IdentitySimulation {
       assert(fixedId === undefined || received.has(text), `${name} has woken, but lacks ${text}`)
     if (!this.#scenario.isPlain) return
     assert.deepEqual(command.incomplete, [], `${text} has a doubt: ${command.incomplete.join(' ')}`)
-    for (const { commands } of this.#brokers)
-      assert.equal(commands.countsOf(commands.get(command.id)!).results.succeeded, meant.length, `${text} is not done`)
+    // The PUBACK of a bridge does not prove that a device behind it has the command.
+    const bridges = meant.filter(({ profile }) => profile.kind === 'bridge').length
+    for (const { commands } of this.#brokers) {
+      const { succeeded, unconfirmed } = commands.countsOf(commands.get(command.id)!).results
+      assert.deepEqual([succeeded, unconfirmed], [meant.length - bridges, bridges], `${text} is not done`)
+    }
   }
 
   /** A success of a selection needs a client with a chosen id, and only a nameless client causes a doubt. */
