@@ -70,6 +70,7 @@ export function reviewListed(scope: ListingScope, stored: UserLookup, identity: 
 export class ListedUsers {
   /** If not, a new user concerns no connected client. */
   hasAcceptedOthers = false
+  /** Whether a users file had this user before the start, and no longer has it. */
   isLostFromFiles: (user: string) => boolean = () => false
   readonly #stored: UserLookup
   readonly #onceListed: Collection<{ readonly wasListed: true }>

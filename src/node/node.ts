@@ -243,7 +243,7 @@ export class RunningNode {
     return this.#admin.api
   }
 
-  /** The store takes no more changes, or will do so only for a moment. */
+  /** The node has begun to stop, so its store may already be closed. */
   get isStopping(): boolean {
     return this.#stopped !== undefined
   }

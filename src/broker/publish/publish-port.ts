@@ -147,8 +147,7 @@ export class PublishPort {
     if (missing !== undefined) return missing
     const rules: IngressRules = ingresses[ingress]
     const { clientObserver, fullQueues, cluster } = this.#parts
-    // A busy program would keep a drain from ending, so it is refused from the beginning, as clients are.
-    if (ingress === 'library' ? cluster.draining : rules.whenFull === 'refuse' && cluster.drained)
+    if (rules.refusedInDrain ? cluster.draining : rules.whenFull === 'refuse' && cluster.drained)
       return errorOf(noCapacity('this node is being drained; publish on another one'), 'MQTT-4.3.2')
     const message = rules.keepsBrokerProperties ? sent : withoutBrokerProperties(sent)
     const durability = router.durabilityOf(address.topic)

@@ -35,8 +35,9 @@ export function ownMessageOf(options: PublishOptions, defaultQos: QoS): OwnMessa
   return { ...message, expirySeconds, properties: { ...others, userProperties: pairs } }
 }
 
-function bytesOf(payload: string | Uint8Array): Uint8Array {
+function bytesOf(payload: string | ArrayBufferView): Uint8Array {
   if (typeof payload === 'string') return Buffer.from(payload)
+  if (payload instanceof Uint8Array) return payload
   // Other typed arrays count their length in elements.
   if (ArrayBuffer.isView(payload)) return Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength)
   throw new TypeError('payload: must be a string or a Uint8Array; use JSON.stringify for other values')

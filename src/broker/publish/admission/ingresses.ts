@@ -24,6 +24,8 @@ export interface IngressRules {
   readonly isLate?: true
   /** All overdue messages arrive at the start, and can wait until the shares of full buffers are counted. */
   readonly awaitsShares?: true
+  /** It is refused from the beginning of a drain, as clients are, because its messages would keep the drain from ending. */
+  readonly refusedInDrain?: true
   /** From this QoS on, its producer stores its progress with the message, so other nodes must not get it twice. */
   readonly onceFromQos?: QoS
 }
@@ -60,7 +62,7 @@ export const ingresses = {
   /** The command that asks a Sparkplug edge node for its births. */
   rebirth: { kinds: ['plain'], whenFull: 'skip' },
   admin: { kinds: ['plain', 'delayed'], whenFull: 'refuse' },
-  library: { kinds: ['plain', 'delayed'], whenFull: 'refuse', refusedIfLog: 'isOverrun' },
+  library: { kinds: ['plain', 'delayed'], whenFull: 'refuse', refusedIfLog: 'isOverrun', refusedInDrain: true },
   /** A dead letter, an imported message or a part of a stream, for one session or queue. */
   replay: { kinds: ['plain'], whenFull: 'refuse' },
   /** An output to a topic. */
