@@ -12,6 +12,7 @@ report=${TEST_REPORT:-$folder/report.json}
 npm run -s build
 export TEST_SUITE=${TEST_SUITE:-core,long,peers,ui} TEST_SIZE=${TEST_SIZE:-full}
 [[ ! $TEST_SUITE =~ long|peers ]] || bash scripts/install-peers.sh
+[[ ! ($TEST_SUITE =~ long && $TEST_SIZE = full) ]] || bash scripts/install-confluent.sh
 [[ ! $TEST_SUITE =~ ui ]] || bash scripts/install-peers.sh ui
 status=0
 npx vitest run --reporter=default --reporter=json --outputFile.json="$report" "$@" || status=$?
