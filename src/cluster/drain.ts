@@ -54,6 +54,7 @@ const reconnectMs = 3000
 const stallMs = 15_000
 /** Sessions that are checked in a tick. They are fewer than `maxTransfers`, so one batch is processed while another one waits. */
 const sessionsPerTick = 1000
+const unsettledText = 'any last messages of the other nodes, which have not all confirmed the end of the drain'
 
 /** A node that left without writing them would have its old state again at the next start. */
 export function unwrittenChanges(store: Pick<Store, 'stalled'>): Drainable {
@@ -142,6 +143,8 @@ export class Drain {
     const { transfers, sessions, backlogs } = this.#parts
     const waiting = backlogs().flatMap(({ node, messages }) => (messages > 0 ? [{ node, messages }] : []))
     const unmoved = this.unmoved()
+    // The API reports a failure only by what is left, so an empty report would count as a success.
+    if (!done && sessions.size + waiting.length + unmoved.length === 0) unmoved.push(unsettledText)
     const moved = transfers().left - this.#movedBefore
     this.#then({ done, moved, remaining: sessions.size, waiting, ...(unmoved.length > 0 && { unmoved }) })
   }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { DrainProgress } from '../../src/cluster/drain.ts'
+import { configOf } from './support/node.ts'
 import { TestCluster } from './support/test-cluster.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
@@ -195,5 +196,54 @@ describe('what cannot move', () => {
     cluster.crash('b')
     cluster.until(() => result.told !== undefined, 60_000)
     expect(result.told).toMatchObject({ done: false, moved: 0, remaining: 10 })
+  })
+
+  test.each([
+    { full: ['b', 'c'], told: { done: false, moved: 0, remaining: 10, waiting: [] } },
+    { full: ['b'], told: { done: true, moved: 10, remaining: 0, waiting: [] } },
+  ])('sessions do not move to nodes that are short of memory: $full', ({ full, told }) => {
+    const limitBytes = 2 ** 28
+    const short = new Set<string>()
+    const cluster = new TestCluster(['a', 'b', 'c'], {
+      configOf: () => ({ ...configOf({}, 'fsync'), memory: { limitBytes } }),
+      gaugeOf: (node) => ({
+        read: () => {
+          const bytes = short.has(node) ? 0.8 * limitBytes : 0
+          return { residentBytes: bytes, usefulBytes: bytes, heapShare: 0 }
+        },
+        collect() {},
+      }),
+    })
+    for (const id of numbers(10)) cluster.persistentSubscriber('a', id, 't').disconnect()
+    cluster.publish(cluster.client('a', 'p'), 't', ['kept'])
+    for (const node of full) short.add(node)
+    cluster.run(3000)
+    const first = drain(cluster, 'a')
+    cluster.until(() => first.told !== undefined)
+    expect(first.told).toEqual(told)
+    short.clear()
+    const second = drain(cluster, 'a')
+    cluster.until(() => second.told !== undefined)
+    expect(second.told).toMatchObject({ done: true })
+    const client = cluster.client('b', '0', persistent)
+    cluster.until(() => client.texts.includes('kept'))
+    cluster.audit()
+  })
+
+  test('an empty node reports a failure if another node does not confirm the end of the drain', () => {
+    const cluster = new TestCluster(['a', 'b', 'c'])
+    cluster.machine('c').disk.capacity = 0
+    cluster.persistentSubscriber('b', 's', 't')
+    cluster.run(1000)
+    const result = drain(cluster, 'a')
+    cluster.until(() => result.told !== undefined, 60_000)
+    expect(result.told).toMatchObject({ done: false, remaining: 0, waiting: [], unmoved: [expect.any(String)] })
+  })
+
+  test('an empty node reports a failure if it is stopped before the end of the drain', () => {
+    const cluster = new TestCluster(['a', 'b'])
+    const result = drain(cluster, 'a')
+    cluster.node('a').stop()
+    expect(result.told).toMatchObject({ done: false, remaining: 0, waiting: [], unmoved: [expect.any(String)] })
   })
 })

@@ -145,7 +145,7 @@ function failureText({ remaining, waiting, unmoved = [] }: DrainReport): string 
     return `the node has not left the cluster, and accepts no clients, because this could not be moved: ${all.join('; ')}`
   }
   if (remaining > 0)
-    return `${plural(remaining, 'session')} could not be moved: the node still has them, and has not left the cluster; try again, or see its log`
+    return `${plural(remaining, 'session')} could not be moved: the node still has them, has not left the cluster, and accepts no clients; the other nodes may be unreachable or short of memory or disk space, which godwit check alarms shows; then try again, or restart the node to cancel`
   const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)
   if (queues.length > 0)
     return `${queues.join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`
