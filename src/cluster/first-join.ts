@@ -10,6 +10,8 @@ const answerTicks = 50
 const reportTicks = 300
 /** The store has this row from its first start in a cluster until it knows other nodes. */
 const unjoinedRow = 'unjoined'
+/** Its value. `afterOthers`: at that start, the cluster directory had already issued certificates to other nodes. */
+const Unjoined = { first: 1, afterOthers: 2 } as const
 
 interface FirstJoinParts extends Pick<ClusterNode, 'links' | 'membership' | 'nodes' | 'gossip'> {
   readonly tables: ClusterTables
@@ -34,7 +36,8 @@ export class FirstJoin {
     const { tables, gossip, isFirstStart } = parts
     this.#parts = parts
     this.#options = options
-    if (isFirstStart) tables.node.set(unjoinedRow, 1)
+    if (isFirstStart)
+      tables.node.set(unjoinedRow, this.#otherCertified().length > 0 ? Unjoined.afterOthers : Unjoined.first)
     const joins = options.standInOn === undefined && !options.isIsolated && !this.#isAlone()
     this.#isWaiting = joins && tables.node.has(unjoinedRow)
     if (this.#isWaiting) gossip.own.set(KeyKind.join, JoinState.dialling)
@@ -103,7 +106,22 @@ export class FirstJoin {
 
   #isAlone(): boolean {
     const { links, tables } = this.#parts
-    return tables.addresses.size === 0 && this.#options.join.every((seed) => links.isOwnAddress(seed))
+    if (tables.addresses.size > 0 || this.#mayLackJoin()) return false
+    return this.#options.join.every((seed) => links.isOwnAddress(seed))
+  }
+
+  /**
+   * The replacement of the first node has that node's options, and after an eviction no member dials it. A node without a disk is
+   * new at each start, so for it the certificates do not show that a cluster runs.
+   */
+  #mayLackJoin(): boolean {
+    const { join, store } = this.#options
+    return join.length === 0 && store.hasDisk && this.#parts.tables.node.get(unjoinedRow) === Unjoined.afterOthers
+  }
+
+  #otherCertified(): NodeId[] {
+    const { node: self, certifiedNodes = [] } = this.#options
+    return certifiedNodes.filter((node) => node !== self)
   }
 
   #unanswered(): string[] {
@@ -116,9 +134,14 @@ export class FirstJoin {
     const { host, join } = this.#options
     const waits = 'this new node accepts no clients until'
     if (missing.length > 0) return host.log.warn({ nodes: missing }, `${waits} it has the subscriptions of these nodes`)
+    if (this.#mayLackJoin())
+      return host.log.warn(
+        { nodes: this.#otherCertified() },
+        `${waits} it reaches the other nodes of its cluster directory: set cluster.join to the address of one of them, or to the address of this node to begin a new cluster`,
+      )
     host.log.warn(
       { join, unanswered: this.#unanswered() },
-      `${waits} a member of the cluster answers: check cluster.join and the firewall, or start the first node of a new cluster without cluster.join`,
+      `${waits} a member of the cluster answers: check cluster.join and the firewall, or start the first node of a new cluster with only its own address there`,
     )
   }
 }

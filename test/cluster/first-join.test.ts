@@ -89,6 +89,31 @@ test('the node at the first address begins a new cluster, also after a restart',
   expect([...waitsOf(first), ...waitsOf(second)]).toEqual([])
 })
 
+describe('a new node whose cluster directory lists other nodes', () => {
+  const certifiedNodes = ['a', 'b', 'c']
+
+  test('waits without cluster.join, because it may replace an evicted node', () => {
+    const cluster = new TestCluster(['b', 'c'], { certifiedNodes })
+    const subscriber = cluster.persistentSubscriber('b', 's', 't')
+    const added = cluster.add('a', [])
+    cluster.run(8000)
+    restart(cluster, 'a')
+    cluster.run(8000)
+    expect([added.ready, waitsOf(added).at(-1)]).toEqual([false, { nodes: ['b', 'c'] }])
+    cluster.node('b').links.join('a:7001')
+    expect([firstAck(cluster, 'a', 't'), subscriber.texts]).toEqual([0, ['a']])
+  })
+
+  test.each([
+    { why: 'cluster.join has only its own address', join: ['a'], stores: 'disk' },
+    { why: 'it stores nothing, and so is new at each start', join: [], stores: 'memory' },
+  ] as const)('begins a cluster if $why', ({ join, stores }) => {
+    const cluster = new TestCluster([], { certifiedNodes, stores })
+    const first = cluster.add('a', join)
+    cluster.until(() => first.ready, 5500)
+  })
+})
+
 test.each(['down', 'evicted'])('a node that has joined starts although the others are %s', (state) => {
   const cluster = new TestCluster(['a', 'b'])
   cluster.crash('a')

@@ -244,6 +244,7 @@ export function evictCommand(io: Io): Command {
       if (flags.json) return printJson(io, { ...answer, lostElsewhere })
       for (const line of evictionLines(answer, nodes[0]?.node ?? '', lostElsewhere)) note(io, escapeControls(line))
       note(io, 'if it is still running, restart it: it may not know that it was evicted')
+      note(io, 'a replacement needs --join or cluster.join with the address of a running node')
     })
 }
 
