@@ -10,6 +10,7 @@ import { hostPortText } from '../base/util/host-port.ts'
 import type { Disk, Host } from '../base/host.ts'
 import type { DataFolder } from '../base/platform/files/data-folder.ts'
 import {
+  type HandedOver,
   otherReplicaError,
   readHandedOver,
   removeHandedOver,
@@ -159,6 +160,7 @@ export class Replication {
     const { node: cluster, address, tunnels, clusterId } = open
     this.#cluster = cluster
     removeHandedOver(this.#config.data)
+    this.#writeHandedOver({ isRunning: true })
     const startStandIn = (request: StandInRequest): (() => void) => {
       let stop = (): void => {}
       const stopped = new Promise<void>((resolve) => (stop = resolve))
@@ -229,12 +231,18 @@ export class Replication {
     await Promise.all([this.database.close(), this.#warm?.database.close(), this.#folder.close()])
   }
 
-  /** A node that has left has nothing to hand over. A full disk must not prevent the stop. */
+  /** A node that has left has nothing to hand over. */
   #recordHandover(): void {
     const cluster = this.#cluster
-    if (cluster === undefined || cluster.membership.hasLeft || [...cluster.nodes.all()].length === 0) return
-    const { branch, finalCommit: commit } = this.replicator
-    const handedOver = { addressHash: addressHashOf(this.#config), branch, commit }
+    if (cluster === undefined) return
+    if (cluster.membership.hasLeft || [...cluster.nodes.all()].length === 0)
+      attempt(() => removeHandedOver(this.#config.data))
+    else this.#writeHandedOver({ commit: this.replicator.finalCommit })
+  }
+
+  /** A full disk must prevent neither the start nor the stop. */
+  #writeHandedOver(state: Pick<HandedOver, 'isRunning' | 'commit'>): void {
+    const handedOver = { addressHash: addressHashOf(this.#config), branch: this.replicator.branch, ...state }
     attempt(() => writeHandedOver(this.#config.data, handedOver))
   }
 
@@ -287,11 +295,24 @@ function openWarmCopies({ data, replica, store: sizes }: Config, disk: Disk, hos
 function handoverCheckOf(config: Config): OpenOptions['checkCopy'] {
   const handedOver = readHandedOver(config.data)
   if (handedOver === undefined) return undefined
+  if (handedOver.isRunning) return crashCheckOf(config, handedOver)
   const { addressHash, branch, commit } = handedOver
   // Even the right database does not know of a stop during its outage.
   if (commit === undefined && addressHash === addressHashOf(config)) return undefined
   return (copy) => {
     if (copy === undefined || !includesStop(copy, branch, commit)) throw otherReplicaError(config.data)
+  }
+}
+
+/** The last commit before a crash is not known, so the replica must only know of the last start. */
+function crashCheckOf(config: Config, { addressHash, branch }: HandedOver): OpenOptions['checkCopy'] {
+  const isSameAddress = addressHash === addressHashOf(config)
+  // A check would prevent the start during an outage, which this setting asks for.
+  if (isSameAddress && config.replica!.whenUnreachable === 'continue') return undefined
+  return (copy) => {
+    // Even the right database lacks the branch if the process has crashed before it had copied its files.
+    const isKnown = copy !== undefined && (isSameAddress || copy.history?.some(({ id }) => id === branch))
+    if (!isKnown) throw otherReplicaError(config.data)
   }
 }
 

@@ -50,6 +50,40 @@ test('nodes that were stopped one by one accept only a dump from after their sto
   expect((await client(c, ...session, '-C', '1')).out).toBe('kept\n')
 })
 
+test('a node that has crashed starts only with a replica that knows it, and a drained one needs none', async () => {
+  const { port, url, query } = await startPostgres()
+  const [a, b, c] = (await startNodes([port])).map(({ broker }) => broker) as [Broker, Broker, Broker]
+  const startWith = (broker: Broker, replica: object | undefined) => {
+    const file = join(broker.data, '..', 'godwit.yaml')
+    writeFileSync(file, JSON.stringify({ ...(JSON.parse(readFileSync(file, 'utf8')) as object), replica }))
+    return broker.start()
+  }
+  const expectRefusal = async (replica: object | undefined) => {
+    await expect(startWith(a, replica)).rejects.toThrow()
+    expect((await a.program.ended()).err).toContain('replica has changed')
+  }
+  expect((await c.command('replica', 'forget', '--yes')).err).toContain('stop it first')
+  expect((await c.command('cluster', 'drain')).code).toBe(0)
+  expect(await c.program.code).toBe(0)
+
+  await a.kill(false)
+  await expect.poll(() => b.program.err.text, { timeout: 60_000 }).toContain('has taken over')
+  expect((await b.command('cluster', 'evict', 'a', '--yes')).err).toContain('a needs no eviction')
+  await expectRefusal(undefined)
+  await expectRefusal({ url, schema: 'other' })
+
+  // Another address of the same database is no change, also if no stand-in has continued the copy.
+  await startWith(a, { url })
+  await b.kill(false)
+  await a.kill(false)
+  await startWith(a, { url: `${url}?application_name=other` })
+  await a.kill(false)
+  await query('drop schema godwit cascade')
+  await expectRefusal({ url: `${url}?application_name=other` })
+  expect((await a.command('replica', 'forget', '--yes')).code).toBe(0)
+  await Promise.all([a.start(), startWith(c, undefined)])
+})
+
 test('a stopped node leaves its stand-in alone if its replica has changed or its port is used', async () => {
   const { port, url, query } = await startPostgres()
   const { broker } = (await startNodes([port]))[0]!

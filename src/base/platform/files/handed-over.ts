@@ -1,5 +1,5 @@
-// After a node of a cluster has stopped, a stand-in continues its store in the replica. A start without that replica would serve the
-// old state, and lose what the stand-in has acknowledged. So the stop leaves a file, which the next successful start removes.
+// After a node of a cluster has stopped or crashed, a stand-in continues its store in the replica. A start without that replica would
+// serve the old state, and lose what the stand-in has acknowledged. So each successful start writes a file, which the stop updates.
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,8 +11,10 @@ import { shellWord } from './remedy.ts'
 export interface HandedOver {
   /** A hash of the replica's address, which can contain a password. */
   readonly addressHash: number
-  /** `StoreReplica.branch` of the process that has stopped. */
+  /** `StoreReplica.branch` of the process that has written the file. */
   readonly branch: string
+  /** The process has not recorded a stop. At the next start, this means that it has crashed. */
+  readonly isRunning?: true
   /** `Replicator.finalCommit`. Undefined: the database has not confirmed the stop, or release 0.7.0 has stopped. */
   readonly commit?: number | undefined
 }
