@@ -178,6 +178,7 @@ test('test gives the same result with a running broker and with only a configura
     [['plant/7', '--payload', '{"temp":19}'], 0, /^plant\/7 would be skipped: when: payload.temp > 20 is not true/],
     [['plant/7', '--payload', '{}'], 0, /reads a field that the message does not have/],
     [['plant/7', '--payload', 'warm'], 0, /would be skipped: when: .*JSON/],
+    [['plant/7', '--payload', '{"temp":"21"}'], 1, /dead letter: when: payload.temp > 20/],
     [['door'], 0, /^door would be skipped: the topic does not match plant\/\+/],
   ] as const
   for (const [sample, code, text] of cases) {

@@ -19,6 +19,26 @@ test('a payload that `when` cannot decode becomes a dead letter', () => {
 })
 
 test.each([
+  ['payload.a > 30', '{"a":"31"}', 'dead letter'],
+  ['payload.a.b > 30', '{"a":31}', 'dead letter'],
+  ['payload.a > 30', '{"a":', 'dead letter'],
+  ['payload.a', '{"a":"true"}', 'dead letter'],
+  ['payload > 30', '"31"', 'dead letter'],
+  ['payload.a > 30', '{"a":29}', 'skipped'],
+  ['payload.a > 30', '{}', 'skipped'],
+  ['payload.a > 30', 'online', 'undecided'],
+  ['payload.a > 30 || payload.b > 30', 'online', 'undecided'],
+  ['payload > 30', '', 'undecided'],
+])('when %s, with the payload %j: %s', (source, payload, outcome) => {
+  const context = { when: compileExpression(source), log: {} as Log, outcomes: undefined }
+  const draft = new Draft({} as Batch, { stream: 's', generation: 0, offset: 0, atMs: 0 }, context)
+  draft.add(recordOf(payload), false, 0)
+  expect([draft.rejections.length, draft.skipped, draft.undecided]).toEqual(
+    { 'dead letter': [1, 0, 0], skipped: [0, 1, 0], undecided: [0, 1, 1] }[outcome],
+  )
+})
+
+test.each([
   ['payload.temp / 10', 'numeric'],
   ['size(topic)', 'bigint'],
 ])('a new column for %s is %s', (source, definition) => {
@@ -45,14 +65,14 @@ test.each([
   ['4 MiB', `{"a":1,"b":"${'x'.repeat(4 * 2 ** 20)}"}`],
   ['100 levels', `{"a":1,"b":${'['.repeat(101)}${']'.repeat(101)}}`],
   ['memory', '{"a":1}'],
-])('JSON above the limit of %s becomes a dead letter in `when`, and broken JSON is skipped', (limit, json) => {
+])('JSON above the limit of %s becomes a dead letter in `when`, and a plain text is skipped', (limit, json) => {
   const context = { when: compileExpression('payload.a > 0'), log: {} as Log, outcomes: undefined }
   const draft = new Draft({} as Batch, { stream: 's', generation: 0, offset: 0, atMs: 0 }, context)
   const record = recordOf(json)
   // No payload of 4 MiB needs a third of this heap.
   if (limit === 'memory')
     vi.spyOn(payloadOf(record), 'value').mockImplementation(() => void new JsonReader(json, 'value', 100, 1).read())
-  for (const one of [record, recordOf('{"a":', { offset: 2 })]) {
+  for (const one of [record, recordOf('online', { offset: 2 })]) {
     draft.add(one, false, 0)
     while (draft.continue());
   }

@@ -174,7 +174,7 @@ test('a match in steps agrees with the library', () => {
 test.for([
   ['payload.list.all(x, x >= 0)', { count: 1, skipped: 0, undecided: 0 }],
   ['payload.list.exists(x, x < 0)', { count: 0, skipped: 1, undecided: 0 }],
-  ['payload.list.map(x, x * x + x * x)[0] > payload.text', { count: 0, skipped: 1, undecided: 1 }],
+  ['payload.list.map(x, x * x + x * x)[0] > payload.text', { count: 0, skipped: 0, rejections: [{}] }],
 ] as const)('a draft evaluates %s in steps', ([source, counts]) => {
   const parts: string[] = []
   const copy = compileExpression('payload.copy')

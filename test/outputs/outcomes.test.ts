@@ -38,7 +38,7 @@ test.for<[when: string | undefined, payloads: string[], summary: RegExp | undefi
   ['payload.t > 100', ['{}', '{}', '{}', '{"t":1}'], undefined],
   ['payload.t > 100', ['{"t":1}', '{"t":1}', 'secret'], undefined],
   ['payload.t > 100', ['secret'], /skipped: payload.t > 100 fails, and the payload is no JSON object$/],
-  ['payload.t > 100', ['{"t":"secret"}'], /skipped: payload.t > 100 fails$/],
+  ['payload.t > 100', ['{"t":"secret"}'], /dead letters: payload.t > 100 fails$/],
   ['payload.secert > 0', ['{"secret":1}'], /no message has: payload.secert$/],
   ["text != '0'", ['0', '0', '0', '0', 'bad'], /^most messages cannot be converted/],
 ])('when %s, with %j: %s', ([when, payloads, summary]) => {

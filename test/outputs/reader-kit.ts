@@ -3,7 +3,7 @@ import type { StreamStart } from '../../src/destinations/consumer.ts'
 import { ConversionMemory } from '../../src/outputs/reader/conversion-memory.ts'
 import type { Expression } from '../../src/payloads/expressions/expression.ts'
 import { OutputReader, type Target } from '../../src/outputs/reader/reader.ts'
-import { type OutputRecord, RecordError } from '../../src/payloads/expressions/record.ts'
+import { NoFields, type OutputRecord, RecordError } from '../../src/payloads/expressions/record.ts'
 import type { Batch, OpenResult, Position, SendResult, Sink } from '../../src/outputs/sink.ts'
 import type { OutputSource, OutputProgress, Rejection } from '../../src/outputs/source/source.ts'
 import { Tasks } from '../../src/base/util/tasks.ts'
@@ -19,7 +19,7 @@ export type ModelRecord = OutputRecord & { readonly content: Content }
 
 const when = {
   evaluate({ content }: ModelRecord) {
-    if (content === 'undecided') throw new RecordError('no JSON')
+    if (content === 'undecided') throw new NoFields('no JSON')
     return content === 'unmet' ? undefined : true
   },
 } as unknown as Expression

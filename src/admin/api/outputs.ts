@@ -77,7 +77,7 @@ const summary = z.object({
   isFull: z.boolean().describe('Its buffer refuses messages.'),
   sent: counter('Messages that the target has confirmed'),
   skipped: counter('Messages that did not meet `when`, or that a rewind has skipped'),
-  undecided: counter('Those of `skipped` for which `when` has failed, for example without JSON'),
+  undecided: counter('Those of `skipped` whose payload has no fields for `when` to read, such as a plain text'),
   retries: counter('Attempts that have failed'),
   deadLetters: counter('Messages that can never be sent'),
   ...waitingLetterFields,

@@ -25,7 +25,12 @@ const byOutput: readonly (readonly [typeof gauge, string, (stats: OutputStats) =
   [gauge, 'limit_bytes', (one) => one.maxBytes, '`maxBytes` of its buffer.'],
   [counter, 'sent_total', (one) => one.sent, 'Messages that the target has confirmed.'],
   [counter, 'skipped_total', (one) => one.skipped, 'Messages that did not meet `when`, or that a rewind has skipped.'],
-  [counter, 'undecided_total', (one) => one.undecided, 'Skipped messages for which `when` has failed.'],
+  [
+    counter,
+    'undecided_total',
+    (one) => one.undecided,
+    'Skipped messages whose payload has no fields for `when` to read.',
+  ],
   [counter, 'retries_total', (one) => one.retries, 'Attempts that have failed.'],
   [counter, 'dead_letters_total', (one) => one.deadLetters, 'Messages that can never be sent.'],
   [counter, 'expired_total', (one) => one.expired, 'Messages that have expired before they were sent.'],

@@ -6,10 +6,10 @@ import { TenantTopicPrefix } from '../../mqtt/tenant-topic-prefix.ts'
 import { type Topic, topicMatches, TopicTable } from '../../base/message/topic.ts'
 import { noOrigin, publisherFactsIn } from '../../base/message/origin.ts'
 import type { ConfiguredOutput } from '../../outputs/control.ts'
-import { isUnreadable, judge } from '../../outputs/reader/draft.ts'
+import { judge } from '../../outputs/reader/draft.ts'
 import { whyNoValue } from '../../payloads/expressions/expression.ts'
 import { FieldCounts } from '../../payloads/expressions/fields.ts'
-import { acrossTurns, isPause, mapList } from '../../payloads/expressions/pausable.ts'
+import { acrossTurns, mapList } from '../../payloads/expressions/pausable.ts'
 import { NothingToSend, type OutputRecord } from '../../payloads/expressions/record.ts'
 import type { Batch, Sink } from '../../outputs/sink.ts'
 import type { Limits } from '../../peers/limits/limits.ts'
@@ -52,15 +52,12 @@ export function whyNoMatch(filters: readonly string[], topic: Topic): string | u
 }
 
 /** Undefined: the message meets the condition of the output. */
-function whyUnmet({ when }: ConfiguredOutput, record: OutputRecord): string | undefined {
-  if (when === undefined || judge(when, record) === 'met') return undefined
-  try {
-    const isMissing = when.evaluate(record) === undefined
-    return `when: ${isMissing ? whyNoValue(when, record) : `${when.source} is not true`}`
-  } catch (error) {
-    if (isPause(error)) throw error
-    return `when: ${(error as Error).message}`
-  }
+function unmetOutcome({ when }: ConfiguredOutput, record: OutputRecord): PreviewOutcome | undefined {
+  const verdict = judge(when, record)
+  if (when === undefined || verdict === 'met') return undefined
+  if (verdict !== 'unmet') return { result: verdict.isSkipped ? 'skipped' : 'dead-letter', why: `when: ${verdict.why}` }
+  const isMissing = when.evaluate(record) === undefined
+  return { result: 'skipped', why: `when: ${isMissing ? whyNoValue(when, record) : `${when.source} is not true`}` }
 }
 
 /** Puts messages into batches as the output does, and sends none. */
@@ -112,8 +109,8 @@ export class Preview {
   }
 
   async #convert(record: OutputRecord): Promise<PreviewOutcome> {
-    const why = await acrossTurns(this.#clock, () => whyUnmet(this.#output, record))
-    if (why !== undefined) return { result: isUnreadable(record, why) ? 'dead-letter' : 'skipped', why }
+    const unmet = await acrossTurns(this.#clock, () => unmetOutcome(this.#output, record))
+    if (unmet !== undefined) return unmet
     const last = this.#batches.at(-1)
     const isNew = last === undefined || last.isFull || this.#lastSize >= this.#output.batch
     const batch = isNew ? this.#sink.batch() : last

@@ -1,16 +1,20 @@
 import type { Log } from '../../base/host.ts'
 import { isLarge } from '../../payloads/expressions/each.ts'
 import type { Expression } from '../../payloads/expressions/expression.ts'
-import { notParsed } from '../../payloads/expressions/json-reader.ts'
 import type { RecentOutcomes } from './outcomes.ts'
 import { inTurns, isPause } from '../../payloads/expressions/pausable.ts'
-import { NothingToSend, type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
+import { NoFields, NothingToSend, type OutputRecord, RecordError } from '../../payloads/expressions/record.ts'
 import type { Batch, FailureReason, Position, Rejection } from '../sink.ts'
 
 /** Dead letters are written in one step, which must be short. */
 const maxRejections = 256
 
-type Judgement = 'met' | 'unmet' | FailureReason
+interface ConditionFailure extends FailureReason {
+  /** The payload has nothing that the condition could be about. Any other message may meet it, and becomes a dead letter. */
+  readonly isSkipped: boolean
+}
+
+type Judgement = 'met' | 'unmet' | ConditionFailure
 
 /** Whether a message meets the condition of an output. A field that it lacks makes the condition false. It can pause. */
 export function judge(when: Expression | undefined, record: OutputRecord): Judgement {
@@ -21,20 +25,16 @@ export function judge(when: Expression | undefined, record: OutputRecord): Judge
       ? 'met'
       : value === false
         ? 'unmet'
-        : { why: `${when.source}: the value is not true or false` }
+        : { why: `${when.source}: the value is not true or false`, isSkipped: false }
   } catch (error) {
     if (isPause(error)) throw error
-    return reasonOf(error)
+    const isEmpty = record.message.payloadLength === 0 && record.decoded === undefined
+    return { ...reasonOf(error), isSkipped: isEmpty || error instanceof NoFields }
   }
 }
 
 function reasonOf(error: unknown): FailureReason {
   return { why: (error as Error).message, summary: error instanceof RecordError ? error.summary : undefined }
-}
-
-/** The condition has failed because the broker cannot read the payload. The message may meet it, so it becomes a dead letter. */
-export function isUnreadable(record: OutputRecord, why: string): boolean {
-  return record.decoded?.hasFailed === true || why.includes(notParsed)
 }
 
 export interface DraftContext {
@@ -125,7 +125,7 @@ export class Draft {
   #judged(record: OutputRecord, verdict: Judgement): void {
     const { outcomes } = this.#context
     if (verdict === 'met') return this.#convert(record, undefined)
-    if (verdict !== 'unmet' && isUnreadable(record, verdict.why)) {
+    if (verdict !== 'unmet' && !verdict.isSkipped) {
       this.rejections.push({ offset: record.offset, why: verdict.why })
       return outcomes?.judged(record, 'rejected', verdict.why, verdict.summary)
     }

@@ -12,7 +12,7 @@ import type { FailureReason } from '../sink.ts'
 //
 // The stages are counted separately, because a batch is converted long before its answer comes.
 
-/** `unmet`: `when` is false or has no value. `failed`: it has an error. `empty`: there is nothing to send. */
+/** `unmet`: `when` is false or has no value. `failed`: it cannot read the payload, which has no fields. `empty`: there is nothing to send. */
 export type RecordOutcome = 'taken' | 'unmet' | 'failed' | 'empty' | 'rejected'
 
 export interface Degradation extends FailureReason {

@@ -23,10 +23,6 @@ export class DecodedPayload {
     return this.#format.fields
   }
 
-  get hasFailed(): boolean {
-    return this.#outcome instanceof RecordError
-  }
-
   contentBytes({ message }: OutputRecord): number {
     this.#contentBytes ??= this.#format.contentBytes?.(message.payload(), message.origin.birth)
     return this.#contentBytes ?? message.payloadLength

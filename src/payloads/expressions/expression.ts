@@ -9,7 +9,7 @@ import { publisherVariables } from './cel/variables.ts'
 import { contentBytesOf } from './decoded-payload.ts'
 import { isSmallPart, memberOf } from './large-object.ts'
 import { atOnce, canPause } from './pausable.ts'
-import { type OutputRecord, RecordError } from './record.ts'
+import { NoFields, type OutputRecord, RecordError } from './record.ts'
 
 /** What an expression gives: JSON, with 64-bit integers, bytes and times. */
 export type Value =
@@ -65,7 +65,7 @@ function compile(source: string, timezone: TimeZone | undefined): Expression {
       } catch (error) {
         if (!(error instanceof RecordError)) throw error
         record.fields?.failed(source)
-        throw new RecordError(`${source}: ${error.message}`, error.summary)
+        throw new (error instanceof NoFields ? NoFields : RecordError)(`${source}: ${error.message}`, error.summary)
       }
     },
   }

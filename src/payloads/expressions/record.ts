@@ -45,6 +45,9 @@ export class RecordError extends Error {
 /** There is nothing to send for this message. It is counted as skipped. */
 export class NothingToSend extends RecordError {}
 
+/** An expression reads a field of a payload that has none, such as the text `online`. */
+export class NoFields extends RecordError {}
+
 /** Whether the message deletes a retained message, or a key of a compacted stream. */
 export function isDeletion(message: Message): boolean {
   return message.payloadLength === 0 && (deletesRetained(message) || isTombstone(message))

@@ -3,7 +3,7 @@ import type { ASTNode } from '@marcbachmann/cel-js'
 import type { TimeZone } from '../../../base/platform/text/time-zone.ts'
 import { isList } from '../json.ts'
 import { canPause, more } from '../pausable.ts'
-import { type OutputRecord, RecordError } from '../record.ts'
+import { NoFields, type OutputRecord, RecordError } from '../record.ts'
 import { instantOf } from '../time-value.ts'
 import { type CostBudget, CostError } from './cost.ts'
 import { namespaces } from './extensions.ts'
@@ -158,7 +158,7 @@ export class CelCompiler {
       if (typeof field !== 'string') this.#budget.read(name)
       const found = member(value, name)
       if (found === undefined && value !== null && !isOptional && !isMap(value) && !(isList(value) && isNumber(name)))
-        throw new RecordError(
+        throw new (parent === 'payload' ? NoFields : RecordError)(
           `${parent} is ${value === '' ? 'empty' : `of type ${typeName(value)}`}, not a JSON ${isNumber(name) ? 'array' : 'object'}`,
         )
       record.fields?.read(access, value, name, found !== undefined)
