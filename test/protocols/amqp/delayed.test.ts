@@ -243,6 +243,21 @@ describe('a confirmed message is kept', () => {
     expect(partsOf(node).deadLetters.letter(0)).toMatchObject({ reason: 'queue-full', client: '$queue/q' })
   })
 
+  test.for<[string, (client: Client) => unknown]>([
+    ['binding', (client) => client.unbind('q', 'later', 'k')],
+    ['queue', ({ channel }) => channel.call(methods.queueDelete, { queue: 'q' })],
+    ['exchange', ({ channel }) => channel.call(methods.exchangeDelete, { exchange: 'later' })],
+  ])('as a dead letter, if its %s is gone when it is due', ([, remove]) => {
+    const { site, on, takeAfter, partsOf } = start()
+    expect(on('a').usual().send('job', 2000)).toBe('ack')
+    remove(on('a'))
+    site.run(3000)
+    expect(partsOf().deadLetters.letter(0)).toMatchObject({ reason: 'withdrawn' })
+    expect(partsOf().delayed.size).toBe(0)
+    on('a').usual()
+    expect(takeAfter(1000)).toEqual([])
+  })
+
   test('in its queue, while a delayed dead-letter exchange has no space', () => {
     const { on, takeAfter } = start('a', { limits: { delayedMessages: 1 } })
     const client = on('a').usual().queue('k', { 'x-message-ttl': 100, 'x-dead-letter-exchange': 'later' })

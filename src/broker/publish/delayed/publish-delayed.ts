@@ -3,7 +3,7 @@ import type { Message } from '../../../base/message/message.ts'
 import { MqttError, orRefusal, errorOf } from '../../../base/message/reason.ts'
 import type { DueMessage, DueTarget } from './delayed-schedule.ts'
 import { type Lsn, type Durability, fullStore } from '../../../store/port.ts'
-import type { Address } from '../admission/address.ts'
+import { type Address, invalidTopic } from '../admission/address.ts'
 import { addressed } from '../admission/admission.ts'
 import type { DelayedRoutes } from '../../../destinations/bindings/delayed-routes.ts'
 import type { Peer } from '../../../peers/connections/peer.ts'
@@ -23,6 +23,8 @@ export interface PublishDelayedParts
   extends WithdrawnParts, Pick<BrokerServices, 'collections' | 'publisherOrigins' | 'cluster'> {
   readonly delayedRoutes: DelayedRoutes
 }
+
+const unroutable = invalidTopic('no queue would get it', 'declare or bind its queue, and run godwit dlq replay')
 
 /** Handles PUBLISH packets for `$delayed/SECONDS/TOPIC` and the messages of delayed exchanges, and publishes them when they are due. */
 export class PublishDelayed implements DueTarget {
@@ -121,8 +123,10 @@ export class PublishDelayed implements DueTarget {
   /** False: it was acknowledged, so it waits until its recipients can take it. */
   publish(due: DueMessage): boolean {
     // A node that is starting does not know the bindings of the others.
-    if (due.isOfExchange && !this.#parts.cluster.ready) return false
-    const result = this.#submit(this.#routed(due), due)
+    if ((due.isOfExchange || isForExchange(due.message)) && !this.#parts.cluster.ready) return false
+    const message = this.#routed(due)
+    // Its publisher cannot get it back with `mandatory`.
+    const result = this.#isUnroutable(message) ? unroutable : this.#submit(message, due)
     if (!(result instanceof MqttError)) return true
     return !result.isTemporary && this.refuse(due, result)
   }
@@ -146,8 +150,7 @@ export class PublishDelayed implements DueTarget {
     const due = this.#withdrawn.restored(id)
     if (due === undefined) return 'it is damaged'
     const message = this.#routed(due)
-    if (message.topic.shown.startsWith(exchangePrefix) && !deadLetters.exchanges.isRoutable(message))
-      return 'no queue would get it: declare or bind its queue again'
+    if (this.#isUnroutable(message)) return 'no queue would get it: declare or bind its queue again'
     return store.atomically(() => {
       const result = this.#submit(message, due)
       if (result instanceof MqttError) return result.message
@@ -155,6 +158,11 @@ export class PublishDelayed implements DueTarget {
       store.sync()
       return undefined
     })
+  }
+
+  /** A topic of MQTT is different: it is normal that nobody has subscribed to it. */
+  #isUnroutable(message: Message): boolean {
+    return isForExchange(message) && !this.#parts.deadLetters.exchanges.isRoutable(message)
   }
 
   #routed({ message, isOfExchange }: DueMessage): Message {
@@ -167,4 +175,8 @@ export class PublishDelayed implements DueTarget {
     if (isOfExchange) delayedRoutes.passFullQueues(message)
     return this.#steps.submit('delayed', message)
   }
+}
+
+function isForExchange({ topic }: Message): boolean {
+  return topic.shown.startsWith(exchangePrefix)
 }
