@@ -288,6 +288,8 @@ export class RetainedSync implements SubscriptionEvents {
     const replay = yield* this.#endOfReplay(waitMs.replay)
     yield* this.#bufferSent()
     const restores = state.get<boolean>(BridgeKey.restores) === true
+    const keeps = restores || state.get<boolean>(BridgeKey.keeps) === true
+    let kept = 0
     const checked: CheckedTopic[] = []
     const replaced: [CheckedTopic, Message][] = []
     const ambiguous = new Set<string>()
@@ -302,19 +304,31 @@ export class RetainedSync implements SubscriptionEvents {
         const [topic] = message === undefined ? [] : this.#checkedTopic(message.topic.name)
         if (topic?.rule !== rule || replay?.has(topic.remote) === true || ambiguous.has(topic.local)) continue
         if (!this.#isExpectedThere(topic.local, restores)) continue
-        if (!restores || !isTwoWay(settings, topic.local)) {
+        if (keeps && !isTwoWay(settings, topic.local) && !this.#wasEmptied(topic.local)) kept++
+        else if (!restores || !isTwoWay(settings, topic.local)) {
           if (checked.push(topic) >= subscriptions.maxChecks) yield* this.#check(checked.splice(0), ambiguous)
         } else if (!this.#mayBeReplaced(message!)) yield* this.#sendAgain(topic.local)
         else if (replaced.push([topic, message!]) >= subscriptions.maxChecks) yield* this.#restore(replaced.splice(0))
       }
     yield* this.#restore(replaced)
     while (checked.length > 0) yield* this.#check(checked.splice(0, subscriptions.maxChecks), ambiguous)
+    this.#recordKept(kept)
     state.set(BridgeKey.restores, undefined)
     yield* this.#checkRepaired()
     this.#phase = 'done'
     for (const topics of [this.#sentBefore, this.#sentSince, this.#received]) topics.clear()
     this.#budgets.sent.clear()
     this.#isIncomplete = false
+  }
+
+  /** A message that the remote broker has lost cannot be told from one that was deleted there, also at a later connect. */
+  #recordKept(messages: number): void {
+    const { buffer, host } = this.#parts.context
+    const keeps = messages > 0 || undefined
+    if (buffer!.state.get(BridgeKey.keeps) === keeps) return
+    buffer!.state.set(BridgeKey.keeps, keeps)
+    if (keeps)
+      host.log.warn({ messages }, 'the remote broker may have lost retained messages, so their copies stay here')
   }
 
   /** A message that is retained during a SUBSCRIBE can take the place of the copy, and plain MQTT 3.1.1 removes its flag. */

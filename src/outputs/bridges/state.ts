@@ -19,6 +19,8 @@ export const BridgeKey = {
   copyBasis: 'copy-basis',
   /** True: the remote broker may have lost its data, so missing retained messages of `both` are sent to it, and not deleted here. */
   restores: 'restores',
+  /** True: since then, the remote broker has lacked retained messages of `in`. They stay here, so no missing one is deleted. */
+  keeps: 'keeps',
   /** Whether, in spite of the bridge flag, a subscription gets the retained messages that the bridge has sent. Undefined: not known. */
   showsOwn: 'shows-own',
   /** With a number: some topics of `ExportedTopics`. */

@@ -149,3 +149,35 @@ test('a broker that hides the messages of the bridge gets them once more, and no
   pair.world.run(6000)
   expect([got(), pair.retained('here')]).toEqual([['t/a x', 't/a x'], ['t/a x']])
 })
+
+describe.each(Object.entries(variants))('`in` with %s', (_, variant) => {
+  const setUp = () => {
+    const pair = new SimulatedPair({ ...variant, ...both(), out: [] })
+    for (const topic of ['t/a', 't/b']) pair.publish('there', topic, 'old')
+    pair.world.run(3000)
+    pair.cut()
+    pair.loseData('there')
+    pair.reconnect()
+    return pair
+  }
+
+  test('keeps its retained messages if the remote broker loses its data, also at later connects', () => {
+    const pair = setUp()
+    expect([pair.retained('there'), pair.retained('here')]).toEqual([[], ['t/a old', 't/b old']])
+    pair.restart('here', 'power')
+    pair.reconnect()
+    expect(pair.retained('here')).toEqual(['t/a old', 't/b old'])
+  })
+
+  test('repairs missed deletions again when the remote broker has all its messages', () => {
+    const pair = setUp()
+    for (const topic of ['t/a', 't/b']) pair.publish('there', topic, 'new')
+    pair.cut()
+    pair.reconnect()
+    pair.cut()
+    pair.world.run(100)
+    pair.publish('there', 't/a', '', 0)
+    pair.reconnect()
+    expect(pair.retained('here')).toEqual(['t/b new'])
+  })
+})

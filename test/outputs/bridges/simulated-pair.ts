@@ -138,6 +138,14 @@ export class SimulatedPair {
     this.#start(side)
   }
 
+  /** As a restart of a broker without persistence. */
+  loseData(side: Side): void {
+    this.#close()
+    this.world.crash(side, 'kill')
+    this.world.machine(side).replaceDisk()
+    this.#start(side)
+  }
+
   #start(side: Side): void {
     this.world.starts++
     this.world.machine(side).startAlone()
