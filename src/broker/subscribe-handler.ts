@@ -3,7 +3,8 @@ import { Message } from '../base/message/message.ts'
 import { maxRetainedEndBytes, retainedEndProperty, retainedEndTopic } from '../base/message/retained-end.ts'
 import { MqttError, Reason, allowedReason, subscribeReasons, errorOf } from '../base/message/reason.ts'
 import { maxTopicBytes, parseFilter } from '../base/message/topic.ts'
-import { parseDestinationFilter, shownAddress, whyNoDestination } from '../destinations/address.ts'
+import { clientFilter } from '../mqtt/tenant-topic-prefix.ts'
+import { hasInvalidName, invalidNameText, parseDestinationFilter, shownAddress } from '../destinations/address.ts'
 import { substituteTopic } from '../destinations/consumers/consumer-filters.ts'
 import type { StreamStart } from '../destinations/consumer.ts'
 import { maxPartitions } from '../destinations/definition.ts'
@@ -182,8 +183,6 @@ export class SubscribeHandler {
     if (!from.listener.isProgram) observer.subscribed?.(clientIdOf(session.clientId), filter, entry.qos)
     if (destination) return this.#consume(from, request, existed, answer)
     answer.codes.push(entry.qos)
-    const why = whyNoDestination(parsed)
-    if (why !== undefined) this.#parts.warnings.notDestination(session, entry.filter, why)
   }
 
   /** SUBACK waits for the node that has the queue or stream, which may refuse. */
@@ -312,6 +311,7 @@ function withOptions(
   const destination = parseDestinationFilter(parsed)
   if (parsed.group !== undefined && /^\$(queue|stream):/.test(parsed.group) && !destination?.routesByFilter)
     return invalid('the form is $share/$queue:NAME/FILTER or $share/$stream:NAME[:GROUP]/FILTER, with a valid name')
+  if (destination === undefined && hasInvalidName(clientFilter(parsed.filter))) return invalid(invalidNameText)
   const { group } = destination ?? parsed
   if (conditions !== undefined && !fitsInHandover(filter, conditions))
     return invalid('the filter and its match: properties are too long')

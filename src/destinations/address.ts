@@ -20,6 +20,7 @@ const name = '(?:[A-Za-z0-9._-]|~[0-9A-F]{2}){1,249}'
 const namePattern = new RegExp(`^${name}(?:@(.*))?$`, 's')
 const filterPattern = new RegExp(`^\\$(queue|stream)/(${name})(?:/(.+))?$`, 's')
 const groupPattern = new RegExp(`^\\$(?:queue:(${name})|stream:(${name})(?::(.+))?)$`, 's')
+const invalidNamePattern = new RegExp(`^\\$(?:queue|stream)/(?![+#]|${name}(?:/|$))`)
 
 export const destinationNameRule = '1 to 249 letters, digits, ".", "_" and "-"'
 
@@ -70,14 +71,12 @@ export function isShared({ kind, group }: DestinationFilter): boolean {
   return kind === 'queue' || group !== undefined
 }
 
-/** For an ordinary filter that looks like a subscription to a queue or stream: why it is none. */
-export function whyNoDestination({ filter }: ParsedFilter): string | undefined {
-  if (!filter.startsWith('$')) return undefined
-  const kind = /^\$(queue|stream)\/[^+#]/.exec(filter.slice(hiddenPrefixLength(filter)))?.[1]
-  return (
-    kind && `this is an ordinary subscription: a ${kind} is $${kind}/NAME[/FILTER], and NAME has ${destinationNameRule}`
-  )
+/** Whether a topic or filter, without the prefix of its tenant, has a name after `$queue/` or `$stream/` that none can have. */
+export function hasInvalidName(shown: string): boolean {
+  return invalidNamePattern.test(shown)
 }
+
+export const invalidNameText = `the name of a queue or stream has ${destinationNameRule}`
 
 function namesOf(kind: ClientDefinition['kind'], own: string, prefix: string) {
   const tenant = prefix === '' ? '' : `@${TenantTopicPrefix.tenantOf(prefix)}`

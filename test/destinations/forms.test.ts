@@ -121,20 +121,28 @@ test.each([
 })
 
 test.each([
-  ['$queue/my:jobs/job/#', 1],
-  ['$queue/größe', 1],
-  ['$share/g/$stream/a:b/x/#', 1],
-  ['$queue/jobs@north', 1],
-  ['$queue/#', 0],
-  ['$stream/+/x', 0],
-  ['$queues/a:b', 0],
-])('%s is an ordinary subscription with %i warnings', (filter, count) => {
-  const broker = DestinationBroker.queue()
-  expect(broker.consumer('c', { filter }).suback.granted).toEqual([1])
-  const reason = expect.stringContaining('NAME has 1 to 249 letters') as string
-  expect(warnings(broker)).toMatchObject(Array(count).fill({ client: 'c', topic: filter, reason }))
-  const lines = broker.log.filter(({ message }) => message.includes('does not name a queue'))
-  expect(lines).toMatchObject(Array(count).fill({ fields: { filter, reason } }))
+  ['$queue/my:jobs/job/#', 0x8f],
+  ['$queue/größe', 0x8f],
+  ['$share/g/$stream/a:b/x/#', 0x8f],
+  ['$queue/jobs@north', 0x8f],
+  ['$queue/#', 1],
+  ['$stream/+/x', 1],
+  ['$queues/a:b', 1],
+])('a subscription to %s gets the code %i', (filter, code) => {
+  expect(DestinationBroker.queue().consumer('c', { filter }).suback.granted).toEqual([code])
+})
+
+test.each([
+  ['$queue/my:jobs', true],
+  ['$stream/größe', true],
+  ['$queue/jobs@north', true],
+  [queue, false],
+])('a message for %s is refused although a client watches all such topics: %s', (name, isRefused) => {
+  const server = DestinationBroker.queue()
+  for (const filter of ['$queue/#', '$stream/#']) server.consumer(filter, { filter })
+  const { admission, parts } = server.broker
+  const refusal = admission.missingDestination({ kind: 'plain', topic: parts.topics.named(name) })
+  expect(refusal?.reason).toBe(isRefused ? 0x90 : undefined)
 })
 
 test('"#" alone gives a warning for users of Node-RED', () => {

@@ -120,14 +120,6 @@ export class LimitWarnings {
     )
   }
 
-  notDestination({ clientId }: Session, filter: string, reason: string): void {
-    this.#parts.events.subscriptionWarning(clientId, filter, reason)
-    this.#consumers.log(`name ${clientId}`, (more) => {
-      const fields = { client: clientIdOf(clientId), filter, reason, ...more }
-      this.#parts.log.warn(fields, 'a subscription does not name a queue or stream')
-    })
-  }
-
   notRetained(message: Message): void {
     // Messages of the host program have no publisher, and those of other nodes have no tenant.
     const { clientId, tenant } = message.publisher ?? {}

@@ -1,5 +1,5 @@
 import { HookTimeoutError } from '../../../peers/connections/hooks.ts'
-import { addressOfTopic } from '../../../destinations/address.ts'
+import { addressOfTopic, hasInvalidName, invalidNameText } from '../../../destinations/address.ts'
 import type { FurtherCopies } from '../../../destinations/bindings/further-copies.ts'
 import { routeOf, topicOfRoute } from '../../../base/message/amqp/names.ts'
 import { Message } from '../../../base/message/message.ts'
@@ -61,6 +61,7 @@ export class Admission {
   /** A message for a queue or stream that does not exist would be acknowledged and dropped. */
   missingDestination({ topic }: Address): MqttError | undefined {
     if (!isForDestination(topic)) return undefined
+    if (hasInvalidName(topic.shown)) return invalidTopic(invalidNameText)
     const { tree, cluster } = this.#parts
     const { deliveries, groups } = tree.match(topic)
     if (
