@@ -240,6 +240,10 @@ export class AbsentDestinations implements DestinationBacklog {
     return this.#broker.destinations.directory.nodesOf(clientIdOf(key))[0]
   }
 
+  announcedFilters(node: string, address: string): readonly string[] {
+    return this.#announced.of(node, address)
+  }
+
   destinationsOn(node: string): NodeDestinations {
     return destinationsOn(node, this.#broker.destinations, this.#announced, this.#context.hashKey)
   }

@@ -28,6 +28,8 @@ export interface Consumer {
   readonly ready: boolean
   /** Whether there is memory for a message of `largeMessageBytes` or more. After false, it is not `ready` until there is. */
   admitsLarge?(bytes: number): boolean
+  /** False: it reads alone, and can neither take nor skip this message yet. It is then not `ready` for a while. */
+  admits?(message: Message): boolean
   /** The message is valid during the call. The call must not settle it, except by its result. */
   take(message: Message, ticket: Ticket): Outcome | undefined
   /** It reads alone, and needs no acknowledgements and no changes of the packets. */

@@ -40,6 +40,7 @@ export interface DestinationParts
   readonly absentDestinations: DeletionParts['absentDestinations'] & {
     has(address: string): boolean
     invalidate(): void
+    announcedFilters(node: string, address: string): readonly string[]
   }
 }
 

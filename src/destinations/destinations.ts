@@ -1,6 +1,7 @@
 import type { Clock } from '../base/host.ts'
 import type { Message } from '../base/message/message.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
+import { baseAddress, publicFilters, topicOfAddress } from './address.ts'
 import { Bindings } from './bindings/bindings.ts'
 import { OutputNodes } from './output/output-nodes.ts'
 import { type Channel, ChannelKind } from '../coordination/port/channel.ts'
@@ -173,6 +174,15 @@ export class Destinations {
   /** As `configure`, for the buffers of outputs. */
   configureBuffers(buffers: Definitions): void {
     this.#configure(new Map([...[...this.partitions.inFile].filter(([, { kind }]) => kind !== 'buffer'), ...buffers]))
+  }
+
+  /** The filters of a queue or stream on any node, without the topic of its address. @param address may be that of a partition */
+  knownFilters(address: string): readonly string[] {
+    const base = baseAddress(address)
+    const definition =
+      this.partitions.definitionOf(base) ?? this.hosted.get(base)?.state.definition ?? this.configured.get(base)
+    if (definition !== undefined) return publicFilters(base, definition).filter((one) => one !== topicOfAddress(base))
+    return this.directory.nodesOf(base).flatMap((node) => this.#parts.absentDestinations.announcedFilters(node, base))
   }
 
   /** The buffers of outputs on this node. */

@@ -18,6 +18,8 @@ export interface Rights {
   receives(topic: Topic): boolean
   /** True when every topic that the filter matches is allowed. When false, each message must be checked. */
   receivesAll(filter: TopicFilter): boolean
+  /** False when no rule allows any topic that the filter matches. Rules that deny do not count. */
+  receivesAny(filter: TopicFilter): boolean
 }
 
 /** The permissions that are checked. */

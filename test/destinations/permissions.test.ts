@@ -41,6 +41,41 @@ test.each(['a', 'b'])('on node %s, readers and consumers get the message after a
     expect(cluster.consume(node, filter, earliest)).toMatchObject({ texts: ['public'], state: 'connected' })
 })
 
+function allowReceiving(cluster: DestinationCluster, ...topics: string[]): void {
+  const policy = compileRules([
+    { effect: 'allow', who, actions: ['publish', 'subscribe'], topics: ['#', '$stream/#'] },
+    { effect: 'allow', who, actions: ['receive'], topics },
+  ])
+  for (const { broker } of cluster.machines.values())
+    broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+}
+
+test.for([
+  ['a', stream, stream],
+  ['b', stream, stream],
+  ['b', stream, 'other/#'],
+  ['b', '$stream/new/t/#', '$stream/#'],
+] as const)('on node %s, a reader of %s that may receive only %s waits for the rule', ([node, filter, allowed]) => {
+  const cluster = start()
+  allowReceiving(cluster, allowed)
+  cluster.consume('a', filter)
+  const options = { ...earliest, id: 'reader', ...persistent }
+  cluster.send('a', ['0', '1', '2'])
+  expect(cluster.consume(node, filter, options).texts).toEqual([])
+  const reader = cluster.client(node, 'reader', persistent)
+  cluster.run(3000)
+  allowReceiving(cluster, 't/#')
+  cluster.run(3000)
+  expect(reader.texts).toEqual(['0', '1', '2'])
+})
+
+test.each(['a', 'b'])('on node %s, a reader that may receive some topics of a stream skips the others', (node) => {
+  const cluster = start()
+  allowReceiving(cluster, 't/mine')
+  for (const name of ['other', 'mine']) cluster.send('a', [name], undefined, `t/${name}`)
+  expect(cluster.consume(node, stream, earliest).texts).toEqual(['mine'])
+})
+
 test.each(['a', 'b'])('on node %s, a denied consumer that keeps reconnecting causes no dead letters', (node) => {
   const cluster = start().configure(queue, { node: 'a', maxDeliveries: 2, retrySeconds: 0 })
   permit(cluster, 'receive', 't/#')

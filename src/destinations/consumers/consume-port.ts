@@ -7,6 +7,7 @@ import { destinationOf, isDestinationName, isShared, shownAddress, topicPrefixOf
 import type { AttachRequest } from '../consumer.ts'
 import type { Destinations } from '../destinations.ts'
 import { Feed, type FeedOpened, type FeedRequest } from './feed.ts'
+import { MissingRule } from './missing-rule.ts'
 import { OffsetReader } from './offset-reader.ts'
 import { CheckedTarget, type PeerFeedParts, PeerFeeds, type ProtocolConsumer } from './peer-feeds.ts'
 import {
@@ -118,7 +119,8 @@ export class ConsumePort {
     const own = this.feedsOf(peer)
     const { clientId: client, owner } = peer.session!
     const request = { ...options, address, group, client, owner, node: this.#destinations.self }
-    const target = new CheckedTarget(this.#parts, own, consumer, isShared(destination))
+    const missingRule = new MissingRule(this.#destinations, address)
+    const target = new CheckedTarget(this.#parts, own, consumer, isShared(destination), missingRule)
     const feed = new Feed(this.#destinations, target, request)
     const before = own.feeds.get(filter)
     this.unsubscribe(peer, filter)
@@ -132,7 +134,8 @@ export class ConsumePort {
   }
 
   offsetReaderOf(peer: Peer): OffsetReader {
-    if (!this.#offsetReaders.has(peer)) this.#offsetReaders.set(peer, new OffsetReader(this.#parts, peer))
+    if (!this.#offsetReaders.has(peer))
+      this.#offsetReaders.set(peer, new OffsetReader(this.#parts, this.#destinations, peer))
     return this.#offsetReaders.get(peer)!
   }
 
@@ -192,6 +195,7 @@ export class ConsumePort {
 
   tick(): void {
     for (const own of this.#peers.values()) {
+      for (const { target } of own.feeds.values()) target.retry()
       own.wake()
       for (const feed of own.feeds.values()) {
         const { size } = feed
@@ -225,6 +229,7 @@ export class ConsumePort {
     const own = this.#peers.get(peer)
     if (own === undefined) return
     checkClient(peer, () => {
+      for (const { target } of own.feeds.values()) target.retry()
       for (const [feed, filter] of own.cancelled) if (!mayConsume(peer, filter)) feed.close()
       const deniedFilter = [...own.feeds.keys()].find((filter) => !mayConsume(peer, filter))
       if (deniedFilter === undefined) own.rulesVersion = this.#parts.sessions.rulesVersion

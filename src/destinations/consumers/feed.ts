@@ -16,7 +16,7 @@ import { resolvedStart } from '../stream/start.ts'
 import { PartitionTurns } from './partition-turns.ts'
 
 /** Where the messages of a feed go. */
-export interface FeedTarget extends Pick<Consumer, 'ready' | 'admitsLarge' | 'takesRuns' | 'takeRun'> {
+export interface FeedTarget extends Pick<Consumer, 'ready' | 'admitsLarge' | 'admits' | 'takesRuns' | 'takeRun'> {
   /** Replaces `AttachRequest.fixedPrefetch`. Call `Feed.prefetchChanged` after a change. */
   readonly prefetch?: number | undefined
   /** The destination is deleted or lost, or has got an exclusive consumer during an interruption. */
@@ -413,6 +413,12 @@ export class FeedLink implements Consumer {
 
   admitsLarge(bytes: number): boolean {
     if (this.target.admitsLarge?.(bytes) !== false) return true
+    this.turns.wait(this)
+    return false
+  }
+
+  admits(message: Message): boolean {
+    if (this.target.admits?.(message) !== false) return true
     this.turns.wait(this)
     return false
   }

@@ -2,13 +2,15 @@ import type { Peer } from '../../peers/connections/peer.ts'
 import { parseFilter } from '../../base/message/topic.ts'
 import { stepsPerRun } from '../../base/util/tasks.ts'
 import { shownAddress, topicOfAddress } from '../address.ts'
-import type { MessageLog } from '../log/message-log.ts'
+import type { Destinations } from '../destinations.ts'
 import type { LogEntry } from '../log/tail.ts'
+import type { MessageStream } from '../stream/stream.ts'
 import type { ConsumePortParts } from './consume-port.ts'
+import { MissingRule } from './missing-rule.ts'
 import { authorizeFilters, countRefusedFilter, type FilterToCheck } from './subscribe-checks.ts'
 
-/** Why `OffsetReader.read` has returned. After `disk`, the stream reports that it is readable. */
-export type ReadEnd = 'end' | 'full' | 'disk' | 'slice'
+/** Why `OffsetReader.read` has returned. After `disk`, the stream reports that it is readable. For `missing-rule`, see `MissingRule`. */
+export type ReadEnd = 'end' | 'full' | 'disk' | 'slice' | 'missing-rule'
 
 export interface ReadRange {
   next: number
@@ -23,11 +25,13 @@ const maxRemembered = 1000
 /** The checks of `ConsumePort` for a peer that asks for offsets of the streams of this node, and keeps its own position. */
 export class OffsetReader {
   readonly #parts: ConsumePortParts
+  readonly #destinations: Destinations
   readonly #peer: Peer
   /** The topics of the streams that the hook has allowed. As for a subscription, it is asked once. */
   readonly #allowed = new Set<string>()
 
-  constructor(parts: ConsumePortParts, peer: Peer) {
+  constructor(parts: ConsumePortParts, destinations: Destinations, peer: Peer) {
+    this.#destinations = destinations
     this.#parts = parts
     this.#peer = peer
   }
@@ -63,7 +67,7 @@ export class OffsetReader {
    * Passes on the durable, permitted and unexpired messages from `range.next` to before `range.end`, and advances `next`.
    * @param take its entry is valid during the call. False: it has no space for it
    */
-  read(log: MessageLog, range: ReadRange, take: (entry: LogEntry) => boolean): ReadEnd {
+  read({ log, address }: MessageStream, range: ReadRange, take: (entry: LogEntry) => boolean): ReadEnd {
     const { ledger, warnings, now } = this.#parts
     const session = this.#peer.session!
     const { traffic } = this.#peer.output
@@ -72,6 +76,7 @@ export class OffsetReader {
     let nextHidden = range.isCommittedOnly ? hidden.next(range.next) : Infinity
     const nowMs = now()
     const read = log.scanner()
+    let missingRule: MissingRule | undefined
     for (let steps = 0; range.next < end; steps++, range.next++) {
       if (steps === 4 * stepsPerRun) return 'slice'
       range.next = Math.min(log.seek(range.next), end)
@@ -91,6 +96,8 @@ export class OffsetReader {
       if (isHidden || message.expiresAtMs <= nowMs) continue
       if (session.rights?.receives(message.topic) === false) {
         warnings.notConsumed(session, message, 'not-allowed')
+        missingRule ??= new MissingRule(this.#destinations, address)
+        if (missingRule.explains(session.rights, message.topic)) return 'missing-rule'
         ledger.lose('not-allowed', session, undefined)
       } else if (take(entry)) {
         ledger.delivered++

@@ -6,6 +6,7 @@ import type { MemoryAccount } from '../../sessions/message-memory.ts'
 import { Outcome, type PacketRun, type Ticket } from '../consumer.ts'
 import type { Feed, FeedLink, FeedTarget } from './feed.ts'
 import { FeedTurns, Turn } from './feed-turns.ts'
+import type { MissingRule } from './missing-rule.ts'
 
 export type PeerFeedParts = Pick<BrokerServices, 'sessions' | 'ledger' | 'warnings'>
 
@@ -17,7 +18,7 @@ export type PeerFeedParts = Pick<BrokerServices, 'sessions' | 'ledger' | 'warnin
 export type ConsumerResult = 'settled' | 'unsettled' | 'in-outbox' | 'not-allowed' | 'too-large'
 
 /** What a protocol implements for a subscription. When it is `ready` again, it calls `PeerFeeds.wake`. */
-export interface ProtocolConsumer extends Omit<FeedTarget, 'take'> {
+export interface ProtocolConsumer extends Omit<FeedTarget, 'take' | 'admits'> {
   /** Undefined: all messages are wanted. */
   readonly selects?: ((message: Message) => boolean) | undefined
   /** Gets only permitted messages, which are valid during the call. `Topic.shown` is the name without the tenant. */
@@ -60,6 +61,7 @@ export class CheckedTarget implements FeedTarget {
   readonly turn = new Turn()
   readonly #session: PeerSession
   #hasRefusedRun = false
+  #awaitsRule = false
 
   /** @param competes other consumers can get a message that this one does not */
   constructor(
@@ -67,6 +69,7 @@ export class CheckedTarget implements FeedTarget {
     readonly feeds: PeerFeeds,
     readonly consumer: ProtocolConsumer,
     readonly competes: boolean,
+    readonly missingRule: MissingRule,
   ) {
     this.#session = feeds.peer.session!
   }
@@ -79,6 +82,7 @@ export class CheckedTarget implements FeedTarget {
   /** It could send a message if it were its turn. */
   get hasSpace(): boolean {
     const { peer, rulesVersion } = this.feeds
+    if (this.#awaitsRule) return false
     return peer.state === 'connected' && rulesVersion === this.parts.sessions.rulesVersion && this.consumer.ready
   }
 
@@ -96,6 +100,22 @@ export class CheckedTarget implements FeedTarget {
 
   admitsLarge(bytes: number): boolean {
     return this.consumer.admitsLarge?.(bytes) !== false || this.feeds.turns.refuse(this.turn)
+  }
+
+  /** A consumer that competes needs no such check, because the dispatcher keeps a message that it may not receive. */
+  admits(message: Message): boolean {
+    const { rights } = this.#session
+    if (rights === undefined || this.competes || rights.receives(message.topic)) return true
+    if (this.consumer.selects?.(message) === false || !this.missingRule.explains(rights, message.topic)) return true
+    this.parts.warnings.notConsumed(this.#session, message, 'not-allowed')
+    this.#awaitsRule = true
+    return this.feeds.turns.refuse(this.turn)
+  }
+
+  /** Call it regularly: the rule that it waits for may have been added. */
+  retry(): void {
+    this.#awaitsRule = false
+    this.missingRule.reset()
   }
 
   get prefetch(): number | undefined {

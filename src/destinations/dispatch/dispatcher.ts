@@ -312,6 +312,7 @@ export class Dispatcher {
       // A member without space is no longer ready, so another one is picked.
       if (!member!.hasSpaceFor(bytes)) continue
       const isExpired = this.#isExpired(lane, entry)
+      if (!isExpired && member!.consumer.admits?.(message) === false) return false
       // The message may become a dead letter. The next tick continues.
       if (isExpired && this.#isDeclared && (this.#awaitsDisk ||= isBacklogged(this.#store))) return false
       const key = this.#selection.keyOf(message)

@@ -194,11 +194,12 @@ class RemoteAttachment implements Attachment {
     for (const tag of this.#confirmations.keys()) this.confirmed(tag, false)
   }
 
-  #isReady({ bytes }: Message): boolean {
+  #isReady(message: Message): boolean {
     const { consumer } = this.options
-    return (
-      this.#isCancelled || (consumer.ready && (bytes < largeMessageBytes || consumer.admitsLarge?.(bytes) !== false))
-    )
+    const { bytes } = message
+    if (this.#isCancelled) return true
+    if (!consumer.ready || consumer.admits?.(message) === false) return false
+    return bytes < largeMessageBytes || consumer.admitsLarge?.(bytes) !== false
   }
 
   #passToConsumer(ticket: RemoteTicket, message: Message): void {

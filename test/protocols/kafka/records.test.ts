@@ -318,6 +318,24 @@ describe('Fetch', () => {
     expect(fetched(client, 2).records).toMatchObject([{ offset: 2 }])
   })
 
+  test.for([
+    ['$stream/#', 'topicAuthorizationFailed', []],
+    ['t/1', 'none', [1]],
+  ] as const)('by a user who may receive only %s gives %s', ([topic, error, offsets]) => {
+    const { client, server } = start()
+    server.fill(3, (n) => `t/${n % 2}`)
+    const who = { everybody: true } as const
+    const policy = compileRules([
+      { effect: 'allow', who, actions: ['subscribe'], topics: ['$stream/#'] },
+      { effect: 'allow', who, actions: ['receive'], topics: [topic] },
+    ])
+    server.broker.replacePermissions({ policies: [policy], named: (user) => ({ user }) })
+    expect(fetched(client)).toMatchObject({
+      errorCode: ErrorCode[error],
+      records: offsets.map((offset) => ({ offset })),
+    })
+  })
+
   test('that is repeated on the wrong node gets an empty answer in turns with the error', () => {
     const client = restartable({ node: 'b' }).client()
     const errorOf = (sessionEpoch: number): number =>

@@ -196,4 +196,5 @@ const untilLogIn: Rights = {
   publishesAll: () => false,
   receives: () => true,
   receivesAll: () => true,
+  receivesAny: () => true,
 }

@@ -219,6 +219,17 @@ export class ClientPermissions {
     return this.#allowsAll(Act.receive, new RequestedTopic(clientFilter(filter)))
   }
 
+  receivesAny(filter: TopicFilter): boolean {
+    if (this.#generation !== this.#all.generation) this.#renew()
+    const requested = new RequestedTopic(clientFilter(filter))
+    const allowsReceiving = ({ allows, actions }: Statement): boolean => allows && (actions & Act.receive) !== 0
+    const allowsAny = ({ stages, always, unmatched = 0 }: Policy): boolean =>
+      ((always | unmatched) & Act.receive) !== 0 ||
+      stages.some((stage) => stage.overlapping(requested, this.#subject).some(allowsReceiving))
+    if (this.#restriction && !allowsAny(this.#restriction)) return false
+    return this.#policies.length === 0 || this.#policies.some(allowsAny)
+  }
+
   publishesAll(filter: string): boolean {
     if (this.#generation !== this.#all.generation) this.#renew()
     return this.#isUnlimited || this.#allowsAll(Act.publish, new RequestedTopic(filter))

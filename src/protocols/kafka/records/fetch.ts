@@ -106,6 +106,8 @@ interface Cursor extends ReadRange {
   readonly batch: BatchWriter
   readonly maxBytes: number
   readonly first: number
+  /** It has stopped at a record for which no rule allows or denies `receive`. */
+  lacksRule: boolean
   /** Only for the partition of a stand-in. */
   readonly stopListening: (() => void) | undefined
 }
@@ -245,6 +247,7 @@ class OpenFetch implements PositionHolder {
       batch: new BatchWriter(first, stream.keyOf, stream.definition.kafka?.usesAppendTime),
       maxBytes,
       first,
+      lacksRule: false,
       end: first + batchOffsets,
       next,
       isCommittedOnly,
@@ -312,7 +315,7 @@ class OpenFetch implements PositionHolder {
     if (isFilled() || !this.#memory.reserve(this.#deferredBytes(cursor))) return 'full'
     const reader = consuming.port.offsetReaderOf(this.#call.peer)
     let isAnswerReserved = false
-    const end = reader.read(stream.log, cursor, (entry) => {
+    const end = reader.read(stream, cursor, (entry) => {
       if (isAnswerReserved) return batch.add(entry, maxBytes)
       const usedBytes = others + batch.bytes
       const { bytes, payloadLength } = entry.message
@@ -324,6 +327,7 @@ class OpenFetch implements PositionHolder {
       return isAnswerReserved && batch.add(entry, maxBytes)
     })
     this.#bytes = others + batch.bytes
+    cursor.lacksRule = end === 'missing-rule'
     return end === 'disk' && isFilled() ? 'full' : end
   }
 
@@ -354,7 +358,9 @@ class OpenFetch implements PositionHolder {
       logStartOffset: logStartOf(stream),
     }
     const { rulesVersion } = this.#context.broker.parts.sessions
-    if (rulesVersion !== this.#rulesVersion || next <= first) return empty
+    if (rulesVersion !== this.#rulesVersion) return empty
+    if (cursor.lacksRule && batch.count === 0) return { index, errorCode: ErrorCode.topicAuthorizationFailed }
+    if (next <= first) return empty
     if (batch.count === 0) this.#history.gaps.set(stream, { from: offset, to: next, rulesVersion, isCommittedOnly })
     // kafka-python 2.0, which uses this version, fails on a batch without records.
     return batch.count === 0 && this.#call.version === fetch.recordsFrom
