@@ -12,6 +12,7 @@ import type { Session } from '../../sessions/session.ts'
 import { finish, itemsPerStep, type Steps } from '../../base/util/steps.ts'
 import { TlsFailure } from '../../base/message/tls-failure.ts'
 import { changeAttributes, currentRow, meansUser, valuesOf } from './attributes.ts'
+import { isBridge } from './bridges.ts'
 import { PendingChanges } from './changes.ts'
 import { DeviceConnections, type Urgency } from './connections.ts'
 import { type DeviceContext, noUsers, type UserDirectory } from './context.ts'
@@ -249,6 +250,10 @@ export class Devices {
   /** Whether a message of a gateway is a deletion or an old copy, and so does not come from its device. */
   isStale(gateway: Client, message: Message): boolean {
     return message.retain && this.#gateways.reporterOf(gateway).isStale(message)
+  }
+
+  isBridge(client: Client): boolean {
+    return isBridge(client, this.#context)
   }
 
   sourceClosed(source: ReportSource, reason: string): void {

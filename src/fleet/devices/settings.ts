@@ -8,6 +8,8 @@ export interface GroupSettings {
   readonly silentAfterMs: number
   /** False: the clients are no devices, but people or backends. */
   readonly isListed: boolean
+  /** The clients are bridges of other brokers, also if their packets do not show it. */
+  readonly isBridge?: boolean
 }
 
 /** An attribute that devices report in their messages. */
@@ -19,7 +21,7 @@ export interface PayloadAttribute {
 }
 
 /** The section `devices` of the configuration. */
-export interface DeviceSettings extends Omit<GroupSettings, 'isListed'> {
+export interface DeviceSettings extends Omit<GroupSettings, 'isListed' | 'isBridge'> {
   /** With several of these groups, a device is left out or identified by its user if one says so, and has the longest time. */
   readonly groups: ReadonlyMap<string, Partial<GroupSettings>>
   readonly attributes: readonly PayloadAttribute[]

@@ -28,8 +28,11 @@ const groupSchema = object(
       .describe('Replaces `devices.silentAfter`. A device in several such groups has the longest time.'),
     identifyBy: identifyBy.optional().describe('Replaces `devices.identifyBy`.'),
     listed: flag.optional().describe('`false` leaves out the clients of the group, such as people and backends.'),
+    bridge: flag
+      .optional()
+      .describe('`true` marks bridges that do not declare themselves, so that their PUBACK confirms no command.'),
   },
-  'a map with silentAfter, identifyBy or listed',
+  'a map with silentAfter, identifyBy, listed or bridge',
 )
 
 const attributeSchema = object(
@@ -157,5 +160,5 @@ function topicOf(entry: z.output<typeof topicSchema>): DeviceTopic {
 
 function settingsOf(group: z.output<typeof groupSchema>): Partial<GroupSettings> {
   const silentAfterMs = group.silentAfter && group.silentAfter * 1000
-  return definedOnly({ silentAfterMs, identifyBy: group.identifyBy, isListed: group.listed })
+  return definedOnly({ silentAfterMs, identifyBy: group.identifyBy, isListed: group.listed, isBridge: group.bridge })
 }

@@ -1,6 +1,6 @@
 import type { Message } from '../../../base/message/message.ts'
 import type { OutputRecord } from '../../../payloads/expressions/record.ts'
-import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
+import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
 import type { Borrower } from '../../../sessions/lent-ids.ts'
 import type { Outbox } from '../../../sessions/outbox.ts'
@@ -51,6 +51,10 @@ export class ClientSenders implements Borrower {
     return this.senders.size + this.deferred.size + this.idle.size === 0
   }
 
+  get isBridge(): boolean {
+    return this.#parts.devices.isBridge(this.client)
+  }
+
   holds(packetId: number): boolean {
     return this.byPacketId.has(packetId)
   }
@@ -68,7 +72,7 @@ export class ClientSenders implements Borrower {
     const isReserved = topic === reservedAnswerTopic
     let matching = this.awaited.find(topic)
     if (matching.length === 0 && !isReserved) return
-    if (message.retain && isBridge(this.client) && isMarkedCopy(message)) return
+    if (message.retain && isMarkedCopy(message) && this.isBridge) return
     const correlation = correlationOf(message)
     if (isReserved) matching = this.senders.get(correlation?.deviceId)?.awaitedOn(topic) ?? []
     matching = matching.filter(
@@ -116,7 +120,7 @@ export class ClientSenders implements Borrower {
 
   /** Mosquitto sends its retained messages again after it has connected, without a mark, and can do so more than once. */
   #mayBeCopy(message: Message): boolean {
-    const retained = message.retain && isBridge(this.client) ? this.#parts.retained.peek(message.topic.name) : undefined
+    const retained = message.retain && this.isBridge ? this.#parts.retained.peek(message.topic.name) : undefined
     return retained !== undefined && isCopyOf(retained, message)
   }
 

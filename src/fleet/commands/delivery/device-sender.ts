@@ -1,4 +1,4 @@
-import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
+import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
@@ -185,7 +185,7 @@ export class DeviceSender implements Timed {
     }
     if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
     // A bridge also acknowledges a message for which its broker has no subscriber.
-    const isGateway = this.deviceId !== undefined || isBridge(this.#client)
+    const isGateway = this.deviceId !== undefined || this.#connection.isBridge
     commands.advance(recipient, 'acknowledged', isGateway ? 'gateway-acknowledged' : this.doubtOf(recipient.command))
     if (unproven) this.#resumeAfter(recipient)
   }

@@ -1,5 +1,4 @@
 import type { Clock } from '../../../base/host.ts'
-import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
 import type { Progress, Recipient } from '../command.ts'
 import type { Commands } from '../commands.ts'
 import { answerWaitMs, isDelivered, isLate } from '../outcomes.ts'
@@ -16,7 +15,7 @@ export interface Answer {
 }
 
 interface Connection {
-  readonly client: Pick<Client, 'bridge' | 'producer'>
+  readonly isBridge: boolean
   readonly connectedMs: number
 }
 
@@ -122,11 +121,15 @@ export class Questions {
     return (takers.findLast((one) => this.#competes(one)) ?? takers.at(-1))?.recipient
   }
 
-  /** A client that connects may first send what it has kept. The backlog of a bridge can also follow its PUBACK. */
+  /**
+   * A client that connects may first send what it has kept. The backlog of a bridge can also follow its PUBACK, and nothing shows when
+   * it has sent its last copy of a retained message.
+   */
   mayBeOlder(taker: Recipient, { mayBeCopy }: Answer): boolean {
-    const { client, connectedMs } = this.#connection
-    if ((taker.command.answerIf !== undefined && !mayBeCopy) || taker.command.createdMs >= connectedMs) return false
-    return this.#commands.progressOf(taker).state !== 'acknowledged' || isBridge(client) || this.#tookOldMessage
+    const connection = this.#connection
+    if (mayBeCopy) return true
+    if (taker.command.answerIf !== undefined || taker.command.createdMs >= connection.connectedMs) return false
+    return this.#commands.progressOf(taker).state !== 'acknowledged' || connection.isBridge || this.#tookOldMessage
   }
 
   /** Takes an answer without correlation data. */

@@ -116,7 +116,8 @@ export class Gateways {
     const atMs = source instanceof BridgeSource || !isMqttClient(source) ? undefined : this.#connections.startOf(source)
     const { host, clock, retained } = this.#parts
     this.#seed ??= host.random.below(0x1_0000_0000)
-    const reporter = new Reporter(source, ++this.#count, atMs ?? Math.floor(clock.wall()), this.#seed, retained)
+    const connectedMs = atMs ?? Math.floor(clock.wall())
+    const reporter = new Reporter(source, ++this.#count, connectedMs, this.#seed, retained, this.#context)
     this.#reporters.set(source, reporter)
     return reporter
   }

@@ -5,6 +5,8 @@ import { type Client, isMqttClient } from '../../../peers/connections/mqtt-clien
 import type { Peer } from '../../../peers/connections/peer.ts'
 import type { RetainedStore } from '../../../retain/retained.ts'
 import { isCopyOf, isMarkedCopy } from '../../../routing/bridge-id.ts'
+import { isBridge } from '../bridges.ts'
+import type { DeviceContext } from '../context.ts'
 import type { DeviceOwner, GatewayKind } from '../device.ts'
 import { boundedName, userDeviceKey } from '../keys.ts'
 import { rowText } from '../row.ts'
@@ -51,8 +53,11 @@ export class Reporter {
   hasRepeated = false
   #hadSubscribed = false
   readonly #retained: RetainedStore
-  /** Only for the bridge of another broker: the retained messages up to this one are from before its first report. */
-  readonly #lastSerial: number | undefined
+  readonly #context: DeviceContext
+  /** The retained messages up to this one are from before its first report. */
+  readonly #lastSerial: number
+  /** It is a bridge that does not mark its copies. That is decided at its first retained message, when it has subscribed. */
+  #sendsCopies: boolean | undefined = undefined
 
   /** @param number counts the reporters of this process @param atMs the Unix time at which it has connected */
   constructor(
@@ -61,6 +66,7 @@ export class Reporter {
     readonly atMs: number,
     secret: number,
     retained: RetainedStore,
+    context: DeviceContext,
   ) {
     const peer = source instanceof BridgeSource ? undefined : source
     this.owner = ownerOfSource(source)
@@ -72,7 +78,8 @@ export class Reporter {
     this.account = peer && canEnd(peer.session!.account) ? peer.session!.account : ''
     this.seed = Buffer.from(this.ownerKey).reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), secret)
     this.#retained = retained
-    this.#lastSerial = peer?.bridge ? retained.lastSerial : undefined
+    this.#context = context
+    this.#lastSerial = retained.lastSerial
   }
 
   get hasSubscribed(): boolean {
@@ -93,7 +100,9 @@ export class Reporter {
   /** Whether a message with the retain flag is a deletion, or a bridge's copy of an old message. Ask before it is retained. */
   isStale(message: Message): boolean {
     if (deletesRetained(message) || isMarkedCopy(message)) return true
-    if (this.#lastSerial === undefined) return false
+    const { client } = this
+    this.#sendsCopies ??= client !== undefined && client.producer === undefined && isBridge(client, this.#context)
+    if (!this.#sendsCopies) return false
     // Mosquitto does not mark its copies. It sends one for each topic after it has connected.
     const { name } = message.topic
     const isFirst = (this.#retained.serialOf(name) ?? Infinity) <= this.#lastSerial

@@ -9,11 +9,39 @@ type Connect = (plant: Plant) => InProcessClient
 const bridges: [string, Connect][] = [
   ['Mosquitto', (plant) => plant.connect({ bridgeMode: true } as object, 4)],
   ['godwit', (plant) => plant.connect({ properties: { userProperties: { 'producer-offset': '1' } } })],
+  ['Mosquitto with MQTT 5', (plant) => subscribeWith(plant.connect(), { nl: true, rap: true })],
+  ['any broker whose group has `bridge`', (plant) => plant.connect({}, 4)],
 ]
 
-describe.each(bridges)('a command for a bridge of %s', (_, connect) => {
+function subscribeWith(client: InProcessClient, options: { nl?: boolean; rap?: boolean }): InProcessClient {
+  return client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'other/#', qos: 1, ...options }] })
+}
+
+function plantFor(kind: string, topics: DeviceTopic[] = []): Plant {
+  const groups = new Map([['sites', { isBridge: kind.includes('group') }]])
+  return new Plant({ pump: { groups: ['sites'] } }, { groups, topics })
+}
+
+test.each([{ nl: true }, { rap: true }])('a subscription with only %j is not that of a bridge', (options) => {
+  const plant = new Plant()
+  const pump = subscribeWith(plant.connect(), options).subscribe('set/+', 1)
+  const command = plant.command('off')
+  acknowledge(pump)
+  expect(plant.outcomes(command)).toEqual(['acknowledged'])
+})
+
+test('a device that is no bridge may answer with its unchanged retained state', () => {
+  const plant = new Plant()
+  const pump = plant.connect().subscribe('set/+', 1).publish('state', 'on', { retain: true })
+  const command = plant.command('on', { answerTopic: 'state' })
+  acknowledge(pump)
+  pump.publish('state', 'on', { retain: true })
+  expect(plant.outcomes(command)).toEqual(['answered on'])
+})
+
+describe.each(bridges)('a command for a bridge of %s', (kind, connect) => {
   test('is not confirmed by PUBACK', () => {
-    const plant = new Plant()
+    const plant = plantFor(kind)
     const bridge = connect(plant).subscribe('set/+', 1)
     const command = plant.command('off')
     expect(acknowledge(bridge)).toEqual(['off'])
@@ -24,7 +52,7 @@ describe.each(bridges)('a command for a bridge of %s', (_, connect) => {
   })
 
   test('succeeds with an answer', () => {
-    const plant = new Plant()
+    const plant = plantFor(kind)
     const bridge = connect(plant).subscribe('set/+', 1)
     const command = plant.command('off', { answerTopic: 'result' })
     acknowledge(bridge)
@@ -34,7 +62,7 @@ describe.each(bridges)('a command for a bridge of %s', (_, connect) => {
   })
 
   test('is not confirmed by a message of the backlog that follows PUBACK', () => {
-    const plant = new Plant()
+    const plant = plantFor(kind)
     connect(plant).close()
     const command = plant.command('off', { answerTopic: 'result' })
     plant.advance(100)
@@ -45,13 +73,13 @@ describe.each(bridges)('a command for a bridge of %s', (_, connect) => {
   })
 })
 
-describe.each(bridges)('the retained state that a bridge of %s repeats', (_, connect) => {
+describe.each(bridges)('the retained state that a bridge of %s repeats', (kind, connect) => {
   /**
    * Each step is an action, or else a retained message on the answer topic. The state is `on` before the first step.
    * @returns the outcome, and the number of copies of the command
    */
   function play(steps: string, device: string): string {
-    const plant = new Plant(undefined, { topics: [new DeviceTopic('state/%d')] })
+    const plant = plantFor(kind, [new DeviceTopic('state/%d')])
     const retain = { retain: true }
     const draft = { topic: 'set/%d', answerTopic: 'state/valve', answerIf: 'text.startsWith("on")' }
     let bridge = connect(plant).subscribe('set/+', 1).publish('state/valve', 'on', retain)
@@ -83,9 +111,12 @@ describe.each(bridges)('the retained state that a bridge of %s repeats', (_, con
     ['close send connect subscribe on on close connect subscribe', 'sent, 2'],
     ['close send connect subscribe on on on-2 puback', 'answered on-2, 1'],
     ['send puback close connect on-2 on-2', 'answered on-2, 1'],
-    // A device that is already on answers with the same state.
-    ['send puback on', 'answered on, 1'],
-    ['close connect subscribe on on send puback on', 'answered on, 1'],
+    // The copies can still be on their way when a command is created, and look like the answer of a device that is already on.
+    ['close connect subscribe on send puback on', 'answered on ambiguous-answer, 1'],
+    ['close connect subscribe on send on puback', 'answered on ambiguous-answer, 1'],
+    ['send puback on', 'answered on ambiguous-answer, 1'],
+    ['send on on-2 puback', 'answered on-2, 1'],
+    ['send puback on-2', 'answered on-2, 1'],
   ])('%s', (steps, outcome) => {
     expect(['valve', 'pump'].map((device) => play(steps, device))).toEqual([outcome, outcome])
   })
