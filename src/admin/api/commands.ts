@@ -74,7 +74,7 @@ const request = z.strictObject({
   answerWithin: duration(1, commandLimits.expiresSeconds)
     .optional()
     .describe(
-      'A device fails if it has not answered this long after it acknowledged. With `stopAfterFailures`, it also fails if it does not acknowledge in this time.',
+      'A device fails if it has not answered this long after it acknowledged. One that does not acknowledge in this time counts for `stopAfterFailures` until it does.',
     ),
   stopAfterFailures: failures
     .optional()

@@ -14,7 +14,7 @@ export interface CommandDraft {
   readonly answerIf?: string | undefined
   /** A CEL condition. An answer that does not meet it is a failure. */
   readonly succeedsIf?: string | undefined
-  /** A device fails if it has not answered this long after the sending, or after its acknowledgement. */
+  /** A device fails if it has not answered this long after its acknowledgement, or after the sending with QoS 0. */
   readonly answerWithinSeconds?: number | undefined
   /** The command cancels itself when so many recipients have failed. */
   readonly stopAfter?: { readonly amount: number; readonly isPercent: boolean } | undefined

@@ -38,8 +38,9 @@ export class Silences {
     const parts = this.#parts
     return [...this.#watched].flatMap((stored) => {
       const command = stored.header!
-      const sinceMs = Math.max(stored.reachedMs, command.createdMs) + (command.answerWithinSeconds ?? 0) * 1000
-      if (stored.phase !== 'open' || !isBounded(command) || parts.wall() < sinceMs + stallMs) return []
+      if (stored.phase !== 'open' || !isBounded(command)) return []
+      const answerMs = stored.isSuspended(parts) ? 0 : (command.answerWithinSeconds ?? 0) * 1000
+      if (parts.wall() < Math.max(stored.reachedMs, command.createdMs) + answerMs + stallMs) return []
       const lacksMajority = !parts.hasMajority()
       const isHeld = lacksMajority || stored.room(parts) <= 0
       return isHeld && stored.counts(parts).states.waiting > 0 ? [{ command, lacksMajority }] : []
@@ -76,8 +77,8 @@ export class Silences {
           const recipient = { command, index: chunk.number * chunkSize + offset }
           if (isDelivered(progress)) parts.advance(recipient, progress.state, 'no-answer')
           // Without PUBACK, the device may sleep with its connection open, and must get the command at its wake. But a device that the
-          // command has killed looks the same, and a limit of failures must count that one.
-          else if (isBounded(command)) parts.advance(recipient, 'expired', 'no-acknowledgement')
+          // command has broken looks the same, so this reason holds the roll-out back: see `StoredCommand.isSuspended`.
+          else if (isBounded(command)) parts.advance(recipient, 'sent', 'no-acknowledgement')
         }
         yield
       }

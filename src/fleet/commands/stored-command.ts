@@ -82,11 +82,22 @@ export class StoredCommand {
 
   /** How many more devices may get a command with a bound: the reached ones without a success are at most the limit plus the successes. */
   room(circumstances: Circumstances): number {
+    if (this.isSuspended(circumstances)) return 0
     let room = failureLimitOf(this.header!)!
     for (const [kind, count] of this.tally)
       if (isReached(kind))
         room += deriveProgress(kind, this.header!, circumstances).result === 'succeeded' ? count : -count
     return room
+  }
+
+  /** Whether a command with a bound would have stopped itself if the devices whose PUBACK is overdue had failed. */
+  isSuspended(circumstances: Circumstances): boolean {
+    let suspects = 0
+    for (const [kind, count] of this.tally) {
+      const progress = deriveProgress(kind, this.header!, circumstances)
+      if (progress.reason === 'no-acknowledgement' || statusOf(progress) === 'failed') suspects += count
+    }
+    return suspects >= failureLimitOf(this.header!)!
   }
 
   /** `open`: a recipient is open. `due`: an ending shows, and is not stored yet. */

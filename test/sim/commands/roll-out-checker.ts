@@ -97,8 +97,8 @@ export class RollOutChecker {
     return undefined
   }
 
-  #problemOf(device: UpdatedDevice, { state, result }: Outcome, machine: Machine): string | undefined {
-    const { identification, answerWithinSeconds } = this.#plan
+  #problemOf(device: UpdatedDevice, { state, reason, result }: Outcome, machine: Machine): string | undefined {
+    const { identification, answerWithinSeconds, failureLimit } = this.#plan
     const { fate, habit, qos } = device.firmware
     const wasCalm = this.#site.calmSinceMs < this.#acceptedMs
     const isSteady = wasCalm && habit !== 'reboots' && this.#steady.get(device) === device.subscribedMs
@@ -107,7 +107,9 @@ export class RollOutChecker {
       return 'the answer does not count'
     if (result !== 'open') return undefined
     if (state === 'waiting') return this.#roomAt(machine) > 0 && !device.isDead ? 'stands still' : undefined
-    if (answerWithinSeconds < Infinity) return 'silence is no failure'
+    // A device without PUBACK may sleep, so it stays open, and counts for the limit.
+    const isOverdue = state === 'sent' && reason === 'no-acknowledgement' && failureLimit < Infinity
+    if (answerWithinSeconds < Infinity && !isOverdue) return 'silence is no failure'
     // QoS 0 can lose the only copy.
     return state === 'sent' && qos === 1 && !device.isDead ? 'unfinished' : undefined
   }
@@ -116,6 +118,8 @@ export class RollOutChecker {
   #roomAt(machine: Machine): number {
     if (this.#isStoppedAt(machine)) return 0
     const outcomes = this.#outcomesAt(machine)
+    const suspects = outcomes.filter(([, { result, reason }]) => result === 'failed' || reason === 'no-acknowledgement')
+    if (suspects.length >= this.#plan.failureLimit) return 0
     const succeeded = outcomes.filter(([, { result }]) => result === 'succeeded').length
     const reached = outcomes.filter(([device, { state }]) => device.hasUpdate || state !== 'waiting').length
     return this.#plan.failureLimit + succeeded - (reached - succeeded)

@@ -82,7 +82,7 @@ export function sendCommand(io: Io): Command {
     .option('--succeeds-if <expression>', "any other answer is a failure: 'payload.ok'")
     .option(
       '--answer-within <time>',
-      'a device fails if it has not answered this long after it acknowledged; with --stop-after-failures, also if it does not acknowledge in this time',
+      'a device fails if it has not answered this long after it acknowledged; one that does not acknowledge in this time counts for --stop-after-failures until it does',
       duration(commandLimits.expiresSeconds / 86_400),
     )
     .option(

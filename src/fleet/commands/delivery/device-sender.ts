@@ -466,7 +466,9 @@ export class DeviceSender implements Timed {
     }
     endTrace?.()
     this.#sent.add(recipient.command.id)
-    commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : undefined)
+    // A PUBACK that is overdue stays so, or each restart of a broken device would let a roll-out continue.
+    const { reason } = commands.progressOf(recipient)
+    commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : reason === 'no-acknowledgement' ? reason : undefined)
   }
 
   #runAt(atMs: number): void {

@@ -105,7 +105,6 @@ describe('a limit of failures with an expected answer', () => {
 describe('the time for an answer', () => {
   test.each([
     [1, true, 'acknowledged no-answer'],
-    [1, false, 'expired no-acknowledgement'],
     [0, false, 'sent no-answer'],
   ] as const)('fails a silent device (QoS %i, PUBACK %s), which stops the roll-out', (qos, acknowledges, outcome) => {
     const { plant, pumps, commands } = start(3, qos)
@@ -143,6 +142,34 @@ describe('the time for an answer', () => {
     expect(plant.outcomes(command)).toEqual(['acknowledged'])
     plant.advance(3000)
     expect(plant.outcomes(command)).toEqual(['acknowledged no-answer'])
+  })
+
+  test('holds a roll-out back for a device without PUBACK, which gets the command at its wake', () => {
+    const { plant, pumps, wake, reached, answer, commands } = start(10)
+    const command = plant.command('update', { ...update, ...limit(1), answerWithinSeconds: 10 })
+    answer(reached()[0]!)
+    plant.advance(500)
+    const [sleeper, second] = pumps.flatMap((pump, at) => {
+      const [message] = messagesOf(pump)
+      return message ? [{ at, message }] : []
+    })
+    plant.advance(9000)
+    puback(pumps[second!.at]!, second!.message)
+    plant.advance(3000)
+    // This success leaves room for two more, but the silent device may have been broken by the command.
+    answer(second!.at)
+    expect(reached(32_000)).toEqual([])
+    expect(commands.countsOf(command)).toMatchObject({
+      statuses: { succeeded: 2, sent: 1, failed: 0, waiting: 7 },
+      reasons: { 'no-acknowledgement': 1 },
+    })
+    expect([commands.stopped, commands.stalls]).toEqual([[], [{ command, lacksMajority: false }]])
+    // A device that the command restarts before its PUBACK must not let the roll-out continue.
+    expect(payloadsOf(wake(sleeper!.at))).toEqual(['update'])
+    expect(reached(6000)).toEqual([])
+    expect(acknowledge((pumps[sleeper!.at] = wake(sleeper!.at)))).toEqual(['update'])
+    answer(sleeper!.at)
+    expect(reached()).toHaveLength(4)
   })
 
   test('needs an expected answer', () => {
