@@ -18,6 +18,10 @@ export function stateSourceOf(parts: BrokerParts): StateSource {
       const tombstone = retained.tombstone(topic)
       return tombstone ? clearingMessage(parts.topics.named(topic), tombstone.stamp) : retained.peek(topic)
     },
+    retainedTime: (topic) => {
+      const serial = retained.serialOf(topic)
+      return serial === undefined ? undefined : retained.setTime(serial, parts.clock.now())
+    },
     retainedTopics: () => retained.persistentTopics(),
     moved: (number, seq, lsn) => {
       sessions.moved(number, seq, lsn)

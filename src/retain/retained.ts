@@ -4,7 +4,13 @@ import { hiddenPrefixLength } from '../base/message/tenant-name.ts'
 import type { TopicFilter } from '../base/message/topic.ts'
 import { ExpiryHeap } from './expiry.ts'
 import { OrderedItems, type ItemPosition } from '../base/util/ordered-items.ts'
-import { MessagePacker, type PackedRetained, stampBytes } from '../store/records/packed-message.ts'
+import {
+  MessagePacker,
+  type PackedRetained,
+  restoredTime,
+  type SetTime,
+  stampBytes,
+} from '../store/records/packed-message.ts'
 import { publisherOf } from '../store/records/records.ts'
 import { anonymous, type Quotas } from '../base/quotas/quotas.ts'
 import { defaultOwner, publishingOwner, relayedOwner, tenantNameOf } from './owners.ts'
@@ -85,7 +91,6 @@ export class RetainedStore {
   readonly #verifiesUsers = (): boolean => this.#shares?.quotas.verifiesUsers() === true
   #bytes = 0
   #lastSerial = 0
-  #lastRestoredSerial = 0
 
   constructor(limits: RetainedLimits, tombstones = defaultMaxTombstones) {
     this.#limits = limits
@@ -222,7 +227,7 @@ export class RetainedStore {
       if (owner !== undefined && owner !== anonymous) message.origin = { ...message.origin, retainedOwner: owner }
       packed.owner = message.origin.retainedOwner
       if (kept !== undefined) this.#packer.recycle(kept.packed)
-      this.#store(packed, kept, publisherOf(message))
+      this.#store(packed, kept, publisherOf(message), ++this.#lastSerial)
     } else if (!refusal.isQuota && owner !== undefined) this.#shares?.[refusal.limit].countRefusal(owner)
     return refusal === undefined
   }
@@ -281,12 +286,16 @@ export class RetainedStore {
   /** Restores a message or tombstone that was read from the store, whatever the limits are now. */
   restore(message: PackedRetained): void {
     if (message.isEmpty) return void this.clear(message, message.stamp, anonymous)
-    this.#store(message, this.#messages.find(message.name), message.publisher)
-    this.#lastRestoredSerial = this.#lastSerial
+    this.#store(message, this.#messages.find(message.name), message.publisher, message.serial)
   }
 
   /** @param kept the topic's current message */
-  #store(message: PackedRetained, kept: PackedRetained | undefined, publisher: string | undefined): void {
+  #store(
+    message: PackedRetained,
+    kept: PackedRetained | undefined,
+    publisher: string | undefined,
+    serial: number,
+  ): void {
     const { name, expiresAtMs } = message
     const before = kept?.stamp
     message.owner = this.#shares === undefined || isSysTopic(name) ? undefined : (message.owner ?? defaultOwner(name))
@@ -300,7 +309,7 @@ export class RetainedStore {
       kept.stampNode = message.stampNode
     }
     const current = kept ?? message
-    current.serial = ++this.#lastSerial
+    current.serial = serial
     if (expiresAtMs !== undefined) this.#expiry.add(current, expiresAtMs)
     this.#notify(current, before, current.stamp)
   }
@@ -433,14 +442,10 @@ export class RetainedStore {
     return this.#packer.unpack(kept)
   }
 
-  /** When the message was set; for one that was restored, when the broker was started. Accurate to a tick. */
-  setAtMs({ serial }: PackedRetained, nowMs: number): number {
-    return this.#setTimes.of(serial, nowMs)
-  }
-
-  /** Whether the message is from before the start, so that it can be much older than `setAtMs` says. */
-  isRestored({ serial }: PackedRetained): boolean {
-    return serial <= this.#lastRestoredSerial
+  /** When the message with this serial was set. Accurate to a tick, or after a restart to a few seconds. */
+  setTime(serial: number, nowMs: number): SetTime {
+    const atMs = this.#setTimes.of(serial, nowMs)
+    return serial > 0 ? { atMs, isExact: true } : restoredTime(serial, atMs)
   }
 
   /** Call it regularly. */

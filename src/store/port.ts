@@ -1,6 +1,6 @@
 import type { Message } from '../base/message/message.ts'
 import type { WillPacket } from '../mqtt/packets.ts'
-import type { PackedRetained } from './records/packed-message.ts'
+import type { PackedRetained, SetTime } from './records/packed-message.ts'
 import type { PackedSubscriptions } from './records/subscriptions.ts'
 import type { TableName } from './tables/names.ts'
 import type { Codec, Table } from './tables/table.ts'
@@ -155,6 +155,8 @@ export interface StateSource {
   session(number: number): SessionState | undefined
   /** The message is empty if the topic was cleared and has a stamp. It is valid only until the next change. */
   retained(topic: string): Message | undefined
+  /** By the monotonic clock. Undefined: it is not known. */
+  retainedTime?(topic: string): SetTime | undefined
   /** Every topic for which `retained` has a message. Topics that change during the iteration may be included or not. */
   retainedTopics(): Iterable<string>
   /** Message `seq` now has another lsn. Ignored if the message is gone. */

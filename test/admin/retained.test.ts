@@ -1,7 +1,10 @@
+import { cpSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { RetainedAdmin } from '../../src/admin/messages/retained.ts'
 import { adminServices } from '../../src/admin/services.ts'
 import type { RetainedItem, RetainedSearch } from '../../src/admin/api/retained.ts'
+import type { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import { startBroker, temporaryFolder } from '../support/broker.ts'
 
 const content = { payload: 'x', encoding: 'utf8', qos: 0 } as const
@@ -84,14 +87,38 @@ test('ages count from the last change', async () => {
   expect(await topics({ newerSeconds: 90 })).toEqual(['new'])
 })
 
-test('a message from before the start does not count as new', async () => {
+test('ages continue after each restart', async () => {
   const data = temporaryFolder()
   const first = await startBroker({ data })
-  await new RetainedAdmin(adminServices(first.node.broker)).set('old', undefined, content)
+  const { retained: store, clock } = first.node.broker.parts
+  const admin = new RetainedAdmin(adminServices(first.node.broker))
+  const setting = admin.set('old', undefined, content)
+  store.tick(clock.now() - 1_000_000)
+  await setting
+  await admin.set('new', undefined, content)
   await first.node.close()
-  const { node } = await startBroker({ data })
-  const retained = new RetainedAdmin(adminServices(node.broker))
-  await retained.set('new', undefined, content)
-  expect(await retained.removeAll({ filter: '#', newerSeconds: 3600 }, { limit: 10 })).toEqual({ deleted: 1 })
-  expect((await retained.list({ filter: '#' }, { limit: 10 }, false)).items).toMatchObject([{ topic: 'old' }])
+  for (const _ of [1, 2]) {
+    const { node } = await startBroker({ data })
+    expect(await topicsOf(node.broker, { olderSeconds: 900 })).toEqual(['old'])
+    expect(await topicsOf(node.broker, { newerSeconds: 900 })).toEqual(['new'])
+    node.broker.parts.store.retainedChanged('old')
+    await node.close()
+  }
 })
+
+test('a message that 0.7.0 has stored without its time never counts as new', async () => {
+  const data = temporaryFolder()
+  cpSync(join(import.meta.dirname, '../store/golden/format-12'), data, { recursive: true })
+  for (const _ of [1, 2]) {
+    const { node } = await startBroker({ data })
+    const [all, dated] = [await topicsOf(node.broker, {}), await topicsOf(node.broker, { newerSeconds: 1e10 })]
+    expect(dated.length).toBeLessThan(all.length)
+    for (const topic of all) node.broker.parts.store.retainedChanged(topic)
+    await node.close()
+  }
+})
+
+async function topicsOf(broker: FleetBroker, search: Partial<RetainedSearch>): Promise<string[]> {
+  const admin = new RetainedAdmin(adminServices(broker))
+  return (await admin.list({ filter: '#', ...search }, { limit: 1000 }, false)).items.map(({ topic }) => topic)
+}

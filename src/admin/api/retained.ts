@@ -11,7 +11,7 @@ const search = {
   bytesAbove: count.optional().describe('With a larger payload.'),
   bytesBelow: count.optional().describe('With a smaller payload.'),
   olderSeconds: count.optional().describe('Set at least so long ago.'),
-  newerSeconds: count.optional().describe('Set at most so long ago; without a cluster, only since the start.'),
+  newerSeconds: count.optional().describe('Set at most so long ago.'),
 }
 const cursor = z.string().optional().describe('`next` of the previous answer.')
 const payload = payloadFlag.describe('Include the payload and the properties.')
@@ -22,7 +22,7 @@ const item = z.object({
   tenant: z.string().exactOptional(),
   qos: z.literal([0, 1, 2]),
   bytes: int.describe('Size of the payload.'),
-  ageSeconds: int.describe('Time since it was set; without a cluster, since the start of the node at most.'),
+  ageSeconds: int.describe('Time since it was set. A message that 0.7.0 has stored without a cluster may be older.'),
   expiresAt: z.iso.datetime().exactOptional(),
   client: z.string().exactOptional().describe('Client id of the publisher, if it is known.'),
   ...shownContent,

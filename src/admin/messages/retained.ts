@@ -138,11 +138,11 @@ export class RetainedAdmin {
 
   #isWanted(stored: PackedRetained, search: RetainedSearch): boolean {
     const { bytesAbove, bytesBelow, olderSeconds, newerSeconds } = search
-    // A deletion of recent messages must not take all those from before the start.
-    if (newerSeconds !== undefined && !stored.stamp?.ms && this.#services.retained.isRestored(stored)) return false
     if (olderSeconds !== undefined || newerSeconds !== undefined) {
-      const ageSeconds = this.#ageMs(stored) / 1000
-      if (ageSeconds < (olderSeconds ?? 0) || ageSeconds > (newerSeconds ?? Infinity)) return false
+      const { seconds, isExact } = this.#ageOf(stored)
+      if (seconds < (olderSeconds ?? 0)) return false
+      // A deletion of recent messages must not take those that may be much older.
+      if (newerSeconds !== undefined && (seconds > newerSeconds || !isExact)) return false
     }
     if (bytesAbove === undefined && bytesBelow === undefined) return true
     // The packed message is never shorter than its payload.
@@ -151,13 +151,13 @@ export class RetainedAdmin {
     return payloadLength > (bytesAbove ?? -1) && payloadLength < (bytesBelow ?? Infinity)
   }
 
-  /** In a cluster, messages have the time of their last change. */
-  #ageMs(stored: PackedRetained): number {
+  /** In a cluster, messages have the time of their last change. A stamp without a node has the time of a command instead. */
+  #ageOf({ stamp, serial }: PackedRetained): { readonly seconds: number; readonly isExact: boolean } {
     const { retained, clock } = this.#services
-    const { stamp } = stored
-    if (stamp !== undefined && stamp.ms > 0) return Math.max(0, clock.wall() - stamp.ms)
+    if (stamp?.node && stamp.ms > 0) return { seconds: Math.max(0, clock.wall() - stamp.ms) / 1000, isExact: true }
     const nowMs = clock.now()
-    return nowMs - retained.setAtMs(stored, nowMs)
+    const { atMs, isExact } = retained.setTime(serial, nowMs)
+    return { seconds: (nowMs - atMs) / 1000, isExact }
   }
 
   #show(stored: PackedRetained, payload: boolean): RetainedItem {
@@ -169,7 +169,7 @@ export class RetainedAdmin {
       ...(topic.hiddenBytes > 0 && { tenant: TenantTopicPrefix.tenantOf(stored.name.slice(0, topic.hiddenBytes)) }),
       qos,
       bytes: payloadLength,
-      ageSeconds: Math.floor(this.#ageMs(stored) / 1000),
+      ageSeconds: Math.floor(this.#ageOf(stored).seconds),
       ...expiryField(this.#services.clock, stored.expiresAtMs),
       ...(key !== undefined && { client: clientIdOf(key) }),
       ...(payload && contentOf(message)),

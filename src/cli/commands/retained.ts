@@ -39,12 +39,8 @@ interface SearchFlags extends AdminFlags {
 function searchFlags(command: Command): Command {
   return command
     .option('--tenant <name>', 'messages of this tenant, with topics as its clients see them')
-    .option(
-      '--older-than <time>',
-      'set at least so long ago, such as 12h or 30d; without a cluster, ages begin again at each start',
-      duration(),
-    )
-    .option('--newer-than <time>', 'set at most so long ago; without a cluster, only since the start', duration())
+    .option('--older-than <time>', 'set at least so long ago, such as 12h or 30d', duration())
+    .option('--newer-than <time>', 'set at most so long ago', duration())
     .option('--larger-than <bytes>', 'with a larger payload', integer(0, 1e9))
     .option('--smaller-than <bytes>', 'with a smaller payload', integer(0, 1e9))
 }

@@ -245,8 +245,9 @@ export class Checkpoint {
   }
 
   #encodeRetained(topic: string): void {
-    const message = this.#context.source.retained(topic)
+    const { source, offsetMs } = this.#context
+    const message = source.retained(topic)
     if (message === undefined) this.#frame.cleared(topic)
-    else this.#frame.retained(message, this.#context.offsetMs)
+    else this.#frame.retained(message, offsetMs, source.retainedTime?.(topic))
   }
 }

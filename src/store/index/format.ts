@@ -1,5 +1,6 @@
 import type { Message } from '../../base/message/message.ts'
 import { writeBody } from '../records/message.ts'
+import type { SetTime } from '../records/packed-message.ts'
 import { Entry, isAlive, type Lsn, type QueueView, type SessionState } from '../port.ts'
 import { type HeadRecord, readHead, writeHead, writeSubscription } from '../records/records.ts'
 import { PackedSubscriptions } from '../records/subscriptions.ts'
@@ -17,7 +18,8 @@ import { format } from '../../base/platform/files/store-format.ts'
 //   queue        session's number · lsn · head and next of the queue · QoS 2 packet ids from the client
 //   entries      session's number · entries of the queue from `first` to the end of their chunk
 //   ended        session's number
-//   retained     body of the message; if it is empty, it has a stamp, and the topic is cleared
+//   retained     body of the message · [second in which it was set · whether that is exact, from format 13 on]
+//                if the body is empty, it has a stamp, and the topic is cleared
 //   cleared      topic
 //   row          see `tables/tables.ts`
 //   checkpoint   format · lsn to replay from · next session number · time · recipients written to each segment · lead of the
@@ -89,8 +91,13 @@ export class FrameWriter {
     this.#end()
   }
 
-  retained(message: Message, offsetMs: number): void {
-    writeBody(this.#begin(IndexRecord.retained), message, offsetMs)
+  retained(message: Message, offsetMs: number, time?: SetTime): void {
+    const writer = this.#begin(IndexRecord.retained)
+    writeBody(writer, message, offsetMs)
+    if (time) {
+      writer.varint(Math.max(0, Math.ceil((time.atMs + offsetMs) / 1000)))
+      writer.u8(Number(time.isExact))
+    }
     this.#end()
   }
 

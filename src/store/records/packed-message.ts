@@ -34,12 +34,31 @@ const arrayBytes = 176
 const expiryBytes = 40
 /** The stamp, and the entries in the tables of a cluster. */
 export const stampBytes = 64
+/** Keeps a `restoredSerial` among the small integers of V8. */
+const maxAgeSeconds = 2 ** 29 - 1
+
+/** When a retained message was set. */
+export interface SetTime {
+  readonly atMs: number
+  /** False: it was set at this time or earlier. Formats before 13 have no such time in the index. */
+  readonly isExact: boolean
+}
+
+/** The `serial` of a message from the store. It has the age at the start, which saves a field in each message. */
+export function restoredSerial(ageMs: number, isExact: boolean): number {
+  return 0 - (2 * Math.min(Math.max(0, Math.floor(ageMs / 1000)), maxAgeSeconds) + Number(isExact))
+}
+
+/** The reverse of `restoredSerial`. */
+export function restoredTime(serial: number, startMs: number): SetTime {
+  return { atMs: startMs - (-serial >> 1) * 1000, isExact: (serial & 1) === 1 }
+}
 
 /** A retained message in a form that takes little memory. `MessagePacker` converts it. */
 export class PackedRetained {
   /** Index in the retained store's heap of expiries; below 0: it does not expire. */
   heapIndex = -1
-  /** Value of the retained store's counter when it was set. */
+  /** Value of the retained store's counter when it was set; 0 or less: a `restoredSerial`. */
   serial = 0
   /** Whose quotas it uses in the retained store. Undefined: it is not counted. */
   owner: string | undefined = undefined

@@ -57,7 +57,7 @@ export function* recover(options: DiskStoreOptions): Steps<RecoveredStore> {
   dirtySessions.dirtyTopics = replay.dirtyTopics
   replay.losses.report()
   const sessions = takeSessions(replay.sessions, stoppedMs, offsetMs)
-  const recovered = { sessions, retained: retainedOf(replay, offsetMs), stoppedMs, restoreMarker }
+  const recovered = { sessions, retained: retainedOf(replay, offsetMs, time.now()), stoppedMs, restoreMarker }
   return { log, indexEnd, replay, dirtySessions, time, recovered }
 }
 
@@ -114,10 +114,15 @@ function messageHolder({ losses }: RecordReplay, log: WriteAheadLog): (restored:
     })
 }
 
-/** The retained messages, with expiries of this process's clock. */
-function* retainedOf({ retained }: RecordReplay, offsetMs: number): Generator<PackedRetained, void, void> {
+/** The retained messages, with their ages, and with expiries of this process's clock. @param nowMs the store's time */
+function* retainedOf(
+  { retained }: RecordReplay,
+  offsetMs: number,
+  nowMs: number,
+): Generator<PackedRetained, void, void> {
   for (const message of retained.take()) {
     if (message.expiresAtMs !== undefined) message.expiresAtMs -= offsetMs
+    message.serial = retained.serialOf(message, nowMs)
     yield message
   }
 }

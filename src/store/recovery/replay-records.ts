@@ -96,6 +96,8 @@ export class RecordReplay implements WalVisitor {
   records = 0
   /** Time of the last checkpoint. */
   #indexedMs = 0
+  /** Time of the current record of the log. */
+  #recordMs = 0
   readonly #log: Log
   readonly #reader = new RecordReader()
   readonly #message = new MessageReader()
@@ -148,6 +150,7 @@ export class RecordReplay implements WalVisitor {
 
   record(lsn: Lsn, type: number, bytes: Uint8Array, start: number, end: number, atMs: number): void {
     this.records++
+    this.#recordMs = atMs
     this.lastMs = Math.max(atMs, this.#indexedMs)
     try {
       this.#apply(lsn, type, bytes, start, end)
@@ -187,6 +190,7 @@ export class RecordReplay implements WalVisitor {
     this.floor = Math.max(this.floor, meta.replayFrom)
     this.nextNumber = Math.max(this.nextNumber, meta.nextNumber)
     this.lastMs = meta.atMs
+    this.retained.checkpoint(meta.atMs)
     // In older formats it is the wall clock, which may have been set back since.
     if (meta.format >= 3) this.#indexedMs = meta.atMs
     this.aheadMs = meta.aheadMs
@@ -225,8 +229,11 @@ export class RecordReplay implements WalVisitor {
     readEntries(reader, (seq, entry, lsn, expirySeconds) => queue.setEntry(seq, entry, lsn, expirySeconds))
   }
 
-  loadRetained({ buffer, at, end }: RecordReader): void {
-    this.retained.change(this.#message.overBody(buffer, at, end).packed(this.#packer))
+  loadRetained(reader: RecordReader): void {
+    const message = this.#message.overBody(reader.buffer, reader.at, reader.end)
+    reader.at = message.payloadEnd
+    const time = reader.left > 0 ? { atMs: reader.varint() * 1000, isExact: reader.u8() === 1 } : undefined
+    this.retained.change(message.packed(this.#packer), time)
   }
 
   #indexedSession(number: number): SessionBuilder {
@@ -306,7 +313,7 @@ export class RecordReplay implements WalVisitor {
 
   #retain(message: MessageReader): void {
     const packed = message.packed(this.#packer)
-    this.retained.change(packed)
+    this.retained.change(packed, { atMs: this.#recordMs, isExact: true })
     this.dirtyTopics.add(packed.name)
   }
 

@@ -17,6 +17,6 @@
  *       devices behind gateways; conditions on answers; the publishers of stored messages; Kafka transactions;
  *       policies, CC, and delayed and hash exchanges of AMQP
  *   13  reservations, times for answers and the reason `nameless-client` of commands; messages name the command that they follow;
- *       dead letters of delayed messages; the table `listed-names`
+ *       dead letters of delayed messages; the table `listed-names`; the index has the time of each retained message
  */
 export const format = 13
