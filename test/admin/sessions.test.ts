@@ -197,3 +197,13 @@ describe('many sessions', () => {
     expect(Math.abs(restored - since)).toBeLessThanOrEqual(2000)
   })
 })
+
+test('a full window shows as full, also if it could grow', async () => {
+  const { broker, ask } = await adminNode()
+  const device = await RawClient.connect(broker, 4, { clientId: 'device' })
+  await device.subscribe('a', 1)
+  const sender = await RawClient.connect(broker, 4, { clientId: 'sender' })
+  for (let messageId = 1; messageId <= 30; messageId++) sender.publish('a', 'x', { qos: 1, messageId })
+  for (let count = 0; count < 30; count++) await sender.expect('puback')
+  expect(await ask('GET', '/v1/sessions/device')).toMatchObject({ inflight: 20, limits: { inflight: 20 } })
+})

@@ -81,7 +81,7 @@ const details = summary.extend({
   limits: z.object({
     queueMessages: z.number(),
     queueBytes: z.number(),
-    inflight: z.number(),
+    inflight: z.number().describe('The present window, which can grow if the client acknowledges quickly.'),
     subscriptions: z.number(),
     messagesPerSecond: z.number().optional().describe('What the client may publish; absent: no limit.'),
     bytesPerSecond: z.number().optional(),

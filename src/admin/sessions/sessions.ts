@@ -117,7 +117,7 @@ export class SessionAdmin {
       limits: {
         queueMessages,
         queueBytes,
-        inflight: Math.max(window || inflightMessages, (connection && session.outbox?.window) ?? 0),
+        inflight: (connection ? (session.outbox?.window ?? session.leastWindow) : window) || inflightMessages,
         subscriptions: subscriptionsPerSession,
         messagesPerSecond: messages?.perSecond,
         bytesPerSecond: bytes?.perSecond,
