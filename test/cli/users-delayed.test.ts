@@ -49,3 +49,19 @@ test.for(['file', 'store', 'missing'])(
     expect((await run('dlq', 'ls', '--reason', 'withdrawn')).out.match(/\$delayed\/lamp/g)).toHaveLength(1)
   },
 )
+
+test('users rm says how many dead letters would not fit', async () => {
+  const hashing = vi.spyOn(PasswordPool.prototype, 'hash').mockImplementation((work) => blockingHasher.hash(work))
+  onTestFinished(() => hashing.mockRestore())
+  const list = join(temporaryFolder(), 'users.yaml')
+  const users = { door: { password: hash }, lamp: { password: hash } }
+  writeFileSync(list, JSON.stringify({ users }), { mode: 0o600 })
+  const letters = "deadLetters: { filters: ['#'], messages: 10 }"
+  const { run, file, port } = await started(`auth: { users: ${JSON.stringify(list)} }\n${letters}`)
+  const [client] = await logInAt(Number(port), as('lamp', 'x'))
+  for (let count = 0; count < 12; count++) await mayPublish(client, '$delayed/600/job')
+  // A user has 90 % of the limit.
+  expect((await run('users', 'rm', 'lamp', '--yes', '--config', file)).err).toContain('about 3 would be lost')
+  await expect.poll(async () => (await run('check', 'alarms')).out).toContain('12 new dead letters')
+  expect((await run('dlq', 'ls')).out.match(/\$delayed\/lamp/g)).toHaveLength(9)
+})

@@ -37,16 +37,19 @@ export function previewLines(preview: AccessPreview): string[] {
   ]
   return [
     ...(effects.length > 0 ? effects : ['No client would be disconnected or lose a subscription']),
-    ...(delayedMessages > 0 ? [delayedLine(delayedMessages)] : []),
+    ...(delayedMessages > 0 ? [delayedLine(delayedMessages, preview.lostLetters)] : []),
     ...unreachable.map((node) => `Node ${node} did not answer, so its clients are not included`),
   ]
 }
 
 /** What the removal of a user does to its delayed messages. */
-export function delayedLine(count: number): string {
-  return count === 1
-    ? '1 delayed message would not be published, and become a dead letter'
-    : `${count} delayed messages would not be published, and become dead letters as far as deadLetters has room`
+export function delayedLine(count: number, lostLetters = 0): string {
+  const line =
+    count === 1
+      ? '1 delayed message would not be published, and become a dead letter'
+      : `${count} delayed messages would not be published, and become dead letters`
+  if (lostLetters === 0) return line
+  return `${line}; about ${lostLetters} would be lost, unless you first raise deadLetters.messages or limits.deadLetterBytes`
 }
 
 /** Counts the delayed messages of a user on all nodes. */

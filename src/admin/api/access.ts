@@ -140,6 +140,7 @@ export const preview = z.object({
   subscriptions: int.describe('Subscriptions that are no longer allowed.'),
   restricted: texts.describe('The client ids of some of their sessions.'),
   delayedMessages: int.optional().describe('Delayed messages of a removed user, which become dead letters.'),
+  lostLetters: int.optional().describe('About so many of these dead letters would not fit.'),
   unreachable: texts.optional().describe('Nodes that did not answer: their clients are missing.'),
 })
 /** What a change of users or rules would do to the clients of all nodes. */

@@ -33,6 +33,13 @@ const affected = z.object({
 })
 export type Affected = Infer<typeof affected>
 
+const affectedDelayed = affected.extend({
+  lostLetters: int
+    .exactOptional()
+    .describe('With `dryRun` and `user`: about so many dead letters would not fit if the user were removed.'),
+})
+export type AffectedDelayed = Infer<typeof affectedDelayed>
+
 const delayedFields = {
   ...bulkFields,
   client: z.string().optional().describe('Client id of the publisher.'),
@@ -71,7 +78,7 @@ export const delayedContract = contractOf(paths.delayed, () => ({
     ...bulk,
     summary: 'Cancels the delayed messages that match filters, or all',
     body: z.strictObject(delayedFields).refine(selectsInOneWay, selectionRule),
-    answer: affected,
+    answer: affectedDelayed,
   },
 }))
 

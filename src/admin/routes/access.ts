@@ -49,9 +49,9 @@ export function accessRoutes(
     async deleteUser(request) {
       const { changed, preview } = await admin.deleteUser(request)
       if (preview === undefined) return { changed }
-      const { messages, unreachable = [] } = await countDelayed(request.call, request.body.name)
+      const { messages, lostLetters, unreachable = [] } = await countDelayed(request.call, request.body.name)
       const silent = [...new Set([...(preview.unreachable ?? []), ...unreachable])]
-      const delayed = messages > 0 && { delayedMessages: messages }
+      const delayed = messages > 0 && { delayedMessages: messages, ...(lostLetters && { lostLetters }) }
       return { changed, preview: { ...preview, ...delayed, ...(silent.length > 0 && { unreachable: silent }) } }
     },
     importUsers(request) {

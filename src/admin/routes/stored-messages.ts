@@ -3,6 +3,7 @@ import {
   type DeadLetterItem,
   delayedContract,
   type Affected,
+  type AffectedDelayed,
   type ReplayedLetters,
 } from '../api/stored-messages.ts'
 import type { ListPage } from '../api/pages.ts'
@@ -16,6 +17,7 @@ import { DeadLetterAdmin, type DeadLetterServices } from '../stored/dead-letter-
 import { delayedSelector } from '../stored/delayed-selector.ts'
 import { removeSelected } from '../stored/selection.ts'
 import { sumOfTotals } from '../stored/waiting-letters.ts'
+import { previewWithdrawal } from '../stored/withdrawal-preview.ts'
 import type { AdminServices } from '../services.ts'
 
 /** Retained messages. */
@@ -62,6 +64,11 @@ function sumOfAffected(answers: readonly Affected[]): Affected {
   return { messages: answers.reduce((sum, { messages }) => sum + messages, 0) }
 }
 
+function sumOfDelayed(answers: readonly AffectedDelayed[]): AffectedDelayed {
+  const lostLetters = answers.reduce((sum, answer) => sum + (answer.lostLetters ?? 0), 0)
+  return { ...sumOfAffected(answers), ...(lostLetters > 0 && { lostLetters }) }
+}
+
 function sumOfReplays(answers: readonly ReplayedLetters[]): ReplayedLetters {
   const remaining = answers.reduce((sum, answer) => sum + answer.remaining, 0)
   return { ...answers.find(({ problem }) => problem !== undefined), ...sumOfAffected(answers), remaining }
@@ -69,7 +76,7 @@ function sumOfReplays(answers: readonly ReplayedLetters[]): ReplayedLetters {
 
 /** Messages that were published to `$delayed/SECONDS/TOPIC` and wait for their time. @param node the name of this one */
 export function delayedRoutes(
-  services: Pick<AdminServices, 'delayed' | 'clock' | 'store'>,
+  services: Pick<AdminServices, 'delayed' | 'deadLetters' | 'clock' | 'store'>,
   node: string,
 ): readonly Route[] {
   const { delayed } = services
@@ -89,8 +96,12 @@ export function delayedRoutes(
       return { id }
     },
     deleteAll: {
-      handle: ({ body }) => removeSelected(services, delayed, delayedSelector(services, body), body.dryRun),
-      combine: sumOfAffected,
+      handle: ({ body }) => {
+        const selects = delayedSelector(services, body)
+        if (body.dryRun && body.user !== undefined) return previewWithdrawal(services, selects)
+        return removeSelected(services, delayed, selects, body.dryRun)
+      },
+      combine: sumOfDelayed,
     },
   })
 }

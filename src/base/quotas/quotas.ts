@@ -222,6 +222,14 @@ export class Quota {
     return refusalInShare(this.key, owner, most, share?.used ?? 0, amount, ofSession)
   }
 
+  /** The most for which `refusal` has no reason. */
+  roomOf(owner: string): number {
+    if (this.limit === Infinity) return Infinity
+    const share = this.#shares.get(owner)
+    const inTotal = this.limit - (this.used - this.excess + (share?.excess ?? 0))
+    return Math.max(0, Math.min(inTotal, share ? share.limit - share.used : this.#limitOfNewOwner(owner)))
+  }
+
   /** Why the shares would have no space for a request if the total had this lower limit, which `key` names. See `refusal`. */
   shareRefusalWithin(limit: number, key: string, owner: string, amount: number, ofSession: number): string | undefined {
     const percent = this.percentOf(owner)

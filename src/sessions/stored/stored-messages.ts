@@ -147,7 +147,7 @@ export class StoredMessages extends Ring implements SessionState {
   }
 
   /** The size of a message, as limits count it. */
-  protected bytesOf(seq: number): number {
+  bytesOf(seq: number): number {
     return this.entryOf(seq) >>> Entry.bytesShift
   }
 

@@ -59,13 +59,14 @@ async function noteDelayed(
 ): Promise<void> {
   const call: ApiCall = (route, input) => client.call(route, input, limitMs)
   const silent = new Set<string>()
-  let count = 0
+  let [count, lost] = [0, 0]
   for (const name of names) {
-    const { messages, unreachable = [] } = await countDelayed(call, name)
+    const { messages, lostLetters = 0, unreachable = [] } = await countDelayed(call, name)
     count += messages
+    lost += lostLetters
     for (const node of unreachable) silent.add(node)
   }
-  if (count > 0) note(io, delayedLine(count))
+  if (count > 0) note(io, delayedLine(count, lost))
   if (users > names.length) note(io, `the delayed messages of only ${names.length} of the users were counted`)
   for (const node of silent) note(io, `the delayed messages on node ${escapeControls(node)} are not counted`)
 }
