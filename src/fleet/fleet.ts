@@ -53,9 +53,11 @@ export class Fleet implements ClientObserver, Feature {
     this.delivery = new CommandDelivery({ ...parts, commands: this.commands, devices: this.devices })
   }
 
-  restore({ stoppedMs }: Recovered): Steps<void> {
+  *restore({ stoppedMs, restoreMarker }: Recovered): Steps<void> {
     this.devices.restore(stoppedMs)
-    return this.commands.restore()
+    yield* this.commands.restore()
+    // A backup does not show which commands were cancelled or carried out after it.
+    if (restoreMarker && !restoreMarker.replica) this.commands.cancelAll()
   }
 
   configure({ devices }: BrokerSettings & FleetSettings): void {

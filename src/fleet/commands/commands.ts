@@ -271,6 +271,12 @@ export class Commands {
     else if (stored?.phase === 'open') this.#catalog.cancel(stored)
   }
 
+  /** Also cancels the commands whose recipients are still on their way from other nodes. */
+  cancelAll(): void {
+    for (const stored of this.#catalog.byId.values())
+      if (stored.header && (stored.phase === 'open' || stored.phase === 'partial')) this.#catalog.cancel(stored)
+  }
+
   /** Calls `then` when all changes so far are durable here, and the reachable nodes have applied them or had some time for it. */
   whenConfirmed(then: () => void): void {
     let left = 2

@@ -61,8 +61,8 @@ export function restore(backup: string, flags: RestoreFlags, io: Io): Promise<vo
 
 function commandsWarning(count: number): string {
   return (
-    `warning: the backup has ${plural(count, 'open command')}, which devices get again, also if cancelled since. To prevent that, ` +
-    'start the broker once with --listen tcp://127.0.0.1:0, and use godwit commands ls and godwit commands cancel'
+    `warning: the backup has ${plural(count, 'open command')}, which the broker cancels at its start. ` +
+    'To continue one, use godwit commands send --remaining-in ID; some of those devices may have got it after the backup'
   )
 }
 
