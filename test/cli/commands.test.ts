@@ -1,11 +1,15 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
+import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
 import type { CommandItem } from '../../src/admin/api/commands.ts'
 import { progressText } from '../../src/cli/commands/commands/text.ts'
 import { AuthFiles } from '../support/auth.ts'
-import { temporaryFolder } from '../support/broker.ts'
+import { as, logInAt, passwordLine } from '../node/kit.ts'
+import { started } from './started.ts'
+import { startBroker, temporaryFolder } from '../support/broker.ts'
 import { RawClient } from '../support/raw.ts'
 import { cells, startAdministered } from './administered.ts'
 import { type Given, godwit } from './godwit.ts'
@@ -229,17 +233,48 @@ test.each(['--id', '--user', '--group', '--tenant'])('a repeated %s is an error'
   })
 })
 
-test('a restore warns of the commands that were open', { tags: ['slow'] }, async () => {
+test('a restore cancels the commands that were open, and says so', { tags: ['slow'] }, async () => {
   const broker = await startAdministered()
   await RawClient.connect(broker, 5, { clientId: 'pump' })
   const send = async (): Promise<string> => (await broker.run(['commands', 'send', 'pump', ...off])).out.trim()
   await broker.run(['commands', 'cancel', await send()])
-  await send()
+  const id = await send()
   const backup = (await broker.run(['backup', 'create', temporaryFolder()])).out.trim()
-  expect(await godwit(['restore', backup, '--data', temporaryFolder()])).toMatchObject({
+  const data = temporaryFolder()
+  expect(await godwit(['restore', backup, '--data', data])).toMatchObject({
     code: 0,
     err: containing('has 1 open command,'),
   })
+  // The second start no longer finds the mark of the restore.
+  for (const _ of [1, 2]) {
+    const { node } = await startBroker({ data })
+    const { commands } = node.broker
+    expect(commands.countsOf(commands.get(id)!).states.cancelled).toBe(1)
+    await node.close()
+  }
+})
+
+test('warns if the rules forbid a device to receive the topic', async () => {
+  const hashing = vi.spyOn(PasswordPool.prototype, 'hash').mockImplementation((work) => blockingHasher.hash(work))
+  onTestFinished(() => hashing.mockRestore())
+  const user = { password: passwordLine('', 'x').slice(1, -1) }
+  const users = new AuthFiles().write('users.yaml', JSON.stringify({ users: { pump: user, lamp: user } }))
+  const rules = [
+    { effect: 'allow', who: 'everybody', actions: ['subscribe', 'receive'], topics: ['sensors/%u/#'] },
+    { effect: 'allow', who: { users: ['lamp'] }, actions: ['receive'], topics: ['devices/%u/#'] },
+  ]
+  const { run, port } = await started(
+    `auth: { users: ${JSON.stringify(users)} }\npermissions: ${JSON.stringify(rules)}`,
+  )
+  const warning = 'warning: The rules do not permit 1 device to receive the command, such as pump on devices/pump/set.'
+  for (const isConnected of [false, true]) {
+    if (isConnected) await logInAt(Number(port), { ...as('pump', 'x'), clientId: 'pump' })
+    for (const flag of ['--dry-run', '--yes']) {
+      const send = async (topic: string) => (await run('commands', 'send', '--all', '-t', topic, '-n', flag)).err
+      expect(await send('devices/%u/set')).toContain(warning)
+      expect(await send('sensors/%u/set')).not.toContain('The rules')
+    }
+  }
 })
 
 test('a roll-out stops itself, and sending to the remaining devices ends its alarm', async () => {

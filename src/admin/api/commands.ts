@@ -141,7 +141,9 @@ const sent = command.extend({
   repeated: z.boolean().describe('An earlier request with the idempotency key has sent it.'),
   warnings: z
     .array(z.string())
-    .describe('Sentences that say why its rate or its limit of failures may not protect the devices.'),
+    .describe(
+      'Sentences that say why devices cannot get it, or why its rate or its limit of failures may not protect them.',
+    ),
   devices: z
     .array(recipient)
     .optional()
@@ -152,6 +154,7 @@ const preview = z.object({
   total: counted,
   connected: counted,
   example: z.object({ id: z.string(), topic: z.string() }).nullable().describe('One recipient with its topic.'),
+  warnings: z.array(z.string()).describe('Sentences that say why devices cannot get the command.'),
   ...completeness,
 })
 

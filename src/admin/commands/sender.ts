@@ -12,10 +12,11 @@ import type { RequestWaits } from '../http/waits.ts'
 import { payloadOf } from '../messages/messages.ts'
 import { storeFull } from '../messages/publishing.ts'
 import type { CommandAdmin, CommandServices } from './command-admin.ts'
+import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
 import { warningsOf } from './warnings.ts'
 
-interface SenderParts extends CommandServices, SelectionParts {
+interface SenderParts extends CommandServices, SelectionParts, RuleServices {
   readonly admin: CommandAdmin
   readonly waits: RequestWaits
 }
@@ -48,14 +49,15 @@ export class CommandSender {
     const { wait } = request
     const draft = { ...draftOf(request), sender: senderText(sender) }
     if (wait) waits.checkRoom()
-    const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to))
+    const forbidden = new ForbiddenTopics(this.#parts, draft.topic)
+    const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to, forbidden))
     // Sending to its devices again ends the alarm of a command that has stopped itself.
     for (const id of [request.to.failedIn, request.to.remainingIn]) {
       const earlier = id === undefined || repeated ? undefined : commands.get(id)
       if (earlier?.stop === 'new') commands.cancel(earlier.id)
     }
     await this.#untilConfirmed(command)
-    const warnings = warningsOf(command, commands.admissions.olderNodes)
+    const warnings = [...forbidden.warnings, ...warningsOf(command, commands.admissions.olderNodes)]
     if (wait === undefined) return { ...admin.show(command), repeated, warnings }
     await waits.until(wait, (done) => commands.whenFinished(command, done))
     // The counts are read first, so that a finished command lists no open recipient.
@@ -73,9 +75,11 @@ export class CommandSender {
     let [total, connected] = [0, 0]
     let example: CommandPreview['example'] = null
     const recipients = commands.newRecipients()
+    const forbidden = new ForbiddenTopics(this.#parts, topic)
     const doubts = await selectDevices(this.#parts, to, (device) => {
       const { id, user, client, isConnected } = device
       recipients.add(device)
+      forbidden.check(device)
       total++
       if (isConnected) connected++
       if (example !== null && example.id <= id) return
@@ -85,7 +89,7 @@ export class CommandSender {
     })
     const obstacle = total > 0 ? await inSlices(commands.checkRecipients(draft, recipients), clock) : undefined
     if (obstacle) throw problemOf(obstacle)
-    return { total, connected, example, ...doubts, incomplete: [...doubts.incomplete] }
+    return { total, connected, example, ...doubts, incomplete: [...doubts.incomplete], warnings: forbidden.warnings }
   }
 
   /** @throws AdminProblem when the draft is refused */
@@ -94,12 +98,15 @@ export class CommandSender {
     return earlier && { command: unlessRefused(earlier), repeated: true }
   }
 
-  async #create(draft: CommandDraft, to: CommandRequest['to']): Promise<Acceptance> {
+  async #create(draft: CommandDraft, to: CommandRequest['to'], forbidden: ForbiddenTopics): Promise<Acceptance> {
     const { commands, store } = this.#parts
     // Checked before the scan, because the list of devices lacks those that have connected since.
     if (store.full) throw storeFull(store)
     const recipients = commands.newRecipients()
-    const scan = selectDevices(this.#parts, to, (device) => recipients.add(device))
+    const scan = selectDevices(this.#parts, to, (device) => {
+      recipients.add(device)
+      forbidden.check(device)
+    })
     // A fault of the selection does not count if an overlapping request with the same key has been accepted.
     await scan.catch(() => {})
     return this.#inTurn(

@@ -1,6 +1,7 @@
 import { commandContract, type CommandItem, type DeviceCommand, type RecipientItem } from '../api/commands.ts'
 import type { ListPage } from '../api/pages.ts'
 import { CommandAdmin, type CommandServices } from '../commands/command-admin.ts'
+import type { RuleServices } from '../commands/forbidden-topics.ts'
 import { CommandSender } from '../commands/sender.ts'
 import { DeviceAdmin, type DeviceServices } from '../devices/device-admin.ts'
 import type { DeviceScans } from '../devices/scans.ts'
@@ -8,7 +9,7 @@ import { bind, type Route } from '../http/route.ts'
 import type { RequestWaits } from '../http/waits.ts'
 
 export function commandRoutes(
-  services: CommandServices & DeviceServices,
+  services: CommandServices & DeviceServices & RuleServices,
   scans: DeviceScans,
   waits: RequestWaits,
 ): readonly Route[] {

@@ -23,7 +23,7 @@ interface SendProps {
 
 export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendProps): VNode {
   const preview = async ({ topic = '' }: Values): Promise<VNode> => {
-    const { total, connected, example, incomplete } = await call(api.commands.preview, { to, topic })
+    const { total, connected, example, incomplete, warnings } = await call(api.commands.preview, { to, topic })
     if (total === 0) throw new Error('No device is selected.')
     if (example === null) throw new Error('Topic: no selected device has a name that can stand for %d, %u or %c.')
     return (
@@ -32,7 +32,7 @@ export function SendCommand({ to, whom, earlier, label = 'Send command' }: SendP
           The command goes to <b>{many(total, 'device')}</b> ({number(connected)} connected). The topic for{' '}
           {visible(example.id, 120)} is <Code text={example.topic} />.
         </p>
-        <Incomplete sentences={incomplete} />
+        <Incomplete sentences={[...warnings, ...incomplete]} />
       </>
     )
   }

@@ -116,6 +116,7 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   warnOfBounds(flags, io)
   if (flags.dryRun || asks) {
     const preview = await previewOf(client, request)
+    showWarnings(preview, io)
     warnOfGaps(preview, io)
     if (flags.dryRun && flags.json) return printJson(io, preview)
     if (flags.dryRun) return void io.stdout.write(`would send the command to ${recipientsText(preview)}\n`)
@@ -127,12 +128,16 @@ async function send(ids: readonly string[], flags: SendFlags, io: Io): Promise<v
   note(io, `command ${id} ${what} for ${plural(total, 'device')}`)
   if (flags.answer && flags.answerTopic === undefined)
     note(io, 'only devices with MQTT 5 can answer it; those with MQTT 3.1.1 need --answer-topic')
-  // A broker of 0.7.0 sends no warnings.
-  for (const text of (sent as Partial<SentCommand>).warnings ?? []) note(io, `warning: ${escapeControls(text)}`)
+  showWarnings(sent, io)
   warnOfGaps(sent, io)
   if (flags.wait) return report(client, { ...sent, ...(await untilFinished(client, sent, io)) }, flags, io)
   if (flags.json) printJson(io, sent)
   else io.stdout.write(`${id}\n`)
+}
+
+/** A broker of 0.7.0 sends no warnings. */
+function showWarnings({ warnings = [] }: Partial<Pick<SentCommand, 'warnings'>>, io: Io): void {
+  for (const text of warnings) note(io, `warning: ${escapeControls(text)}`)
 }
 
 /** A broker of 0.6.0 does not say whether a selection is incomplete. */

@@ -115,7 +115,15 @@ export class SessionPermissions {
     }
   }
 
-  #ofOffline({ username, clientId: key, authName, sharesId, account }: PeerSession): Rights | undefined {
+  /** The rights of a client that has no session here. It may receive everything if its rights depend on the log-in. */
+  ofAbsent(username: string | undefined, clientId: string): Rights | undefined {
+    return this.#ofOffline({ username, clientId, authName: undefined, sharesId: undefined, account: '' })
+  }
+
+  #ofOffline(
+    session: Pick<PeerSession, 'username' | 'clientId' | 'authName' | 'sharesId' | 'account'>,
+  ): Rights | undefined {
+    const { username, clientId: key, authName, sharesId, account } = session
     const rules = this.#rules.get(authName)
     if (!rules || rules.policySet.isUnused) return untilLogIn
     const clientId = clientIdOf(key)
