@@ -117,7 +117,7 @@ export class SessionPermissions {
 
   /** The rights of a client that has no session here. It may receive everything if its rights depend on the log-in. */
   ofAbsent(username: string | undefined, clientId: string): Rights | undefined {
-    return this.#ofOffline({ username, clientId, authName: undefined, sharesId: undefined, account: '' })
+    return this.#ofOffline({ username, clientId, authName: undefined, account: '' })
   }
 
   #ofOffline(
