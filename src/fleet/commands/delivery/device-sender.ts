@@ -1,4 +1,4 @@
-import { type Client, isBridge } from '../../../peers/connections/mqtt-client.ts'
+import type { Client } from '../../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../../peers/connections/peer.ts'
 import type { Message } from '../../../base/message/message.ts'
 import type { Delivery } from '../../../routing/delivery.ts'
@@ -185,7 +185,7 @@ export class DeviceSender implements Timed {
     }
     if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
     // A bridge also acknowledges a message for which its broker has no subscriber.
-    const isGateway = this.deviceId !== undefined || isBridge(this.#client)
+    const isGateway = this.deviceId !== undefined || this.#connection.isBridge
     commands.advance(recipient, 'acknowledged', isGateway ? 'gateway-acknowledged' : this.doubtOf(recipient.command))
     if (unproven) this.#resumeAfter(recipient)
   }
@@ -466,7 +466,9 @@ export class DeviceSender implements Timed {
     }
     endTrace?.()
     this.#sent.add(recipient.command.id)
-    commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : undefined)
+    // A PUBACK that is overdue stays so, or each restart of a broken device would let a roll-out continue.
+    const { reason } = commands.progressOf(recipient)
+    commands.advance(recipient, 'sent', qos === 0 ? 'qos-0' : reason === 'no-acknowledgement' ? reason : undefined)
   }
 
   #runAt(atMs: number): void {
