@@ -118,6 +118,15 @@ test('a message that 0.7.0 has stored without its time never counts as new', asy
   }
 })
 
+test('the golden store of format 13 has the time of each message', async () => {
+  const data = temporaryFolder()
+  cpSync(join(import.meta.dirname, '../store/golden/format-13'), data, { recursive: true })
+  const { broker } = (await startBroker({ data })).node
+  const all = await topicsOf(broker, {})
+  expect(all).not.toEqual([])
+  expect(await topicsOf(broker, { newerSeconds: 1e10 })).toEqual(all)
+})
+
 async function topicsOf(broker: FleetBroker, search: Partial<RetainedSearch>): Promise<string[]> {
   const admin = new RetainedAdmin(adminServices(broker))
   return (await admin.list({ filter: '#', ...search }, { limit: 1000 }, false)).items.map(({ topic }) => topic)
