@@ -2,5 +2,5 @@ apiVersion: v2
 name: godwit
 description: A cluster of godwit, an MQTT broker for IoT fleets
 type: application
-version: 0.7.0
-appVersion: 0.7.0
+version: 0.8.0
+appVersion: 0.8.0
