@@ -3,6 +3,7 @@ import { createServer, type AddressInfo, type Server, type Socket } from 'node:n
 import { Aedes, type AedesOptions } from 'aedes'
 import mqttPacket, { type IPublishPacket, type Packet } from 'mqtt-packet'
 import { onTestFinished } from 'vitest'
+import { serveWithAedes } from '../support/aedes.ts'
 
 /** Makes a server listen on a free loopback port until the test ends. */
 export async function listen(server: Server): Promise<number> {
@@ -40,7 +41,7 @@ export async function startAedes(
   aedes.on('publish', ({ topic, payload, qos, retain }, client) => {
     if (client) published.push({ topic, payload: Buffer.from(payload), qos, retain })
   })
-  const port = await listen(wrap((socket) => void aedes.handle(socket)))
+  const port = await listen(wrap((socket) => serveWithAedes(aedes, socket)))
   onTestFinished(() => new Promise((resolve) => aedes.close(() => resolve())))
   const subscribed = (): Promise<void> => new Promise((resolve) => void aedes.once('subscribe', () => resolve()))
   return { aedes, port, published, subscribed }

@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { once } from 'node:events'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { WebSocketServer, createWebSocketStream } from 'ws'
+import { serveWithAedes } from '../../support/aedes.ts'
 import { temporary } from '../../support/program.ts'
 import { listen, startAedes } from '../brokers.ts'
 import { Godwit, godwit } from '../godwit.ts'
@@ -18,7 +19,7 @@ describe('--unix', () => {
   test('connects to a Unix domain socket', async () => {
     const { aedes, published } = await startAedes()
     const path = join(temporary(), 'socket')
-    const server = createServer((socket) => void aedes.handle(socket)).listen(path)
+    const server = createServer((socket) => serveWithAedes(aedes, socket)).listen(path)
     onTestFinished(() => void server.close())
     await once(server, 'listening')
     expect(await godwit(['pub', '--unix', path, ...message])).toEqual(ok)
@@ -62,7 +63,7 @@ describe('--proxy', () => {
   test('a large message, and a WebSocket', async () => {
     const { aedes, published } = await startAedes()
     const server = new WebSocketServer({ noServer: true })
-    server.on('connection', (socket) => void aedes.handle(createWebSocketStream(socket)))
+    server.on('connection', (socket) => serveWithAedes(aedes, createWebSocketStream(socket)))
     const { createServer: createHttpServer } = await import('node:http')
     const http = createHttpServer().on('upgrade', (request, socket, head) => {
       server.handleUpgrade(request, socket, head, (webSocket) => server.emit('connection', webSocket, request))

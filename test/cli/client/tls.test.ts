@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { createServer, type TlsOptions } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createWebSocketStream, WebSocketServer } from 'ws'
+import { serveWithAedes } from '../../support/aedes.ts'
 import { listen, startAedes, type TestBroker } from '../brokers.ts'
 import { makeCertificate, type CertificateFiles } from '../certificates.ts'
 import { godwit } from '../godwit.ts'
@@ -162,7 +163,7 @@ test('a secure WebSocket', async () => {
   const { aedes, published } = await startAedes()
   const server = createHttpsServer(ours.pem)
   const webSockets = new WebSocketServer({ server })
-  webSockets.on('connection', (socket) => void aedes.handle(createWebSocketStream(socket)))
+  webSockets.on('connection', (socket) => serveWithAedes(aedes, createWebSocketStream(socket)))
   const port = await listen(server)
   expect(await godwit(['pub', '-L', `wss://127.0.0.1:${port}`, '--cafile', ours.cert, ...message])).toEqual(ok)
   expect(await godwit(['pub', '-p', String(port), '--ws', '--cafile', ours.cert, ...message])).toEqual(ok)

@@ -4,6 +4,7 @@ import { Aedes } from 'aedes'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterEach, describe, expect, test } from 'vitest'
 import { aedesPersistence } from '../../../src/library/aedes/index.ts'
+import { serveWithAedes } from '../../support/aedes.ts'
 import { Condition } from '../../support/condition.ts'
 import { Program, root, temporary } from '../../support/program.ts'
 import { RawClient } from '../../support/raw.ts'
@@ -169,7 +170,7 @@ test('closing right after publishes causes no errors, and acknowledged messages 
   const broker = await Aedes.createBroker({ persistence: persistence as never })
   const faults: unknown[] = []
   broker.on('error' as never, (fault: unknown) => faults.push(fault))
-  const server = createServer(broker.handle as never)
+  const server = createServer((socket) => serveWithAedes(broker, socket))
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const running = { port: (server.address() as AddressInfo).port } as Running
   await subscribeAndLeave(running, 'reader')

@@ -5,6 +5,7 @@ import type { Packet } from 'mqtt-packet'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { RetainedMemory } from '../../../src/outputs/bridges/retained-memory.ts'
 import { SimulationRandom } from '../../sim/random.ts'
+import { serveWithAedes } from '../../support/aedes.ts'
 import { searchSeeds } from '../../support/search.ts'
 import { breakingProxy, eventually, numbers, partsOf, scriptedRemote, startSite, watch } from './kit.ts'
 import { variants } from './reconnects.ts'
@@ -110,7 +111,7 @@ describe('plain MQTT 3.1.1', () => {
 
   test.each(['auto', '3.1.1'])('is used for Aedes with protocol %s, so no old message returns', async (protocol) => {
     const aedes = await Aedes.createBroker()
-    const server = createServer({ noDelay: true }, (socket) => aedes.handle(socket))
+    const server = createServer({ noDelay: true }, (socket) => serveWithAedes(aedes, socket))
     await once(server.listen(0, '127.0.0.1'), 'listening')
     onTestFinished(() => (server.close(), aedes.close()))
     const { port } = server.address() as AddressInfo
