@@ -13,7 +13,10 @@ export function sessionCacheSize(settings: Pick<TlsSettings, 'requestCert' | 'ps
   return resumesSessions(settings) ? mostSessions : 0
 }
 
-/** The first two fields of an encoded session of TLS 1.2: the format and the protocol version. */
+/**
+ * The first two fields of an encoded session of TLS 1.2: the format and the protocol version. Recent releases of Node.js put data of
+ * their own before them.
+ */
 const tls12Fields = Buffer.of(2, 1, 1, 2, 2, 3, 3)
 
 /** The cache of the Node.js engine, which turns that of OpenSSL off. OpenSSL still refuses a session that has expired. */
@@ -26,7 +29,7 @@ export class SessionCache {
     this.#size = size
     server.on('newSession', (id, session, done) => {
       // TLS 1.3 reports its tickets here too, and they would displace the sessions that need the cache.
-      if (session.subarray(0, 4 + tls12Fields.length).includes(tls12Fields)) this.#add(id, session)
+      if (session.includes(tls12Fields)) this.#add(id, session)
       done()
     })
     server.on('resumeSession', (id, done) => {
