@@ -77,7 +77,7 @@ describe('abuse 9: control characters', () => {
     const stderr = Object.assign(new PassThrough(), { isTTY: false })
     const pino = createLog('debug', logStream(stderr))
     for (const { level, fields, message } of log) pino[level](fields, message)
-    const written = String(stderr.read() ?? '')
+    const written = String(stderr.read(stderr.readableLength) ?? '')
     return written === '' ? [] : written.trimEnd().split('\n')
   }
 })
