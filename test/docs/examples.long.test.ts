@@ -1,4 +1,4 @@
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { commandsOf, runCommands } from '../support/examples.ts'
@@ -23,9 +23,14 @@ test('the programs compile, and those of the README run', async () => {
   const modules = join(folder, 'node_modules')
   mkdirSync(join(modules, '@types'), { recursive: true })
   symlinkSync(root, join(modules, 'godwit'))
-  for (const name of ['aedes', 'amqplib', 'kafkajs', 'mqtt', 'ws', '@stomp', '@types/node', '@types/ws'])
+  for (const name of ['aedes', 'amqplib', 'mqtt', 'ws', '@stomp', '@types/node', '@types/ws'])
     symlinkSync(join(root, 'node_modules', name), join(modules, name))
-  const programs = all.flatMap(({ name, examples }) =>
+  // The client of the guide to Kafka is installed only for the size `full`.
+  const confluent = join(root, '.peers/confluent/node_modules/@confluentinc')
+  const hasConfluent = existsSync(confluent)
+  if (hasConfluent) symlinkSync(confluent, join(modules, '@confluentinc'))
+  const checked = all.filter(({ name }) => hasConfluent || name !== 'docs/guides/kafka.md')
+  const programs = checked.flatMap(({ name, examples }) =>
     examples
       .filter(({ language, text }) => /^[jt]s$/.test(language) && text.includes('import '))
       // A program that names its file in the first line can be imported by another one.
