@@ -107,8 +107,8 @@ export class RollOutChecker {
       return 'the answer does not count'
     if (result !== 'open') return undefined
     if (state === 'waiting') return this.#roomAt(machine) > 0 && !device.isDead ? 'stands still' : undefined
-    // A device without PUBACK may sleep, so it stays open, and counts for the limit.
-    const isOverdue = state === 'sent' && reason === 'no-acknowledgement' && failureLimit < Infinity
+    // A device without PUBACK may sleep, so it stays open. With a limit, it has a reason that counts for the limit.
+    const isOverdue = state === 'sent' && reason === (failureLimit < Infinity ? 'no-acknowledgement' : undefined)
     if (answerWithinSeconds < Infinity && !isOverdue) return 'silence is no failure'
     // QoS 0 can lose the only copy.
     return state === 'sent' && qos === 1 && !device.isDead ? 'unfinished' : undefined
