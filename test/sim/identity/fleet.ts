@@ -1,3 +1,5 @@
+import mqttPacket from 'mqtt-packet'
+import type { ByteStream } from '../../../src/base/host.ts'
 import { defaultListenerRules } from '../../../src/mqtt/listener-rules.ts'
 import { TestClient } from '../../cluster/support/client.ts'
 import type { TestCluster } from '../../cluster/support/test-cluster.ts'
@@ -95,7 +97,11 @@ export class RealClient {
   readonly received = new Set<string>()
   /** For the payload of each command that means it: the connections that it has left without acknowledging a copy. */
   readonly missed = new Map<string, number>()
+  /** The payload of each copy that the broker has written to it, even if the connection had ended. */
+  readonly written: string[] = []
   hasSubscribed = false
+  /** The Unix time of its last connect. */
+  connectedMs = 0
   readonly #cluster: TestCluster
   readonly #ids: ClientIds
   readonly #version: 4 | 5
@@ -137,9 +143,10 @@ export class RealClient {
     const { user, kind, isWatcher } = this.profile
     const { broker, process } = cluster.machine(node)
     const lane = new OrderedChannel(cluster.time)
+    const rules = { ...defaultListenerRules, allowAnonymous: true }
     const client = new TestClient(
       this.fixedId ?? this.#ids.next(kind),
-      { accept: (stream) => broker.accept(stream, undefined, { ...defaultListenerRules, allowAnonymous: true }) },
+      { accept: (stream) => broker.accept(this.#watched(stream), undefined, rules) },
       { later: (run) => lane.send(0, () => process.enter(run)) },
       {
         version: this.#version,
@@ -157,6 +164,7 @@ export class RealClient {
       else this.#miss(text)
     }
     cluster.until(() => client.state === 'connected')
+    this.connectedMs = process.wall()
     cluster.subscribe(client, isWatcher ? '#' : commandTopic, 1)
     this.hasSubscribed = true
   }
@@ -182,6 +190,20 @@ export class RealClient {
   /** Ends the half-open connections, as the keep-alive does. */
   timeOut(): void {
     for (const client of this.#halfOpen.splice(0)) client.drop()
+  }
+
+  #watched(stream: ByteStream): ByteStream {
+    const parser = mqttPacket.parser({ protocolVersion: this.#version })
+    parser.on('packet', (packet) => {
+      if (packet.cmd === 'publish' && packet.topic === commandTopic) this.written.push(String(packet.payload))
+    })
+    return {
+      ...stream,
+      write(bytes, written) {
+        parser.parse(Buffer.from(bytes))
+        return stream.write(bytes, written)
+      },
+    }
   }
 
   /** A device with changing ids may never get an earlier command, so that must not excuse the delay of a later one. */

@@ -27,6 +27,7 @@ searchSeeds('other client ids change no outcome and no state', [2, 50], async (s
 
 test.each([
   { seed: 24, isPlain: true, what: 'a device that has missed two copies gets its commands after the pause' },
+  { seed: 64, isPlain: false, what: 'a nameless device gets its command after the pause of its user' },
   { seed: 72, isPlain: false, what: 'the copies that other clients of its user have missed do not delay a device' },
   { seed: 167, isPlain: false, what: 'a watcher on another node does not take the command of a device that has left' },
 ])('$what', async ({ seed, isPlain }) => {

@@ -32,6 +32,8 @@ interface SentCommand {
 const steps = 60
 /** A connected device has its command after this time. */
 const deliveryMs = 500
+/** The longest pause before a copy for which later commands wait. */
+const shortPauseMs = 5000
 /** The pause before a node repeats a command grows with each connection that has not acknowledged it. */
 const settleMs = 120_000
 
@@ -156,11 +158,25 @@ export class IdentitySimulation {
     // The admin API refuses a command without recipients.
     if (selected.length > 0) this.#sent.push({ text, meant, command: accept(broker, selected, text, draft) })
     this.#cluster.run(deliveryMs)
+    const isPaused = (device: RealClient): boolean => !device.received.has(text) && this.#sharesPause(device)
+    if (meant.some(isPaused)) this.#cluster.run(shortPauseMs)
     for (const device of meant) {
       const isDue = device.isAwake && !device.awaitsRepeat
       assert(!isDue || device.received.has(text), `${device.name} is connected, but lacks ${text}`)
       assert(selected.length > 0 || device.fixedId === undefined, `${text} is refused, but means ${device.name}`)
     }
+  }
+
+  /** The nameless clients of a user look like one device that reconnects, so their unacknowledged copies cause a common pause. */
+  #sharesPause(device: RealClient): boolean {
+    const { user } = device.profile
+    if (!device.isAwake || !device.isNameless || user === undefined) return false
+    const alike = this.#clients.filter(({ isNameless, profile }) => isNameless && profile.user === user)
+    const copies = alike.flatMap(({ written }) => written)
+    return this.#sent.some(({ text, command }) => {
+      const isOpen = !alike.some(({ received }) => received.has(text))
+      return isOpen && command.createdMs <= device.connectedMs && copies.filter((copy) => copy === text).length >= 2
+    })
   }
 
   /** Lets the simulated time pass until a promise has settled. */
