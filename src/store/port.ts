@@ -137,6 +137,8 @@ export interface Recovered {
 interface RestoreMarker {
   /** As the operator has chosen it. */
   readonly streamGap: number | undefined
+  /** The store comes from a backup or a snapshot, and not from a replica. */
+  readonly isBackup: boolean
   /** Undefined: the store comes from a backup, or an earlier process has restored it. */
   readonly replica?: RestoredCopy | undefined
   remove(): void

@@ -33,8 +33,8 @@ test('a backup of a running broker has its commands, and their outcomes', async 
   expect((await godwit(['restore', backup.out.trim(), '--data', restored])).code).toBe(0)
   const { node, port } = await startBroker({ data: restored })
   const texts = [await wake(port, 'awake'), await wake(port, 'sleeper')]
-  // A repetition of the first command would arrive before the second one.
+  // The restore has cancelled the first command, which would otherwise arrive before the second one.
   send(node.broker, 'on')
-  await expect.poll(() => texts).toEqual([['on'], ['off', 'on']])
-  await expect.poll(() => statesAt(node.broker)).toEqual({ awake: 'acknowledged', sleeper: 'acknowledged' })
+  await expect.poll(() => texts).toEqual([['on'], ['on']])
+  await expect.poll(() => statesAt(node.broker)).toEqual({ awake: 'acknowledged', sleeper: 'cancelled' })
 })

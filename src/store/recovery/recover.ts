@@ -1,5 +1,5 @@
 import type { DiskFile } from '../../base/host.ts'
-import { restoreMarkerName, streamGapIn } from '../../base/platform/files/restore-marker.ts'
+import { replicaMarkerName, restoreMarkerName, streamGapIn } from '../../base/platform/files/restore-marker.ts'
 import type { DiskStoreOptions } from '../disk-options.ts'
 import { keyOf } from '../wal/frame-format.ts'
 import { loadIndex } from '../index/load.ts'
@@ -64,18 +64,22 @@ export function* recover(options: DiskStoreOptions): Steps<RecoveredStore> {
 /** @param lastMs the store's time of the last record */
 function markerOf(options: DiskStoreOptions, lastMs: number): Recovered['restoreMarker'] {
   const { disk, log } = options
+  const names = disk.list('')
+  // The mark of the replica is removed last, because the other one alone would mean a backup.
+  const files = [restoreMarkerName, replicaMarkerName].filter((name) => names.includes(name))
+  if (files.length === 0) return undefined
   const remove = (): void => {
-    try {
-      disk.remove(restoreMarkerName)
-    } catch (error) {
-      log.warn(
-        { file: restoreMarkerName, why: (error as Error).message },
-        'a file of the data directory cannot be removed',
-      )
+    for (const file of files) {
+      try {
+        disk.remove(file)
+      } catch (error) {
+        log.warn({ file, why: (error as Error).message }, 'a file of the data directory cannot be removed')
+      }
     }
   }
-  if (!disk.list('').includes(restoreMarkerName)) return undefined
-  return { streamGap: chosenGap(disk), replica: restoredCopyOf(options, lastMs), remove }
+  const replica = restoredCopyOf(options, lastMs)
+  const isBackup = replica === undefined && !files.includes(replicaMarkerName)
+  return { streamGap: chosenGap(disk), isBackup, replica, remove }
 }
 
 /** The last record and the lease each show a time at which the copy was complete. An idle store has no recent record. */
@@ -95,7 +99,7 @@ function chosenGap(disk: DiskStoreOptions['disk']): number | undefined {
     // The rest of a longer file may continue the number.
     return length < bytes.length ? streamGapIn(bytes.subarray(0, length)) : undefined
   } catch {
-    // A file that root has created by hand may not be accessible. The default gap is always safe.
+    // The file may be missing, or not accessible because root has created it by hand. The default gap is always safe.
     return undefined
   } finally {
     file?.close()

@@ -1,5 +1,5 @@
 import type { Disk, DiskError } from '../../base/host.ts'
-import { restoreMarkerName } from '../../base/platform/files/restore-marker.ts'
+import { replicaMarkerName } from '../../base/platform/files/restore-marker.ts'
 import { format } from '../../base/platform/files/store-format.ts'
 import {
   branchOf,
@@ -136,8 +136,8 @@ export function* openReplica(options: OpenOptions): Procedure<Replicator> {
       // Except in a failover, a copy that counts as current may be from an old dump, or have missed an outage of the database.
       const isFailover = found!.isCurrent && (standIn ?? found!.standIn) !== undefined
       const completeMs = completeAt(found!) - offsetMs
-      if (!isComplete && !folder.disk.list('').includes(restoreMarkerName))
-        folder.disk.open(restoreMarkerName, true).close()
+      if (!isComplete && !folder.disk.list('').includes(replicaMarkerName))
+        folder.disk.open(replicaMarkerName, true).close()
       const restored = {
         copy: yield* restore(options, files, copy, found!),
         offsetMs,

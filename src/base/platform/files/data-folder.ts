@@ -6,7 +6,7 @@ import { DamagedIndexError, type Disk } from '../../host.ts'
 import { createFolder, namesIn, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
-import { restoreMarkerName } from './restore-marker.ts'
+import { replicaMarkerName, restoreMarkerName } from './restore-marker.ts'
 import { readOnlyCause } from './read-only.ts'
 import { withRemedy } from './remedy.ts'
 import { isSystemEntry } from './system-entries.ts'
@@ -116,8 +116,8 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
 
 const identityName = 'store.json'
 
-/** Allowed in a new folder: the mark for a restore from a replica, and leftovers of an interrupted first start. */
-const ignoredNames = new Set([restoreMarkerName, 'lock', 'index.new', `${identityName}.new`])
+/** Allowed in a new folder: the marks for a restore from a replica, and leftovers of an interrupted first start. */
+const ignoredNames = new Set([restoreMarkerName, replicaMarkerName, 'lock', 'index.new', `${identityName}.new`])
 
 /** Undefined for a folder in which a store can be created. Read-only. @throws DataFolderError */
 export function identityOf(root: string): FolderIdentity | undefined {

@@ -2,6 +2,8 @@ import { decodeText } from './read-file.ts'
 
 /** A file in the data directory: see `Recovered.restoreMarker`. */
 export const restoreMarkerName = 'restored'
+/** The empty file that the restore of a replica creates. Its name tells a later start that the store is not from a backup. */
+export const replicaMarkerName = 'restored-replica'
 
 /** The content of the file. It is empty unless the operator has chosen the gap. */
 export function restoreMarkerText(streamGap: number | undefined): string {

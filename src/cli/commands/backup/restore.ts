@@ -7,7 +7,7 @@ import { createFolder, namesIn, rename, sync } from '../../../base/platform/file
 import { handedOverNames } from '../../../base/platform/files/handed-over.ts'
 import { isSystemEntry } from '../../../base/platform/files/system-entries.ts'
 import { FolderLock, LockedError } from '../../../base/platform/files/folder-lock.ts'
-import { restoreMarkerName, restoreMarkerText } from '../../../base/platform/files/restore-marker.ts'
+import { replicaMarkerName, restoreMarkerName, restoreMarkerText } from '../../../base/platform/files/restore-marker.ts'
 import type { RestoreFlags } from '../backup.ts'
 import { confirm } from '../../support/confirm.ts'
 import { withFileFaults } from '../../support/errors.ts'
@@ -120,6 +120,7 @@ async function install(
     move([...stateEntries.toReversed(), 'replica-id', ...handedOverNames], data, replaced)
     note(io, `the previous store is in ${replaced}; delete it when you no longer need it`)
   }
+  rmSync(join(data, replicaMarkerName), { force: true })
   move([restoreMarkerName, ...stateEntries], partial, data)
   removePartial()
 }
