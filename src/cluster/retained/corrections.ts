@@ -268,7 +268,7 @@ export class RetainedCorrections {
     const { clock, links } = this.#parts
     const { topic, stamp, sessions, sinceMs } = correction
     const isOverdue = clock.now() - sinceMs >= patienceMs || links.hasFailedSince(stamp.node, sinceMs)
-    const isDue = (session: Session): boolean => !isBusy(session) && (isOverdue || isSettled(correction, session))
+    const isDue = (session: Session): boolean => !isBusy(session) && (isOverdue || needsNoWait(correction, session))
     const due = new Set<LocalSubscriber>(leaving ? [leaving] : [...sessions.keys()].filter(isDue))
     const message = due.size > 0 ? this.#current(topic) : undefined
     if (message !== undefined)
@@ -315,6 +315,12 @@ export class RetainedCorrections {
 /** Whether no other copy can come. A session with a filter may still get one through the node where it was before. */
 function isSettled({ state }: Correction, session: Session): boolean {
   return state === 'pastBarrier' && session.deliveryFilter === undefined
+}
+
+/** A repeat is marked as a second copy in any case. A longer wait would only risk its loss in a crash. */
+function needsNoWait(correction: Correction, session: Session): boolean {
+  const isRepeat = correction.sessions.get(session)?.isRepeat === true
+  return isRepeat ? correction.state === 'pastBarrier' : isSettled(correction, session)
 }
 
 /** Corrections wait for a slow client, because they have no publisher to slow down. */

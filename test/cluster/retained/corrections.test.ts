@@ -371,3 +371,19 @@ test('a change does not wait for a node that cannot be dialled, and so survives 
   cluster.run(outageMs)
   expect(shown(home)).toEqual(['R:online'])
 })
+
+test('a session that has just moved gets the retained message after an older one, before its node crashes', () => {
+  const cluster = new TestCluster(['a', 'b', 'c'], { networkConditions: slowLinks })
+  const [onA, onB] = [cluster.client('a', 'plug'), cluster.client('b', 'switch')]
+  subscriber(cluster, 'a', 'home', 1, lasting).disconnect()
+  // The session filters second copies until all nodes have answered.
+  cluster.crash('c')
+  const home = cluster.client('b', 'home', lasting)
+  cluster.run(100)
+  onA.publish('plug/state', 'older', 0, { retain: true })
+  cluster.run(2)
+  onB.publish('plug/state', 'newer', 1, { retain: true })
+  cluster.run(1000)
+  cluster.crash('b', 'power')
+  expect(shown(home)).toEqual(['newer', 'older', 'R:newer'])
+})
