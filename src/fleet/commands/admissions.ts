@@ -32,6 +32,8 @@ const timeoutMs = { confirm: 2000, ask: 5000 } as const
 interface AdmissionParts extends Pick<BrokerServices, 'clock' | 'wheel' | 'cluster' | 'store' | 'voters'> {
   readonly catalog: CommandCatalog
   readonly circumstances: Circumstances
+  /** Whether this node has the outcomes of the reachable nodes. */
+  isCurrent(): boolean
   record(recipient: Recipient, outcome: string): void
   /** Calls `then` when the outcomes so far are in the table, and on their way to the other nodes. */
   whenPushed(then: () => void): void
@@ -124,7 +126,8 @@ export class Admissions {
     }
     const rateRoom = rate ? budget.room(clock.now(), rate) : Infinity
     if (!isBounded(command)) return grant(wanted.slice(0, Math.max(0, rateRoom)).map((index) => [index, 0]))
-    if (store.full || !this.hasMajority) return then([])
+    // A leader that has missed a reservation would replace it, and then return a turn that may have been used.
+    if (store.full || !this.hasMajority || !this.#parts.isCurrent()) return then([])
     const turns: Turn[] = []
     let room = stored.room(circumstances)
     for (const index of wanted) {

@@ -114,6 +114,7 @@ export class Commands {
       ...parts,
       catalog: this.#catalog,
       circumstances: this.#circumstances,
+      isCurrent: () => this.#isCurrent(),
       record: (recipient, outcome) => {
         const [chunk, offset] = this.#placeOf(recipient)
         this.#writer.record(chunk!, offset, outcome)

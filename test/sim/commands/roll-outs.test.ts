@@ -1,3 +1,4 @@
+import { expect, test } from 'vitest'
 import { searchSeeds } from '../../support/search.ts'
 import { RollOutSimulation, updateKinds } from './roll-out-simulation.ts'
 
@@ -7,3 +8,7 @@ for (const kind of updateKinds) {
   // The first seed has faults.
   searchSeeds(`${title}, three nodes`, [1, 50], (seed, print) => new RollOutSimulation(seed, 3, kind, print).run(), 1)
 }
+
+test('a leader that returns from a network split does not return a turn that another one has granted', () => {
+  expect(() => new RollOutSimulation(13, 3, 'mixed').run()).not.toThrow()
+})
