@@ -42,7 +42,7 @@ class Valve extends ConnectingDevice {
     const lost = sent.find((item) => this.#isOwed(item) && !this.#received.includes(item))
     if (lost) return `lost: ${name} has not got ${lost.text}`
     const last = this.#received.at(-1)
-    const newer = last?.kind === 'command' && sent.find((item) => item.kind === 'retained' && precedes(last, item))
+    const newer = last?.kind === 'command' && sent.find((item) => this.#isRetained(item) && precedes(last, item))
     return newer ? `undone: ${name} has got ${last.text} last, although ${newer.text} is newer` : undefined
   }
 
@@ -56,6 +56,12 @@ class Valve extends ConnectingDevice {
     this.#received.push(item)
     this.#site.threaten(machine)
     afterWork(() => client.answer(packet))
+  }
+
+  /** A crash can lose a message that its sender has no confirmation for. It counts only if a node still has it. */
+  #isRetained({ kind, confirmedMs, text }: Item): boolean {
+    const hasIt = ({ broker }: Machine): boolean => String(broker.retained.get(this.profile.filter)?.payload()) === text
+    return kind === 'retained' && (confirmedMs < Infinity || this.#site.running.some(hasIt))
   }
 
   /** Only a retained message that is not older may take the place of a command. */
