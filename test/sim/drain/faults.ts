@@ -18,7 +18,7 @@ export class ClusterFaults {
   readonly #cluster: TestCluster
   readonly #random: SimulationRandom
   readonly #options: FaultOptions
-  #draining: Machine | undefined = undefined
+  readonly #draining = new Set<string>()
   readonly #names = 'defghijklmnopqrstuvwxyz'.split('')
 
   constructor(cluster: TestCluster, random: SimulationRandom, options: FaultOptions) {
@@ -60,7 +60,7 @@ export class ClusterFaults {
   }
 
   crash(node: string, how: 'kill' | 'power'): void {
-    if (this.#draining?.name === node) this.#draining = undefined
+    this.#draining.delete(node)
     this.#options.crashed?.(node)
     this.#cluster.crash(node, how)
   }
@@ -74,7 +74,7 @@ export class ClusterFaults {
       log(`drained ${name}: ${JSON.stringify(report)}`)
       if (report.done) cluster.leave()
       this.#cluster.time.after(200, () => {
-        if (this.#draining !== machine || machine.cluster !== cluster) return
+        if (!this.#draining.has(name) || machine.cluster !== cluster) return
         // A restart cancels a drain that has failed.
         this.crash(name, 'power')
         if (!report.done) return
@@ -86,7 +86,7 @@ export class ClusterFaults {
           this.replace(name)
       })
     })
-    if (isBegun) this.#draining = machine
+    if (isBegun) this.#draining.add(name)
   }
 
   replace(node: string): void {
@@ -96,14 +96,14 @@ export class ClusterFaults {
     this.#options.log(`${name} replaces ${node}`)
   }
 
-  /** Ends all faults, lets a drain end, and waits until all nodes reach each other. */
+  /** Ends all faults, lets the drains end, and waits until all nodes reach each other. */
   repair(): void {
     const cluster = this.#cluster
     this.#options.log('repair')
     cluster.heal()
     const isWhole = ({ ready, cluster: node }: Machine): boolean =>
       ready && [...node.reachable()].length === 2 && [...node.nodes.all()].every((one) => cluster.machines.has(one))
-    for (let ms = 0; this.#draining || !this.machines.every((one) => one.isUp && isWhole(one)); ms += 500) {
+    for (let ms = 0; this.#draining.size > 0 || !this.machines.every((one) => one.isUp && isWhole(one)); ms += 500) {
       assert(ms < 120_000, `the cluster does not recover: ${this.machines.map(viewOf).join('; ')}`)
       for (const { name, isUp } of this.machines) if (!isUp) cluster.restart(name)
       // Nodes that crash just after a leave may forget it.
