@@ -60,7 +60,7 @@ test('a condition that fails for a message does not stop later ones', async () =
   const hook = await startHook()
   const broker = await start({ outputs: { o: { filter: 'a/#', to: hook.url, when: 'payload.n > 1' } } })
   for (const payload of ['{"n":1}', 'no JSON', '{}', '{"n":"text"}', '{"n":2}']) broker.publishText(payload)
-  await broker.shows({ sent: 1, skipped: 4, deadLetters: 0, lagMessages: 0, state: 'running' })
+  await broker.shows({ sent: 1, skipped: 3, deadLetters: 1, lagMessages: 0, state: 'running' })
   expect(hook.got).toEqual(['/ 2'])
 })
 
