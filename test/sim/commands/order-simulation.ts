@@ -73,6 +73,7 @@ class Valve extends ConnectingDevice {
 
   /** The order of two messages is the subject of other simulations. */
   #mustFollow(later: Item, earlier: Item): boolean {
+    if (later.kind === 'retained' && !this.#isRetained(later)) return false
     return (
       later.kind === 'command' ||
       (earlier.kind === 'command' && (this.profile.isPersistent || later.kind === 'retained'))
