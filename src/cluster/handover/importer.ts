@@ -256,7 +256,7 @@ export class SessionImporter {
     const lsn = this.#context.sessions.importSession(session)
     this.#context.counts.arrived++
     const { corrections } = this.#context.parts
-    corrections.interests.arrived(session, pending.from)
+    corrections.interests.arrived(session, pending.from, unreachable)
     for (const message of imported.appendedRetained) corrections.merged(session, message)
     this.#filterDuplicates(pending, imported, session, unreachable, withoutBarrier)
     this.#context.parts.store.whenDurable(lsn, () => this.#onDurable(pending, session))

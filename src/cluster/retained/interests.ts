@@ -7,6 +7,8 @@ import type { NodeId } from '../transport/peers.ts'
 /** A session has come from a node that may have retained messages which this one lacks. The session has received those there. */
 interface Arrival {
   readonly from: NodeId
+  /** The nodes that it could not reach, and whose changes it may lack too. */
+  readonly unreachable: readonly NodeId[]
   readonly atMs: number
   readonly wallMs: number
   /** Filters that the client has subscribed to again, and for which it has got the older messages of this node. */
@@ -52,8 +54,9 @@ export class RetainedInterests {
     this.#arrivals.get(session)?.renewed.delete(filter)
   }
 
-  arrived(session: Session, from: NodeId): void {
-    this.#arrivals.set(session, { from, atMs: this.#clock.now(), wallMs: this.#clock.wall(), renewed: new Set() })
+  arrived(session: Session, from: NodeId, unreachable: readonly NodeId[]): void {
+    const clock = this.#clock
+    this.#arrivals.set(session, { from, unreachable, atMs: clock.now(), wallMs: clock.wall(), renewed: new Set() })
   }
 
   /**
@@ -95,6 +98,6 @@ export class RetainedInterests {
     const arrival = this.#arrivals.get(session)
     if (arrival === undefined) return 'sure'
     for (const filter of arrival.renewed) if (topicMatches(filter, topic)) return 'sure'
-    return stamp.ms > arrival.wallMs ? 'unsure' : 'none'
+    return stamp.ms > arrival.wallMs || arrival.unreachable.includes(stamp.node) ? 'unsure' : 'none'
   }
 }

@@ -387,3 +387,15 @@ test('a session that has just moved gets the retained message after an older one
   cluster.crash('b', 'power')
   expect(shown(home)).toEqual(['newer', 'older', 'R:newer'])
 })
+
+test('a session that has moved gets a change from a node that its previous node could not reach', () => {
+  const { cluster, plug } = partitioned(['b', 'c'])
+  subscriber(cluster, 'b', 'home', 1, lasting).disconnect()
+  retain(cluster, plug, 'online')
+  const home = cluster.dial('c', 'home', lasting)
+  cluster.until(() => home.state !== 'new')
+  // Node c does not learn which retained messages b had.
+  cluster.crash('b')
+  heal(cluster)
+  expect([home.present, shown(home).at(-1)]).toEqual([true, 'R:online'])
+})
