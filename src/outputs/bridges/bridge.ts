@@ -114,7 +114,10 @@ export class Bridge implements Sink {
           this.#connection!.idleCheck.pinged(count)
           outgoing.flight!.pinged(count)
         },
-        subscribed: (reason) => this.#connection!.subscriptions.answered(reason, clock.now()),
+        subscribed: (reason) => {
+          outgoing.flight!.subscribed(reason)
+          this.#connection!.subscriptions.answered(reason, clock.now())
+        },
         ended: (end) => void (outgoing.ended(end) || lost(end.why)),
       },
       (result) => {

@@ -114,6 +114,11 @@ export class InFlightMessages {
     if ((this.#unconfirmed.at(-1)?.ping ?? 0) > this.link.pings) this.link.ping()
   }
 
+  /** A broker without QoS 2 does not grant it in a SUBACK. */
+  subscribed(reason: number): void {
+    if (reason === 2) this.#ids.recordQos2(true)
+  }
+
   acknowledged(first: number, packetId: number, reason: number): void {
     const message = this.#byId[packetId]
     if (first !== First.puback) this.#ids.recordQos2(true)

@@ -59,6 +59,29 @@ searchSeeds(
 )
 
 describe('plain MQTT 3.1.1', () => {
+  test('a broker that has granted QoS 2 keeps it, although connections end before the first PUBCOMP', () => {
+    const pair = new SimulatedPair({ ...plain, ...both(2) })
+    pair.world.run(3000)
+    const got = pair.watch('there')
+    const levels = new Set<number>()
+    let lost = 0
+    pair.upstream = (packet) => {
+      if (packet.cmd === 'publish' && packet.topic === 't/a') levels.add(packet.qos)
+      return packet.cmd === 'pubrel' && lost < 5 ? undefined : packet
+    }
+    pair.restart('here', 'kill')
+    pair.reconnect()
+    pair.publish('here', 't/a', 'x', 2, live)
+    for (; lost < 5; lost++) {
+      pair.world.run(300)
+      pair.cut()
+      pair.reconnect()
+    }
+    pair.cut()
+    pair.reconnect(3000)
+    expect([[...levels], got()]).toEqual([[2], ['t/a x']])
+  })
+
   test.each([0, 4, 12])('a message retained %i ms after the SUBSCRIBE at another URL stays', (delayMs) => {
     const pair = new SimulatedPair({ ...plain, ...both(2), urls: ['there', 'alias'], roundRobin: true }, 1)
     const { world } = pair
