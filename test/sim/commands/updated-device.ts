@@ -35,6 +35,8 @@ export class UpdatedDevice extends ConnectingDevice {
   #bootedMs = 0
   /** The answers that it has given since its last copy. */
   #answers: { readonly connection: Connection; readonly packetId: number }[] = []
+  /** The messages of each connection that have no PUBACK yet, in their order. True: the device has handled it. */
+  readonly #unacknowledged = new WeakMap<Connection, Map<IPublishPacket, boolean>>()
 
   /** @param copied called before the device records a copy of the update */
   constructor(
@@ -77,6 +79,8 @@ export class UpdatedDevice extends ConnectingDevice {
 
   protected receive(packet: IPublishPacket, connection: Connection): void {
     if (this.isDead) return
+    const unacknowledged = this.#unacknowledged.get(connection) ?? new Map<IPublishPacket, boolean>()
+    if (packet.qos > 0) this.#unacknowledged.set(connection, unacknowledged.set(packet, false))
     const text = String(packet.payload)
     this.#site.log(`${this.name} gets ${text} from ${connection.machine.name}`)
     if (text !== update) {
@@ -134,7 +138,14 @@ export class UpdatedDevice extends ConnectingDevice {
     this.#answers.push({ connection, packetId })
   }
 
-  #acknowledge(packet: IPublishPacket, { client }: Connection): void {
-    if (packet.qos > 0 && !this.isDead) client.answer(packet)
+  /** A PUBACK waits for those of earlier messages [MQTT-4.6.0-2]. */
+  #acknowledge(packet: IPublishPacket, connection: Connection): void {
+    if (packet.qos === 0 || this.isDead) return
+    const unacknowledged = this.#unacknowledged.get(connection)!.set(packet, true)
+    for (const [oldest, isHandled] of unacknowledged) {
+      if (!isHandled) return
+      unacknowledged.delete(oldest)
+      connection.client.answer(oldest)
+    }
   }
 }
