@@ -28,18 +28,22 @@ const outPrefix = internalQueues.toNode.prefix
 
 /**
  * Messages that were lost with a disk (kind 3) or that the operator discarded with an evicted node (kind 1), recorded for
- * each copy in a queue.
+ * each copy in a queue, and retained messages that a crash has lost before they were acknowledged (kind 1).
  */
 export class AllowedLosses {
   /** Wills of lost sessions. */
   readonly wills = new Set<Publication>()
   /** Messages that were retained on a single node. */
   readonly retained = new Set<Publication>()
+  /** Retained messages that were never acknowledged, and that their node had only in memory when it crashed. */
+  readonly unstored = new Set<Publication>()
   /** Messages that evicted nodes brought back: copies queued for other nodes, and retained messages. */
   readonly broughtBack = new Set<Publication>()
   /** Messages that an eviction has kept for the subscribers of the node. They get them when they return, after newer ones. */
   readonly kept = new Set<Publication>()
   readonly #copies = new Map<Publication, Lost[]>()
+  /** The retained messages without an acknowledgement that each node had at its last crash. */
+  readonly #atCrash = new Map<NodeId, Map<Publication, Stamp>>()
   /** When a node deleted the subscriptions of an evicted node. */
   readonly #forgotten: { readonly by: NodeId; readonly node: NodeId; readonly seq: number }[] = []
   readonly #history: ClusterHistory
@@ -67,6 +71,21 @@ export class AllowedLosses {
   keeps(message: Message): void {
     const publication = this.#history.find(idOf(message.payload()))
     if (publication) this.kept.add(publication)
+  }
+
+  crashes(node: NodeId, retained: Pick<RetainedStore, 'get'>): void {
+    const stamps = new Map<Publication, Stamp>()
+    for (const topic of this.#history.retainedTopics()) {
+      const message = retained.get(topic)
+      const publication = message && this.#history.find(idOf(message.payload()))
+      if (publication?.ackedSeq === Infinity && publication.nodes.has(node)) stamps.set(publication, message!.stamp!)
+    }
+    this.#atCrash.set(node, stamps)
+  }
+
+  restarted(node: NodeId, retained: Pick<RetainedStore, 'stampOf'>): void {
+    for (const [publication, stamp] of this.#atCrash.get(node) ?? [])
+      if (isNewer(stamp, retained.stampOf(publication.topic))) this.unstored.add(publication)
   }
 
   /** Records the loss of a disk with all its data. Returns the client ids of the sessions on it. */

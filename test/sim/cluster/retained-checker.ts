@@ -42,7 +42,9 @@ function faultOf(client: SimulatedClient, topic: string, asking: readonly Subscr
   if (last === undefined ? agreed === undefined : isAgreed(last)) return undefined
   // The only node with a message has crashed before that was durable, or was lost.
   if (changes.length === 0) return undefined
-  if (changes.some((change) => mayBeLost(change, asking))) return undefined
+  // Kind 1: the subscriber has a newer message, which its node has lost before it was stored or acknowledged.
+  if (last?.publication?.ackedSeq === Infinity && simulation.losses.unstored.has(last.publication)) return undefined
+  if (changes.some((change) => mayBeLost(change, recipientsOf(change, asking, last)))) return undefined
   // Kind 4: no node may send a copy with QoS 2 if another one may have sent it. A tombstone does not keep the QoS.
   const hasQos2 = client.session.subscriptions.some(({ filter, qos }) => qos === 2 && matches(filter, topic))
   const isExact = hasQos2 && (agreed === undefined || agreed.qos === 2)
@@ -56,6 +58,16 @@ function faultOf(client: SimulatedClient, topic: string, asking: readonly Subscr
     isAgreed(one) && one.qos === 0 && last.qos > 0 && one.seq > (last.publication?.sentSeq ?? 0)
   if (isExact || received.some(hasOvertaken)) return undefined
   return `got ${last.publication?.id ?? 'a deletion'} after ${name}`
+}
+
+/** A subscription that is made after a deletion, and that has received no older message, gets no message for it. */
+function recipientsOf(
+  { isEmpty, sentSeq }: Publication,
+  asking: readonly SubscriptionHistory[],
+  last: Delivery | undefined,
+): readonly SubscriptionHistory[] {
+  if (!isEmpty || last === undefined) return asking
+  return asking.filter(({ maybeFrom }) => maybeFrom <= Math.max(sentSeq, last.seq))
 }
 
 function movedWhileApart({ session, simulation }: SimulatedClient, { sentMs }: Publication): boolean {

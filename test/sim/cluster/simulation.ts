@@ -179,6 +179,7 @@ export class ClusterSimulation {
       this.powerSeq = this.time.seq
       this.#torn.add(node)
     }
+    this.losses.crashes(node, this.machine(node).broker.retained)
     this.cluster.crash(node, how, quietly)
     for (const client of this.clients) client.crashed(node)
     for (const link of this.#links.get(node) ?? []) link.brokerCrashed(this.random.chance(0.5))
@@ -193,6 +194,7 @@ export class ClusterSimulation {
       this.operator.started(node)
       this.cluster.restart(node)
     })
+    this.losses.restarted(node, this.machine(node).broker.retained)
     this.operator.watch(node)
     this.sessions.watch(node)
     for (const outage of this.#outages) if (outage.node === node) outage.toMs = Math.min(outage.toMs, this.time.now())
