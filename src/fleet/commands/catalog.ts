@@ -284,7 +284,7 @@ export class CommandCatalog {
   }
 
   #add(id: string): StoredCommand {
-    const stored = new StoredCommand(id)
+    const stored = new StoredCommand(id, this.#context.wall())
     this.byId.set(id, stored)
     this.latestIdMs = Math.max(this.latestIdMs, timeOfId(id))
     this.#addBytes(stored, overheadBytes.command)

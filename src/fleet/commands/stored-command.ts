@@ -58,7 +58,11 @@ export class StoredCommand {
   settledAt = -1
   waiters: Set<() => void> | undefined = undefined
 
-  constructor(readonly id: string) {}
+  /** @param arrivedMs when this process got its first row, by the wall clock of this node */
+  constructor(
+    readonly id: string,
+    readonly arrivedMs: number,
+  ) {}
 
   get isInUse(): boolean {
     return this.phase !== 'partial' && this.phase !== 'removed'

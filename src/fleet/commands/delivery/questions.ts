@@ -128,7 +128,8 @@ export class Questions {
   mayBeOlder(taker: Recipient, { mayBeCopy }: Answer): boolean {
     const connection = this.#connection
     if (mayBeCopy) return true
-    if (taker.command.answerIf !== undefined || taker.command.createdMs >= connection.connectedMs) return false
+    if (taker.command.answerIf !== undefined) return false
+    if (!this.#commands.existedBefore(taker.command, connection.connectedMs)) return false
     return this.#commands.progressOf(taker).state !== 'acknowledged' || connection.isBridge || this.#tookOldMessage
   }
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { CommandDraft } from '../../../../src/fleet/commands/command.ts'
 import type { TestClient } from '../../../cluster/support/client.ts'
 import { TestCluster } from '../../../cluster/support/test-cluster.ts'
-import { accept } from '../../../sim/commands/kit.ts'
+import { accept, outcomesOf } from '../../../sim/commands/kit.ts'
 import { listOf } from '../../devices/kit.ts'
 
 const bounded = { answerTopic: 'devices/%u/result', stopAfter: { amount: 3, isPercent: false } }
@@ -125,4 +125,18 @@ test.each([false, true])('the rate is a budget of the whole cluster (split: %s)'
   cluster.run(55_000)
   // A new leader begins with one device.
   expect(reached.size).toBeOneOf(isSplit ? [5, 6, 7] : [6])
+})
+
+test('a message from a later connection is no success, although the clock of the sending node is ahead', () => {
+  const { cluster, on, send, leave } = start(['a', 'b'])
+  leave()
+  cluster.machine('a').stepClock(3000)
+  const command = send({ answerTopic: 'devices/%u/result' })
+  cluster.run(200)
+  const pump = cluster.client('b', 'b0', { username: 'b0', acks: false })
+  cluster.subscribe(pump, 'devices/b0/set', 1)
+  cluster.until(() => pump.received.length > 0)
+  pump.publish('devices/b0/result', 'the result of an earlier job')
+  cluster.run(200)
+  expect(outcomesOf(on('b'), command.id).find(({ name }) => name.id === 'b0')).toMatchObject({ result: 'open' })
 })
