@@ -63,7 +63,8 @@ export function simulate(
   for (const node of nodes) {
     deployment.checkSize(node)
     assert.doesNotMatch(JSON.stringify(deployment.machine(node).log), /malformed/)
-    for (const why of deployment.machine(node).exits) assert.match(why, /cannot be used|node . has taken over/)
+    for (const why of deployment.machine(node).exits)
+      assert.match(why, /cannot be used|node . has taken over|has taken over the replica of "." during the restore/)
   }
   return deployment.accepted.length
 }
