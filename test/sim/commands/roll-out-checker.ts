@@ -27,6 +27,10 @@ export class RollOutChecker {
   readonly #acceptedMs: number
   /** The devices that have been subscribed since before the command, on one connection. */
   readonly #steady: ReadonlyMap<UpdatedDevice, number>
+  /** The devices whose first copy was on its way when they closed their connection, with that time. */
+  readonly #lostCopiesMs = new Map<UpdatedDevice, number>()
+  /** When devices have left while their turn was being stored. Such a turn counts for the rate, although nothing is sent. */
+  readonly #unusedTurnsMs: number[] = []
   #room = 0
   #roomSinceMs = Infinity
 
@@ -53,8 +57,24 @@ export class RollOutChecker {
       atRisk <= failureLimit + succeeded,
       `beyond the bound: ${atRisk} devices have the update without a success, and ${succeeded} have succeeded`,
     )
+    // The rate counts the first sending, and this copy is a repeat.
+    if (this.#lostCopiesMs.has(device)) return
     const recent = this.#reachedSince(Math.max(this.#site.calmSinceMs, this.#site.nowMs - 60_000 + jitterMs)) + 1
     assert(recent <= perMinute, `too fast: ${recent} devices have got the update within a minute`)
+  }
+
+  /** Call it before a device closes its connection. */
+  noteClose(device: UpdatedDevice): void {
+    if (!device.isOpen || device.hasUpdate || this.#lostCopiesMs.has(device)) return
+    const { running, nowMs } = this.#site
+    for (const machine of running) {
+      const outcomes = this.#outcomesAt(machine)
+      const index = outcomes.findIndex(([one]) => one === device)
+      if (index < 0) continue
+      if (outcomes[index]![1].state === 'sent') return void this.#lostCopiesMs.set(device, nowMs)
+      if (machine.broker.commands.admissions.isReserved({ command: this.#command, index }))
+        return void this.#unusedTurnsMs.push(nowMs)
+    }
   }
 
   /** No node may claim more than a device has done, and none may keep a device waiting without a cause. */
@@ -136,6 +156,7 @@ export class RollOutChecker {
       .flatMap(({ firstCopyMs, lastCopyMs }) => [
         ...new Set([firstCopyMs, firstCopyMs < calmSinceMs ? lastCopyMs : firstCopyMs]),
       ])
+      .concat([...this.#lostCopiesMs.values()], this.#unusedTurnsMs)
     return (
       pauseStartMs > Math.max(this.#acceptedMs, calmSinceMs, ...turnsMs) &&
       turnsMs.filter((atMs) => atMs > sinceMs - 60_000).length < perMinute
@@ -143,7 +164,8 @@ export class RollOutChecker {
   }
 
   #reachedSince(sinceMs: number): number {
-    return this.#devices.filter(({ hasUpdate, firstCopyMs }) => hasUpdate && firstCopyMs > sinceMs).length
+    const sentMs = this.#devices.map((device) => this.#lostCopiesMs.get(device) ?? device.firstCopyMs)
+    return sentMs.filter((atMs) => atMs > sinceMs && atMs < Infinity).length
   }
 
   #isStoppedAt({ broker }: Machine): boolean {

@@ -128,12 +128,17 @@ export class RollOutSimulation {
     const site = this.#site
     const { random } = site
     this.#connect(0.1)
-    if (random.chance(0.4)) random.pick(this.#devices).drop()
+    if (random.chance(0.4)) this.#drop(random.pick(this.#devices))
     if (random.chance(0.3)) this.#poll(random.pick(this.#devices))
     this.#pass(random.below(60))
     site.disturb()
     // The longest pauses let the nodes detect a partition.
     this.#pass(random.below(random.chance(0.1) ? 10_000 : random.pick([50, 200, 1000])))
+  }
+
+  #drop(device: UpdatedDevice): void {
+    this.#checker.noteClose(device)
+    device.drop()
   }
 
   #connect(probability: number): void {
@@ -175,7 +180,7 @@ export class RollOutSimulation {
     // A device reports on each connection, and the faults may have lost its answer.
     if (this.#hasFaults) {
       this.#pass(site.calmSinceMs - site.nowMs)
-      for (const device of this.#devices) device.drop()
+      for (const device of this.#devices) this.#drop(device)
     }
     for (let ms = 0, quietMs = 0; quietMs < 3000; ms += 1000) {
       this.#connect(1)
