@@ -337,7 +337,8 @@ class TenantSimulation {
           sessionExpiryInterval: random.pick([0, 20, 3600]),
           topicAliasMaximum: random.pick([0, 0, 2]),
           requestResponseInformation: random.once(2),
-          ...(random.once(4) && { maximumPacketSize: 60 }),
+          // A message that is too large uses up a packet id only if it has waited. Behind a stored backlog, that depends on the cache.
+          ...(random.once(4) && clean && { maximumPacketSize: 60 }),
           receiveMaximum: random.pick([1, 3, 100]),
         },
       }),
