@@ -34,6 +34,8 @@ const steps = 60
 const deliveryMs = 500
 /** The longest pause before a copy for which later commands wait. */
 const shortPauseMs = 5000
+/** The other nodes know after this time that a connection has ended. */
+const listLagMs = 2000
 /** The pause before a node repeats a command grows with each connection that has not acknowledged it. */
 const settleMs = 120_000
 
@@ -167,11 +169,16 @@ export class IdentitySimulation {
     }
   }
 
-  /** The nameless clients of a user look like one device that reconnects, so their unacknowledged copies cause a common pause. */
+  /**
+   * The nameless clients of a user look like one device that reconnects. So their unacknowledged copies cause a common pause, and a
+   * client waits while its node takes a later connection for that device.
+   */
   #sharesPause(device: RealClient): boolean {
     const { user } = device.profile
     if (!device.isAwake || !device.isNameless || user === undefined) return false
     const alike = this.#clients.filter(({ isNameless, profile }) => isNameless && profile.user === user)
+    const sentMs = this.#sent.at(-1)?.command.createdMs ?? Infinity
+    if (alike.some((one) => one !== device && !one.isAwake && one.connectedMs > sentMs - listLagMs)) return true
     const copies = alike.flatMap(({ written }) => written)
     return this.#sent.some(({ text, command }) => {
       const isOpen = !alike.some(({ received }) => received.has(text))
