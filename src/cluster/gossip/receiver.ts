@@ -354,6 +354,8 @@ export class GossipReceiver {
     if (start > 0) {
       // The sender continues with the changes since `version`, so we must have all before it.
       if (before === undefined || start > before.position || version > before.version) return undefined
+      // Another node may lack the changes that were applied here since the request.
+      if (version < before.version && from !== before.from) return undefined
       const receivedKeys = before.receivedKeys && new Set<string>()
       return (replica.snapshot = { from, position: start, version, receivedKeys, sweep: undefined })
     }

@@ -9,6 +9,10 @@ searchSeeds('each replica is a state that its owner had, and the last one in the
   runModel(seed),
 )
 
+test('a snapshot is not continued by a node that lacks a change which was applied meanwhile', () => {
+  expect(() => runModel(889_934_855)).not.toThrow()
+})
+
 test('the seeds cover snapshots, requests and dropped frames', () => {
   // Few seeds exceed `pendingBytes`.
   const seedsWithOverruns = [595, 615, 715, 903]
