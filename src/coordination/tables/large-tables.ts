@@ -93,6 +93,8 @@ export class LargeTableSync implements Drainable {
   readonly #digest = new RowDigest()
   readonly #peers = new Map<string, SyncPeer>()
   readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
+  /** The nodes whose link has ended before this node had all their rows, with the tick of that. */
+  readonly #interrupted = new Map<string, number>()
   #unsent: NumberedRow[] = []
   #pull: RunningPull | undefined = undefined
   #drainTargets: readonly string[] = []
@@ -146,8 +148,7 @@ export class LargeTableSync implements Drainable {
 
   /** Whether rows that this node has missed are arriving. Such rows do not come in the order of their writes. */
   get isCatchingUp(): boolean {
-    const peers = [...this.#peers.values()]
-    return this.#pull?.hasNewKeys === true || peers.some(({ root, isMerged }) => root !== undefined && !isMerged)
+    return this.#pull?.hasNewKeys === true || this.#interrupted.size > 0 || [...this.#peers.values()].some(isMerging)
   }
 
   /** Whether this node has all rows that another one had when their link came up. */
@@ -201,6 +202,8 @@ export class LargeTableSync implements Drainable {
 
   #tick(): void {
     this.#ticks++
+    for (const [node, tick] of this.#interrupted)
+      if (this.hasRowsOf(node) || this.#ticks - tick > silentTicks) this.#interrupted.delete(node)
     this.#release()
     if (this.#pull && this.#ticks - this.#progressTick > silentTicks) {
       this.#peers.get(this.#pull.node)!.isDue = true
@@ -213,6 +216,8 @@ export class LargeTableSync implements Drainable {
   }
 
   #unlink(node: string): void {
+    const peer = this.#peers.get(node)
+    if (peer !== undefined && isMerging(peer) && !this.#interrupted.has(node)) this.#interrupted.set(node, this.#ticks)
     this.#peers.delete(node)
     if (this.#pull?.node === node) this.#pull = undefined
   }
@@ -347,6 +352,10 @@ export class LargeTableSync implements Drainable {
   #send(node: string, frame: SyncFrame): void {
     this.channel.send(node, writing(syncFrame, frame))
   }
+}
+
+function isMerging({ root, isMerged }: SyncPeer): boolean {
+  return root !== undefined && !isMerged
 }
 
 function* inFrames(rows: readonly NumberedRow[]): Generator<readonly NumberedRow[], void, void> {
