@@ -57,6 +57,8 @@ interface SyncPeer {
   isDue: boolean
   /** This node has all rows that the other one had when the link came up. */
   isMerged: boolean
+  /** The pushed changes that wait until `isMerged`. They are not confirmed, so `maxUnconfirmed` limits them. */
+  readonly held: (readonly NumberedRow[])[]
   /** No pull begins before this tick. */
   pullTick: number
   /** Frames with changes. */
@@ -69,6 +71,8 @@ interface BackgroundSync {
   readonly kind: ChannelKind
   /** The least time between two pulls from a node over one link. */
   readonly pullPauseMs: number
+  /** True: a new key that a node pushes does not overtake those that are still to be pulled from it. */
+  readonly keepsOrder?: boolean
   /** False: the row of another node is ignored. */
   readonly accepts: (key: string, row: string) => boolean
 }
@@ -93,8 +97,6 @@ export class LargeTableSync implements Drainable {
   readonly #digest = new RowDigest()
   readonly #peers = new Map<string, SyncPeer>()
   readonly #waiting = new Set<{ isOver(): boolean; then(): void }>()
-  /** The nodes whose link has ended before this node had all their rows, with the tick of that. */
-  readonly #interrupted = new Map<string, number>()
   #unsent: NumberedRow[] = []
   #pull: RunningPull | undefined = undefined
   #drainTargets: readonly string[] = []
@@ -125,7 +127,7 @@ export class LargeTableSync implements Drainable {
       frame: (from, reader) => this.#receive(from, syncFrame.read(reader)),
       linked: (node) => {
         this.#unlink(node)
-        this.#peers.set(node, { isDue: false, isMerged: false, pullTick: 0, sent: 0, applied: 0 })
+        this.#peers.set(node, { isDue: false, isMerged: false, held: [], pullTick: 0, sent: 0, applied: 0 })
         this.#sendRoots()
       },
       unlinked: (node) => this.#unlink(node),
@@ -148,7 +150,8 @@ export class LargeTableSync implements Drainable {
 
   /** Whether rows that this node has missed are arriving. Such rows do not come in the order of their writes. */
   get isCatchingUp(): boolean {
-    return this.#pull?.hasNewKeys === true || this.#interrupted.size > 0 || [...this.#peers.values()].some(isMerging)
+    const peers = [...this.#peers.values()]
+    return this.#pull?.hasNewKeys === true || peers.some(({ root, isMerged }) => root !== undefined && !isMerged)
   }
 
   /** Whether this node has all rows that another one had when their link came up. */
@@ -202,8 +205,6 @@ export class LargeTableSync implements Drainable {
 
   #tick(): void {
     this.#ticks++
-    for (const [node, tick] of this.#interrupted)
-      if (this.hasRowsOf(node) || this.#ticks - tick > silentTicks) this.#interrupted.delete(node)
     this.#release()
     if (this.#pull && this.#ticks - this.#progressTick > silentTicks) {
       this.#peers.get(this.#pull.node)!.isDue = true
@@ -216,8 +217,6 @@ export class LargeTableSync implements Drainable {
   }
 
   #unlink(node: string): void {
-    const peer = this.#peers.get(node)
-    if (peer !== undefined && isMerging(peer) && !this.#interrupted.has(node)) this.#interrupted.set(node, this.#ticks)
     this.#peers.delete(node)
     if (this.#pull?.node === node) this.#pull = undefined
   }
@@ -244,7 +243,10 @@ export class LargeTableSync implements Drainable {
 
   #beginPull(): void {
     for (const [node, peer] of this.#peers) {
-      if (peer.root === this.#digest.root) Object.assign(peer, { isDue: false, isMerged: true })
+      if (peer.root === this.#digest.root) {
+        peer.isDue = false
+        this.#merged(node, peer)
+      }
       if (!peer.isDue || this.#pull || (peer.isMerged && this.#ticks < peer.pullTick)) continue
       peer.pullTick = this.#ticks + (this.#background?.pullPauseMs ?? 0) / tickMs
       peer.isDue = false
@@ -287,12 +289,25 @@ export class LargeTableSync implements Drainable {
         if (pull?.buckets) this.#askRows(pull.node, pull.buckets)
         break
       case 'changes':
-        this.#merge(frame.rows)
-        return this.#send(from, { type: 'applied' })
+        return this.#takeChanges(from, peer, frame.rows)
       case 'applied':
         peer.applied++
     }
     this.#release()
+  }
+
+  #takeChanges(from: string, peer: SyncPeer, rows: readonly NumberedRow[]): void {
+    if (peer.isMerged || this.#background?.keepsOrder !== true) {
+      this.#merge(rows)
+      return this.#send(from, { type: 'applied' })
+    }
+    this.#merge(rows.filter(([table, key]) => this.#tables[table]?.get(key) !== undefined))
+    peer.held.push(rows)
+  }
+
+  #merged(node: string, peer: SyncPeer): void {
+    peer.isMerged = true
+    for (const rows of peer.held.splice(0)) this.#takeChanges(node, peer, rows)
   }
 
   #sendSums(node: string): void {
@@ -316,8 +331,7 @@ export class LargeTableSync implements Drainable {
     const buckets: number[] = []
     for (let rows = 0; rows < rowsPerRequest && left.length > 0; rows += left.pop()![1]) buckets.push(left.at(-1)![0])
     if (buckets.length === 0) {
-      const peer = this.#peers.get(node)!
-      peer.isMerged = true
+      this.#merged(node, this.#peers.get(node)!)
       this.#send(node, { type: 'pulled' })
       this.#pull = undefined
       if ([...this.#peers.values()].some(({ isDue, isMerged }) => isDue && !isMerged)) this.#beginPull()
@@ -352,10 +366,6 @@ export class LargeTableSync implements Drainable {
   #send(node: string, frame: SyncFrame): void {
     this.channel.send(node, writing(syncFrame, frame))
   }
-}
-
-function isMerging({ root, isMerged }: SyncPeer): boolean {
-  return root !== undefined && !isMerged
 }
 
 function* inFrames(rows: readonly NumberedRow[]): Generator<readonly NumberedRow[], void, void> {

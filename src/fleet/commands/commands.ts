@@ -158,6 +158,7 @@ export class Commands {
     const sync = (this.#sync = new LargeTableSync([catalog.rows], cluster, clock, {
       kind: ChannelKind.commands,
       pullPauseMs,
+      keepsOrder: true,
       accepts: (key, row) => catalog.accepts(key, row),
     }))
     // A node of 0.7.0 refuses commands with conditions, wildcards or gateways unless all nodes announce this key.

@@ -6,6 +6,9 @@ searchSeeds('an accepted command reaches its devices in order, and its states ar
   expect(new CommandSimulation(seed, print).run()).toBeGreaterThan(0)
 })
 
-test('commands stay in order if a link ends while a node fetches those that it has missed', () => {
-  expect(() => new CommandSimulation(784_771_094).run()).not.toThrow()
+test.each([
+  ['the link ends again', 784_771_094],
+  ['a third node pulls', 583_172_800],
+])('a pushed command does not overtake one that its receiver has missed, if %s', (_, seed) => {
+  expect(() => new CommandSimulation(seed).run()).not.toThrow()
 })
