@@ -35,7 +35,7 @@ export class AllowedLosses {
   readonly wills = new Set<Publication>()
   /** Messages that were retained on a single node. */
   readonly retained = new Set<Publication>()
-  /** Retained messages that were never acknowledged, and that their node had only in memory when it crashed. */
+  /** Retained messages and deletions that were never acknowledged, and that their node had only in memory when it crashed. */
   readonly unstored = new Set<Publication>()
   /** Messages that evicted nodes brought back: copies queued for other nodes, and retained messages. */
   readonly broughtBack = new Set<Publication>()
@@ -73,12 +73,15 @@ export class AllowedLosses {
     if (publication) this.kept.add(publication)
   }
 
-  crashes(node: NodeId, retained: Pick<RetainedStore, 'get'>): void {
+  crashes(node: NodeId, retained: Pick<RetainedStore, 'get' | 'stampOf'>): void {
     const stamps = new Map<Publication, Stamp>()
     for (const topic of this.#history.retainedTopics()) {
       const message = retained.get(topic)
-      const publication = message && this.#history.find(idOf(message.payload()))
-      if (publication?.ackedSeq === Infinity && publication.nodes.has(node)) stamps.set(publication, message!.stamp!)
+      const stamp = retained.stampOf(topic)
+      const publication = message
+        ? this.#history.find(idOf(message.payload()))
+        : this.#history.publications.findLast((one) => one.isEmpty && one.topic === topic && one.nodes.has(node))
+      if (stamp && publication?.ackedSeq === Infinity && publication.nodes.has(node)) stamps.set(publication, stamp)
     }
     this.#atCrash.set(node, stamps)
   }

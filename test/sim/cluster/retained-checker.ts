@@ -43,7 +43,7 @@ function faultOf(client: SimulatedClient, topic: string, asking: readonly Subscr
   // The only node with a message has crashed before that was durable, or was lost.
   if (changes.length === 0) return undefined
   // Kind 1: the subscriber has a newer message, which its node has lost before it was stored or acknowledged.
-  if (last?.publication?.ackedSeq === Infinity && simulation.losses.unstored.has(last.publication)) return undefined
+  if (last !== undefined && [...simulation.losses.unstored].some((change) => isCopyOf(change, last))) return undefined
   if (changes.some((change) => mayBeLost(change, recipientsOf(change, asking, last)))) return undefined
   // Kind 4: no node may send a copy with QoS 2 if another one may have sent it. A tombstone does not keep the QoS.
   const hasQos2 = client.session.subscriptions.some(({ filter, qos }) => qos === 2 && matches(filter, topic))
@@ -58,6 +58,14 @@ function faultOf(client: SimulatedClient, topic: string, asking: readonly Subscr
     isAgreed(one) && one.qos === 0 && last.qos > 0 && one.seq > (last.publication?.sentSeq ?? 0)
   if (isExact || received.some(hasOvertaken)) return undefined
   return `got ${last.publication?.id ?? 'a deletion'} after ${name}`
+}
+
+/** Whether a delivery is that of a change which is still without an acknowledgement. */
+function isCopyOf(change: Publication, { publication, topic, seq }: Delivery): boolean {
+  if (change.ackedSeq < Infinity) return false
+  return change.isEmpty
+    ? publication === undefined && topic === change.topic && seq > change.sentSeq
+    : publication === change
 }
 
 /** A subscription that is made after a deletion, and that has received no older message, gets no message for it. */
