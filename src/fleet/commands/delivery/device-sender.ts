@@ -186,7 +186,10 @@ export class DeviceSender implements Timed {
     if (unproven) this.#questionsOf(recipient)!.answer(recipient, unproven)
     // A bridge also acknowledges a message for which its broker has no subscriber.
     const isGateway = this.deviceId !== undefined || this.#connection.isBridge
+    const { isOvertaken } = commands.progressOf(recipient)
     commands.advance(recipient, 'acknowledged', isGateway ? 'gateway-acknowledged' : this.doubtOf(recipient.command))
+    // If a crash kept only the PUBACK of the newer message, the command would count as superseded.
+    if (isOvertaken) commands.writeSoon()
     if (unproven) this.#resumeAfter(recipient)
   }
 

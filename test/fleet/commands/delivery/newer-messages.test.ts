@@ -88,6 +88,17 @@ test.each<[string[], string[], string]>([
   expect([acknowledge(plant.connect(kept)), plant.outcomes(command)]).toEqual([again, [outcome]])
 })
 
+test('the PUBACK of a command that a message has followed is stored without waiting for the next batch', () => {
+  const { plant, publish } = start()
+  const pump = plant.connect(kept).subscribe('set/+', 1)
+  const command = plant.command('open')
+  publish('close')
+  for (const message of messagesOf(pump)) puback(pump, message)
+  const restarted = new InProcessBroker({ store: plant.store }).broker.commands
+  finish(restarted.restore())
+  expect(restarted.progressOf({ command, index: 0 })).toMatchObject({ state: 'acknowledged' })
+})
+
 test.each([false, true])('a superseded device stops a roll-out only if it got a copy: %s', (gotCopy) => {
   const { plant, publish } = start()
   const { commands } = plant.broker
