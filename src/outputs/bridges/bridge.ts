@@ -108,14 +108,17 @@ export class Bridge implements Sink {
     this.#stopTicks ??= clock.every(tickMs, () => this.#tick())
     this.#connector.connect(
       {
-        incoming: (chunk, start, body, end) => this.#connection!.incoming.receive(chunk, start, body, end),
+        incoming: (chunk, start, body, end) => {
+          outgoing.flight!.remoteUses((chunk[start]! >> 1) & 3)
+          this.#connection!.incoming.receive(chunk, start, body, end)
+        },
         acknowledged: (first, packetId, reason) => outgoing.acknowledged(first, packetId, reason),
         pinged: (count) => {
           this.#connection!.idleCheck.pinged(count)
           outgoing.flight!.pinged(count)
         },
         subscribed: (reason) => {
-          outgoing.flight!.subscribed(reason)
+          outgoing.flight!.remoteUses(reason)
           this.#connection!.subscriptions.answered(reason, clock.now())
         },
         ended: (end) => void (outgoing.ended(end) || lost(end.why)),

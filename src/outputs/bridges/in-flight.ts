@@ -114,9 +114,9 @@ export class InFlightMessages {
     if ((this.#unconfirmed.at(-1)?.ping ?? 0) > this.link.pings) this.link.ping()
   }
 
-  /** A broker without QoS 2 does not grant it in a SUBACK. */
-  subscribed(reason: number): void {
-    if (reason === 2) this.#ids.recordQos2(true)
+  /** A broker without QoS 2 neither grants it in a SUBACK, nor sends a message with it. */
+  remoteUses(qos: number): void {
+    if (qos === 2) this.#ids.recordQos2(true)
   }
 
   acknowledged(first: number, packetId: number, reason: number): void {

@@ -25,38 +25,39 @@ function loseFrom(pair: SimulatedPair, cmd: Packet['cmd']): void {
   }
 }
 
-searchSeeds(
-  'plain MQTT 3.1.1: QoS 2 passes `both` once through restarts and changes of URL',
-  [2, 300],
-  (seed, print) => {
-    const random = new SimulationRandom(seed)
-    const pair = new SimulatedPair({ ...plain, ...both(2), urls: ['there', 'alias'], roundRobin: seed % 2 === 1 }, seed)
-    const { world } = pair
-    if (print) pair.trace(print)
-    const sides = ['here', 'there'] as const
-    for (const side of sides) world.persistentSubscriber(side, 'app', 't/#').disconnect()
-    world.run(3000)
-    for (const text of numbers(20)) {
-      const side = random.pick(sides)
-      print?.(`${side} ${text}`)
-      pair.publish(side, `t/${side}/${random.below(3)}`, text, 2, { retain: side === 'there' })
-      world.run(random.pick([0, 5, 10, 20, 30, 110, 160, 2000]))
-      const restarts = random.chance(0.3)
-      if (restarts) pair.restart('here', random.pick(['kill', 'power'] as const))
-      else if (random.chance(0.3)) {
-        pair.cut()
-        pair.reconnect(0)
-      }
+function passesOnce(seed: number, print?: (line: string) => void): void {
+  const random = new SimulationRandom(seed)
+  const pair = new SimulatedPair({ ...plain, ...both(2), urls: ['there', 'alias'], roundRobin: seed % 2 === 1 }, seed)
+  const { world } = pair
+  if (print) pair.trace(print)
+  const sides = ['here', 'there'] as const
+  for (const side of sides) world.persistentSubscriber(side, 'app', 't/#').disconnect()
+  world.run(3000)
+  for (const text of numbers(20)) {
+    const side = random.pick(sides)
+    print?.(`${side} ${text}`)
+    pair.publish(side, `t/${side}/${random.below(3)}`, text, 2, { retain: side === 'there' })
+    world.run(random.pick([0, 5, 10, 20, 30, 110, 160, 2000]))
+    const restarts = random.chance(0.3)
+    if (restarts) pair.restart('here', random.pick(['kill', 'power'] as const))
+    else if (random.chance(0.3)) {
+      pair.cut()
+      pair.reconnect(0)
     }
-    pair.reconnect()
-    for (const side of sides) {
-      const app = world.client(side, 'app', { clean: false, expirySeconds: 1000 })
-      world.run(1000)
-      expect(app.texts.toSorted(), side).toEqual(numbers(20).toSorted())
-    }
-  },
-  84,
-)
+  }
+  pair.reconnect()
+  for (const side of sides) {
+    const app = world.client(side, 'app', { clean: false, expirySeconds: 1000 })
+    world.run(1000)
+    expect(app.texts.toSorted(), side).toEqual(numbers(20).toSorted())
+  }
+}
+
+searchSeeds('plain MQTT 3.1.1: QoS 2 passes `both` once through restarts and changes of URL', [2, 300], passesOnce, 84)
+
+test('a message with QoS 2 from a new URL shows that the broker has it, although connections end before SUBACK', () => {
+  expect(() => passesOnce(390_014_777)).not.toThrow()
+})
 
 describe('plain MQTT 3.1.1', () => {
   test('a broker that has granted QoS 2 keeps it, although connections end before the first PUBCOMP', () => {
