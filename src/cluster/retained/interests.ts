@@ -7,7 +7,7 @@ import type { NodeId } from '../transport/peers.ts'
 /** A session has come from a node that may have retained messages which this one lacks. The session has received those there. */
 interface Arrival {
   readonly from: NodeId
-  /** The nodes that it could not reach, and whose changes it may lack too. */
+  /** The nodes that the previous node could not reach. The session may have missed their changes. */
   readonly unreachable: readonly NodeId[]
   readonly atMs: number
   readonly wallMs: number

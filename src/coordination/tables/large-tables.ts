@@ -71,7 +71,7 @@ interface BackgroundSync {
   readonly kind: ChannelKind
   /** The least time between two pulls from a node over one link. */
   readonly pullPauseMs: number
-  /** True: a new key that a node pushes does not overtake those that are still to be pulled from it. */
+  /** True: new keys that a node pushes wait until the keys that were missed have been pulled from that node. */
   readonly keepsOrder?: boolean
   /** False: the row of another node is ignored. */
   readonly accepts: (key: string, row: string) => boolean

@@ -379,7 +379,7 @@ export class Commands {
 
   // ── delivery ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Whether a command existed before a time of this node's clock. Its own time may be from a clock that is ahead. */
+  /** Whether a command existed before a time of this node's clock. `createdMs` may be from a clock that is ahead. */
   existedBefore({ id, createdMs }: Command, wallMs: number): boolean {
     return Math.min(createdMs, this.#catalog.byId.get(id)?.arrivedMs ?? Infinity) < wallMs
   }

@@ -84,7 +84,7 @@ export class RemotePacketIds {
     return 1 + index
   }
 
-  /** An answer of the remote broker has shown whether it has QoS 2. */
+  /** A packet of the remote broker has shown whether it has QoS 2. */
   recordQos2(hasQos2: boolean): void {
     if (hasQos2) this.#memory.freeingConnections = 0
     if (hasQos2 !== this.#session.hasQos2)
