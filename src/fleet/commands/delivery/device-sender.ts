@@ -161,8 +161,11 @@ export class DeviceSender implements Timed {
       this.#backlog.resumeLine(this.#backlog.lineOn(held.topic)!)
     }
     if (this.#held === undefined && this.#session.persistent)
-      for (const { recipient } of this.#inFlight.values())
-        if (this.#topicsOf(recipient).topic === topic) commands.mark(recipient, 'isOvertaken')
+      for (const { recipient, history } of this.#inFlight.values()) {
+        if (this.#topicsOf(recipient).topic !== topic) continue
+        commands.mark(recipient, 'isOvertaken')
+        history.passedInPause.delete(recipient.index)
+      }
     return this.#held !== undefined
   }
 
@@ -388,10 +391,11 @@ export class DeviceSender implements Timed {
     if (delivery === undefined) return 'not-subscribed'
     const topic = message.topic.name
     const held = this.#held && timeOfId(recipient.command.id) <= this.#held.commandMs ? this.#held : undefined
-    const isOutdated = progress.isOvertaken || this.#owner.newer.isRetainedAfter(recipient.command, topic)
+    const history = this.#owner.historyOf(recipient.command)
+    const isOvertaken = progress.isOvertaken && !history.passedInPause.has(recipient.index)
+    const isOutdated = isOvertaken || this.#owner.newer.isRetainedAfter(recipient.command, topic)
     // The command would undo a newer message, unless one follows it. The queue may have such a message further on.
     if (isOutdated && held?.topic !== message.topic.shown) return outbox.hasUnsent ? 'busy' : this.#supersede(recipient)
-    const history = this.#owner.historyOf(recipient.command)
     history.heldBackOn.delete(recipient.index)
     if (this.#awaitsSubscriptions(recipient)) return 'earlier-command'
     if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, delivery.qos, delivery.subscriptionIds))
@@ -401,6 +405,7 @@ export class DeviceSender implements Timed {
     const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < recipient.command.createdMs
     const waitMs = isRepeat ? history.pauseMs(recipient.index) : 0
     if (waitMs > 0 && !isParallel) {
+      if (isOvertaken && this.#pausesLong(recipient)) history.passedInPause.add(recipient.index)
       this.#runAt(clock.now() + waitMs)
       return 'no-acknowledgement'
     }

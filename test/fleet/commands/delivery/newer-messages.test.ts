@@ -88,6 +88,24 @@ test.each<[string[], string[], string]>([
   expect([acknowledge(plant.connect(kept)), plant.outcomes(command)]).toEqual([again, [outcome]])
 })
 
+test.each([
+  [1, ['update', 'poll'], []],
+  [3, ['poll'], ['update']],
+])('after %i lost connections, a device gets %j at once and %j after the pause', (losses, atOnce, later) => {
+  const { plant, publish } = start()
+  let pump = plant.connect(kept).subscribe('set/+', 1)
+  const command = plant.command('update')
+  publish('poll')
+  for (let lost = 0; lost < losses; lost++) {
+    if (lost === 2) plant.advance(6000)
+    pump.close()
+    pump = plant.connect(kept)
+  }
+  expect(acknowledge(pump)).toEqual(atOnce)
+  plant.advance(16_000)
+  expect([acknowledge(pump), plant.outcomes(command)]).toEqual([later, ['acknowledged']])
+})
+
 test('the PUBACK of a command that a message has followed is stored without waiting for the next batch', () => {
   const { plant, publish } = start()
   const pump = plant.connect(kept).subscribe('set/+', 1)
