@@ -180,7 +180,7 @@ export class ClusterNode implements Cluster {
       forwarding: this.forwarding,
       links: this.links,
       broker: () => this.broker,
-      isMember: (other) => this.isMember(other),
+      mayForward: (other) => !this.membership.evicted && this.isMember(other),
       isCopying: () => this.retained.isCopying(),
     })
     this.handover = this.#createHandover(evictedSenders, claims)

@@ -21,8 +21,8 @@ export interface CorrectionParts {
   readonly broker: () => BrokerSide
   readonly forwarding: Pick<Forwarding, 'barrier'>
   readonly links: Pick<Links, 'hasFailedSince'>
-  /** False for this node. */
-  readonly isMember: (node: NodeId) => boolean
+  /** Whether the node may still forward messages to this one. False for this node. */
+  readonly mayForward: (node: NodeId) => boolean
   /** See `Cluster.retained.isCopying`. */
   readonly isCopying: () => boolean
 }
@@ -258,7 +258,7 @@ export class RetainedCorrections {
       for (const correction of corrections) correction.state = hasPassed ? 'pastBarrier' : 'beforeBarrier'
       if (hasPassed) this.#advance(corrections)
     }
-    if (!this.#parts.isMember(node)) return ended(true)
+    if (!this.#parts.mayForward(node)) return ended(true)
     for (const correction of corrections) correction.state = 'atBarrier'
     this.#parts.forwarding.barrier(node, 'sent', ended)
   }

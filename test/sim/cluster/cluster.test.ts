@@ -16,6 +16,10 @@ searchSeeds('subscribers end with the retained messages', [1, 1000], (seed, prin
   runSeed(seed, print, undefined, { retains: 60, subscribe: 25 }),
 )
 
+test('an evicted node sends a missed retained change before the restart that it needs', () => {
+  expect(() => runSeed(1_347_675_850, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
+})
+
 test('nothing is kept for a shared subscription that has ended on a node which restarts with its data', () => {
   expect(() => runSeed(1354)).not.toThrow()
 })
