@@ -27,7 +27,7 @@ export class RollOutChecker {
   readonly #acceptedMs: number
   /** The devices that have been subscribed since before the command, on one connection. */
   readonly #steady: ReadonlyMap<UpdatedDevice, number>
-  /** The devices whose first copy was on its way when they closed their connection, with that time. */
+  /** The devices whose first copy was on its way when they closed their connection or their node crashed, with about that time. */
   readonly #lostCopiesMs = new Map<UpdatedDevice, number>()
   /** When devices have left while their turn was being stored. Such a turn counts for the rate, although nothing is sent. */
   readonly #unusedTurnsMs: number[] = []
@@ -83,7 +83,9 @@ export class RollOutChecker {
     for (const machine of running)
       for (const [device, outcome] of this.#outcomesAt(machine)) {
         const claim = claimOf(machine, device, outcome)
-        const { result, reason } = outcome
+        const { state, result, reason } = outcome
+        const isLost = state === 'sent' && !device.isOpen && !device.hasUpdate
+        if (isLost && !this.#lostCopiesMs.has(device)) this.#lostCopiesMs.set(device, nowMs)
         if (result === 'succeeded') assert(device.hasSucceeded, `false success: ${claim}`)
         if (reason === 'error-answer')
           assert(device.firmware.fate === 'fails' && device.answeredMs < Infinity, `false failure: ${claim}`)
