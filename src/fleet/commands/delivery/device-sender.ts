@@ -427,6 +427,8 @@ export class DeviceSender implements Timed {
     const { commands } = this.#parts
     if (commands.progressOf(recipient).state === 'sent') commands.mark(recipient, 'isOvertaken')
     commands.advance(recipient, 'refused', 'superseded')
+    // The next retained message is not marked as newer than the command, which a crash must therefore not open again.
+    commands.writeSoon()
   }
 
   /** Whether a command waits, so that its answer cannot be confused with that to an earlier one. */

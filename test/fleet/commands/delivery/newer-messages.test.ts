@@ -106,6 +106,16 @@ test.each([
   expect([acknowledge(pump), plant.outcomes(command)]).toEqual([later, ['acknowledged']])
 })
 
+test('a superseded command is stored without waiting for the next batch', () => {
+  const { plant, publish } = start()
+  const command = plant.command('open')
+  publish('close', undefined, true)
+  plant.connect().subscribe('set/+', 1)
+  const restarted = new InProcessBroker({ store: plant.store }).broker.commands
+  finish(restarted.restore())
+  expect(restarted.progressOf({ command, index: 0 })).toMatchObject({ reason: 'superseded' })
+})
+
 test('the PUBACK of a command that a message has followed is stored without waiting for the next batch', () => {
   const { plant, publish } = start()
   const pump = plant.connect(kept).subscribe('set/+', 1)
