@@ -27,7 +27,7 @@ export class RollOutChecker {
   readonly #acceptedMs: number
   /** The devices that have been subscribed since before the command, on one connection. */
   readonly #steady: ReadonlyMap<UpdatedDevice, number>
-  /** The devices whose first copy was on its way when they closed their connection or their node crashed, with about that time. */
+  /** The devices whose first copy was lost with their connection, each with the time at which the checker noticed the loss. */
   readonly #lostCopiesMs = new Map<UpdatedDevice, number>()
   /** When devices have left while their turn was being stored. Such a turn counts for the rate, although nothing is sent. */
   readonly #unusedTurnsMs: number[] = []

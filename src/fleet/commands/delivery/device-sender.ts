@@ -427,7 +427,7 @@ export class DeviceSender implements Timed {
     const { commands } = this.#parts
     if (commands.progressOf(recipient).state === 'sent') commands.mark(recipient, 'isOvertaken')
     commands.advance(recipient, 'refused', 'superseded')
-    // The next retained message is not marked as newer than the command, which a crash must therefore not open again.
+    // Later retained messages are not marked as newer than this command. If a crash opened the command again, it would follow them.
     commands.writeSoon()
   }
 
