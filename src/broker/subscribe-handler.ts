@@ -242,6 +242,7 @@ export class SubscribeHandler {
   }
 
   #sizeRefusal(session: Session, { filter, conditions }: RequestedFilter): MqttError | undefined {
+    if (session.connection?.listener.isProgram) return undefined
     const why = this.#parts.sessions.charges.refuseSubscription(session, filter, conditions)
     return why === undefined ? undefined : tooMany(why)
   }
@@ -249,6 +250,7 @@ export class SubscribeHandler {
   #newFilterRefusal(session: Session, { filter, parsed, destination }: RequestedFilter): MqttError | undefined {
     const { limits, warnings, memory } = this.#parts
     if (((destination ?? parsed)?.group?.length ?? 0) > maxGroupChars) return groupTooLong
+    if (session.connection?.listener.isProgram) return undefined
     if (memory.refusesNew) return tooMany('memory is short', memory.remedy)
     const most = limits.subscriptionsPerSession
     if (session.subscriptions.size >= most) {
