@@ -1,11 +1,11 @@
 import { withoutBrackets } from '../../base/util/host-port.ts'
 import { isLoopback, type Listener } from './listener.ts'
 
-export const originShape = 'must be an origin like https://app.example.com, null, or *'
+export const originShape = 'must be an origin like https://app.example.com or capacitor://localhost, null, or *'
 
-/** An origin as browsers send it: `https://app.example.com`, without a path or a default port. */
+/** Whether the text is a valid entry of `origins`. */
 export function isOrigin(text: string): boolean {
-  return text === '*' || text === 'null' || (URL.canParse(text) && new URL(text).origin === text)
+  return text === '*' || normalized(text) !== undefined
 }
 
 /**
@@ -17,15 +17,34 @@ export function isOriginAllowed(
   origin: string,
   requested: string | undefined,
 ): boolean {
-  if (origins) return origins.includes('*') || origins.includes(origin)
+  if (origins) return origins.includes('*') || isListed(origins, origin)
   const page = hostOf(origin)
   if (page === undefined) return false
   return isLoopback(host) ? isLoopback(page) : page === hostOf(`http://${requested ?? ''}`)
+}
+
+function isListed(origins: readonly string[], origin: string): boolean {
+  const wanted = normalized(origin)
+  return wanted !== undefined && origins.some((entry) => normalized(entry) === wanted)
+}
+
+/** A scheme, a host and an optional port. `URL` alone would also accept credentials and a path, and remove whitespace. */
+const originPattern = /^[a-z][a-z\d+.-]*:\/\/[^\s/\\?#@,]*\/?$/i
+
+/**
+ * The origin in lower case and without the default port of its scheme (RFC 6454, section 4), or undefined for other text.
+ * `URL.origin` cannot be used: it is "null" for every app scheme, such as `capacitor://`, which would make them all equal.
+ */
+function normalized(text: string): string | undefined {
+  if (text === 'null') return text
+  if (!originPattern.test(text) || !URL.canParse(text)) return undefined
+  const { protocol, host } = new URL(text)
+  return `${protocol}//${host.toLowerCase()}`
 }
 
 /** Without port and brackets. */
 function hostOf(url: string): string | undefined {
   if (!URL.canParse(url)) return undefined
   const { hostname } = new URL(url)
-  return hostname === '' ? undefined : withoutBrackets(hostname)
+  return hostname === '' ? undefined : withoutBrackets(hostname.toLowerCase())
 }

@@ -93,7 +93,7 @@ rates: { connections: { perSecond: 5 } }
 })
 
 const peer = 'must be an address like 10.0.0.1, or a network like 10.0.0.0/8'
-const origin = 'must be an origin like https://app.example.com, null, or *'
+const origin = 'must be an origin like https://app.example.com or capacitor://localhost, null, or *'
 describe('reports invalid proxies and origins', () => {
   for (const [text, wanted] of [
     ...[
@@ -108,7 +108,7 @@ describe('reports invalid proxies and origins', () => {
       'fe80::1%1',
     ].map((given) => [`proxy: ['${given}']`, `1:50: listeners.0.proxy.0: "${given}": ${peer}`] as const),
     ['proxy: []', '1:49: listeners.0.proxy: must list a peer, or be left out, not []'],
-    ...['a.example', 'https://a.example/', '*.example', ''].map(
+    ...['a.example', 'https://a.example/app', '*.example', ''].map(
       (given) => [`origins: ['${given}']`, `1:52: listeners.0.origins.0: "${given}": ${origin}`] as const,
     ),
     ['proxies: []', '1:42: listeners.0.proxies: unknown key'],

@@ -35,6 +35,23 @@ describe('abuse 26: WebSocket', () => {
     [['https://app.example'], '0.0.0.0', 'http://app.example', 'mqtt.example', false],
     [['https://app.example'], '0.0.0.0', 'https://app.example:444', 'mqtt.example', false],
     [['https://app.example'], '0.0.0.0', 'null', 'mqtt.example', false],
+    // Both sides are normalized. Paho 1.6 writes the default port.
+    [['https://app.example'], '0.0.0.0', 'https://app.example:443', 'mqtt.example', true],
+    [['http://app.example'], '0.0.0.0', 'HTTP://App.Example:80', 'mqtt.example', true],
+    [['https://App.example:443/'], '0.0.0.0', 'https://app.example', 'mqtt.example', true],
+    [['https://bücher.example'], '0.0.0.0', 'https://xn--bcher-kva.example', 'mqtt.example', true],
+    [['https://[2001:db8:0::1]'], '0.0.0.0', 'https://[2001:db8::1]:443', 'mqtt.example', true],
+    [['https://app.example'], '0.0.0.0', 'https://app.example:80', 'mqtt.example', false],
+    [['https://app.example'], '0.0.0.0', 'https://other.example@app.example', 'mqtt.example', false],
+    [['https://app.example'], '0.0.0.0', 'https://app.example/, https://other.example', 'mqtt.example', false],
+    // App schemes are distinct from each other, and from the origin null.
+    [['capacitor://localhost'], '0.0.0.0', 'capacitor://localhost', 'mqtt.example', true],
+    [['capacitor://localhost'], '0.0.0.0', 'capacitor://LocalHost', 'mqtt.example', true],
+    [['file://'], '0.0.0.0', 'file://', 'mqtt.example', true],
+    [['capacitor://localhost'], '0.0.0.0', 'capacitor://other', 'mqtt.example', false],
+    [['capacitor://localhost'], '0.0.0.0', 'ionic://localhost', 'mqtt.example', false],
+    [['capacitor://localhost'], '0.0.0.0', 'null', 'mqtt.example', false],
+    [['null'], '0.0.0.0', 'capacitor://localhost', 'mqtt.example', false],
     [['null'], '0.0.0.0', 'null', 'mqtt.example', true],
     [[], '0.0.0.0', 'https://mqtt.example', 'mqtt.example', false],
     [['*'], '0.0.0.0', 'https://evil.example', 'mqtt.example', true],
@@ -43,15 +60,24 @@ describe('abuse 26: WebSocket', () => {
       expect(isOriginAllowed({ host, ...(origins && { origins }) }, origin, requested)).toBe(welcome))
 
   test('parses origins', () => {
-    for (const good of ['*', 'null', 'https://a.example', 'http://localhost:3000', 'https://[::1]:1'])
+    for (const good of [
+      '*',
+      'null',
+      'https://a.example',
+      'http://localhost:3000',
+      'https://[::1]:1',
+      'https://A.example:443/',
+      'capacitor://localhost',
+    ])
       expect([good, isOrigin(good)]).toEqual([good, true])
     for (const bad of [
       '',
       'a.example',
-      'https://a.example/',
+      'localhost:3000',
+      'https://',
       'https://a.example/x',
-      'https://A.example',
-      'https://a:443',
+      'https://u@a.example',
+      'https://a.example?x',
     ])
       expect([bad, isOrigin(bad)]).toEqual([bad, false])
   })
