@@ -2,6 +2,7 @@ import type { ByteStream } from '../base/host.ts'
 import { defaultListenerRules, type ListenerRules } from '../mqtt/listener-rules.ts'
 import { Connection, type ConnectionContext } from '../mqtt/connection.ts'
 import type { ConnectionEvents } from '../mqtt/connection-events.ts'
+import { lacksExpiry, missingExpiry } from '../mqtt/session-expiry.ts'
 import type { Message } from '../base/message/message.ts'
 import {
   type AuthPacket,
@@ -216,10 +217,13 @@ export class MqttHandler implements ConnectionEvents<Session> {
     if (this.#fingerprints !== undefined) session.saveFingerprints(this.#fingerprints)
     this.parts.sessions.detach(session, error !== undefined)
     host.log.debug({ client: from.clientId, remote: from.remote }, reason)
-    events.disconnected(from, reason, report)
+    const isExpiryMissing = lacksExpiry(from.version, from.cleanStart, session.expirySeconds)
+    events.disconnected(from, reason, report ?? (isExpiryMissing ? endedSession : undefined))
     this.parts.presence.closed(session.clientId, error)
   }
 }
+
+const endedSession = { detail: missingExpiry.detail, remedy: missingExpiry.remedy }
 
 function pubrel(client: Client, packetId: number, reason: number): void {
   client.sender.pubrel(packetId, reason)

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { attributeLimits, deviceStates } from '../../fleet/devices/states.ts'
-import { int } from './fields.ts'
+import { int, missingExpiryField } from './fields.ts'
 import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -92,6 +92,7 @@ const device = z.object({
     ),
   lastDisconnect: z.object(ending).nullable(),
   lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
+  missingExpiry: missingExpiryField,
   oldPasswordUntil: z
     .string()
     .optional()

@@ -96,3 +96,8 @@ export const partitionQuery = z.object({
     .optional()
     .describe('Only this partition, from 0.'),
 })
+
+export const missingExpiryField = z
+  .object({ reason: z.string(), remedy: z.string() })
+  .exactOptional()
+  .describe('Present for an MQTT 5 client that has Clean Start off, but no Session Expiry Interval.')

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { disconnectReasons, type Reason } from '../../base/message/reason.ts'
-import { int } from './fields.ts'
+import { int, missingExpiryField } from './fields.ts'
 import { listOf, naturalQuery } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -75,6 +75,7 @@ const details = summary.extend({
       cleanStart: z.boolean(),
     })
     .exactOptional(),
+  missingExpiry: missingExpiryField,
   will: z.object({ topic: z.string(), qos, retain: z.boolean(), delaySeconds: z.number() }).exactOptional(),
   filters: z.array(z.object(subscriptionFields)).describe('The oldest subscriptions: up to 10,000, or about 1 MiB.'),
   omitted: omittedFilters,

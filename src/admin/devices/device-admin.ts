@@ -9,6 +9,7 @@ import type {
 import type { ListPage, PageRequest } from '../api/pages.ts'
 import { isExpiring } from '../../fleet/devices/certificates.ts'
 import type { AttributeChanges, Device, DeviceDisconnect, DeviceName } from '../../fleet/devices/device.ts'
+import { missingExpiry } from '../../mqtt/session-expiry.ts'
 import { timeText } from '../../base/platform/host.ts'
 import { inSlices } from '../../base/util/steps.ts'
 import { refuseStalled, untilStored } from '../full-disk.ts'
@@ -196,6 +197,7 @@ function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceI
   const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal, oldPasswordUntil } = device
   const { gateway, topics, certificateExpiresMs } = device
   const remedy = lastRefusal?.remedy
+  const isExpiryMissing = !device.isConnected && !gateway && lastDisconnect?.reason.endsWith(missingExpiry.detail)
   const unknownUntilMs = device.unknownUntilMs(isUnconfirmed)
   return {
     id,
@@ -216,6 +218,7 @@ function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceI
     ...(unknownUntilMs !== undefined && { unknownUntil: timeText(Math.min(unknownUntilMs, wallMs)) }),
     lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
     lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
+    ...(isExpiryMissing && { missingExpiry: { reason: missingExpiry.detail, remedy: missingExpiry.remedy } }),
     ...(oldPasswordUntil !== undefined && { oldPasswordUntil }),
     ...(certificateExpiresMs !== undefined && { certificateExpires: timeText(certificateExpiresMs) }),
     ...(isExpiring(device.expiryNotice, wallMs) && { certificateExpiring: true }),

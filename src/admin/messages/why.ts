@@ -14,7 +14,7 @@ import { originalOf } from '../../base/message/dead-letter-topic.ts'
 import { Message } from '../../base/message/message.ts'
 import { MqttError } from '../../base/message/reason.ts'
 import { parseFilter, type QoS, topicMatches } from '../../base/message/topic.ts'
-import { neverExpires } from '../../mqtt/session-expiry.ts'
+import { lacksExpiry, missingExpiry, neverExpires } from '../../mqtt/session-expiry.ts'
 import { parseDestinationFilter } from '../../destinations/address.ts'
 import type { Delivery } from '../../routing/delivery.ts'
 import type { SharedGroup } from '../../routing/shared.ts'
@@ -323,7 +323,13 @@ function banChecks(
 
 function sessionCheck(broker: Broker, { connection, endDueMs, expirySeconds, subscriptions }: Session): Check {
   const count = counted(subscriptions.size, 'subscription')
-  if (connection) return { check: 'session', result: 'ok', found: `online from ${connection.remote}, ${count}` }
+  if (connection) {
+    const found = `online from ${connection.remote}, ${count}`
+    if (!lacksExpiry(connection.version, connection.cleanStart, expirySeconds))
+      return { check: 'session', result: 'ok', found }
+    const { whileConnected, remedy } = missingExpiry
+    return { check: 'session', result: 'note', found: `${found}; ${whileConnected}`, change: remedy }
+  }
   const seconds = Math.round((endDueMs - broker.parts.now()) / 1000)
   const ends = Number.isFinite(seconds) && !neverExpires(expirySeconds)
   const end = ends ? `its session and queue end in ${seconds} s` : 'its session does not end'

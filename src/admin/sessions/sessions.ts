@@ -14,7 +14,7 @@ import type {
 import { TransientSession } from '../../broker/connect/transient-session.ts'
 import { certificateOf } from '../../peers/connections/certificate-facts.ts'
 import { hiddenPrefixLength } from '../../base/message/tenant-name.ts'
-import { neverExpires } from '../../mqtt/session-expiry.ts'
+import { lacksExpiry, missingExpiry, neverExpires } from '../../mqtt/session-expiry.ts'
 import { clientFilter } from '../../mqtt/tenant-topic-prefix.ts'
 import { Reason } from '../../base/message/reason.ts'
 import { parseFilter } from '../../base/message/topic.ts'
@@ -93,6 +93,7 @@ export class SessionAdmin {
     const { queueMessages, queueBytes } = limitsOfQueue(limits, session.persistent && store.hasDisk)
     const { messages, bytes } = throttle.rates.client
     const transport = connection?.transport.protocol ?? 'tcp'
+    const isExpiryMissing = connection && lacksExpiry(connection.version, connection.cleanStart, expirySeconds)
     return {
       ...this.#summary(session),
       expirySeconds: neverExpires(expirySeconds) ? null : expirySeconds,
@@ -105,6 +106,7 @@ export class SessionAdmin {
           cleanStart: connection.cleanStart,
         },
       }),
+      ...(isExpiryMissing && { missingExpiry: { reason: missingExpiry.whileConnected, remedy: missingExpiry.remedy } }),
       ...(will && {
         will: {
           topic: will.topic.slice(hiddenPrefixLength(will.topic)),

@@ -1,8 +1,10 @@
 import type { Command } from 'commander'
 import type { Explanation } from '../../admin/methods.ts'
+import type { Check } from '../../admin/api/diagnostics.ts'
 import { api } from '../../admin/api/index.ts'
 import { type Verdict, verdictOf } from '../../admin/api/verdict.ts'
 import type { QoS } from '../../base/message/topic.ts'
+import { missingExpiry } from '../../mqtt/session-expiry.ts'
 import { AdminClient, adminCommand, type AdminFlags, AdminRefusal } from '../support/admin/client.ts'
 import { integer, qos, topicName } from '../support/flags.ts'
 import { CliError, Exit, type Io, usageError } from '../support/io.ts'
@@ -64,7 +66,8 @@ export function whyCommand(io: Io): Command {
           ? undefined
           : await explanationOf(admin.call(api.diagnostics.whyPublisher, { ...message, from }), from)
       const subscriber = await explanationOf(admin.call(api.diagnostics.why, { client, ...message }), client)
-      const checks = [...(publisher?.checks ?? []), ...subscriber.checks]
+      const hasLostSession = subscriber.node === undefined && (await endedWithoutExpiry(admin, client, tenant))
+      const checks = [...(publisher?.checks ?? []), ...(hasLostSession ? [endedSession] : subscriber.checks)]
       const { node, recent } = subscriber
       const verdict = verdictOf(checks)
       const answer = { schemaVersion: 1, client, ...message, node, ...verdict, checks, recent }
@@ -87,6 +90,23 @@ async function explanationOf(
     const change = `connect it, or name its gateway if it has one; "godwit events --client ${client}" shows refused attempts`
     return { checks: [{ check: 'session', result: 'no', found: missing, change }], recent: [] }
   }
+}
+
+const endedSession: Check = {
+  check: 'session',
+  result: 'no',
+  found: missingExpiry.detail,
+  change: missingExpiry.remedy,
+}
+
+/** Recent events also cover clients outside the device registry, and the registry also covers older disconnects. */
+async function endedWithoutExpiry(admin: AdminClient, client: string, tenant: string | undefined): Promise<boolean> {
+  const { nodes } = await admin.call(api.events.list, { client, type: 'disconnected' })
+  const events = nodes.flatMap((node) => node.events).sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
+  const last = events.findLast((event) => tenant === undefined || event.tenant === tenant)
+  if (last?.detail === missingExpiry.detail) return true
+  const { items } = await admin.call(api.devices.list, { id: client, tenant })
+  return items.some((device) => device.client === client && device.missingExpiry)
 }
 
 function textOf({ node, checks, recent }: NodeExplanation, { answer, text }: Verdict, { stdout }: Io): string {

@@ -4,6 +4,7 @@ import { validityOf } from '../../peers/connections/certificate-facts.ts'
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../peers/connections/peer.ts'
 import { cutText } from '../../base/message/own-text.ts'
+import { lacksExpiry, missingExpiry } from '../../mqtt/session-expiry.ts'
 import type { RefusalReport } from '../../peers/monitoring/events.ts'
 import { fnv } from '../../base/util/hash.ts'
 import { MultiMap } from '../../base/util/multi-map.ts'
@@ -173,9 +174,10 @@ export class DeviceConnections {
     this.#clients.delete(client)
     if (this.#unseen.delete(client)) this.#identify(client, watched)
     else for (const key of keysOfClient(client)) this.#byKey.delete(key, client)
+    const isExpiryMissing = lacksExpiry(client.version, client.cleanStart, client.session!.expirySeconds)
     for (const one of this.#rowsOf(watched)) {
       this.#noteActivity(client, one, 'all')
-      this.#noteEnd(client, one, reason, faults)
+      this.#noteEnd(client, one, isExpiryMissing ? withMissingExpiry(reason) : reason, faults)
     }
   }
 
@@ -442,6 +444,12 @@ export class DeviceConnections {
 
 export function reasonText(reason: string): string {
   return rowText(cutText(reason, maxReasonChars))
+}
+
+/** The row keeps this fact in its reason, because the session is gone by the time that somebody asks. */
+function withMissingExpiry(reason: string): string {
+  const suffix = `; ${missingExpiry.detail}`
+  return cutText(reason, maxReasonChars - suffix.length - 1) + suffix
 }
 
 export function rowRefusalOf(

@@ -28,7 +28,7 @@ export interface BrokerEvent {
   /** Topic, or filter of SUBSCRIBE. */
   readonly topic?: string | undefined
   readonly reason?: string | undefined
-  /** For refusals and disconnects by the broker: the cause as a sentence, with the value at fault. */
+  /** For refusals, disconnects by the broker and sessions that end for lack of an expiry: the cause as a sentence, with the value at fault. */
   readonly detail?: string | undefined
   /** For the same events, and some warnings: the configuration key or the command that changes the outcome. */
   readonly remedy?: string | undefined
@@ -134,7 +134,11 @@ export class EventLog {
   }
 
   /** @param report undefined: the client or the network has ended the connection */
-  disconnected({ clientId: id, remote, topicPrefix, listener }: Peer, reason: string, report?: RefusalReport): void {
+  disconnected(
+    { clientId: id, remote, topicPrefix, listener }: Peer,
+    reason: string,
+    report?: Pick<RefusalReport, 'detail' | 'remedy'>,
+  ): void {
     this.#add({ type: 'disconnected', client: id, tenant: topicPrefix?.tenant, remote, reason, ...report })
     if (!listener.isProgram) this.#observer.disconnected?.({ id, reason })
   }

@@ -250,3 +250,15 @@ test('the list shows and filters certificates that expire', async () => {
   await ui.follow('old')
   await shows(ui.card('Device'), /Certificate expires [\d :-]+ renew/)
 })
+
+test('the page of a device explains a missing Session Expiry Interval', async () => {
+  const { ui, importUsers, connect } = await start({ pump: 'pumps' })
+  await importUsers()
+  const client = await connect('pump-1', 'pump', { properties: { sessionExpiryInterval: 0 } })
+  await ui.follow('Devices', 'pump-1')
+  await shows(ui.card('Session'), /will end at the disconnect .* set the MQTT 5 property Session Expiry Interval/)
+  await client.endAsync()
+  ui.expectedErrors = /status of 404/
+  await ui.follow('Devices', 'pump-1')
+  await shows(ui.card('Session'), /ended at the disconnect .* set the MQTT 5 property Session Expiry Interval/)
+})

@@ -140,8 +140,18 @@ function Summary({ session, isOnDevicePage }: SessionProps): VNode {
   )
   return (
     <Card title="Session" actions={actions}>
+      {session.missingExpiry && <MissingExpiry {...session.missingExpiry} />}
       <Facts of={facts} />
     </Card>
+  )
+}
+
+export function MissingExpiry({ reason, remedy }: NonNullable<SessionDetails['missingExpiry']>): VNode {
+  return (
+    <div class="notice warn">
+      <b>This client misses the messages that are published while it is offline: {reason}.</b>
+      <p>What to do: {remedy}.</p>
+    </div>
   )
 }
 

@@ -14,7 +14,7 @@ import { useScope } from '../login.tsx'
 import { useAnswer, usePolling } from '../polling.ts'
 import { goTo, linkTo, type PageProps } from '../router.ts'
 import { BanNotice } from './bans.tsx'
-import { ClientEvents, Session } from './client.tsx'
+import { ClientEvents, MissingExpiry, Session } from './client.tsx'
 import { DeviceCommands } from './commands.tsx'
 import { certificateOf, lastMessageOf, linkToDevice, timeOf, untilText, whyOf } from './devices.tsx'
 
@@ -241,7 +241,7 @@ function User({ device: { user, tenant, groups, gateway } }: OfDevice): VNode {
   )
 }
 
-function LastSession({ device: { user, tenant }, client }: OfDevice & { client: string }): VNode {
+function LastSession({ device: { user, tenant, missingExpiry }, client }: OfDevice & { client: string }): VNode {
   const found = usePolling(client, async () => {
     const session = await call(api.sessions.show, { id: client, user, tenant }).catch((error: Error) => {
       if (error.cause === 404) return undefined
@@ -257,6 +257,7 @@ function LastSession({ device: { user, tenant }, client }: OfDevice & { client: 
           <Session session={session} isOnDevicePage />
         ) : (
           <Card title="Session">
+            {missingExpiry && <MissingExpiry {...missingExpiry} />}
             <Empty>
               The device has no session, so ordinary messages are not queued for it. Commands wait for it until they
               expire.
