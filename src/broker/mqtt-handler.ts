@@ -23,6 +23,7 @@ import type { BrokerParts } from './parts.ts'
 import type { Presence } from './presence/presence.ts'
 import type { PublishPort } from './publish/publish-port.ts'
 import type { ConsumerRegistry } from '../destinations/consumers/consumer-registry.ts'
+import { StrictSubscribers } from './strict-subscribers.ts'
 import { SubscribeHandler } from './subscribe-handler.ts'
 import type { Tracing } from '../peers/monitoring/trace.ts'
 import type { Wills } from './connect/wills.ts'
@@ -49,6 +50,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   protected readonly parts: MqttParts
   readonly #handshake: ConnectHandshake
   readonly #subscribing: SubscribeHandler
+  readonly #strictSubscribers: StrictSubscribers
   /** Undefined in a cluster. */
   readonly #fingerprints: StoredFingerprints | undefined
   // These are fields because every PUBLISH or PUBACK reads them.
@@ -61,6 +63,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const { limits, topics, turn, pace, clock } = (this.parts = parts)
     this.#handshake = new ConnectHandshake(parts)
     this.#subscribing = new SubscribeHandler(parts, parts.consuming)
+    this.#strictSubscribers = new StrictSubscribers(clock, parts.host.log)
     this.#fingerprints = parts.cluster.alone ? new StoredFingerprints(parts.store) : undefined
     this.#publishing = parts.publishing
     this.#packetTrace = parts.packetTrace
@@ -89,6 +92,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const connection = new Connection<Session>(stream, this.context)
     connection.durability = durability ?? this.parts.durabilityPolicy.durability
     connection.listener = listener
+    connection.sender.textGuard = this.#strictSubscribers
     if (this.parts.peers.open(connection, stream.openedMs)) return connection
     connection.destroy()
     connection.closed()
@@ -203,6 +207,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
 
   closed(from: Client, error: Error | undefined): void {
     const { host, events } = this.parts
+    this.#strictSubscribers.closed(from, error)
     // Computes the permissions for the will while the identity of the client is still known.
     void from.session?.rights
     // The observer needs the identity of the client too.

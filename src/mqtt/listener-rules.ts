@@ -16,6 +16,8 @@ export interface ListenerRules {
   readonly requireClientId: boolean
   /** A client may connect with a will that it has no permission for. The check when the will is due remains. */
   readonly acceptDeniedWills: boolean
+  /** A message or will with a control character or non-character in a string ends the connection. */
+  readonly rejectControlCharacters: boolean
   /** Only for Kafka clients: a missing topic is created when it is first used. */
   readonly autoCreateTopics: boolean
   /** Only for Kafka clients: the partitions of a new topic, unless the client names their number. */
@@ -39,6 +41,7 @@ export const defaultListenerRules: ListenerRules = {
   userNameAsClientId: false,
   requireClientId: false,
   acceptDeniedWills: false,
+  rejectControlCharacters: false,
   autoCreateTopics: false,
   topicPartitions: 1,
   maxQos: 2,

@@ -15,11 +15,20 @@ mqttPacket.writeToStream.cacheNumbers = false
 /** More than any packet can have. Unlike Infinity, a small integer needs no memory of its own. */
 const noPacketLimit = 2 ** 30
 
+/** Decides which clients get control characters and non-characters intact. `client` is the `listener` of a sender. */
+export interface TextGuard {
+  /** The message as this client gets it, with the same size. @param packetId 0 for QoS 0 */
+  adapt(client: unknown, message: Message, dup: boolean, packetId: number): Message
+  /** Whether encoded packets may be sent to this client without `adapt`. */
+  allowsUnchecked(client: unknown): boolean
+}
+
 /**
  * Encodes packets for one client, according to its version, maximum packet size and topic alias maximum. It extends
  * `Output` and does not own one, as one more object would cost each delivery one more cache line.
  */
 export class PacketSender extends Output {
+  textGuard: TextGuard | undefined = undefined
   readonly #clock: Clock
   #version: ProtocolVersion = 4
   #sendsReasonStrings = true
@@ -64,6 +73,8 @@ export class PacketSender extends Output {
     packetId: number,
     subscriptionIds: readonly number[] | undefined,
   ): boolean {
+    if (message.properties !== undefined || message.topic.hasDisallowedText)
+      message = this.#guarded(message, dup, packetId)
     const v5 = this.#version === 5
     if (
       message.frameStart >= 0 &&
@@ -80,6 +91,13 @@ export class PacketSender extends Output {
       return true
     }
     return this.#encode(message, 0x30 | (dup ? 8 : 0) | (qos << 1) | (retain ? 1 : 0), packetId, subscriptionIds)
+  }
+
+  #guarded(message: Message, dup: boolean, packetId: number): Message {
+    const { textGuard, listener } = this
+    return textGuard === undefined || listener === undefined
+      ? message
+      : textGuard.adapt(listener, message, dup, packetId)
   }
 
   /** A separate method, so that V8 can inline `send`. */

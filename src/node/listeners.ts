@@ -437,6 +437,7 @@ function rulesOf(listener: Listener): ListenerRules {
     userNameAsClientId: listener.userNameAsClientId ?? false,
     requireClientId: listener.requireClientId ?? false,
     acceptDeniedWills: listener.acceptDeniedWills ?? false,
+    rejectControlCharacters: listener.rejectControlCharacters ?? false,
     autoCreateTopics: Boolean(listener.autoCreateTopics),
     topicPartitions: typeof listener.autoCreateTopics === 'number' ? listener.autoCreateTopics : 1,
     maxConnections: listener.maxConnections,

@@ -29,3 +29,8 @@ export function tenantOf(key: string): string | undefined {
 export function clientIdOf(key: string): string {
   return key.charCodeAt(0) === 1 ? key.slice(key.indexOf(separator, 1) + 1) : key
 }
+
+/** The broker gives such an id to a client that sends none. An MQTT 5 client may connect with it again. */
+export function isAssignedId(clientId: string): boolean {
+  return /^auto-[0-9a-f]{24}$/.test(clientId)
+}

@@ -88,6 +88,20 @@ test('maxQos and retainAvailable are announced, and limit messages, wills and su
   expect(await codeOf(0, { will: { ...will, retain: true } })).toBe(0x9a)
 })
 
+test.each([
+  { userProperties: { firmware: '1.4\n' } },
+  { userProperties: { '\u0085': 'x' } },
+  { contentType: 'text/plain\r' },
+  { responseTopic: 'r/\u{1fffe}' },
+])('only a listener with rejectControlCharacters rejects a message or will with %j', async (properties) => {
+  const text = `listeners: [{ ${url}, rejectControlCharacters: true }, { url: 'tcp://localhost:0' }]`
+  const { connect, codeOf } = await nodeOf(new AuthFiles(), text)
+  await (await connect(0)).publish('t', 'x', { properties }).expectDisconnect(0x81)
+  await (await connect(1)).publish('t', 'x', { qos: 1, messageId: 1, properties }).expect('puback')
+  const will = { topic: 't', payload: Buffer.from('x'), properties }
+  expect([await codeOf(0, { will }), await codeOf(1, { will })]).toEqual([0x81, 0])
+})
+
 async function tlsNode(settings: string, more = '') {
   const files = new AuthFiles()
   const [certificates, other] = await Promise.all([makeCertificates(), makeCertificates('other')])

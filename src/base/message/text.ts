@@ -59,6 +59,29 @@ export function checkText(bytes: Uint8Array, start: number, end: number): void {
   if (!ascii) decode(bytes.subarray(start, end))
 }
 
+/** Where the first control character or non-character in the well-formed UTF-8 of `bytes[start, end)` begins; -1: there is none. */
+export function findDisallowed(bytes: Uint8Array, start: number, end: number): number {
+  for (let at = start; at < end; at++) {
+    const byte = bytes[at]!
+    if ((byte < 0x20 || byte >= 0x7f) && disallowedAt(bytes, at) > 0) return at
+  }
+  return -1
+}
+
+/** The length in bytes of the control character or non-character that begins at `at`; 0: none begins there. */
+export function disallowedAt(bytes: Uint8Array, at: number): number {
+  const first = bytes[at]!
+  if (first < 0xc2) return first < 0x20 || first === 0x7f ? 1 : 0
+  const second = bytes[at + 1]!
+  if (first < 0xef) return first === 0xc2 && second <= 0x9f ? 2 : 0
+  const third = bytes[at + 2]!
+  // U+FDD0 to U+FDEF, U+FFFE and U+FFFF.
+  if (first === 0xef)
+    return (second === 0xb7 && third >= 0x90 && third <= 0xaf) || (second === 0xbf && third >= 0xbe) ? 3 : 0
+  // The last two code points of the other planes.
+  return (second & 0x0f) === 0x0f && third === 0xbf && bytes[at + 3]! >= 0xbe ? 4 : 0
+}
+
 const maxPropertyText = 1000
 
 /** The text of an error may be long, and may have characters that MQTT forbids [MQTT-1.5.4-1, -2]. */

@@ -2,7 +2,7 @@ import { copyBytes, copyInto, maxHeapBytes, sameBytes } from './bytes.ts'
 import { MqttError, Reason } from './reason.ts'
 import { malformed, protocolError } from './reader.ts'
 import { hiddenPrefixLength } from './tenant-name.ts'
-import { asciiText, readText } from './text.ts'
+import { asciiText, findDisallowed, readText } from './text.ts'
 
 /** A checked topic filter without its `$share/group/` prefix. */
 export type TopicFilter = string & { readonly brand: 'TopicFilter' }
@@ -49,6 +49,8 @@ export class Topic {
   readonly hiddenBytes: number
   /** The name as clients send and receive it, without the tenant prefix. */
   readonly wire: Uint8Array
+  /** `readText` accepts the non-characters above U+FFFF, on which some clients disconnect. */
+  readonly hasDisallowedText: boolean
   #name: string | undefined
 
   /** @param name undefined: `bytes` are ASCII and have no tenant prefix */
@@ -59,6 +61,7 @@ export class Topic {
   ) {
     this.#name = name
     this.hiddenBytes = name === undefined ? 0 : hiddenPrefixLength(name)
+    this.hasDisallowedText = name !== undefined && findDisallowed(bytes, 0, bytes.length) >= 0
     this.wire = this.hiddenBytes === 0 ? bytes : withoutPrefix(bytes, this.hiddenBytes)
   }
 

@@ -1,3 +1,4 @@
+import { disallowedText, hasDisallowedText } from '../../base/message/disallowed-text.ts'
 import { Message } from '../../base/message/message.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { MqttError, Reason } from '../../base/message/reason.ts'
@@ -74,6 +75,7 @@ export class Wills {
   /** A client leaves a will in its CONNECT. `then` gets the reason if it may not. */
   authorize(client: Client, will: WillPacket, then: (denied: MqttError | undefined) => void): void {
     const message = this.#messageOf(will, undefined)
+    if (client.listener.rejectControlCharacters && hasDisallowedText(message)) return then(disallowedText)
     this.#check(this.#steps.admission.publishers.connected(client), message, (result) => {
       if (!(result instanceof MqttError)) return then(undefined)
       if (result.reason !== Reason.topicNameInvalid)

@@ -1,3 +1,4 @@
+import { disallowedText } from '../../base/message/disallowed-text.ts'
 import type { Message } from '../../base/message/message.ts'
 import { MqttError, Reason, assert, errorOf } from '../../base/message/reason.ts'
 import type { Topic } from '../../base/message/topic.ts'
@@ -7,6 +8,7 @@ import { type Lsn, whyFull } from '../../store/port.ts'
 import { type Address, beginsWithDollar, namedRecipient } from './admission/address.ts'
 import { Admission, withoutBrokerProperties, type AdmissionRules } from './admission/admission.ts'
 import { publishActions } from './admission/permission-checks.ts'
+import { TextCheck } from './admission/text-check.ts'
 import { Capacity } from './capacity.ts'
 import { PublishOnce } from './deduplication/publish-once.ts'
 import { PublishDelayed, type PublishDelayedParts } from './delayed/publish-delayed.ts'
@@ -66,6 +68,7 @@ export class PublishPort {
   readonly #parts: PublishParts
   readonly #rules: PublishRules
   readonly #delivery: LocalDelivery
+  readonly #textCheck: TextCheck
   // These are fields because every PUBLISH reads them.
   #full: boolean
   readonly #clustered: boolean
@@ -77,6 +80,7 @@ export class PublishPort {
     const delivery = (this.#delivery = new LocalDelivery(parts))
     this.router = new MessageRouter(parts, delivery)
     this.sharedBacklogs = new SharedBacklogs(parts, this.router)
+    this.#textCheck = new TextCheck(parts.host)
     this.capacity = new Capacity(parts)
     this.laggingLogs = new LaggingLogs(parts, rules.isPacking)
     this.#full = parts.store.full
@@ -111,6 +115,8 @@ export class PublishPort {
     if (from.producer !== undefined && !this.#once.readOffset(from, sent, id)) return
     if (from.allowance !== undefined && !from.allowance.admits(sent)) return this.#overLimit(from, sent, id, tooFast)
     if (sent.payloadLength > limits.payloadBytes) return this.#overLimit(from, sent, id, payloadTooLarge)
+    if ((sent.properties !== undefined || sent.topic.hasDisallowedText) && !this.#textCheck.admits(from, sent))
+      return from.fail(disallowedText.with({ topic: sent.topic.shown }))
     const message = sent.properties === undefined ? sent : withoutBrokerProperties(sent)
     // The usual case, in which all that `Admission` checks is one cached permission.
     const { topic } = message
@@ -150,6 +156,7 @@ export class PublishPort {
     if (rules.refusedInDrain ? cluster.draining : rules.whenFull === 'refuse' && cluster.drained)
       return errorOf(noCapacity('this node is being drained; publish on another one'), 'MQTT-4.3.2')
     const message = rules.keepsBrokerProperties ? sent : withoutBrokerProperties(sent)
+    this.#textCheck.submitted(ingress, message)
     const durability = router.durabilityOf(address.topic)
     if (rules.isLate) clientObserver?.late(message)
     if (address.kind === 'delayed') {

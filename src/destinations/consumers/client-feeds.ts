@@ -140,6 +140,7 @@ export class ClientFeeds implements Borrower {
   sendRun({ packets, count }: PacketRun): boolean {
     const { version, sender, output, topicPrefix } = this.#client
     if (version !== 5 || topicPrefix !== undefined || packets.length > sender.maximumPacketBytes) return false
+    if (sender.textGuard?.allowsUnchecked(this.#client) === false) return false
     output.publishPackets(packets, count)
     return true
   }

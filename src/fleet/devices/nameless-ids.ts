@@ -1,9 +1,7 @@
 import type { Client } from '../../peers/connections/mqtt-client.ts'
+import { isAssignedId } from '../../sessions/client-key.ts'
 
 // The only thing that the list reads from the spelling of a client id: that nobody has chosen it. docs/guides/devices.md has this list.
-
-/** The broker gives such an id to a client that sends none. An MQTT 5 client may connect with it again. */
-const assignedId = /^auto-[0-9a-f]{24}$/
 
 const libraryIds = [
   /^mqttjs_[0-9a-f]{8}$/,
@@ -13,10 +11,6 @@ const libraryIds = [
   /^mqttx_[0-9a-f]{8}$/,
   /^mqtt-explorer-[0-9a-f]{8}$/,
 ]
-
-export function isAssignedId(clientId: string): boolean {
-  return assignedId.test(clientId)
-}
 
 export function isLibraryId(clientId: string): boolean {
   return libraryIds.some((form) => form.test(clientId))

@@ -6,7 +6,8 @@ import { rowRefusalOf } from './connections.ts'
 import type { DeviceContext } from './context.ts'
 import { settingsFor } from './groups.ts'
 import { boundedName, deviceKey } from './keys.ts'
-import { isAssignedId, isLibraryId } from './nameless-ids.ts'
+import { isAssignedId } from '../../sessions/client-key.ts'
+import { isLibraryId } from './nameless-ids.ts'
 import type { RowConnection } from './row.ts'
 
 /** These say nothing about the device. */

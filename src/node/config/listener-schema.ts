@@ -179,6 +179,11 @@ export const listenerSchema = object(
       .describe(
         'Accepts a client that has no permission for its will, and drops the will when it is due. Default: the client is refused.',
       ),
+    rejectControlCharacters: flag
+      .optional()
+      .describe(
+        'Disconnects a client whose message or will has a [control character](mqtt.md#control-characters) in a property, as Mosquitto does. Default: the message is accepted.',
+      ),
     maxQos: z
       .literal([0, 1, 2], 'must be 0, 1 or 2')
       .optional()

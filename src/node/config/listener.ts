@@ -35,6 +35,7 @@ export interface Listener extends ListenAddress {
   readonly userNameAsClientId?: boolean
   readonly requireClientId?: boolean
   readonly acceptDeniedWills?: boolean
+  readonly rejectControlCharacters?: boolean
   /** The key of the listener in `Config.listenerAuth`; undefined: the general `auth` applies. */
   readonly authName?: string
   readonly maxConnections?: number

@@ -76,6 +76,7 @@ export function openListener(
     durability,
     ...definedOnly({ proxy, origins, trustUserNames, userNameAsClientId, maxConnections, socketMode }),
     ...definedOnly({ advertise, autoCreateTopics, stomp, joinPackets, proxyCertificates }),
+    ...definedOnly({ rejectControlCharacters: wanted.rejectControlCharacters }),
     ...definedOnly({ authName: authNameOf(wanted), requireClientId, acceptDeniedWills, maxQos, retainAvailable }),
   }
   if (address.transport === 'unix' && tls) {

@@ -76,7 +76,7 @@ export function changesOf(before: readonly Setting[], after: readonly Setting[])
 }
 
 const reloadedListenerKey =
-  /^listeners\.\d+\.(tls|proxy|proxyCertificates|origins|joinPackets|auth|allowAnonymous|trustUserNames|userNameAsClientId|requireClientId|acceptDeniedWills|autoCreateTopics|maxConnections)\b/
+  /^listeners\.\d+\.(tls|proxy|proxyCertificates|origins|joinPackets|auth|allowAnonymous|trustUserNames|userNameAsClientId|requireClientId|acceptDeniedWills|rejectControlCharacters|autoCreateTopics|maxConnections)\b/
 
 /** Whether a change of this setting takes effect only at the next start. */
 export function needsRestart(key: string): boolean {

@@ -17,7 +17,7 @@ export interface OutgoingMessage {
   readonly batch: BridgeBatch
   readonly offset: number
   readonly atMs: number
-  readonly topic: Uint8Array
+  topic: Uint8Array
   /** With the prefix of the tenant. */
   readonly localTopic: string
   readonly qos: QoS

@@ -10,6 +10,7 @@ import { type BridgeLinkEnd, First } from './link.ts'
 import { PacketIdMemory, RemotePacketIds } from './packet-ids.ts'
 import { BridgeProbes, type RefusalKind, topicOf } from './probes.ts'
 import type { BridgeSettings } from './settings.ts'
+import { StrictRemote } from './strict-remote.ts'
 
 /** Reason codes that concern the content of a message. */
 const invalidContent = new Set<number>([Reason.topicNameInvalid, Reason.payloadFormatInvalid, Reason.packetTooLarge])
@@ -44,6 +45,7 @@ export class BridgeOutgoing {
   readonly #host: Host
   readonly #context: SinkContext
   readonly #probes: BridgeProbes
+  readonly #strictRemote = new StrictRemote()
   readonly #idMemory = new PacketIdMemory()
   #flight: InFlightMessages | undefined = undefined
   #batches: BridgeBatch[] = []
@@ -171,6 +173,12 @@ export class BridgeOutgoing {
     // A quota that ends the connection may be one for a single message.
     const isTemporary = temporary.has(reason) && reason !== Reason.quotaExceeded
     if (!isByRemote || isTemporary || nowMs - this.#sentMs >= disconnectWithinMs) return false
+    const inFlight = this.#probes.sent === undefined ? this.#unsettled(count) : [this.#probes.sent]
+    if (this.#strictRemote.disconnectedAt(inFlight, this.#flight!.link.version)) {
+      why += '; a message has a control character or non-character, which is replaced in the next attempt'
+      this.#batches[0]!.done({ type: 'retry', why, isBroken: true, isWorking: true })
+      return true
+    }
     if (invalidContent.has(reason)) {
       // Otherwise the next connection finds the message, because it begins with one at a time.
       if (count === 1) this.#settle(this.#probes.sent ?? first, why)
@@ -239,6 +247,7 @@ export class BridgeOutgoing {
     if (message.expiresAtMs <= nowMs) return this.#settle(message, true)
     if (this.#overtaking.size > 0 && message.offset < (this.#overtaking.get(topicOf(message)) ?? 0))
       message.retain = false
+    this.#strictRemote.adapt(message)
     if (!flight.send(message, producer, nowMs))
       return this.#settle(message, `the remote broker accepts packets of ${flight.maxPacketBytes} bytes at most`)
     this.#tokens--
@@ -261,6 +270,7 @@ export class BridgeOutgoing {
     this.#schedule()
     if (reason >= 0x80) return this.#refused(message, reason, isProbe)
     this.#settle(message, true)
+    this.#strictRemote.accepted(message, this.#flight!.link.version)
     this.#acceptedMs = this.#host.clock.now()
     const hasOvertaken = isProbe || this.#resumeMs !== undefined
     this.#probes.accepted(message, hasOvertaken)

@@ -75,7 +75,7 @@ test.each([
 
 test('clients need a user name, as with the plugin', () => {
   const { config, notes } = convert(`listener 1 0.0.0.0;allow_anonymous true;${postgres};+cache true`)
-  expect(config?.listeners).toEqual([{ url: 'tcp://0.0.0.0:1' }])
+  expect(config?.listeners).toEqual([{ url: 'tcp://0.0.0.0:1', rejectControlCharacters: true }])
   expect(notes).toMatch(/allow_anonymous: ignored[^]*auth_opt_cache: ignored/)
   expect(JSON.stringify(convert(postgres).config)).not.toContain('allowAnonymous')
 })
@@ -97,12 +97,14 @@ test('only listeners with the plugin use the database', () => {
     ].join(';'),
   )
   expect(config?.auth).toMatchObject({ sql: { goAuth: { aclQuery: 'ACL' } } })
-  expect(config?.listeners).toEqual([
-    { url: 'tcp://[::1]:1', allowAnonymous: true, trustUserNames: true, auth: takeover },
-    { url: 'tcp://[::1]:2', acceptDeniedWills: true },
-    { url: 'tcp://[::1]:3', acceptDeniedWills: true },
-    { url: 'tcp://[::1]:5', auth: takeover },
-  ])
+  expect(config?.listeners).toEqual(
+    [
+      { url: 'tcp://[::1]:1', allowAnonymous: true, trustUserNames: true, auth: takeover },
+      { url: 'tcp://[::1]:2', acceptDeniedWills: true },
+      { url: 'tcp://[::1]:3', acceptDeniedWills: true },
+      { url: 'tcp://[::1]:5', auth: takeover },
+    ].map((listener) => ({ ...listener, rejectControlCharacters: true })),
+  )
   expect(notes).toContain('auth_plugin: the listener on port 4 is left out')
 })
 

@@ -36,7 +36,11 @@ const auth = { mosquitto: { password_file: '/pw' }, ...takeover }
 /** The keys that decide who may connect. */
 function accessOf(config: unknown): object {
   const { listeners, auth, allowPublic } = config as Record<string, unknown>
-  return { listeners, auth, allowPublic }
+  const common = ({ rejectControlCharacters, ...rest }: Record<string, unknown>): object => {
+    expect(rejectControlCharacters).toBe(true)
+    return rest
+  }
+  return { listeners: (listeners as Record<string, unknown>[]).map(common), auth, allowPublic }
 }
 
 test.each([

@@ -326,3 +326,23 @@ test('with MQTT 3.1.1, a removed entry is unsubscribed although no session is re
   await local.configure({ ...bridge, in: 'b' })
   await eventually(() => remote.of('unsubscribe')).toMatchObject([{ unsubscriptions: ['a'] }])
 })
+
+test.each([
+  ['is strict', true, ['1.4 ', '1.4 ', '1.4 ']],
+  ['accepts them', false, ['1.4\n', '1.4\n', '1.4\n']],
+])('loses no message with control characters if the remote broker %s', async (_, isStrict, expected) => {
+  const remote = await scriptedRemote()
+  const firmwareOf = ({ properties }: IPublishPacket): unknown => properties?.userProperties?.['firmware']
+  const taken = new Map<string, unknown>()
+  remote.closes = (packet) => isStrict && packet.cmd === 'publish' && firmwareOf(packet) === '1.4\n'
+  remote.handled = (packet) => void (packet.cmd === 'publish' && taken.set(String(packet.payload), firmwareOf(packet)))
+  const local = await startSite({ url: remote.url, out: 'a' })
+  const properties = { userProperties: [['firmware', '1.4\n']] } as const
+  for (const n of [0, 2, 4]) {
+    local.node.broker.inject({ topic: 'a', payload: Buffer.from(String(n)), qos: 1, retain: false, properties })
+    local.publish('a', String(n + 1))
+    await local.shows({ sent: n + 2, deadLetters: 0 })
+  }
+  expect([...taken]).toEqual(numbers(6).map((n) => [n, Number(n) % 2 ? undefined : expected[Number(n) / 2]]))
+  expect(remote.of('connect')).toHaveLength(isStrict ? 3 : 1)
+})

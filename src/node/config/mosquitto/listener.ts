@@ -149,6 +149,7 @@ export class ConfListener {
       ...((this.get('acl_file') ?? this.get('dynamic_security') ?? this.goAuth?.aclQuery) && {
         acceptDeniedWills: true,
       }),
+      rejectControlCharacters: true,
       ...(this.port === 0 && { socketMode: '770' }),
       retainAvailable: this.get('retain_available')?.flag(),
       maxQos: this.get('max_qos')?.number(),
