@@ -1,25 +1,25 @@
 import { isUtf8 } from 'node:buffer'
-import { type IAuthPacket, type IDisconnectPacket, type ISubscribePacket, type IUnsubscribePacket } from 'mqtt-packet'
-import { asBuffer, copyBytes, sameBytes } from '../base/message/bytes.ts'
+import type { IAuthPacket, IConnectPacket, IDisconnectPacket, ISubscribePacket, IUnsubscribePacket } from 'mqtt-packet'
+import { asBuffer, copyBytes } from '../base/message/bytes.ts'
 import type { PublisherFacts } from '../base/message/origin.ts'
+import { producerOffsetProperty, producerOffsetVersion } from '../base/message/producer-offset.ts'
 import {
   CheckedProperties,
   checkProperties,
   forwardedProperties,
   PropertyPlace,
-  type PropertyLimits,
+  userPropertyPairs,
 } from '../base/message/properties.ts'
 import { malformed, protocolError, ByteReader } from '../base/message/reader.ts'
 import { MqttError, publishReasons, Reason } from '../base/message/reason.ts'
-import { type ConnectProperties, noConnectProperties, readConnectProperties } from './connect-properties.ts'
-import { ReferenceDecoder } from './reference-decoder.ts'
-import { parseTopicName, type QoS } from '../base/message/topic.ts'
-import { readText } from '../base/message/text.ts'
-import { remedies } from '../base/message/remedies.ts'
-import { declaresTool } from './tool-declaration.ts'
+import { retainedEndProperty } from '../base/message/retained-end.ts'
+import type { QoS } from '../base/message/topic.ts'
+import { PacketChecker, type PacketLimits } from './packet-checker.ts'
+import { PacketParser } from './packet-parser.ts'
+import { declaresTool, toolProperty } from './tool-declaration.ts'
 
-// Decoding of all packets except PUBLISH. They are checked here where mqtt-packet accepts more than the standard
-// allows, then decoded by mqtt-packet. The checks of CONNECT read all its fields, so it needs no second pass.
+// CONNECT, SUBSCRIBE, UNSUBSCRIBE, DISCONNECT and AUTH are validated by `PacketChecker`, decoded by mqtt-packet, and converted
+// here to the broker's types. PUBLISH and its acknowledgements are read in place: see docs/architecture.md.
 
 export type ProtocolVersion = 3 | 4 | 5
 
@@ -92,7 +92,7 @@ export interface SubscribePacket {
   /** 0: none. */
   readonly subscriptionId: number
   readonly entries: readonly SubscribeEntry[]
-  /** Absent when there are none. */
+  /** In the client's order. Absent when there are none. */
   readonly userProperties?: readonly (readonly [name: string, value: string])[]
 }
 
@@ -112,21 +112,17 @@ export interface AuthPacket {
   readonly data: Uint8Array | undefined
 }
 
-export interface DecoderLimits extends PropertyLimits {
-  /** Most filters in a SUBSCRIBE or UNSUBSCRIBE; at least 1000 are allowed. */
-  readonly subscriptionsPerSession: number
-}
-
-/** Decodes the packets of all clients. It keeps no state between packets. */
+/** Decodes the packets of all clients. No packet affects how a later one is decoded. */
 export class PacketDecoder {
-  readonly #limits: DecoderLimits
+  readonly #limits: PacketLimits
   readonly #reader = new ByteReader()
   readonly #properties = new CheckedProperties()
-  readonly #willProperties = new CheckedProperties()
-  readonly #reference = new ReferenceDecoder()
+  readonly #checker: PacketChecker
+  readonly #parser = new PacketParser()
 
-  constructor(limits: DecoderLimits) {
+  constructor(limits: PacketLimits) {
     this.#limits = limits
+    this.#checker = new PacketChecker(limits)
   }
 
   /**
@@ -134,152 +130,90 @@ export class PacketDecoder {
    * @throws MqttError; 0x84 for an unsupported version
    */
   connect(frame: Uint8Array, body: number): ConnectPacket {
-    const reader = this.#reader.over(frame, body, frame.length)
-    const level = checkProtocol(reader)
-    const bridge = (level & bridgeBit) !== 0
-    const version = (level & ~bridgeBit) as ProtocolVersion
-    const flags = reader.u8()
-    checkConnectFlags(flags, version)
-    // MQTT 3.1 does not use the low bits of the first byte and of the connect flags, and some clients set them.
-    if (version !== 3 && frame[0] !== 0x10) throw malformed('MQTT-2.1.3-1', 'bad flags in CONNECT')
-    const clean = (flags & 0x02) !== 0
-    const keepAliveSeconds = reader.u16()
-    const requested = version === 5 ? this.#connectProperties() : noConnectProperties
-    const clientId = reader.text()
-    const will = flags & 0x04 ? this.#will(flags, version) : undefined
-    // In MQTT 3.1, user name and password may be missing although their flags are set. The remaining length decides.
-    const username = flags & 0x80 && (version !== 3 || reader.left > 0) ? reader.text() : undefined
-    const password = flags & 0x40 && (version !== 3 || reader.left > 0) ? Buffer.from(reader.binary()) : undefined
-    if (reader.left > 0) throw malformed('MQTT-3.1.4-1', 'bytes are left behind the last field of CONNECT')
-    if (requested.authenticationData && requested.authenticationMethod === undefined)
+    const packet = this.#parser.connect(this.#checker.connect(frame, body))
+    const { clientId, password, will, properties = noProperties } = packet
+    const { authenticationMethod, authenticationData, requestProblemInformation, userProperties } = properties
+    if (authenticationData && authenticationMethod === undefined)
       throw protocolError('MQTT-3.1.2.11.10', 'authentication data without a method')
-    if (will && this.#willProperties.payloadIsText) checkPayloadFormat(will.payload)
+    const version = packet.protocolVersion!
+    const bridge = packet.bridgeMode === true
+    const clean = packet.clean!
     return {
       bytes: frame.length,
       version,
       bridge,
       clean,
-      keepAliveSeconds,
+      keepAliveSeconds: packet.keepalive!,
       clientId,
-      username,
-      password,
-      will,
-      sessionExpirySeconds: version === 5 ? (requested.sessionExpirySeconds ?? 0) : clean ? 0 : Infinity,
-      receiveMaximum: requested.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
-      maximumPacketBytes: requested.maximumPacketBytes ?? Infinity,
-      topicAliasMaximum: requested.topicAliasMaximum ?? 0,
-      numbersMessages: requested.numbersMessages,
-      asksForRetainedEnd: requested.asksForRetainedEnd,
-      isTool: requested.isTool || declaresTool(clientId),
-      wantsResponseInformation: requested.wantsResponseInformation === true,
-      wantsProblemInformation: requested.wantsProblemInformation !== false,
-      asksForProblemInformation: requested.wantsProblemInformation === true,
-      authenticationMethod: requested.authenticationMethod,
-      authenticationData: requested.authenticationData,
+      username: packet.username,
+      password: password && Buffer.from(password),
+      will: will && this.#will(will, frame),
+      sessionExpirySeconds: version === 5 ? (properties.sessionExpiryInterval ?? 0) : clean ? 0 : Infinity,
+      receiveMaximum: properties.receiveMaximum ?? (bridge ? bridgeWindow : 65_535),
+      maximumPacketBytes: properties.maximumPacketSize ?? Infinity,
+      topicAliasMaximum: properties.topicAliasMaximum ?? 0,
+      numbersMessages: lastValue(userProperties?.[producerOffsetProperty]) === producerOffsetVersion,
+      asksForRetainedEnd: userProperties?.[retainedEndProperty] !== undefined,
+      isTool: userProperties?.[toolProperty] !== undefined || declaresTool(clientId),
+      wantsResponseInformation: properties.requestResponseInformation === true,
+      wantsProblemInformation: requestProblemInformation !== false,
+      asksForProblemInformation: requestProblemInformation === true,
+      authenticationMethod,
+      authenticationData: authenticationData && Buffer.from(authenticationData),
     }
   }
 
-  #connectProperties(): ConnectProperties {
-    const reader = this.#reader
-    const { bytes, end: packetEnd } = reader
-    const { start, end } = this.#check(PropertyPlace.connect)
-    const properties = readConnectProperties(reader.over(bytes, start, end))
-    reader.over(bytes, end, packetEnd)
-    return properties
-  }
-
-  /** @param flags the connect flags */
-  #will(flags: number, version: ProtocolVersion): WillPacket {
-    const reader = this.#reader
-    const properties = this.#willProperties
-    properties.clear()
-    if (version === 5) checkProperties(reader, PropertyPlace.will, this.#limits, properties)
-    const topic = reader.topic()
-    parseTopicName(topic)
-    const payloadStart = reader.skipPrefixed()
+  #will(will: NonNullable<IConnectPacket['will']>, frame: Uint8Array): WillPacket {
+    const { properties } = will
+    const payload = will.payload as Buffer
+    if (properties?.payloadFormatIndicator) checkPayloadFormat(payload)
     return {
-      topic,
-      payload: copyBytes(reader.bytes, payloadStart, reader.at),
-      qos: ((flags >> 3) & 3) as QoS,
-      retain: (flags & 0x20) !== 0,
-      delaySeconds: properties.willDelaySeconds,
-      expirySeconds: properties.messageExpirySeconds,
-      properties: forwardedProperties(reader.bytes, properties),
+      topic: will.topic,
+      payload: copyBytes(payload, 0, payload.length),
+      qos: will.qos!,
+      retain: will.retain!,
+      delaySeconds: properties?.willDelayInterval ?? 0,
+      expirySeconds: properties?.messageExpiryInterval ?? -1,
+      // mqtt-packet loses the order of user properties, which subscribers must see [MQTT-3.1.3-10].
+      properties: properties && forwardedProperties(frame, this.#checker.block),
     }
   }
 
-  /**
-   * Decodes SUBSCRIBE. Filters are checked later, as each invalid one gets its own reason code in SUBACK.
-   * @param bridge an MQTT 3.x bridge: its subscriptions get the options that a bridge would set in MQTT 5
-   */
+  /** @param bridge an MQTT 3.x bridge: its subscriptions get the options that a bridge would set in MQTT 5 */
   subscribe(frame: Uint8Array, body: number, version: ProtocolVersion, bridge = false): SubscribePacket {
-    const reader = this.#reader.over(frame, body, frame.length)
-    const packetId = readPacketId(reader)
-    const block = version === 5 ? this.#check(PropertyPlace.subscribe) : undefined
-    if (reader.left === 0) throw protocolError('MQTT-3.8.3-2', 'SUBSCRIBE without a topic filter')
-    const entries: SubscribeEntry[] = []
-    while (reader.left > 0) {
-      this.#checkFilters(entries.length + 1)
-      const filter = reader.topic()
-      const options = reader.u8()
-      if ((options & 3) === 3) throw malformed('MQTT-3.8.3-5', 'subscription QoS 3')
-      if (options & (version === 5 ? 0xc0 : 0xfc)) throw malformed('MQTT-3.8.3-5', 'reserved subscription options')
-      if ((options & 0x30) === 0x30) throw protocolError('MQTT-3.8.3.1', 'retain handling 3')
-      if (options & 4 && filter.startsWith('$share/'))
-        throw protocolError('MQTT-3.8.3-4', 'no local on a shared subscription')
-      entries.push({
-        filter,
-        qos: (options & 3) as QoS,
-        noLocal: (options & 4) !== 0 || (bridge && !filter.startsWith('$share/')),
-        retainAsPublished: (options & 8) !== 0 || bridge,
-        retainHandling: (options >> 4) as 0 | 1 | 2,
-      })
-    }
-    if (block === undefined || block.start === block.end) return { packetId, subscriptionId: 0, entries }
-    const { properties } = this.#reference.decode(frame, version) as ISubscribePacket
-    const userProperties = Object.entries(properties?.userProperties ?? {}).flatMap(([name, values]) =>
-      [values].flat().map((value) => [name, value] as const),
-    )
-    const subscriptionId = properties?.subscriptionIdentifier ?? 0
-    return { packetId, subscriptionId, entries, ...(userProperties.length > 0 && { userProperties }) }
+    this.#checker.subscribe(frame, body, version)
+    const { messageId, subscriptions, properties } = this.#parser.parse(frame, version) as ISubscribePacket
+    const entries = subscriptions.map(({ topic, qos, nl, rap, rh }): SubscribeEntry => ({
+      filter: topic,
+      qos,
+      noLocal: nl === true || (bridge && !topic.startsWith('$share/')),
+      retainAsPublished: rap === true || bridge,
+      retainHandling: (rh ?? 0) as 0 | 1 | 2,
+    }))
+    const packet = { packetId: messageId!, subscriptionId: properties?.subscriptionIdentifier ?? 0, entries }
+    // mqtt-packet groups user properties by name, and drops an empty value if its name is repeated.
+    return properties?.userProperties
+      ? { ...packet, userProperties: userPropertyPairs(frame, this.#checker.block) }
+      : packet
   }
 
   unsubscribe(frame: Uint8Array, body: number, version: ProtocolVersion): UnsubscribePacket {
-    const reader = this.#reader.over(frame, body, frame.length)
-    readPacketId(reader)
-    if (version === 5) this.#check(PropertyPlace.unsubscribe)
-    if (reader.left === 0) throw protocolError('MQTT-3.10.3-2', 'UNSUBSCRIBE without a topic filter')
-    for (let filters = 1; reader.left > 0; filters++) {
-      this.#checkFilters(filters)
-      reader.topic()
-    }
-    const packet = this.#reference.decode(frame, version) as IUnsubscribePacket
-    return { packetId: packet.messageId!, filters: packet.unsubscriptions }
+    this.#checker.unsubscribe(frame, body, version)
+    const { messageId, unsubscriptions } = this.#parser.parse(frame, version) as IUnsubscribePacket
+    return { packetId: messageId!, filters: unsubscriptions }
   }
 
   disconnect(frame: Uint8Array, body: number, version: ProtocolVersion): DisconnectPacket {
-    const reader = this.#reader.over(frame, body, frame.length)
-    if (version !== 5 && reader.left > 0) throw malformed('MQTT-3.14.1-1', 'DISCONNECT with content')
-    if (reader.left === 0) return { reason: Reason.success, sessionExpirySeconds: undefined }
-    const reason = reader.u8()
-    if (!clientDisconnectReasons.includes(reason))
-      throw protocolError('MQTT-3.14.2-1', `a client may not disconnect with 0x${reason.toString(16)}`)
-    if (reader.left > 0) this.#check(PropertyPlace.disconnect)
-    if (reader.left > 0) throw malformed('MQTT-3.14.2', 'bytes are left behind DISCONNECT')
-    const packet = this.#reference.decode(frame, version) as IDisconnectPacket
-    return { reason, sessionExpirySeconds: packet.properties?.sessionExpiryInterval }
+    this.#checker.disconnect(frame, body, version)
+    const { reasonCode, properties } = this.#parser.parse(frame, version) as IDisconnectPacket
+    return { reason: reasonCode ?? Reason.success, sessionExpirySeconds: properties?.sessionExpiryInterval }
   }
 
   auth(frame: Uint8Array, body: number): AuthPacket {
-    const reader = this.#reader.over(frame, body, frame.length)
-    const reason = reader.left === 0 ? Reason.success : reader.u8()
-    if (reason !== Reason.continueAuthentication && reason !== Reason.reauthenticate)
-      throw protocolError('MQTT-3.15.2-1', `a client may not send AUTH with 0x${reason.toString(16)}`)
-    if (reader.left > 0) this.#check(PropertyPlace.auth)
-    if (reader.left > 0) throw malformed('MQTT-3.15.2', 'bytes are left behind AUTH')
-    const packet = this.#reference.decode(frame, 5) as IAuthPacket
-    const data = packet.properties?.authenticationData
-    return { reason, method: packet.properties?.authenticationMethod, data: data && Buffer.from(data) }
+    this.#checker.auth(frame, body)
+    const { reasonCode, properties } = this.#parser.parse(frame, 5) as IAuthPacket
+    const data = properties?.authenticationData
+    return { reason: reasonCode, method: properties?.authenticationMethod, data: data && Buffer.from(data) }
   }
 
   /** Reads the reason code and properties at `at` of a v5 PUBACK, PUBREC, PUBREL or PUBCOMP. */
@@ -306,22 +240,12 @@ export class PacketDecoder {
     return this.#check(PropertyPlace.publish)
   }
 
-  // A packet within the size limit could have millions of filters, which are all decoded at once.
-  #checkFilters(count: number): void {
-    const maxFilters = Math.min(Math.max(1000, this.#limits.subscriptionsPerSession), 50_000)
-    if (count > maxFilters)
-      throw new MqttError(Reason.quotaExceeded, 'MQTT-3.8.3', `a packet may name ${maxFilters} topic filters at most`, {
-        remedy: remedies.subscriptions,
-      })
-  }
-
   #check(place: PropertyPlace): CheckedProperties {
     return checkProperties(this.#reader, place, this.#limits, this.#properties)
   }
 }
 
-/** Mosquitto sets this bit in the protocol version of a 3.x bridge. */
-const bridgeBit = 0x80
+const noProperties: NonNullable<IConnectPacket['properties']> = {}
 
 /**
  * Mosquitto drops QoS 2 messages above its `max_inflight_messages`, which MQTT 3.x cannot announce. This is its
@@ -329,37 +253,9 @@ const bridgeBit = 0x80
  */
 const bridgeWindow = 20
 
-/** @returns the protocol version, including the bridge bit */
-function checkProtocol(reader: ByteReader): number {
-  const start = reader.skipPrefixed()
-  // Decoding a text takes longer than comparing four bytes.
-  const name = sameBytes(protocolName, reader.bytes, start, reader.at)
-    ? 'MQTT'
-    : readText(reader.bytes, start, reader.at)
-  const level = reader.u8()
-  const version = level & ~bridgeBit
-  if (name === 'MQTT' ? version === 4 || level === 5 : name === 'MQIsdp' && version === 3) return level
-  if (name !== 'MQTT' && name !== 'MQIsdp')
-    throw malformed('MQTT-3.1.2-1', `the protocol name is "${name}": ${protocols}`)
-  throw new MqttError(
-    Reason.unsupportedProtocolVersion,
-    'MQTT-3.1.2-2',
-    `the protocol name is ${name} and the level ${level}: ${protocols}`,
-  )
-}
-
-const protocolName = Buffer.from('MQTT')
-const protocols = 'MQTT 3.1 has the name MQIsdp and level 3, MQTT 3.1.1 has MQTT and 4, MQTT 5.0 has MQTT and 5'
-
-function checkConnectFlags(flags: number, version: ProtocolVersion): void {
-  if (flags & 0x01 && version !== 3) throw malformed('MQTT-3.1.2-3', 'the reserved connect flag is set')
-  const willQos = (flags >> 3) & 3
-  if (willQos === 3) throw malformed('MQTT-3.1.2-12', 'will QoS 3')
-  if (!(flags & 0x04)) {
-    if (willQos !== 0) throw malformed('MQTT-3.1.2-11', 'a will QoS without a will')
-    if (flags & 0x20) throw malformed('MQTT-3.1.2-13', 'will retain without a will')
-  }
-  if (version !== 5 && (flags & 0xc0) === 0x40) throw malformed('MQTT-3.1.2-22', 'a password without a user name')
+/** mqtt-packet returns an array for a repeated user property. */
+function lastValue(values: string | string[] | undefined): string | undefined {
+  return Array.isArray(values) ? values.at(-1) : values
 }
 
 /**
@@ -371,21 +267,11 @@ export function withoutUnusedFlags(first: number): number {
   return (type << 4) | (type === 6 || type === 8 || type === 10 ? 2 : 0)
 }
 
-function readPacketId(reader: ByteReader): number {
-  const packetId = reader.u16()
-  if (packetId === 0) throw protocolError('MQTT-2.2.1-3', 'packet id 0')
-  return packetId
-}
-
 /** @throws MqttError 0x99 when a payload that is marked as text is not UTF-8 (MQTT 5.0, 3.3.2.3.2) */
 export function checkPayloadFormat(payload: Uint8Array): void {
   if (!isUtf8(payload))
     throw new MqttError(Reason.payloadFormatInvalid, 'MQTT-3.3.2.3.2', 'the payload is not the UTF-8 that it claims')
 }
-
-const clientDisconnectReasons: readonly number[] = [
-  0x00, 0x04, 0x80, 0x81, 0x82, 0x83, 0x90, 0x93, 0x94, 0x95, 0x96, 0x97, 0x98, 0x99,
-]
 
 const releaseReasons: readonly number[] = [0x00, 0x92]
 export type AckPlace =

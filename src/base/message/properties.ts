@@ -1,4 +1,4 @@
-import { copyBytes } from './bytes.ts'
+import { asBuffer, copyBytes } from './bytes.ts'
 import { malformed, protocolError, type ByteReader } from './reader.ts'
 import { MqttError, Reason } from './reason.ts'
 import { remedies } from './remedies.ts'
@@ -90,7 +90,6 @@ export class CheckedProperties {
   topicAlias = 0
   /** 0: absent. -1: there are several. */
   subscriptionId = 0
-  willDelaySeconds = 0
   payloadIsText = false
   /** Where the Reason String begins, with its length. 0: absent. */
   reasonStringAt = 0
@@ -102,7 +101,6 @@ export class CheckedProperties {
     this.messageExpirySeconds = -1
     this.topicAlias = 0
     this.subscriptionId = 0
-    this.willDelaySeconds = 0
     this.payloadIsText = false
     this.reasonStringAt = 0
     this.forwardWhole = true
@@ -188,10 +186,8 @@ function readValue(
       if (id === 0x02) {
         into.messageExpirySeconds = value
         into.forwardWhole = false
-      } else if (id === 0x18) {
-        into.willDelaySeconds = value
-        into.forwardWhole = false
-      } else if (id === 0x27 && value === 0) throw protocolError('MQTT-3.1.2.11.4', 'maximum packet size 0')
+      } else if (id === 0x18) into.forwardWhole = false
+      else if (id === 0x27 && value === 0) throw protocolError('MQTT-3.1.2.11.4', 'maximum packet size 0')
       return
     }
     case 'varint': {
@@ -236,6 +232,22 @@ export function forwardedProperties(bytes: Uint8Array, block: CheckedProperties)
     at = next
   }
   return kept.length === 0 ? undefined : Uint8Array.from(kept)
+}
+
+/** The user properties of a checked block, in their original order. */
+export function userPropertyPairs(bytes: Uint8Array, block: CheckedProperties): [name: string, value: string][] {
+  const buffer = asBuffer(bytes)
+  const pairs: [string, string][] = []
+  for (let at = block.start; at < block.end;) {
+    const kind = kinds[bytes[at++]!]!
+    const next = at + valueLength(bytes, at, kind)
+    if (kind === 'pair') {
+      const nameEnd = at + valueLength(bytes, at, 'text')
+      pairs.push([buffer.toString('utf8', at + 2, nameEnd), buffer.toString('utf8', nameEnd + 2, next)])
+    }
+    at = next
+  }
+  return pairs
 }
 
 /** Length of a value that has been checked. */

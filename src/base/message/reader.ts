@@ -56,13 +56,20 @@ export class ByteReader {
 
   /** As `text`, for a topic or a filter. An error names it. */
   topic(): string {
+    return this.#topicFrom(this.skipPrefixed())
+  }
+
+  /** Checks a name as `text` does, but creates no string for the usual ASCII name. */
+  skipName(): void {
     const start = this.skipPrefixed()
-    try {
-      return readText(this.bytes, start, this.at)
-    } catch (error) {
-      const topic = shownText(this.bytes.subarray(start, this.at))
-      throw error instanceof MqttError ? error.with({ topic }) : error
-    }
+    if (!isPrintableAscii(this.bytes, start, this.at)) readText(this.bytes, start, this.at)
+  }
+
+  /** As `skipName`, for a topic or a filter. Returns where its content starts. */
+  skipTopic(): number {
+    const start = this.skipPrefixed()
+    if (!isPrintableAscii(this.bytes, start, this.at)) this.#topicFrom(start)
+    return start
   }
 
   /** Checks a string that is only forwarded. It may contain control characters. */
@@ -85,6 +92,15 @@ export class ByteReader {
     return this.bytes.subarray(start, this.at)
   }
 
+  #topicFrom(start: number): string {
+    try {
+      return readText(this.bytes, start, this.at)
+    } catch (error) {
+      const topic = shownText(this.bytes.subarray(start, this.at))
+      throw error instanceof MqttError ? error.with({ topic }) : error
+    }
+  }
+
   #require(count: number): void {
     if (this.end - this.at < count) throw malformed('MQTT-4.13.1-1', 'a packet is shorter than its fields say')
   }
@@ -96,6 +112,11 @@ export function malformed(clause: string, what: string): MqttError {
 
 export function protocolError(clause: string, what: string): MqttError {
   return new MqttError(Reason.protocolError, clause, what)
+}
+
+function isPrintableAscii(bytes: Uint8Array, start: number, end: number): boolean {
+  for (let at = start; at < end; at++) if (bytes[at]! < 0x20 || bytes[at]! > 0x7e) return false
+  return true
 }
 
 const empty = new Uint8Array(0)
