@@ -45,6 +45,19 @@ const plainBufferList = {
   },
 }
 
+/**
+ * With `DEBUG=*` in the environment, mqtt-packet's parser would print every field that it reads, including the passwords of
+ * clients. Its disabled log calls also slow down each CONNECT.
+ */
+const silentParser = {
+  name: 'silent-parser',
+  resolveId: {
+    filter: { id: /^debug$/ },
+    handler: (_, importer) => (/mqtt-packet[\\/]parser\.js$/.test(importer) ? '\0no-debug.cjs' : null),
+  },
+  load: { filter: { id: /^\0no-debug\.cjs$/ }, handler: () => 'module.exports = () => () => {}' },
+}
+
 const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/
 
 const licenses = {
@@ -92,6 +105,6 @@ export default {
   external: [...Object.keys(dependencies).filter((name) => !alsoBundled.includes(name)), 'supports-color'],
   // No other file may import main.js: it waits for the command, so that import would never end.
   preserveEntrySignatures: 'strict',
-  plugins: [moduleUrls, ...v8Plugins, plainBufferList, asciiOnly, licenses],
+  plugins: [moduleUrls, ...v8Plugins, plainBufferList, silentParser, asciiOnly, licenses],
   output: { dir: 'dist', entryFileNames, chunkFileNames, comments: false, codeSplitting: { groups: [base] } },
 }

@@ -37,6 +37,13 @@ test('an MQTT 3.1.1 client gets the message of a device over WebSocket', async (
   expect(await received.until('\n')).toBe('readings/lamp 21.5\n')
 })
 
+test('DEBUG=* does not print the password of a client', async () => {
+  const { program, urls } = await startGodwit(undefined, { env: { DEBUG: '*' } })
+  await device(urls[0]!, { username: 'u', password: 'secret' })
+  await program.kill()
+  expect(program.err.text).not.toMatch(/secret|73 65 63 72 65 74/)
+})
+
 test('an AMQP client gets the message of a device', async () => {
   const { url, publish } = await nodeWith('amqp')
   const connection = await connectAmqp(url)
