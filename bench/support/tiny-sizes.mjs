@@ -32,6 +32,7 @@ export const tinySizes = {
     needs: [...postgres, ...mqload, confluentKafka],
   },
   cluster: { runs: ['--quick'] },
+  codec: { runs: [''] },
   commands: { runs: ['--connected 20 --sleeping 200'] },
   compare: { runs: ['dist/main.js --rounds 1'] },
   connects: { runs: ['--rounds 1'] },
