@@ -156,7 +156,7 @@ export interface GodwitBroker extends AdminMethods {
   subscribe(filter: string, listener: MessageListener, options?: SubscribeOptions): Promise<() => void>
   /**
    * Serves an MQTT client on a duplex stream that the program has accepted.
-   * @param request the HTTP request of a WebSocket, for the client's address, its `Origin` and the headers that hooks get
+   * @param request the HTTP request of a WebSocket, for the client's address, its `Origin` and the headers that hooks get. It may lack `headers`
    */
   readonly handle: (stream: GivenStream, request?: GivenRequest) => void
   /** Adds a listener for an event. @returns a function that removes it */

@@ -14,7 +14,7 @@ import { Collected, connect, start, watch } from './support.ts'
 const version5 = { protocolVersion: 5 }
 
 /** A stream in memory. It keeps the chunks that it is given, as a PassThrough does. */
-function open(broker: GodwitBroker, address?: string, headers?: IncomingHttpHeaders) {
+function open(broker: GodwitBroker, address?: string, headers?: IncomingHttpHeaders, request?: object) {
   const writes = new Collected<Buffer>()
   const stream = new Duplex({
     read() {},
@@ -28,7 +28,7 @@ function open(broker: GodwitBroker, address?: string, headers?: IncomingHttpHead
     },
   })
   const socket = Object.assign(stream, { remoteAddress: address, remotePort: 50_000 })
-  broker.handle(stream, headers && { headers, socket: socket as never })
+  broker.handle(stream, request ?? (headers && { headers, socket: socket as never }))
   const send = (packet: Packet): boolean => stream.push(generate(packet, version5))
   const logIn = async (more: object = {}): Promise<unknown> => {
     send({ cmd: 'connect', protocolVersion: 5, clientId: '', ...more })
@@ -74,6 +74,18 @@ test.each<[string, BrokerOptions, string | undefined, IncomingHttpHeaders | unde
   const { broker, logged } = await start(options)
   expect(await open(broker, address, headers).logIn()).toBe(isAccepted ? 0 : Reason.notAuthorized)
   if (!isAccepted) expect(logged.items[0]!['remedy']).toContain('createBroker')
+})
+
+test.each<[string, string | undefined, object, boolean]>([
+  ['that is empty, for a local stream', local, {}, true],
+  ['that is empty, for a remote stream', remote, {}, false],
+  ['that is empty, for a stream without an address', undefined, {}, false],
+  ['with other fields', local, { connDetails: { ipAddress: remote } }, true],
+  ['with a local socket', undefined, { socket: { remoteAddress: local } }, true],
+  ['with a remote socket', local, { socket: { remoteAddress: remote } }, false],
+])('a request without headers %s', async (_what, address, request, isAccepted) => {
+  const { broker } = await start()
+  expect(await open(broker, address, undefined, request).logIn()).toBe(isAccepted ? 0 : Reason.notAuthorized)
 })
 
 test('the log-ins of the configuration apply', async () => {
@@ -202,7 +214,8 @@ test.each(['mqtts', 'wss'])('over %s, hooks get the certificate that the server 
 test('wrong arguments and options name the field', async () => {
   const { broker } = await start()
   expect(() => broker.handle({ on() {}, send() {} } as never)).toThrow('createWebSocketStream')
-  expect(() => broker.handle(new Duplex(), {} as never)).toThrow('request:')
+  for (const request of ['/mqtt', null, new Request('http://localhost')])
+    expect(() => broker.handle(new Duplex(), request as never)).toThrow('request:')
   await expect(createBroker({ listen: [], origins: ['app.example'] })).rejects.toThrow('option origins')
   await expect(createBroker({ listen: [], proxy: ['localhost'] })).rejects.toThrow('option proxy')
 })

@@ -21,6 +21,20 @@ interface SocketHandle {
 /** Time for an orderly close; after it the socket is destroyed. */
 export const lingerMs = 2000
 
+/**
+ * Call it when a stream has closed. A paused stream that fails never emits the chunks in its buffer, although they arrived before the
+ * failure and may hold a client's last messages and its DISCONNECT.
+ * @param read the stream's listener for `data`
+ */
+export function readRest(stream: Duplex, read: (chunk: Bytes) => void): void {
+  stream.off('data', read)
+  while (stream.readableLength > 0) {
+    const chunk = stream.read() as Bytes | null
+    if (chunk === null) return
+    read(chunk)
+  }
+}
+
 /** The part of a `ByteStream` that is the same for TCP, TLS and WebSocket. */
 export abstract class BaseStream<S extends Duplex | WebSocket> {
   readonly openedMs: number | undefined

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
-import { BaseStream, type StreamOrigin } from './base-stream.ts'
+import { BaseStream, readRest, type StreamOrigin } from './base-stream.ts'
 import { Boundaries, packetLength } from './boundaries.ts'
 
 /** A larger part of a packet is written by itself, because joining would copy a shared payload for each client. */
@@ -28,13 +28,18 @@ export class DuplexStream extends BaseStream<Duplex> implements ByteStream {
     const duplex = this.socket
     let fault: Error | undefined
     // A copy, because the broker keeps chunks, and the stream may use its buffer again.
-    duplex.on('data', (chunk: Bytes) => events.data(Buffer.from(chunk)))
+    const read = (chunk: Bytes): void => events.data(Buffer.from(chunk))
+    duplex.on('data', read)
     duplex.on('end', () => (duplex.writableLength > 0 ? this.end() : this.destroy()))
     duplex.on('error', (error) => {
-      fault = error
+      // `ws` fails a write to a closing WebSocket with an error without a code. The client has just left, which is not a fault.
+      if (this.transport === duplex || (error as NodeJS.ErrnoException).code !== undefined) fault = error
       this.destroy()
     })
-    duplex.once('close', () => events.closed(fault))
+    duplex.once('close', () => {
+      readRest(duplex, read)
+      events.closed(fault)
+    })
   }
 
   write(bytes: Bytes, written: () => void, isShared = false): void {
@@ -56,6 +61,12 @@ export class DuplexStream extends BaseStream<Duplex> implements ByteStream {
       start = end
     }
     return writes
+  }
+
+  override end(): void {
+    // The stream of a WebSocket outlives its socket, and would never close while it is paused.
+    if (this.transport.destroyed) this.destroy()
+    else super.end()
   }
 
   destroy(): void {

@@ -16,8 +16,8 @@ import type { TrustedProxies } from './trusted-proxies.ts'
 // Serves the streams that the host program has accepted on its own servers.
 
 export type GivenStream = Duplex
-/** The HTTP request that has opened a WebSocket. */
-export type GivenRequest = Pick<IncomingMessage, 'headers' | 'socket'>
+/** The HTTP request that has opened a WebSocket. Servers for other transports pass an object without headers. */
+export type GivenRequest = Partial<Pick<IncomingMessage, 'headers' | 'socket'>>
 
 export interface StreamSource {
   /** Of the client. Undefined: the stream has none, or it is that of a proxy. */
@@ -37,7 +37,11 @@ export function checkGivenStream(stream: GivenStream, request: GivenRequest | un
   // Packages such as readable-stream have classes of their own.
   if (typeof stream?.pipe !== 'function' || typeof stream.write !== 'function')
     throw new TypeError('stream: must be a duplex stream; for a WebSocket of ws, pass createWebSocketStream(socket)')
-  if (request !== undefined && (!request?.headers || !request.socket))
+  // Headers without a socket are those of another API, such as `fetch`, whose `Origin` would go unchecked.
+  if (
+    request !== undefined &&
+    (typeof request !== 'object' || request === null || (request.headers && !request.socket))
+  )
     throw new TypeError('request: must be the IncomingMessage of node:http, or be left out')
 }
 

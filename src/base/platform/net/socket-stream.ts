@@ -3,7 +3,7 @@ import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import type { Bytes, ByteStream, StreamEvents } from '../../host.ts'
 import { tlsFailureOf } from '../tls/guard.ts'
-import { BaseStream } from './base-stream.ts'
+import { BaseStream, readRest } from './base-stream.ts'
 import type { PendingConnection } from './pending-connections.ts'
 import { descriptorOf } from './sockets.ts'
 
@@ -23,11 +23,15 @@ export class SocketStream extends BaseStream<Socket> implements ByteStream {
   feed(events: StreamEvents): void {
     const socket = this.socket
     let fault: Error | undefined
-    socket.on('data', (chunk: Buffer) => events.data(chunk))
+    const read = (chunk: Bytes): void => events.data(chunk)
+    socket.on('data', read)
     // Whoever has dialed needs the codes of Node.js.
     const isAccepted = this.openedMs !== undefined
     socket.on('error', (error) => (fault = isAccepted ? (tlsFailureOf(error) ?? error) : error))
-    socket.on('close', () => events.closed(fault))
+    socket.on('close', () => {
+      if (isAccepted) readRest(socket, read)
+      events.closed(fault)
+    })
   }
 
   write(bytes: Bytes, written: () => void): void {
