@@ -18,6 +18,7 @@ import type { Session } from '../sessions/session.ts'
 import { StoredFingerprints } from '../sessions/stored-fingerprints.ts'
 import type { Durability } from '../store/port.ts'
 import type { Client } from '../peers/connections/mqtt-client.ts'
+import { defaultLimits } from '../peers/limits/limits.ts'
 import { ConnectHandshake } from './connect/connect.ts'
 import type { BrokerParts } from './parts.ts'
 import type { Presence } from './presence/presence.ts'
@@ -53,6 +54,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
   readonly #strictSubscribers: StrictSubscribers
   /** Undefined in a cluster. */
   readonly #fingerprints: StoredFingerprints | undefined
+  #programDecoder: PacketDecoder | undefined = undefined
   // These are fields because every PUBLISH or PUBACK reads them.
   readonly #publishing: PublishPort
   readonly #packetTrace: Tracing
@@ -89,7 +91,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
    * @param durability of messages that no rule covers
    */
   accept(stream: ByteStream, durability?: Durability, listener: ListenerRules = defaultListenerRules): Client {
-    const connection = new Connection<Session>(stream, this.context)
+    const connection = new Connection<Session>(stream, listener.isProgram ? this.#programContext() : this.context)
     connection.durability = durability ?? this.parts.durabilityPolicy.durability
     connection.listener = listener
     connection.sender.textGuard = this.#strictSubscribers
@@ -99,10 +101,18 @@ export class MqttHandler implements ConnectionEvents<Session> {
     return connection
   }
 
+  /** The library writes the packets of an internal subscriber, so the operator's limits on packets do not apply. */
+  #programContext(): ConnectionContext<Session> {
+    const { packetBytes, packetBytesBeforeConnect } = defaultLimits
+    const limits = { ...this.context.limits, packetBytes, packetBytesBeforeConnect }
+    return { ...this.context, limits, decoder: (this.#programDecoder ??= new PacketDecoder(defaultLimits)) }
+  }
+
   connect(from: Client, packet: ConnectPacket): void {
     const { memory } = this.parts
     // Whether the client has a session is known only after its log-in.
-    if (packet.clean ? memory.refusesNew : memory.refusesKnown) return memory.refuse(from)
+    const isMemoryShort = packet.clean ? memory.refusesNew : memory.refusesKnown
+    if (isMemoryShort && !from.listener.isProgram) return memory.refuse(from)
     from.connectNumber = ++this.connects
     if (this.#packetTrace.active) this.#packetTrace.connect(from, packet)
     this.#handshake.connect(from, packet)

@@ -103,7 +103,10 @@ export class Drain {
     this.#clientsPerSecond = clientsPerSecond
     this.#tickMs = this.#progressMs = parts.now()
     this.#movedBefore = parts.transfers().left
-    this.#clients = [...parts.sessions.values()].filter(({ online }) => online).values()
+    // The library ends its internal subscribers itself, after the last client has left.
+    this.#clients = [...parts.sessions.values()]
+      .filter(({ online, connection }) => online && !connection?.listener.isProgram)
+      .values()
     this.#nextSession = parts.sessions.values()[Symbol.iterator]()
   }
 

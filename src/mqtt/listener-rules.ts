@@ -28,8 +28,8 @@ export interface ListenerRules {
   readonly maxQos: QoS
   readonly retainAvailable: boolean
   /**
-   * The client is a subscription of the host program. It needs no log-in or permission, counts in no rate or limit of connections,
-   * and is no device.
+   * The client is an internal subscriber: a subscription of the host application. It skips authentication and authorization, is not
+   * a device, and no limit or ban rejects or disconnects it. No configuration sets this flag, so a network client cannot have it.
    */
   readonly isProgram?: true
 }

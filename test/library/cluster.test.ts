@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { initCluster } from '../../src/base/platform/identity/cluster-directory.ts'
 import { freePort, godwit, temporary } from '../support/program.ts'
-import { Collected, connect, start, textOf, watch } from './support.ts'
+import { Collected, connect, latch, start, textOf, watch } from './support.ts'
 
 test('a subscription gets the messages and jobs of another node', { tags: ['slow'] }, async () => {
   const directory = join(temporary(), 'cluster')
@@ -52,4 +52,24 @@ test('a drain loses no confirmed message of the program, and closes its broker',
   expect([await drain, (await failed.until(1))[0]!.message]).toEqual([0, expect.stringContaining('drained')])
   expect(got.items).toEqual(confirmed)
   await expect(broker.publishAsync({ topic: 't', payload: '' })).rejects.toThrow('closed')
+})
+
+test('a drain lets a slow listener finish the messages that were acknowledged', { tags: ['slow'] }, async () => {
+  const directory = join(temporary(), 'cluster')
+  await initCluster(directory)
+  const [first, second, admin] = [await freePort(), await freePort(), await freePort()].map(
+    (port) => `127.0.0.1:${port}`,
+  )
+  await start({}, { cluster: { directory, node: 'a', listen: first } })
+  const cluster = { directory, node: 'b', listen: second, join: [first] }
+  const { broker, folder, logged } = await start({}, { admin: { listen: admin }, cluster })
+  const { opened, open } = latch()
+  const got = new Collected<string>()
+  await broker.subscribe('t', (message) => (got.add(textOf(message)), opened))
+  const client = await connect(broker)
+  for (const payload of ['1', '2', '3']) await client.publishAsync('t', payload, { qos: 1 })
+  client.on('close', open)
+  expect(await godwit(['cluster', 'drain', '--data', join(folder, 'data')]).code).toBe(0)
+  expect(got.items).toEqual(['t=1', 't=2', 't=3'])
+  expect(logged.items.filter(({ filter }) => filter === 't')).toEqual([])
 })

@@ -23,7 +23,7 @@ export async function drainClients(
   const order = {
     value: ({ connection }: Session) => connection!.connectNumber,
     id: () => '',
-    where: ({ online }: Session) => online,
+    where: ({ online, connection }: Session) => online && !connection?.listener.isProgram,
   }
   const page = { limit: count, cursor: undefined }
   const clients = selectPage(sessions.values(), page, order, ({ connection }) => connection!).items

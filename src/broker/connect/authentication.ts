@@ -350,7 +350,7 @@ export class ClientAuthentication {
   /** The configuration accepts the client: asks the hook `authenticate`, if there is one. */
   #askHost(client: Peer, { clientId, password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
-    if (!hooks.authenticate || client.listener.isProgram) return then(data)
+    if (!hooks.authenticate) return then(data)
     const hook = () => hooks.authenticate!(clientInfo(client), password)
     const ask = (): void =>
       hookRunner.run(client, hook, (result) => {

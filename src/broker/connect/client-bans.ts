@@ -270,7 +270,7 @@ export class ClientBans {
       for (const client of watchdogs.keys()) {
         if (++steps % 64 === 0) yield
         const isNamed = ids.has(undefined) || ids.has(client.clientId)
-        if (!client.session || client.state === 'closed' || !isNamed) continue
+        if (!client.session || client.state === 'closed' || !isNamed || client.listener.isProgram) continue
         checkClient(client, () => {
           this.#disconnectIfBanned(client)
           if (this.#parts.identities.get(client)?.identity.source === 'sql') this.#checkSpellings(client)

@@ -98,7 +98,8 @@ export class ConnectHandshake {
     const { cluster, peers, memory, sessions } = this.#parts
     const sessionId = peers.sessionIdOf(client)
     if (peers.refuses(client, sessionId)) return
-    if (memory.refusesNew && sessions.get(sessionId)?.persistent !== true) return memory.refuse(client)
+    if (memory.refusesNew && !client.listener.isProgram && sessions.get(sessionId)?.persistent !== true)
+      return memory.refuse(client)
     if (this.#lacksReplica(sessionId, packet))
       return client.fail(errorOf({ ...replicaUnreachable, reason: Reason.serverUnavailable }, 'MQTT-3.2.2'))
     if (cluster.alone) this.#openSession(request, sessionId, 0)
@@ -129,7 +130,7 @@ export class ConnectHandshake {
   /** Call it before the session is fetched, because a clean start ends the session by which a device is known. */
   #refuseInCluster({ client, packet }: ConnectRequest, sessionId: string): string | undefined {
     const { cluster, sessions, limits } = this.#parts
-    if (sessions.get(sessionId) !== undefined) return undefined
+    if (client.listener.isProgram || sessions.get(sessionId) !== undefined) return undefined
     const isClean = Math.min(packet.sessionExpirySeconds, limits.sessionExpirySeconds) === 0
     const isElsewhere = (): boolean => cluster.handover.sessionsElsewhere(sessionId).creationIds.length > 0
     return sessions.charges.refuseInCluster(sessionId, client.username, isClean, isElsewhere)
@@ -159,7 +160,9 @@ export class ConnectHandshake {
     const mustRecord = store.full && needsRecord(known, packet, expirySeconds)
     if ((store.stalled && mustRecord) || (store.full && isNew && expirySeconds > 0))
       return client.fail(errorOf(fullStore(store), 'MQTT-3.2.2'))
-    const noSpace = sessions.refuseSession(sessionId, client.username, packet.will, expirySeconds === 0)
+    const noSpace = client.listener.isProgram
+      ? undefined
+      : sessions.refuseSession(sessionId, client.username, packet.will, expirySeconds === 0)
     if (noSpace !== undefined) return client.fail(errorOf(noCapacity(noSpace), 'MQTT-3.2.2'))
     if (holder) {
       this.#parts.events.takenOver(holder, client.remote)
@@ -189,7 +192,7 @@ export class ConnectHandshake {
     session.will = packet.will && this.#parts.wills.accepted(session, client, packet.will)
     peers.attach(client, session)
     if (packet.numbersMessages) this.#parts.mesh.addPublisher(session, session.clientId)
-    client.keepAliveSeconds = keepAliveOf(packet, limits)
+    client.keepAliveSeconds = client.listener.isProgram ? 0 : keepAliveOf(packet, limits)
     sessions.attach(session, client)
     if (!present) cluster.handover.began(session)
     return sessions.record(session)

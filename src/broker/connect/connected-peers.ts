@@ -76,6 +76,11 @@ export class ConnectedPeers {
   identify(peer: Peer, request: PeerLogIn, then: (data: Uint8Array | undefined) => void): void {
     const { host, limits } = this.#parts
     const { listener } = peer
+    if (listener.isProgram) {
+      peer.clientId = request.clientId
+      peer.isIdentified = true
+      return then(undefined)
+    }
     const { denial } = peer.transport
     const refusal = denial
       ? new MqttError(Reason.notAuthorized, 'MQTT-3.1.4-2', denial.why, { remedy: denial.remedy })
@@ -114,6 +119,7 @@ export class ConnectedPeers {
 
   /** Closes an identified peer that is banned or has no space. */
   refuses(peer: Peer, sessionId: string): boolean {
+    if (peer.listener.isProgram) return false
     if (this.#bans.refuses(peer)) return true
     const session = this.#parts.sessions.get(sessionId)
     if (session) this.#revocation.review(session, session.username === peer.username ? this.accountOf(peer) : undefined)
@@ -210,7 +216,7 @@ export class ConnectedPeers {
     watchdogs.get(peer)?.connectionClosed()
     watchdogs.delete(peer)
     // In other protocols, many connections share a client id, so their ends are no reconnect loop.
-    if (session && isMqttClient(peer)) this.#bans.closed(peer, error)
+    if (session && isMqttClient(peer) && !peer.listener.isProgram) this.#bans.closed(peer, error)
     this.authentication.forget(peer)
     peer.allowance?.end()
     connectionShares.closed(peer)

@@ -43,7 +43,6 @@ export class ConnectionShares {
 
   /** Why the user of a client may not have a further connection. */
   refusal(client: Peer): string | undefined {
-    if (client.listener.isProgram) return undefined
     const tenant = client.topicPrefix?.tenant
     const user = this.#userOf(client)
     const owner = ownerOf(tenant, user)

@@ -92,6 +92,7 @@ export class ConsumePort {
 
   /** A replaced feed stays in memory for a while. Without space, a peer can still repeat each subscription once, as after a reconnect. */
   memoryRefusal(peer: Peer, filter: string, partition?: number): MqttError | undefined {
+    if (peer.listener.isProgram) return undefined
     const own = this.#peers.get(peer)
     const count = partition === undefined ? this.#destinations.partitions.countOf(destinationOf(filter)!.address) : 1
     const isCounted = count <= (own?.feeds.get(filter)?.size ?? 1)

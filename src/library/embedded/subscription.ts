@@ -217,7 +217,7 @@ export class Subscription {
   #reject(connection: ProgramConnection, { topic, qos, messageId }: IPublishPacket, error: unknown): void {
     this.#events.failed(error, this.#source.prefix + topic)
     if (qos === 0) return
-    const reasonString = failureText(error, this.#broker.parts.limits.packetBytes)
+    const reasonString = failureText(error, Infinity)
     const cmd = qos === 1 ? 'puback' : 'pubrec'
     connection.send({ cmd, messageId: messageId!, reasonCode: Reason.unspecifiedError, properties: { reasonString } })
   }

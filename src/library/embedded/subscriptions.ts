@@ -5,6 +5,8 @@ import { sourceOf, type SubscribeOptions } from './source.ts'
 import { type MessageListener, Subscription } from './subscription.ts'
 
 const tickMs = 400
+/** How long a drain of the node waits for the listeners. */
+const drainGraceMs = 5000
 
 /** The subscriptions of the host program. */
 export class ProgramSubscriptions {
@@ -14,8 +16,9 @@ export class ProgramSubscriptions {
   /** Each says whether it reads a queue or stream, which keeps the messages that wait. */
   readonly #all = new Map<Subscription, boolean>()
   readonly #stopTicking: () => void
-  /** Set when the broker closes. */
+  /** Set when the broker closes or is drained. */
   #whenEmpty: (() => void) | undefined = undefined
+  #finished: Promise<void> | undefined = undefined
 
   /** @param log gets the errors of listeners, and the interruptions */
   constructor(broker: Broker, log: Pick<Log, 'warn' | 'error'>) {
@@ -25,6 +28,14 @@ export class ProgramSubscriptions {
     this.#throttle = new LogThrottle(clock)
     this.#stopTicking = clock.every(tickMs, () => {
       for (const subscription of this.#all.keys()) subscription.tick(clock.now())
+    })
+    broker.parts.cluster.onDrain({
+      left: () => this.#all.size,
+      // The subscriptions end last, so that they receive what the departing clients still publish.
+      handOver: () => {
+        if (broker.sessions.online <= this.online) void this.finish(drainGraceMs)
+      },
+      describe: () => ['subscriptions of the application that embeds the broker'],
     })
   }
 
@@ -73,7 +84,11 @@ export class ProgramSubscriptions {
   }
 
   /** Gives the listeners time for their running jobs, and for the messages that only their sessions have. */
-  async finish(graceMs: number): Promise<void> {
+  finish(graceMs: number): Promise<void> {
+    return (this.#finished ??= this.#finish(graceMs))
+  }
+
+  async #finish(graceMs: number): Promise<void> {
     const { clock } = this.#broker.parts
     let stopTimer = (): void => {}
     await new Promise<void>((resolve) => {

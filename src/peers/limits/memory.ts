@@ -302,7 +302,8 @@ export class MemoryGuard {
     const { clients, ledger } = this.#parts
     const holders: { readonly client: Peer; readonly heldBytes: number }[] = []
     for (const client of clients())
-      if (client.heldBytes >= minDisconnectBytes) holders.push({ client, heldBytes: client.heldBytes })
+      if (client.heldBytes >= minDisconnectBytes && !client.listener.isProgram)
+        holders.push({ client, heldBytes: client.heldBytes })
     holders.sort((a, b) => b.heldBytes - a.heldBytes)
     let left = bytes
     for (const { client, heldBytes } of holders) {

@@ -72,6 +72,8 @@ export class Watchdog implements Timed {
   }
 
   #next(connection: Peer, nowMs: number): void {
+    // An internal subscriber has no network that could fail.
+    if (connection.listener.isProgram) return
     const connectEndMs = this.#openedMs + this.#limits.connectSeconds * 1000
     const stallCheckMs = nowMs + (this.#limits.stallSeconds * 1000) / 2
     const connected = connection.state === 'connected'
