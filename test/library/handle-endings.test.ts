@@ -98,7 +98,9 @@ function listenerSettings(transport: Transport): object {
 async function outcomeOf(way: 'listener' | 'handle', { transport, ending, hook, sendsDisconnect, writes }: Scenario) {
   const [answer, released] = [latch(), latch()]
   const isDenied = hook === 'a denying authenticate'
-  const pending = ({ id }: ClientInfo) => id !== 'device' || answer.opened.then(settle).then(() => !isDenied)
+  let lastAnswer = Promise.resolve(true)
+  const pending = ({ id }: ClientInfo) =>
+    id !== 'device' || (lastAnswer = answer.opened.then(settle).then(() => !isDenied))
   const { broker } = await start(
     { listen: undefined as never, ...(hook !== 'no hook' && { [isDenied ? 'authenticate' : hook]: pending }) },
     {
@@ -126,6 +128,8 @@ async function outcomeOf(way: 'listener' | 'handle', { transport, ending, hook, 
   answer.open()
   if (!isDenied) await reasons.until(1)
   if (way === 'handle') await released.opened
+  // The will is authorized once more when it is due.
+  await settle().then(() => lastAnswer)
   await settle()
   // The text of any other reason depends on whether a read or a write first notices the end.
   return { topics: topics.items, leftInOrder: reasons.items.map((reason) => reason === 'disconnected') }
