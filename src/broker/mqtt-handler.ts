@@ -228,7 +228,7 @@ export class MqttHandler implements ConnectionEvents<Session> {
     const session = from.session
     if (this.#packetTrace.active) this.#packetTrace.closed(from, reason)
     if (session?.connection !== from) return
-    session.resetWindow()
+    session.closeWindow(error !== undefined)
     if (this.#fingerprints !== undefined) session.saveFingerprints(this.#fingerprints)
     this.parts.sessions.detach(session, error !== undefined)
     host.log.debug({ client: from.clientId, remote: from.remote }, reason)

@@ -47,6 +47,8 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   number = 0
   /** Only the subscription tree uses it. */
   subscriberNumber = 0
+  /** A connection broke while its window was grown, which may have been the cause. It is not stored. */
+  wasOverrun = false
   #fetchingLsn: Lsn = 0
   #window = 0
   #leastWindow = 0
@@ -361,6 +363,14 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   /** For a consumer that waits for the window, and whose backlog is not in the outbox. */
   allowWindowGrowth(): void {
     this.#adaptiveWindow?.allowGrowth()
+  }
+
+  /** The connection has ended. @param isBroken the client has not sent DISCONNECT */
+  closeWindow(isBroken: boolean): void {
+    const outbox = this.awakeOutbox
+    if (isBroken && outbox !== undefined && Math.min(outbox.pacedWindow, outbox.unacked) > this.#leastWindow)
+      this.wasOverrun = true
+    this.resetWindow()
   }
 
   /** Forgets the pace of the client. */
