@@ -3,6 +3,7 @@ import type { SessionContext } from './session-context.ts'
 import type { SessionDelivery } from './session-delivery.ts'
 import type { Timed } from './wheel.ts'
 import { WindowDemand } from './window-demand.ts'
+import { WindowProbe } from './window-probe.ts'
 
 /** The window of a client whose pace is not known, or is slow. Most clients are tested with this default of Mosquitto. */
 export const startWindow = 20
@@ -26,9 +27,10 @@ export function backlogWindow(backlog: Outbox): number {
  * Fits the window of a connection to its acknowledgements, because SUBACK and PINGRESP wait behind all that is in flight. A session
  * has one from the time that a message waits for the window, until the client is idle.
  *
- * The window keeps its starting size until `WindowDemand` shows that the client needs more. Then it is four times the
- * acknowledgements of this period or the previous one, up to the normal window. A client that has acknowledged more than the normal
- * window gets twice that number. A period begins with an acknowledgement, so the pauses between batches do not count.
+ * The window keeps its starting size until `WindowDemand` shows that the client needs more, and `WindowProbe` that it can use more.
+ * Then it is four times the acknowledgements of this period or the previous one, up to the normal window. A client that has
+ * acknowledged more than the normal window gets twice that number. A period begins with an acknowledgement, so the pauses between
+ * batches do not count.
  *
  *   acknowledgement ──▶ period of 500 ms ──▶ silence of 10 s ──┬── the window is full ──▶ it doubles, up to the normal window
  *                                                              ├── no packet id is left ──▶ old ones are freed
@@ -42,6 +44,8 @@ export class AdaptiveWindow implements Timed {
   readonly #context: Pick<SessionContext, 'wheel' | 'now'>
   /** Undefined once the window may grow. */
   #demand: WindowDemand | undefined
+  /** Undefined once the window may grow, and for a client that has chosen its window. */
+  #probe: WindowProbe | undefined
   #isInPeriod = false
   // With QoS 2, a client does its work before either PUBREC or PUBCOMP, and the other packet comes in bursts. So the fewer count.
   #receipts = 0
@@ -53,15 +57,15 @@ export class AdaptiveWindow implements Timed {
     this.#session = session
     this.#outbox = outbox
     this.#context = context
-    // If the previous connection ended with a grown window, that may have been the cause, and the same backlog would repeat it.
-    const hadGrown = outbox.sentTo - outbox.head > startWindow
-    this.#demand = new WindowDemand(outbox, hadGrown ? outbox.pending : 0, context.now())
+    this.#demand = new WindowDemand(outbox, context.now())
+    this.#probe = session.leastWindow < session.window ? new WindowProbe(session.leastWindow) : undefined
     context.wheel.schedule(this, context.now() + silenceMs)
   }
 
   /** The client is known to need more than the starting window. */
   allowGrowth(): void {
-    this.#demand = undefined
+    this.#demand = this.#probe = undefined
+    this.#session.wasOverrun = false
   }
 
   /** Counts PUBREC as a receipt, PUBCOMP as a completion, and PUBACK as both. */
@@ -70,6 +74,7 @@ export class AdaptiveWindow implements Timed {
     this.#completions += completions
     this.#demand?.count(completions, !this.#isInPeriod, this.#context.now())
     if (!this.#isInPeriod) this.#beginPeriod()
+    if (completions > 0 && this.#probe?.count() === true) this.#probe.nextRound(this.#isNeeded, this.#context.now())
     const { unacked, window } = this.#outbox
     // Resizing asks the shares, which is too slow for each acknowledgement of a fast client.
     const mayGrow = completions > 0 && this.#completions % acksPerResize === 0 && unacked * 2 >= window
@@ -115,9 +120,18 @@ export class AdaptiveWindow implements Timed {
     } else if (outbox.unacked <= outbox.skipped && !outbox.hasUnsent) session.resetWindow()
   }
 
+  /** Whether the client needs a larger window. After an overrun, that takes more. */
+  get #isNeeded(): boolean {
+    const demand = this.#demand
+    if (demand === undefined) return true
+    return this.#session.wasOverrun && this.#probe !== undefined ? demand.outweighsOverrun : demand.isShown
+  }
+
   #resize(): void {
     const { window, leastWindow, windowLimit } = this.#session
-    if (this.#demand?.isShown === false) return this.#outbox.setWindow(window, leastWindow)
+    if (!this.#isNeeded) return this.#outbox.setWindow(window, leastWindow)
+    if (this.#probe?.hasPassed === false && this.#demand?.acksInBatches === false)
+      return this.#outbox.setWindow(window, Math.min(this.#probe.window, window))
     this.allowGrowth()
     const receipts = Math.max(this.#receipts, this.#previousReceipts)
     const acks = Math.min(receipts, Math.max(this.#completions, this.#previousCompletions))

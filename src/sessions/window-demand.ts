@@ -12,47 +12,81 @@ const burstBytes = MiB
 const batchPauseMs = 2500
 /** A single pause can be a lost TCP segment, or a device that is starting. */
 const batchPauses = 2
+/** Traffic that lasts for so many periods is not a single burst. */
+const sustainedPeriods = 4
+/** After an overrun, a backlog alone keeps the starting window for this long. A polling device receives about 100,000 messages. */
+const overrunHoldMs = 600_000
 
 /**
- * Decides whether a client needs more than the starting window. Firmware has room for a few dozen acknowledgements, and disconnects
- * if more messages arrive at once. The delay of acknowledgements does not identify it: a device that polls five times a second
- * answers exactly like a backend that is 200 ms away. So the amount of traffic decides, or the long pauses between batches.
+ * Decides whether a client needs more than the starting window. Firmware has room for a few dozen acknowledgements, and a device
+ * that polls ten times a second passes a `WindowProbe` like a backend that is 100 ms away. So growth is a risk, which only the
+ * amount of traffic or the long pauses between batches justify.
  */
 export class WindowDemand {
   readonly #outbox: Outbox
-  #ignoredBacklog: number
+  /** Messages from this sequence number on are new. The backlog of a resumed session counts only as it is acknowledged. */
+  #newFrom: number
   #lastAckMs: number
   /** Since the client last caught up. */
   #completions = 0
   /** Consecutive periods that began after a pause. */
   #pauses = 0
+  #behindSinceMs: number
+  #periodNext: number
+  #periodCompletions = 0
+  /** Periods in which the client was behind, and new messages came at half its rate or more. */
+  #busyPeriods = 0
 
-  /** @param ignoredBacklog so many pending messages count only when the client has acknowledged them */
-  constructor(outbox: Outbox, ignoredBacklog: number, nowMs: number) {
+  constructor(outbox: Outbox, nowMs: number) {
     this.#outbox = outbox
-    this.#ignoredBacklog = ignoredBacklog
-    this.#lastAckMs = nowMs
+    // For a client that is already connected, this runs with the first message that waits.
+    this.#newFrom = outbox.waiting > 1 ? outbox.next : outbox.next - outbox.unacked - outbox.waiting
+    this.#periodNext = outbox.next
+    this.#lastAckMs = this.#behindSinceMs = nowMs
   }
 
   get isShown(): boolean {
     const outbox = this.#outbox
     return (
-      this.#completions + Math.max(0, outbox.pending - this.#ignoredBacklog) > burstMessages ||
-      this.#pauses >= batchPauses ||
+      Math.max(this.#completions, outbox.next - this.#newFrom) > burstMessages ||
+      this.acksInBatches ||
       outbox.bytes - outbox.storedBytes > burstBytes ||
       outbox.full
     )
   }
 
+  get acksInBatches(): boolean {
+    return this.#pauses >= batchPauses
+  }
+
+  /**
+   * Whether the starting window does more harm than another overrun would. A backend that has crashed looks like a device that was
+   * overrun, but new traffic keeps it from catching up.
+   */
+  get outweighsOverrun(): boolean {
+    const { next, full } = this.#outbox
+    const hasTraffic = next - this.#newFrom > burstMessages || full
+    return (
+      (hasTraffic && this.#busyPeriods >= sustainedPeriods) || this.#lastAckMs - this.#behindSinceMs >= overrunHoldMs
+    )
+  }
+
   count(completions: 0 | 1, beginsPeriod: boolean, nowMs: number): void {
     this.#completions += completions
+    this.#periodCompletions += completions
     if (beginsPeriod) this.#pauses = nowMs - this.#lastAckMs >= batchPauseMs ? this.#pauses + 1 : 0
     this.#lastAckMs = nowMs
   }
 
   /** Separate bursts do not add up, because the starting window is enough for a client that catches up between them. */
   endPeriod(): void {
-    const { unacked, window, hasUnsent } = this.#outbox
-    if (unacked < window && !hasUnsent) this.#completions = this.#pauses = this.#ignoredBacklog = 0
+    const { unacked, window, hasUnsent, waiting, next, full } = this.#outbox
+    if (full || (waiting > window && 2 * (next - this.#periodNext) >= this.#periodCompletions)) this.#busyPeriods++
+    this.#periodNext = next
+    this.#periodCompletions = 0
+    if (unacked >= window || hasUnsent) return
+    this.#completions = this.#pauses = this.#busyPeriods = 0
+    this.#newFrom = next - unacked
+    this.#behindSinceMs = this.#lastAckMs
   }
 }

@@ -78,9 +78,9 @@ function resumed() {
   return { inFlight, acknowledge }
 }
 
-test('on a fast link, the window for a backlog grows with each round trip', () => {
+test('on a fast link, the window for a backlog grows from the second round trip on', () => {
   const { inFlight, acknowledge } = resumed()
-  for (const window of [15, 60, 300, 725, 0]) {
+  for (const window of [15, 20, 140, 700, 225, 0]) {
     expect(inFlight()).toBe(window)
     acknowledge(window)
   }

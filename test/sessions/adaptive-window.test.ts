@@ -61,7 +61,7 @@ test('the acknowledgements of a client are read early only while messages wait f
   expect(readSoon).toHaveBeenCalledOnce()
 })
 
-test('the window of a slow client does not grow over time', () => {
+test('the window of a slow client grows only by the ten messages of a probe', () => {
   const { server, read, answer, publish } = consumer()
   publish(3000)
   let most = 0
@@ -70,7 +70,7 @@ test('the window of a slow client does not grow over time', () => {
     server.advance(200)
     expect(answer(1)).toBe(1)
   }
-  expect(most).toBe(20)
+  expect(most).toBe(30)
 })
 
 test('the window of a client that needs 15 s for each message stays small', () => {
@@ -95,8 +95,8 @@ test.each(['pubrec', 'pubcomp'] as const)('with QoS 2, the window stays small if
 })
 
 test.each([
-  [1, [20, 80, 400, 1024, 1024, 4096, 8192]],
-  [2, [20, 20, 80, 80, 320, 320, 1024, 1024]],
+  [1, [20, 20, 30, 280, 1024, 2560, 7728]],
+  [2, [20, 20, 20, 20, 30, 30, 160, 200, 640]],
 ] as const)('with QoS %i, a client that is 200 ms away gets %j', (qos, windows) => {
   const { publish, rounds } = consumer({ qos })
   publish(qos === 1 ? 15_000 : 2000)
@@ -146,7 +146,7 @@ test('the window shrinks within two seconds when a fast client becomes slow', ()
 test('a burst after an idle time begins with a small window', () => {
   const { server, read, publish, rounds } = consumer()
   publish(1500)
-  expect(rounds(4, 1)).toEqual([20, 80, 400, 1000])
+  expect(rounds(5, 1)).toEqual([20, 20, 160, 800, 500])
   server.advance(11_000)
   publish(500)
   expect(read()).toHaveLength(20)
@@ -161,7 +161,7 @@ test('retained messages follow the window', () => {
 
 test.each<[string, Setup, number[]]>([
   ['a receive maximum is used at once', { properties: { receiveMaximum: 500 } }, [500, 500, 500]],
-  ['a configured limit is a maximum', { limits: { inflightMessages: 100 } }, [20, 80, 100]],
+  ['a configured limit is a maximum', { limits: { inflightMessages: 100 } }, [20, 20, 100]],
   ['a small configured limit applies from the start', { limits: { inflightMessages: 5 } }, [5, 5, 5]],
 ])('%s', (_, setup, windows) => {
   const { publish, rounds } = consumer(setup)

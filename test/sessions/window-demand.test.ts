@@ -108,7 +108,7 @@ describe.each<Setup>([
 })
 
 test.each([1, 2] as const)(
-  'with QoS %i, a device that a long backlog overruns gets 1,000 on each later connection',
+  'with QoS %i, a device that sends DISCONNECT when it is overrun gets over 1,000 on each connection',
   (qos) => {
     const { seen, reconnect, read, round } = subscriber({ everyMs: 100, qos })
     const completedAtOverrun: number[] = []
@@ -119,7 +119,7 @@ test.each([1, 2] as const)(
       completedAtOverrun.push(seen.completed)
       reconnect()
     }
-    expect([...completedAtOverrun, seen.completed]).toEqual([20, 1060, 2100, 3000])
+    expect([...completedAtOverrun, seen.completed]).toEqual([1070, 2140, 3000])
   },
 )
 
@@ -146,23 +146,27 @@ test.each<[Setup, perSecond: number, seconds: number]>([
 })
 
 test.each([
-  [50, 7],
-  [300, 8],
-  [1000, 8],
-])('a backend that answers every %i ms gets a backlog of 5,000 within %i rounds', (everyMs, rounds) => {
-  const { seen, reconnect, drain } = subscriber({ everyMs })
-  reconnect(5000)
-  expect(drain()).toBeLessThanOrEqual(rounds)
-  expect(seen.completed).toBe(5000)
-})
+  [1, 55],
+  [50, 56],
+  [300, 57],
+  [1000, 59],
+])(
+  'a backend that answers every %i ms gets a backlog of 5,000 within %i rounds, of which 51 are at 20',
+  (everyMs, rounds) => {
+    const { seen, reconnect, drain } = subscriber({ everyMs })
+    reconnect(5000)
+    expect(drain()).toBeLessThanOrEqual(rounds)
+    expect(seen.completed).toBe(5000)
+  },
+)
 
 test('the window grows when a publisher has to pause for a backend', () => {
   const { server, read, round } = subscriber({ everyMs: 300 })
   const publisher = server.client('publisher')
   const { backpressure } = server.broker.parts.sessions
   for (let messageId = 1; backpressure.full === 0; messageId++) publisher.publish('a', 'x', { qos: 1, messageId })
-  round()
-  expect(read()).toBe(80)
+  for (let rounds = 0; rounds < 3; rounds++) round()
+  expect(read()).toBeGreaterThanOrEqual(80)
 })
 
 test('new messages restore the window of a backend that has reconnected under load', () => {
@@ -171,6 +175,6 @@ test('new messages restore the window of a backend that has reconnected under lo
   round()
   reconnect()
   publish(1100)
-  round()
-  expect(read()).toBe(80)
+  for (let rounds = 0; rounds < 3; rounds++) round()
+  expect(read()).toBeGreaterThanOrEqual(80)
 })
