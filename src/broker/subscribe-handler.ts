@@ -100,14 +100,20 @@ export class SubscribeHandler {
     if (isBridge && packet.filters.includes(hideOwnRetainedFilter)) from.getsOwnRetained = true
     let lsn: Lsn = 0
     const filters = packet.filters.map((filter) => prefixedFilter(filter, from))
-    session.cancelRetained(new Set(filters.filter((filter) => filter !== undefined)))
+    const valid = filters.filter((filter) => filter !== undefined)
+    // Property conditions end with their subscription, so its retained messages could no longer be selected.
+    session.cancelRetained(new Set(valid.filter((filter) => session.propertyFilters?.conditions.has(filter))))
     const codes = filters.map((filter) => {
       if (filter === undefined) return Reason.topicFilterInvalid
       if (!session.subscriptions.has(filter)) return Reason.noSubscriptionExisted
       lsn = this.#remove(from, filter)
       return Reason.success
     })
-    gate.sendWhenDurable(from, lsn, (client) => client.unsuback(packet.packetId, codes))
+    const { packetId } = packet
+    // It enters the gate only in its turn: a PUBREL behind it would never let QoS 2 retained messages complete.
+    session.unsubackAfterRetained(new Set(valid), () =>
+      gate.sendWhenDurable(from, lsn, (client) => client.unsuback(packetId, codes)),
+    )
   }
 
   #grant(from: Client, packet: SubscribePacket, requests: readonly RequestedFilter[]): void {
@@ -115,7 +121,7 @@ export class SubscribeHandler {
     const session = from.session!
     const answer: SubscribeAnswer = { codes: [], why: undefined, lsn: 0, wait: undefined, starts: [] }
     // Replaces what earlier subscriptions to these filters have not sent yet.
-    if (session.retainedFeedBytes > 0)
+    if (session.hasRetainedFeeds)
       session.cancelRetained(new Set(requests.flatMap(({ filter, denied }) => (denied ? [] : [filter]))))
     // Retained messages are sent after SUBACK.
     session.holdRetained()

@@ -318,13 +318,15 @@ export class Outbox extends DeliveryQueue {
 
   /**
    * Sends as many messages as the window and the socket allow.
+   * @param endSeq messages from this number on must wait
    * @returns the lsn of the next message when it must be read from the disk first; else 0
    */
-  pump(sender: OutboxSender, nowMs: number): Lsn {
+  pump(sender: OutboxSender, nowMs: number, endSeq?: number): Lsn {
     const { store } = this.context
     const { rights } = this.owner
     let missing: Lsn = 0
-    while (this.cursor < this.length && this.cursor < maxSpan && !sender.congested) {
+    const span = endSeq === undefined ? maxSpan : Math.min(maxSpan, endSeq - this.head)
+    while (this.cursor < this.length && this.cursor < span && !sender.congested) {
       const offset = this.cursor
       const slot = this.slot(offset)
       const entry = this.entries[slot]!

@@ -1,10 +1,9 @@
 import { asRetainedCopy } from '../routing/bridge-id.ts'
 import type { Connection } from '../mqtt/connection.ts'
 import type { Message } from '../base/message/message.ts'
-import type { Output } from '../mqtt/output.ts'
 import { parseFilter, topicMatches } from '../base/message/topic.ts'
 import { type Delivery, MergedDelivery, unpackGrant } from '../routing/delivery.ts'
-import { isBacklogged, type Lsn } from '../store/port.ts'
+import type { Lsn } from '../store/port.ts'
 import type { RetainedSource, SessionContext } from './session-context.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { Session } from './session.ts'
@@ -24,7 +23,7 @@ const maxComparedFeeds = 16
 const maxQos1Updates = 1000
 
 /** Retained messages that one call of `pump` looks at before other clients are served. */
-const stepsPerTurn = 1000
+export const stepsPerTurn = 1000
 
 /** Bytes after which one call of `queueNext` ends. */
 const queuedBytesPerTurn = 1024 * 1024
@@ -42,7 +41,7 @@ export interface EndMarker {
 }
 
 /** Retained messages that are still to be sent for one subscription. */
-interface RetainedFeed {
+export interface RetainedFeed {
   position: FeedPosition
   /** The last topic that was sent. `position` moves only with messages that are queued. */
   reached: string
@@ -51,6 +50,8 @@ interface RetainedFeed {
   isResumed: boolean
   /** The feed's messages go to the queue, without a client. */
   isQueued?: true
+  /** The subscription has ended, and the feed continues only until UNSUBACK is sent. */
+  isUnsubscribed?: true
   readonly delivery: Delivery<LocalSubscriber>
   readonly retained: RetainedSource
   /** The serial number of the newest retained message at the time of the subscription. */
@@ -64,77 +65,84 @@ interface RetainedFeed {
  *
  * A search skips messages that were set after it began, as the session gets them when they are published. A search that is
  * resumed cannot tell which these are, so their topics are remembered while a durable feed is open.
+ *
+ * The subclass `RetainedOrder` decides when the messages are sent.
  */
-export class RetainedFeeds {
+export abstract class RetainedFeeds {
   /** SUBACKs that wait for the store. They must be sent first. */
   holds = 0
-  readonly #session: Session
-  readonly #context: SessionContext
+  protected readonly session: Session
+  protected readonly context: SessionContext
   #updatedBytes = 0
-  #feeds: RetainedFeed[] = []
+  protected feeds: RetainedFeed[] = []
   #durableFeeds = 0
-  #lastId = 0
+  protected lastId = 0
   /** See `FeedProgress.updated`. */
   #updated: Map<string, number> | undefined = undefined
   /** The message of the first feed, while it is delivered. */
-  #current: Message | undefined = undefined
-  #markers: EndMarker[] = []
+  protected current: Message | undefined = undefined
+  protected markers: EndMarker[] = []
   /** The end of the session's queue when the last retained message was sent. */
   #endSeq: number | undefined = undefined
-  #isScheduled = false
+  /** `current` is sent ahead of its feed's position. */
+  protected isEarly = false
+  /** Topics whose retained message was sent early, and the id of the last feed that must skip each. */
+  #sentEarly: Map<string, number> | undefined = undefined
+  #sentEarlyBytes = 0
 
   constructor(session: Session, context: SessionContext) {
-    this.#session = session
-    this.#context = context
+    this.session = session
+    this.context = context
   }
 
   /** The feed's size in `limits.sessionBytes`. */
   get bytes(): number {
-    return this.#updatedBytes + retainedFeedSize * this.#feeds.length + markerSize * this.#markers.length
-  }
-
-  get isDone(): boolean {
-    return this.#feeds.length === 0 && this.#markers.length === 0 && this.holds === 0
+    return (
+      this.#updatedBytes +
+      this.#sentEarlyBytes +
+      retainedFeedSize * this.feeds.length +
+      markerSize * this.markers.length
+    )
   }
 
   /** Undefined: no durable feed is open. */
   get progress(): FeedProgress | undefined {
-    const positions = this.#feeds.filter(({ isDurable }) => isDurable).map(({ position }) => position)
+    const positions = this.feeds.filter(({ isDurable }) => isDurable).map(({ position }) => position)
     return positions.length === 0 ? undefined : { positions, updated: [...(this.#updated ?? [])] }
   }
 
   /** @returns the lsn that SUBACK must wait for */
   add(filter: string, grant: number, retained: RetainedSource): Lsn {
-    const { persistent, number } = this.#session
+    const { persistent, number } = this.session
     const isDurable = persistent && unpackGrant(grant).qos > 0
     if (
       isDurable &&
-      retained.matching(parseFilter(filter).filter, this.#context.now(), probeStride).next().done === true
+      retained.matching(parseFilter(filter).filter, this.context.now(), probeStride).next().done === true
     )
       return 0
-    const position = { id: this.#lastId + 1, filter, grant, after: '' }
+    const position = { id: this.lastId + 1, filter, grant, after: '' }
     this.#open(position, retained, isDurable, false)
-    return isDurable ? this.#context.feeds.savePosition(number, position) : 0
+    return isDurable ? this.context.feeds.savePosition(number, position) : 0
   }
 
   resume({ positions, updated }: FeedProgress, retained: RetainedSource): void {
-    const { number, subscriptions } = this.#session
+    const { number, subscriptions } = this.session
     for (const position of positions.toSorted((a, b) => a.id - b.id)) {
       this.#open(position, retained, true, true)
-      this.#context.feeds.savePosition(number, position)
+      this.context.feeds.savePosition(number, position)
     }
     for (const [topic, lastId] of updated) {
       this.#rememberUpdate(topic, lastId)
-      this.#lastId = Math.max(this.#lastId, lastId)
+      this.lastId = Math.max(this.lastId, lastId)
     }
-    this.cancel(new Set(positions.map(({ filter }) => filter).filter((filter) => !subscriptions.has(filter))))
+    this.remove(({ position }) => !subscriptions.has(position.filter))
   }
 
   #open(position: FeedPosition, retained: RetainedSource, isDurable: boolean, isResumed: boolean): void {
     const { id, grant, after } = position
-    const delivery = new MergedDelivery(this.#session).add(grant)
+    const delivery = new MergedDelivery(this.session).add(grant)
     const { lastSerial } = retained
-    this.#feeds.push({
+    this.feeds.push({
       position,
       reached: after,
       isDurable,
@@ -145,16 +153,17 @@ export class RetainedFeeds {
       messages: undefined,
     })
     if (isDurable) this.#durableFeeds++
-    this.#lastId = id
+    this.lastId = id
     this.#endSeq = undefined
-    this.#context.charges.resized(this.#session)
+    this.updateTotals()
+    this.context.charges.resized(this.session)
   }
 
-  #nextOf(feed: RetainedFeed): IteratorResult<Message | undefined, void> {
+  protected nextOf(feed: RetainedFeed): IteratorResult<Message | undefined, void> {
     const { filter, after } = feed.position
     feed.messages ??= feed.retained.matching(
       parseFilter(filter).filter,
-      this.#context.now(),
+      this.context.now(),
       searchStride,
       after,
       feed.lastSerial,
@@ -166,35 +175,35 @@ export class RetainedFeeds {
   queued(message: Message, qos: 1 | 2): void {
     if (this.#durableFeeds === 0) return
     const topic = message.topic.name
-    if (message === this.#current) return this.#advance(this.#feeds[0]!, topic)
+    if (message === this.current && !this.isEarly) return this.#advance(this.feeds[0]!, topic)
     if (!message.retain || !this.#isAhead(topic)) return
     const updatedAtId = this.#updated?.get(topic)
     if (updatedAtId === undefined && qos === 1 && (this.#updated?.size ?? 0) >= maxQos1Updates) return
     if (
       updatedAtId === undefined
-        ? this.#context.charges.mayGrow(this.#session, updateBytes(topic))
-        : updatedAtId < this.#lastId
+        ? this.context.charges.mayGrow(this.session, updateBytes(topic))
+        : updatedAtId < this.lastId
     )
-      this.#rememberUpdate(topic, this.#lastId)
+      this.#rememberUpdate(topic, this.lastId)
   }
 
   #advance(feed: RetainedFeed, after: string): void {
     if (!feed.isDurable) return
     feed.position = { ...feed.position, after }
-    this.#context.feeds.savePosition(this.#session.number, feed.position)
+    this.context.feeds.savePosition(this.session.number, feed.position)
   }
 
   /** Whether a feed may still come to this topic. */
   #isAhead(topic: string): boolean {
-    if (this.#feeds.length > maxComparedFeeds) return true
-    for (const { position } of this.#feeds)
+    if (this.feeds.length > maxComparedFeeds) return true
+    for (const { position } of this.feeds)
       if (topic > position.after && topicMatches(position.filter, topic)) return true
     return false
   }
 
   /** Whether a feed matches this topic, and has not come to it yet. */
   awaits(topic: string): boolean {
-    for (const { position, reached } of this.#feeds)
+    for (const { position, reached } of this.feeds)
       if (topic > reached && topicMatches(position.filter, topic)) return true
     return false
   }
@@ -203,14 +212,14 @@ export class RetainedFeeds {
     this.#updated ??= new Map()
     if (!this.#updated.has(topic)) this.#updatedBytes += updateBytes(topic)
     this.#updated.set(topic, lastId)
-    this.#context.feeds.saveUpdate(this.#session.number, topic, lastId)
-    this.#context.charges.resized(this.#session)
+    this.context.feeds.saveUpdate(this.session.number, topic, lastId)
+    this.context.charges.resized(this.session)
   }
 
   /** Deletes the rows of feeds that have ended. */
-  #close(ended: readonly RetainedFeed[]): void {
-    const { feeds } = this.#context
-    const { number } = this.#session
+  protected close(ended: readonly RetainedFeed[]): void {
+    const { feeds } = this.context
+    const { number } = this.session
     for (const { isDurable, position } of ended) {
       if (!isDurable) continue
       this.#durableFeeds--
@@ -221,43 +230,55 @@ export class RetainedFeeds {
       this.#updated = undefined
       this.#updatedBytes = 0
     }
-    this.#context.charges.resized(this.#session)
+    if (this.feeds.length === 0) {
+      this.#sentEarly = undefined
+      this.#sentEarlyBytes = 0
+    }
+    this.updateTotals()
+    this.context.charges.resized(this.session)
   }
 
   /** @returns false if too many wait */
   addMarker(marker: EndMarker): boolean {
-    if (this.#markers[0]?.connection !== marker.connection) this.#markers = []
-    if (this.#markers.length >= maxMarkers) return false
-    if (this.#markers.length > 0 && !this.#context.charges.mayGrow(this.#session, markerSize)) return false
-    this.#markers.push(marker)
-    this.#context.charges.resized(this.#session)
+    if (this.markers[0]?.connection !== marker.connection) this.markers = []
+    if (this.markers.length >= maxMarkers) return false
+    if (this.markers.length > 0 && !this.context.charges.mayGrow(this.session, markerSize)) return false
+    this.markers.push(marker)
+    this.context.charges.resized(this.session)
     return true
   }
 
-  /** @param filters undefined: all */
-  cancel(filters?: ReadonlySet<string>): void {
-    const stays = ({ position }: RetainedFeed): boolean => filters?.has(position.filter) === false
-    const ended = this.#feeds.filter((feed) => !stays(feed))
-    this.#feeds = this.#feeds.filter(stays)
-    this.#close(ended)
+  /** Called when a feed has opened or closed. */
+  protected abstract updateTotals(): void
+
+  protected remove(isEnded: (feed: RetainedFeed) => boolean): void {
+    const ended = this.feeds.filter(isEnded)
+    this.feeds = this.feeds.filter((feed) => !isEnded(feed))
+    this.close(ended)
   }
 
-  /** Sends messages while the session's queue is empty and its output is not full. */
-  pump(output: Output, nowMs: number): void {
-    const session = this.#session
-    let steps = 0
-    while (this.holds === 0 && (session.outbox?.waiting ?? 0) === 0 && !output.holdsAtLeast(output.limitBytes / 4)) {
-      const feed = this.#feeds[0]
-      if (feed === undefined) return this.#sendMarkers()
-      // Each session gets a record of its own, which is in memory until it is written.
-      if (feed.isDurable && isBacklogged(this.#context.store)) return this.#context.scheduler.pumpWhenDurable(session)
-      // Messages that are not sent (too large, expired, the client's own) take time as well.
-      if (++steps > stepsPerTurn) return this.#continueLater()
-      const next = this.#nextOf(feed)
-      if (next.done === true) this.#close([this.#feeds.shift()!])
-      else if (next.value === undefined) return this.#continueLater()
-      else if (this.#isDue(feed, next.value, nowMs)) this.#deliver(next.value, feed)
+  /** Sends the retained message that the feeds still have for the topic of `live`, so that it cannot follow the newer value. */
+  protected sendEarly(live: Message): void {
+    const topic = live.topic.name
+    const retained = this.feeds[0]?.retained
+    // A new retained message replaces the old one, which the searches then skip.
+    const serial = live.retain ? undefined : retained?.serialOf(topic)
+    if (retained === undefined || serial === undefined || this.#sentEarly?.get(topic) === this.lastId) return
+    const feeds = this.feeds.filter(
+      ({ reached, lastSerial, position, isUnsubscribed }) =>
+        !isUnsubscribed && topic > reached && serial <= lastSerial && topicMatches(position.filter, topic),
+    )
+    if (feeds.length === 0 || !this.context.charges.mayGrow(this.session, updateBytes(topic))) return
+    this.isEarly = true
+    for (const feed of feeds) {
+      const message = retained.get(topic)
+      if (message !== undefined && this.isDue(feed, message, this.context.now())) this.deliver(message, feed)
     }
+    this.isEarly = false
+    this.#sentEarly ??= new Map()
+    if (!this.#sentEarly.has(topic)) this.#sentEarlyBytes += updateBytes(topic)
+    this.#sentEarly.set(topic, this.lastId)
+    this.context.charges.resized(this.session)
   }
 
   /**
@@ -265,11 +286,12 @@ export class RetainedFeeds {
    * @returns false if none were left
    */
   queueNext(retained: RetainedSource): boolean {
-    const nowMs = this.#context.now()
-    const { store, ledger } = this.#context
+    const nowMs = this.context.now()
+    const { store, ledger } = this.context
+    this.remove(({ isUnsubscribed }) => isUnsubscribed === true)
     if (this.#durableFeeds === 0) return false
-    this.#feeds = this.#feeds.filter(({ isDurable }) => isDurable)
-    const feed = this.#feeds[0]!
+    this.feeds = this.feeds.filter(({ isDurable }) => isDurable)
+    const feed = this.feeds[0]!
     if (!feed.isQueued) {
       // The open search would skip topics that another node has written during a partition, although the session never got them.
       const { filter, after } = feed.position
@@ -277,24 +299,27 @@ export class RetainedFeeds {
       feed.isResumed = feed.isQueued = true
     }
     for (let steps = 0, bytes = 0; steps < stepsPerTurn && bytes < queuedBytesPerTurn; steps++) {
-      const { done, value: message } = this.#nextOf(feed)
-      if (done === true) this.#close([this.#feeds.shift()!])
+      const { done, value: message } = this.nextOf(feed)
+      if (done === true) this.close([this.feeds.shift()!])
       if (message === undefined) break
-      if (!this.#isDue(feed, message, nowMs)) continue
+      if (!this.isDue(feed, message, nowMs)) continue
       bytes += message.bytes
       message.persistent = store.hasDisk && !store.full
       ledger.topics.of(message.topic).copies++
-      this.#current = message
-      if (this.#session.deliverUnfiltered(message, feed.delivery, true, false)) store.endMessage(message)
-      this.#current = undefined
+      this.current = message
+      if (this.session.deliverUnfiltered(message, feed.delivery, true, false)) store.endMessage(message)
+      this.current = undefined
     }
     return true
   }
 
-  #isDue(feed: RetainedFeed, message: Message, nowMs: number): boolean {
+  protected isDue(feed: RetainedFeed, message: Message, nowMs: number): boolean {
     if (feed.isResumed && this.#mayHaveSent(feed, message)) return false
+    if ((this.#sentEarly?.get(message.topic.name) ?? 0) >= feed.position.id) return false
+    // `Session.mayReceive` assumes that the subscription still exists.
+    if (feed.isUnsubscribed && this.session.rights?.receives(message.topic) === false) return false
     // No Local compares client ids, not connections [MQTT-3.8.3-3].
-    const { clientId, connection } = this.#session
+    const { clientId, connection } = this.session
     const hidesOwn = feed.delivery.own === undefined && connection?.getsOwnRetained !== true
     if (hidesOwn && isPublishedBy(clientId, message)) return false
     // The message may have expired since the search began [MQTT-3.3.2-5].
@@ -307,36 +332,27 @@ export class RetainedFeeds {
   }
 
   /** After all feeds, because a later SUBSCRIBE may have replaced that of an earlier one. */
-  #sendMarkers(): void {
-    const { outbox, connection: current } = this.#session
-    if (this.#markers[0]?.connection !== current) this.#markers = []
+  protected sendMarkers(): void {
+    const { outbox, connection: current } = this.session
+    if (this.markers[0]?.connection !== current) this.markers = []
     this.#endSeq ??= outbox?.next
     const isInFlight = outbox !== undefined && outbox.head < this.#endSeq!
-    if (isInFlight && this.#markers.some(({ followsQos2 }) => followsQos2)) return
-    for (const { connection, message, subscriptionIds } of this.#markers.splice(0))
+    if (isInFlight && this.markers.some(({ followsQos2 }) => followsQos2)) return
+    for (const { connection, message, subscriptionIds } of this.markers.splice(0))
       connection.sender.send(message, 0, false, false, 0, subscriptionIds)
-    this.#context.charges.resized(this.#session)
+    this.context.charges.resized(this.session)
   }
 
-  #deliver(retained: Message, feed: RetainedFeed): void {
-    const { store, ledger, effects } = this.#context
-    feed.reached = retained.topic.name
+  protected deliver(retained: Message, feed: RetainedFeed): void {
+    const { store, ledger, effects } = this.context
+    if (!this.isEarly) feed.reached = retained.topic.name
     // A bridge of another godwit must tell it from a live message with the retain flag.
-    const message = this.#session.connection?.producer === undefined ? retained : asRetainedCopy(retained)
+    const message = this.session.connection?.producer === undefined ? retained : asRetainedCopy(retained)
     message.persistent = store.hasDisk && !store.full
     ledger.topics.of(message.topic).copies++
-    this.#current = message
-    if (effects.deliverRetained(this.#session, message, feed.delivery)) store.endMessage(message)
-    this.#current = undefined
-  }
-
-  #continueLater(): void {
-    if (this.#isScheduled) return
-    this.#isScheduled = true
-    this.#context.scheduler.atEndOfTurn(() => {
-      this.#isScheduled = false
-      this.#session.pump()
-    })
+    this.current = message
+    if (effects.deliverRetained(this.session, message, feed.delivery)) store.endMessage(message)
+    this.current = undefined
   }
 }
 

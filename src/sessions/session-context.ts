@@ -6,6 +6,7 @@ import type { Delivery } from '../routing/delivery.ts'
 import type { PackedSubscriptions } from '../store/records/subscriptions.ts'
 import type { Backpressure } from './backpressure.ts'
 import { type DeliveryOptions, type OutboxContext, type OutboxLimits } from './outbox-context.ts'
+import type { FeedTotals } from './held-traffic.ts'
 import type { QueueQuotas, QueueTotals } from './queue-limits.ts'
 import type { Rights } from './rights.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
@@ -66,6 +67,7 @@ export interface SessionContext extends OutboxContext {
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds
+  readonly feedTotals: FeedTotals
   readonly charges: SessionCharges
   readonly queueQuotas: QueueQuotas
   readonly scheduler: QueueScheduler
@@ -90,6 +92,8 @@ export type SessionSubscriptions = Pick<
 /** The retained messages of the broker; see `RetainedStore.matching`. */
 export interface RetainedSource {
   readonly lastSerial: number
+  serialOf(topicName: string): number | undefined
+  get(topicName: string): Message | undefined
   matching(
     filter: TopicFilter,
     nowMs: number,

@@ -6,13 +6,14 @@ import { remedies } from '../base/message/remedies.ts'
 import type { Delivery } from '../routing/delivery.ts'
 import { Entry, type Lsn } from '../store/port.ts'
 import { AdaptiveWindow, backlogWindow, startWindow } from './adaptive-window.ts'
+import type { HeldCopy } from './held-traffic.ts'
 import type { LocalSubscriber } from './local-subscriber.ts'
 import type { LossCounts, MessageLoss } from './losses.ts'
 import { type Outbox, PushResult } from './outbox.ts'
 import type { DeliveryOptions } from './outbox-context.ts'
 import type { PropertyFilters } from './property-filters.ts'
 import { automatic, longQueueMessages } from './queue-limits.ts'
-import type { RetainedFeeds } from './retained-feeds.ts'
+import type { RetainedOrder } from './retained-order.ts'
 import { packetIdOf } from './ring.ts'
 import { SessionRights } from './session-rights.ts'
 import type { Session } from './session.ts'
@@ -34,7 +35,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
   propertyFilters: PropertyFilters | undefined = undefined
   /** Created for the first message with QoS 1 or 2. The queue of a connected client never sleeps, so its code reads this field. */
   protected awakeOutbox: Outbox | undefined = undefined
-  protected retainedFeeds: RetainedFeeds | undefined = undefined
+  protected retainedFeeds: RetainedOrder | undefined = undefined
   /** Copies of messages for the client, since the session is on this node: delivered + pending + Σ `losses`. */
   copies = 0
   /** The last time that an acknowledgement came or nothing was in flight; see `SessionContext.seconds`. */
@@ -143,6 +144,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     // A hook may have delayed the message [MQTT-3.3.2-5].
     if (message.expiresAtMs !== Infinity && message.expiresAtMs <= this.context.now())
       return this.#drop('expired', message)
+    if (this.retainedFeeds !== undefined && this.retainedFeeds.defers(message, delivery, retain)) return false
     if (message.qos > 0 && delivery.qos > 0)
       return this.#deliverToOutbox(message, delivery, retain, isLimited, skipsFullQueues)
     const connection = this.#connected()
@@ -153,6 +155,20 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
       return this.#drop('too-large', message)
     ledger.delivered++
     return false
+  }
+
+  /** Completes the delivery of a copy that waited for retained messages. It was accepted then, so no limit applies now. */
+  deliverHeld({ message, delivery, retain }: HeldCopy): void {
+    const { ledger, limits } = this.context
+    // `mayReceive` assumes that the subscription still exists.
+    if (this.rights?.receives(message.topic) === false) return void this.#drop('not-allowed', message)
+    if (message.expiresAtMs <= this.context.now()) return void this.#drop('expired', message)
+    if (message.qos > 0 && delivery.qos > 0) return void this.#deliverToOutbox(message, delivery, retain, false)
+    const sender = this.#connected()?.sender
+    if (sender === undefined) return void this.#drop('offline', message)
+    if (sender.congested) sender.addToBacklog(message, limits.unsentBytes)
+    if (sender.send(message, 0, retain, false, 0, delivery.subscriptionIds)) ledger.delivered++
+    else this.#drop('too-large', message)
   }
 
   /** Whether the user properties of a message fail the conditions of the subscriptions. */
@@ -173,7 +189,9 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     const outbox = this.openOutbox()
     const { group } = delivery
     if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
-    const isHeld = outbox.lent !== undefined && !outbox.hasUnsent && this.waitsForCommand(message)
+    const isHeld =
+      (outbox.lent !== undefined && !outbox.hasUnsent && this.waitsForCommand(message)) ||
+      this.retainedFeeds?.outboxEnd !== undefined
     let seq = outbox.sendNow(
       message,
       qos,
@@ -293,13 +311,18 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
 
   /** Sends as many messages as the client's receive maximum and its socket allow. */
   pump(): void {
+    while (this.#pumpOnce());
+  }
+
+  /** @returns true if held traffic has stopped the outbox, which can now continue */
+  #pumpOnce(): boolean {
     const connection = this.#connected()
-    if (connection === undefined) return
+    if (connection === undefined) return false
     const nowMs = this.context.now()
     const outbox = this.awakeOutbox
     if (outbox !== undefined) {
       if (outbox.unacked === 0) this.lastAckSeconds = this.context.seconds
-      const missing = outbox.pump(connection.sender, nowMs)
+      const missing = outbox.pump(connection.sender, nowMs, this.retainedFeeds?.outboxEnd)
       if (missing > 0) this.#fetch(missing, outbox)
       if (outbox.hasUnsent) this.adaptWindow(outbox)
       if (this.context.limits.overflow === 'reject') this.context.listeners.queueChanged(this)
@@ -310,8 +333,10 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
     }
     const { waitingBytes, limitBytes } = connection.output
     if (waitingBytes * 2 < limitBytes && this.awakeOutbox?.halfEmpty !== false) this.context.backpressure.release(this)
-    this.retainedFeeds?.pump(connection.output, nowMs)
+    if (this.retainedFeeds === undefined) return false
+    const continues = this.retainedFeeds.pump(connection.output, nowMs)
     if (this.retainedFeeds?.isDone === true) this.retainedFeeds = undefined
+    return continues
   }
 
   waitsForCommand(message: Message): boolean {
@@ -324,6 +349,7 @@ export abstract class SessionDelivery extends SessionRights implements LocalSubs
    * @param passesQueue false: the messages of the session come first
    */
   canLend(outbox: Outbox, passesQueue = false): boolean {
+    if (!passesQueue && (this.retainedFeeds?.heldCopies ?? 0) > 0) return false
     const hasSpace =
       outbox.unacked < outbox.window &&
       (outbox.hasUnsent ? passesQueue && outbox.sparePacketId !== 0 : outbox.findPacketId())

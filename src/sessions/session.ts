@@ -3,11 +3,15 @@ import type { WillPacket } from '../mqtt/packets.ts'
 import { Entry, type Lsn, type QueueView, type RecoveredSession, type SessionState } from '../store/port.ts'
 import { anonymous } from '../base/quotas/quotas.ts'
 import { PackedSubscriptions } from '../store/records/subscriptions.ts'
+import type { Delivery } from '../routing/delivery.ts'
+import type { CatchUpBudget } from './held-traffic.ts'
+import type { LocalSubscriber } from './local-subscriber.ts'
 import { Outbox } from './outbox.ts'
 import { fingerprintOf, PacketIds, unknownFingerprint } from './packet-ids.ts'
 import type { DeliveryOptions, MoveMessage } from './outbox-context.ts'
 import { type Conditions, PropertyFilters } from './property-filters.ts'
-import { type EndMarker, RetainedFeeds } from './retained-feeds.ts'
+import type { EndMarker } from './retained-feeds.ts'
+import { RetainedOrder } from './retained-order.ts'
 import { packetIdCount } from './ring.ts'
 import type { Rights } from './rights.ts'
 import type { RetainedSource, SessionContext, SessionSubscriptions } from './session-context.ts'
@@ -159,7 +163,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** Queued and in-flight messages. */
   get pending(): number {
-    return this.awakeOutbox?.pending ?? this.waiting
+    return (this.awakeOutbox?.pending ?? this.waiting) + (this.retainedFeeds?.heldCopies ?? 0)
   }
 
   /** Messages that have not been sent yet. */
@@ -252,7 +256,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** Continues the retained messages that an earlier process or another node has begun to send. */
   resumeRetained(progress: FeedProgress, retained: RetainedSource): void {
-    ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).resume(progress, retained)
+    ;(this.retainedFeeds ??= new RetainedOrder(this, this.context)).resume(progress, retained)
   }
 
   /** See `RetainedFeeds.queueNext`. */
@@ -269,13 +273,17 @@ export class Session extends SessionDelivery implements Timed, SessionState {
     return this.retainedFeeds?.progress
   }
 
+  get hasRetainedFeeds(): boolean {
+    return this.retainedFeeds !== undefined
+  }
+
   get retainedFeedBytes(): number {
     return this.retainedFeeds?.bytes ?? 0
   }
 
   /** Delays retained messages until `releaseRetained`: SUBACK waits for the store and must be sent first. */
   holdRetained(): void {
-    ;(this.retainedFeeds ??= new RetainedFeeds(this, this.context)).holds++
+    ;(this.retainedFeeds ??= new RetainedOrder(this, this.context)).holds++
   }
 
   get awaitsSuback(): boolean {
@@ -294,6 +302,22 @@ export class Session extends SessionDelivery implements Timed, SessionState {
   /** Stops sending retained messages for these filters. */
   cancelRetained(filters: ReadonlySet<string>): void {
     this.retainedFeeds?.cancel(filters)
+  }
+
+  /** Calls `send` when the retained messages of all earlier subscriptions have been sent. */
+  unsubackAfterRetained(filters: ReadonlySet<string>, send: () => void): void {
+    if (this.retainedFeeds === undefined) send()
+    else this.retainedFeeds.unsubscribed(filters, send)
+  }
+
+  /** See `RetainedOrder.prepareFor`. */
+  prepareFor(message: Message, delivery: Delivery<LocalSubscriber>, budget: CatchUpBudget): void {
+    this.retainedFeeds?.prepareFor(message, delivery, budget)
+  }
+
+  /** The connection has ended, perhaps during a delivery. */
+  releaseHeld(): void {
+    this.retainedFeeds?.disconnected()
   }
 
   /**
@@ -359,7 +383,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
    * `Outbox.handOver`.
    */
   handOver(from: number, move: MoveMessage): void {
-    this.retainedFeeds?.cancel()
+    this.retainedFeeds?.end()
     this.#incomingIds = undefined
     this.outbox?.handOver(from, move)
     this.awakeOutbox = undefined
@@ -373,7 +397,7 @@ export class Session extends SessionDelivery implements Timed, SessionState {
 
   /** Ends the session; see `Outbox.end`. */
   end(move: MoveMessage): void {
-    this.retainedFeeds?.cancel()
+    this.retainedFeeds?.end()
     this.#incomingIds = undefined
     this.outbox?.end(move)
     this.awakeOutbox = undefined

@@ -20,6 +20,7 @@ import { type RetainedSource, type SessionContext, type SessionEffects, type Ses
 import { SessionCharges } from './session-charges.ts'
 import { SessionListeners } from './session-listeners.ts'
 import { StoredConditions } from './stored-conditions.ts'
+import type { FeedTotals } from './held-traffic.ts'
 import { StoredFeeds } from './stored-feeds.ts'
 import type { TimingWheel } from './wheel.ts'
 import { MessageMemory } from './message-memory.ts'
@@ -80,6 +81,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   readonly effects: SessionEffects
   readonly conditions: StoredConditions
   readonly feeds: StoredFeeds
+  readonly feedTotals: FeedTotals = { sessions: 0, heldBytes: 0 }
   readonly now: () => number
   readonly scheduler: QueueScheduler
   readonly #byId = new Map<string, Session>()
@@ -371,6 +373,7 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
   detach(session: Session, withWill: boolean): void {
     session.connection = undefined
     session.closeMemoryAccount()
+    session.releaseHeld()
     if (!withWill) session.will = undefined
     this.changed(session)
     session.setSince(this.now())

@@ -6,7 +6,7 @@ import { jsonCodec } from '../../src/store/tables/codecs.ts'
 const persistent = { clean: false, expirySeconds: 10_000 }
 const names = [...'abcdefgh']
 
-/** A subscriber that has got its SUBACK and two of eight retained messages. Its receive maximum stops the others. */
+/** A subscriber that has got its SUBACK and two of eight retained messages. Its receive maximum stops the others, and later traffic overtakes them. */
 function interrupted(qos: 1 | 2, nodes = ['a']) {
   const cluster = new TestCluster(nodes)
   const retain = (name: string, text: string): void => {
@@ -19,6 +19,9 @@ function interrupted(qos: 1 | 2, nodes = ['a']) {
   const first = cluster.client('a', 'reader', { ...persistent, acks: false, receiveMaximum: 2 })
   cluster.subscribe(first, 'r/#', qos)
   cluster.run(100)
+  // The broker stops holding traffic back once this UNSUBACK has waited for five seconds.
+  first.unsubscribe('other')
+  cluster.run(7000)
   expect(first.texts).toEqual(['a', 'b'])
   const restart = (how: 'kill' | 'power' = 'kill', node = 'a'): void => {
     cluster.crash(node, how)

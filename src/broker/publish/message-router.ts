@@ -13,7 +13,8 @@ import { parseFilter, type Topic } from '../../base/message/topic.ts'
 import type { Delivery, Match } from '../../routing/delivery.ts'
 import { InternalSubscriber, type LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { DeliveryOptions } from '../../sessions/outbox-context.ts'
-import type { Session } from '../../sessions/session.ts'
+import { CatchUpBudget, type FeedTotals } from '../../sessions/held-traffic.ts'
+import { Session } from '../../sessions/session.ts'
 import { type Durability, type Lsn, recordDurability } from '../../store/port.ts'
 import { handlings } from './admission/ingresses.ts'
 import { type CapacityParts, withoutFullGroups } from './capacity.ts'
@@ -59,10 +60,12 @@ export class MessageRouter {
   readonly #parts: RouterParts
   readonly #delivery: LocalDelivery
   readonly #partitionCopies: PartitionCopies
-  // These two are fields because every message reads them.
+  // These are fields because every message reads them.
   /** False: the store keeps nothing. */
   readonly #stores: boolean
   readonly #clustered: boolean
+  readonly #feedTotals: FeedTotals
+  readonly #catchUpBudget = new CatchUpBudget()
 
   constructor(parts: RouterParts, delivery: LocalDelivery) {
     this.#parts = parts
@@ -70,6 +73,7 @@ export class MessageRouter {
     this.#partitionCopies = new PartitionCopies(parts, delivery)
     this.#stores = parts.store.hasDisk
     this.#clustered = !parts.cluster.alone
+    this.#feedTotals = parts.sessions.feedTotals
   }
 
   /** The durability of the rule for the topic, if there is one. @param otherwise that of the listener */
@@ -162,6 +166,7 @@ export class MessageRouter {
     if (observer !== undefined) this.#followCommands(message, observer.commandMsOf(message))
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
+    if (this.#feedTotals.sessions > 0) this.#prepareSubscribers(message)
     // Read only now, because a Sparkplug birth may have published other messages.
     const copiesBefore = ledger.copies
 
@@ -305,6 +310,7 @@ export class MessageRouter {
       const address = wrappedFor(message)
       return address === undefined ? 0 : this.#partitionCopies.deliverForwarded(forwarded, address, onUnserved)
     }
+    if (plain && this.#feedTotals.sessions > 0) this.#prepareSubscribers(message)
     const endTrace = packetTrace.active ? this.#beginTrace(message, undefined) : undefined
     const copiesBefore = ledger.copies
     const isPersistent = (message.persistent = this.#persists(durability))
@@ -367,6 +373,17 @@ export class MessageRouter {
   }
 
   // ── Stages of both ─────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** Subscribers may have to queue retained messages first. Those need their own records, so no record may be open yet. */
+  #prepareSubscribers(message: Message): void {
+    const { deliveries } = this.#parts.tree.match(message.topic)
+    const budget = this.#catchUpBudget.refill()
+    for (let i = 0; i < deliveries.length; i++) {
+      const { subscriber, own } = deliveries[i]!
+      const delivery = subscriber === message.publisher ? own : deliveries[i]
+      if (delivery !== undefined && subscriber instanceof Session) subscriber.prepareFor(message, delivery, budget)
+    }
+  }
 
   /** The message keeps its order with the open commands wherever it is stored or sent. */
   #followCommands(message: Message, commandMs: number): void {
