@@ -1,4 +1,5 @@
 import type { Message } from '../base/message/message.ts'
+import { topicMatches } from '../base/message/topic.ts'
 import { LinkedQueue } from '../base/util/linked-queue.ts'
 import { MiB } from '../base/util/units.ts'
 import type { Delivery } from '../routing/delivery.ts'
@@ -28,7 +29,7 @@ export class CatchUpBudget {
 
   refill(): this {
     this.steps = 10_000
-    this.bytes = 16 * MiB
+    this.bytes = 8 * MiB
     return this
   }
 }
@@ -111,6 +112,20 @@ export class HeldTraffic {
     this[queue].shift()
     this.#count(held, -1)
     return held
+  }
+
+  /** Drops the copies in `inOutbox` whose topic matches one of the filters. */
+  dropMatching(filters: ReadonlySet<string>): void {
+    const list = [...filters]
+    for (let left = this.inOutbox.size; left > 0; left--) {
+      const entry = this.inOutbox.oldest!
+      const { held } = entry
+      this.inOutbox.shift()
+      if ('message' in held && list.some((filter) => topicMatches(filter, held.message.topic.name))) {
+        this.#count(held, -1)
+        this.#context.ledger.lose('congested', this.#session, held.message)
+      } else this.inOutbox.add(entry)
+    }
   }
 
   #count(held: Held, change: 1 | -1): void {

@@ -69,8 +69,10 @@ export class RetainedOrder extends RetainedFeeds {
   }
 
   cancel(filters: ReadonlySet<string>): void {
-    // A client that subscribes again must not get the new SUBACK before the old UNSUBACK.
-    if (this.#leaving !== undefined && [...filters].some((filter) => this.#leaving!.has(filter))) this.#overtake(true)
+    // A new SUBACK must not pass the UNSUBACK of its filter, or the messages of the subscription that it replaces.
+    const isKnown = (filter: string): boolean =>
+      this.#leaving?.has(filter) === true || this.session.subscriptions.has(filter)
+    if (this.#held?.isEmpty === false && [...filters].some(isKnown)) this.#overtake(true)
     this.remove(({ position }) => filters.has(position.filter))
   }
 
@@ -94,7 +96,7 @@ export class RetainedOrder extends RetainedFeeds {
     if (!this.#isSending) return send()
     if (this.#isOvertaken || !this.#traffic.hasRoomFor(heldBytesOf(held))) {
       this.#overtake(true)
-      return send()
+      return this.#sendOutOfTurn(held)
     }
     for (const filter of filters) (this.#leaving ??= new Set()).add(filter)
     this.#addBehindFeeds(held)
@@ -277,10 +279,16 @@ export class RetainedOrder extends RetainedFeeds {
     for (const held of released) {
       if (held.kind === 'live' && mayStore) this.sendEarly(held.message)
       if (held.kind === 'live' && !isQueued(held) && this.#followsQueued(held.message)) this.#addToOutbox(held, 0)
-      else this.#send(held)
+      else this.#sendOutOfTurn(held)
     }
     this.updateTotals()
     this.#continueLater()
+  }
+
+  #sendOutOfTurn(held: Held): void {
+    // QoS 0 messages that still wait for the retained message of their topic must not follow the UNSUBACK.
+    if (held.kind === 'unsuback') this.#held?.dropMatching(held.filters)
+    this.#send(held)
   }
 
   protected override deliver(message: Message, feed: RetainedFeed): void {

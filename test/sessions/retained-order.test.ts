@@ -68,7 +68,7 @@ test.each(mixes)('retained messages come first: $session, retained $retained, gr
     cluster.run(1000)
     expect(log.slice(0, old.length).toSorted(), `live QoS ${live}`).toEqual(old)
     expect(log.slice(old.length).filter((line) => line !== 'UNSUBACK')).toEqual(['a/marker=1', 'b/10014=new'])
-    expect(log).toContain('UNSUBACK')
+    expect(log.indexOf('UNSUBACK')).toBeGreaterThanOrEqual(old.length)
     expectNothingHeld()
   }
 })
@@ -129,5 +129,19 @@ test.each(kinds)('held messages are accounted for at a disconnect: $session, QoS
   cluster.run(1000)
   const expected = options.clean !== false ? [] : live === 0 ? ['old'] : ['old', 'new']
   expect(next.received.filter(({ topic }) => topic === 'b/10029').map(({ text }) => text.trim())).toEqual(expected)
+  expectNothingHeld()
+})
+
+test.each(Object.keys(sessions))('a new SUBACK for a filter follows its held UNSUBACK: %s', (session) => {
+  const { cluster, reader, log, old, expectNothingHeld } = setUp(sessions[session]!, [1], 30, 9)
+  const { onPacket } = reader
+  reader.onPacket = (packet) => (packet.cmd === 'suback' ? void log.push('SUBACK') : onPacket!(packet))
+  reader.subscribe('+/+', 1)
+  reader.unsubscribe('+/+')
+  reader.subscribe('+/+', 1)
+  reader.publish('a/marker', '1', 0)
+  cluster.run(1000)
+  expect(log.filter((line) => line.endsWith('SUBACK'))).toEqual(['SUBACK', 'UNSUBACK', 'SUBACK'])
+  expect(log.slice(-old.length - 1)).toEqual([...old, 'a/marker=1'])
   expectNothingHeld()
 })

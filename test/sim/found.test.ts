@@ -85,11 +85,11 @@ describe('a SUBACK waits for the disk', () => {
     expect(deliveriesOn(client, 't/new')[0]!.retain).toBe(false)
   })
 
-  test('an UNSUBSCRIBE meanwhile stops the retained messages', () => {
+  test('an UNSUBSCRIBE meanwhile does not cancel the retained messages', () => {
     const { simulation, client } = subscribing()
     client.unsubscribe(['t/#'])
     simulation.settle()
-    expect(deliveriesOn(client, 't/old')).toHaveLength(0)
+    expect(deliveriesOn(client, 't/old')).toHaveLength(1)
   })
 
   test('sends the retained messages on the next connection if this one breaks', () => {

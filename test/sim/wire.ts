@@ -90,7 +90,9 @@ export class Wire implements Peer {
     const { cmd, messageId } = packet
     if (!this.accepted && cmd !== 'connack') this.#events.fail('MQTT-3.2.0-1', `${cmd} came before CONNACK`)
     if (cmd === 'puback' || cmd === 'pubrec' || cmd === 'pubcomp' || cmd === 'suback' || cmd === 'unsuback') {
-      const owed = this.#owed.shift()
+      // UNSUBACK waits for retained messages, so later acknowledgements of other types may pass it. It passes none itself.
+      const at = cmd === 'unsuback' ? 0 : this.#owed.findIndex((ack) => !ack.startsWith('unsuback'))
+      const [owed] = this.#owed.splice(at, 1)
       if (owed !== `${cmd} ${messageId}`)
         this.#events.fail('acks in order', `${cmd} ${messageId} came; ${owed ?? 'nothing'} was owed`)
     }
