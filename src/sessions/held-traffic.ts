@@ -114,8 +114,9 @@ export class HeldTraffic {
     return held
   }
 
-  /** Drops the copies in `inOutbox` whose topic matches one of the filters. */
-  dropMatching(filters: ReadonlySet<string>): void {
+  /** Removes the copies in `inOutbox` whose topic matches one of the filters. */
+  takeMatching(filters: ReadonlySet<string>): HeldCopy[] {
+    const taken: HeldCopy[] = []
     const list = [...filters]
     for (let left = this.inOutbox.size; left > 0; left--) {
       const entry = this.inOutbox.oldest!
@@ -123,9 +124,10 @@ export class HeldTraffic {
       this.inOutbox.shift()
       if ('message' in held && list.some((filter) => topicMatches(filter, held.message.topic.name))) {
         this.#count(held, -1)
-        this.#context.ledger.lose('congested', this.#session, held.message)
+        taken.push(held)
       } else this.inOutbox.add(entry)
     }
+    return taken
   }
 
   #count(held: Held, change: 1 | -1): void {

@@ -72,7 +72,11 @@ export class RetainedOrder extends RetainedFeeds {
     // A new SUBACK must not pass the UNSUBACK of its filter, or the messages of the subscription that it replaces.
     const isKnown = (filter: string): boolean =>
       this.#leaving?.has(filter) === true || this.session.subscriptions.has(filter)
-    if (this.#held?.isEmpty === false && [...filters].some(isKnown)) this.#overtake(true)
+    if (this.#held?.isEmpty === false && [...filters].some(isKnown)) {
+      this.#overtake(true)
+      // Waiting for the retained message of their topic is pointless, because the new subscription repeats it.
+      for (const copy of this.#held.takeMatching(new Set([...filters].filter(isKnown)))) this.#send(copy)
+    }
     this.remove(({ position }) => filters.has(position.filter))
   }
 
@@ -287,7 +291,9 @@ export class RetainedOrder extends RetainedFeeds {
 
   #sendOutOfTurn(held: Held): void {
     // QoS 0 messages that still wait for the retained message of their topic must not follow the UNSUBACK.
-    if (held.kind === 'unsuback') this.#held?.dropMatching(held.filters)
+    if (held.kind === 'unsuback')
+      for (const { message } of this.#traffic.takeMatching(held.filters))
+        this.context.ledger.lose('congested', this.session, message)
     this.#send(held)
   }
 
