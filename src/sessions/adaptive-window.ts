@@ -127,11 +127,22 @@ export class AdaptiveWindow implements Timed {
     return this.#session.wasOverrun && this.#probe !== undefined ? demand.outweighsOverrun : demand.isShown
   }
 
+  /**
+   * Starts from the pace that the probe has measured. The probe has taken two round trips, and further steps would outlast the
+   * pause of the publishers, who then fill the queue.
+   */
+  #assumePace(acksPerPeriod: number): void {
+    const acks = Math.floor(Math.min(acksPerPeriod, this.#session.window / periodsInFlight))
+    this.#previousReceipts = Math.max(this.#previousReceipts, acks)
+    this.#previousCompletions = Math.max(this.#previousCompletions, acks)
+  }
+
   #resize(): void {
     const { window, leastWindow, windowLimit } = this.#session
     if (!this.#isNeeded) return this.#outbox.setWindow(window, leastWindow)
     if (this.#probe?.hasPassed === false && this.#demand?.acksInBatches === false)
       return this.#outbox.setWindow(window, Math.min(this.#probe.window, window))
+    if (this.#probe?.hasPassed === true) this.#assumePace(periodMs / this.#probe.workMs)
     this.allowGrowth()
     const receipts = Math.max(this.#receipts, this.#previousReceipts)
     const acks = Math.min(receipts, Math.max(this.#completions, this.#previousCompletions))

@@ -17,6 +17,8 @@ const tolerance = 1 / 8
 export class WindowProbe {
   /** The client has shown that it can use a larger window. */
   hasPassed = false
+  /** The time that the client needed for each extra message of the last probe. */
+  workMs = Infinity
   readonly #leastWindow: number
   #baseWindow: number
   #phase: 'drain' | 'measure' | 'probe' = 'drain'
@@ -52,6 +54,7 @@ export class WindowProbe {
       if (mayProbe) this.#phase = 'probe'
     } else {
       this.hasPassed = roundMs <= this.#baseRoundMs * (1 + tolerance)
+      this.workMs = Math.max(0, roundMs - this.#baseRoundMs) / probeMessages
       // A client that is both distant and slow keeps the messages that it handles in one round trip.
       if (!this.hasPassed)
         this.#baseWindow = Math.max(this.#leastWindow, Math.round((window * this.#baseRoundMs) / roundMs))

@@ -95,8 +95,8 @@ test.each(['pubrec', 'pubcomp'] as const)('with QoS 2, the window stays small if
 })
 
 test.each([
-  [1, [20, 20, 30, 280, 1024, 2560, 7728]],
-  [2, [20, 20, 20, 20, 30, 30, 160, 200, 640]],
+  [1, [20, 20, 30, 1024, 1024, 4096, 8192]],
+  [2, [20, 20, 20, 20, 30, 30, 1024, 1024]],
 ] as const)('with QoS %i, a client that is 200 ms away gets %j', (qos, windows) => {
   const { publish, rounds } = consumer({ qos })
   publish(qos === 1 ? 15_000 : 2000)

@@ -160,13 +160,13 @@ test.each([
   },
 )
 
-test('the window grows when a publisher has to pause for a backend', () => {
-  const { server, read, round } = subscriber({ everyMs: 300 })
+test('the window of a backend grows before the pause of its publisher times out', () => {
+  const { server, round } = subscriber({ everyMs: 300 })
   const publisher = server.client('publisher')
   const { backpressure } = server.broker.parts.sessions
   for (let messageId = 1; backpressure.full === 0; messageId++) publisher.publish('a', 'x', { qos: 1, messageId })
   for (let rounds = 0; rounds < 3; rounds++) round()
-  expect(read()).toBeGreaterThanOrEqual(80)
+  expect([server.nowMs, backpressure.full]).toEqual([900, 0])
 })
 
 test('new messages restore the window of a backend that has reconnected under load', () => {
