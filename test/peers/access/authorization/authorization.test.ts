@@ -397,3 +397,21 @@ test('the audit log names the client, the action, the topic and the rule of each
   ])
   expect(told.map(({ why }) => why).every((why) => String(why).startsWith('no permission to'))).toBe(true)
 })
+
+test('the retained messages that precede an UNSUBACK still need the permission', async () => {
+  const broker = await start(except('receive', 'r/secret'))
+  const client = await join(broker, 'reader', 5, { properties: { receiveMaximum: 1 } })
+  for (const [at, name] of ['a', 'b', 'c', 'secret', 'z'].entries()) {
+    client.publish(`r/${name}`, 'x', { qos: name === 'secret' ? 0 : 1, messageId: at + 1, retain: true })
+    if (name !== 'secret') await client.expect('puback')
+  }
+  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'r/#', qos: 1 }] })
+  client.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['r/#'] })
+  await client.expect('suback')
+  for (const topic of ['r/a', 'r/b', 'r/c', 'r/z']) {
+    const packet = await client.expect('publish')
+    expect(packet).toMatchObject({ topic })
+    await acknowledge(client, packet)
+  }
+  await client.expect('unsuback')
+})
