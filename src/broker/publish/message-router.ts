@@ -121,6 +121,7 @@ export class MessageRouter {
         handling = { ...handling, repeatedBy: 'record' }
       } else message = admitted
     }
+    if (this.#feedTotals.sessions > 0) this.#prepareSubscribers(message)
     const endTrace = packetTrace.active ? this.#beginTrace(message, message.publisher) : undefined
 
     // Copy and partition, and then run the other stages.
@@ -166,7 +167,6 @@ export class MessageRouter {
     if (observer !== undefined) this.#followCommands(message, observer.commandMsOf(message))
     if (clustered) parts.cluster.forwarding.assignSerial(message)
     const isPersistent = (message.persistent = this.#persists(durability))
-    if (this.#feedTotals.sessions > 0) this.#prepareSubscribers(message)
     // Read only now, because a Sparkplug birth may have published other messages.
     const copiesBefore = ledger.copies
 
