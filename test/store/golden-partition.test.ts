@@ -121,7 +121,11 @@ function makePartition(to: string): void {
   cluster.subscribe(inbox, 'in/#')
   inbox.disconnect()
   for (const name of shelves) sensor.publish(`shelf/${name}`, name, 1, { retain: true })
-  cluster.subscribe(cluster.client('a', 'slow', { ...ann, acks: false, receiveMaximum: 1 }), 'shelf/#')
+  const slow = cluster.client('a', 'slow', { ...ann, acks: false, receiveMaximum: 1 })
+  cluster.subscribe(slow, 'shelf/#')
+  // Live traffic overtakes the retained messages of an offline client.
+  slow.drop()
+  cluster.run(100)
   sensor.publish('shelf/c', 'new', 1, { retain: true })
   const unfinished = cluster.client('a', 'unfinished', ann)
   unfinished.onPacket = ({ cmd }) => void (cmd === 'pubrec' && unfinished.drop())

@@ -200,7 +200,10 @@ class PermissionSimulation {
     const random = this.#random
     const filter = this.#filter(false)
     const shared = random.once(4)
-    const qos = (shared ? 2 : random.below(3)) as 0 | 1 | 2
+    // Later traffic waits until a retained QoS 2 message is completed, which a lazy client never does.
+    const wouldStall =
+      client.lazy && [...this.#retained].some(([topic, kept]) => kept.qos === 2 && naiveMatches(filter, topic))
+    const qos = (shared ? 2 : random.below(wouldStall ? 2 : 3)) as 0 | 1 | 2
     const full = shared ? `$share/${random.pick(['g', 'h'])}/${filter}` : filter
     const code = client.subscribes(() => this.#settle(), full, qos)
     const may = oracleSubscribes(this.#rules, client.who, filter, shared)
