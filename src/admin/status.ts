@@ -23,7 +23,9 @@ export function overviewOf(parts: OverviewParts): NodeOverview {
   const { sessions, retained, ledger } = broker
   const cluster = control.status()
   const unlinked = cluster.nodes.filter(isUnreachable).map(({ node }) => node)
+  const standInOn = cluster.nodes.find(({ state }) => state === 'self')?.standInOn
   return {
+    ...(standInOn !== undefined && { standInOn }),
     version,
     uptimeSeconds: broker.uptimeSeconds,
     clients: sessions.online,

@@ -97,6 +97,10 @@ const listener = z.object({ url: z.string(), engine: z.enum(['epoll', 'node']).d
 export const replicaState = z.enum(['replicating', 'copying', 'unreachable', 'fenced'])
 
 export const nodeOverview = z.object({
+  standInOn: z
+    .string()
+    .optional()
+    .describe('The node has stopped or failed, and the named one runs its stand-in, which the other fields describe.'),
   version: z.string(),
   uptimeSeconds: z.number(),
   clients: int.describe('Connected clients.'),

@@ -19,6 +19,7 @@ export function statusCommand(io: Io): Command {
       `
 CLIENTS, SESSIONS, SUBSCRIPTIONS, RETAINED and QUEUED are the present numbers, and rates are those of the last minute.
 The other figures count since the start of the node. COPIES begins with the messages that were queued then.
+A node with STAND-IN ON has stopped or failed. Its row describes the stand-in that the named node runs from its replica.
 QUEUED does not count the messages in queues and streams. Messages for other nodes are listed below the table.
   PUBLISHED = REFUSED + UNMATCHED (without a subscriber) + messages with subscribers
   COPIES    = DELIVERED + QUEUED + DROPPED + dead letters: a message has a copy for each subscriber`,
@@ -27,10 +28,11 @@ QUEUED does not count the messages in queues and streams. Messages for other nod
       const answer = await callAdmin(flags, io, api.diagnostics.status, {})
       if (flags.json) return printJson(io, answer)
       if (isForScreen(flags, io)) io.stdout.write(screenOf(answer, flags, io))
-      else
-        io.stdout.write(
-          rowsText(answer.nodes, [...general, ...messages, alarms, ...replicaColumn(answer.nodes)], flags, io),
-        )
+      else {
+        const columns = [...general, ...messages, alarms, ...replicaColumns(answer.nodes)]
+        io.stdout.write(rowsText(answer.nodes, columns, flags, io))
+        for (const text of answer.nodes.flatMap(standInNote)) note(io, text)
+      }
       for (const node of answer.unreachable ?? []) note(io, `node ${escapeControls(node)} does not answer`)
     })
 }
@@ -42,7 +44,8 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
     return reasons.length === 0 ? [] : [`dropped on ${escapeControls(node)}: ${escapeControls(reasons.join(', '))}\n`]
   })
   const parts = [
-    rowsText(nodes, [...general, ...replicaColumn(nodes)], flags, io) + nodes.map(enginesLine).join(''),
+    rowsText(nodes, [...general, ...replicaColumns(nodes)], flags, io) +
+      [...nodes.flatMap(standInNote).map((text) => `${text}\n`), ...nodes.map(enginesLine)].join(''),
     rowsText(nodes, [general[0]!, ...messages], flags, io) +
       [...drops, ...nodes.map(lettersLine), ...nodes.flatMap(forwardingLines)].join('') +
       nodes.map(outputsLine).join(''),
@@ -50,6 +53,16 @@ export function screenOf(status: BrokerStatus, flags: ShowFlags, io: Io): string
   ]
   // The tables fit already; this wraps the sentences.
   return parts.join('\n').replace(/.+\n/g, (line) => table([[line.trimEnd()]], { width: widthOf(io.stdout) }))
+}
+
+/** The number of nodes whose own process has answered. */
+export function runningCount(nodes: readonly Overview[]): number {
+  return nodes.filter(({ standInOn }) => standInOn === undefined).length
+}
+
+function standInNote({ node, standInOn }: Overview): string[] {
+  if (standInOn === undefined) return []
+  return [escapeControls(`node ${node} has stopped or failed: its row describes its stand-in on node ${standInOn}`)]
 }
 
 function enginesLine({ node, listeners = [], threads = 0 }: Overview): string {
@@ -116,6 +129,11 @@ const alarms: Column<Overview> = {
   plain: (node) => [...new Set(node.alarms.map(({ alarm }) => alarm))].join(','),
 }
 
-function replicaColumn(nodes: readonly Overview[]): readonly Column<Overview>[] {
-  return nodes.some(({ replica }) => replica) ? [{ head: 'REPLICA', plain: ({ replica }) => replica ?? 'none' }] : []
+const replicaState: Column<Overview> = { head: 'REPLICA', plain: ({ replica }) => replica ?? 'none' }
+const standInHost: Column<Overview> = { head: 'STAND-IN ON', plain: ({ standInOn }) => standInOn ?? '-' }
+
+/** These come last, so that the other columns keep their positions in a pipe. */
+function replicaColumns(nodes: readonly Overview[]): readonly Column<Overview>[] {
+  if (runningCount(nodes) < nodes.length) return [replicaState, standInHost]
+  return nodes.some(({ replica }) => replica) ? [replicaState] : []
 }

@@ -10,7 +10,7 @@ import { type Column, jsonLine, numbers, rowsText, shortened } from '../support/
 import { decimal } from '../support/flags.ts'
 import { follow } from '../support/follow.ts'
 import { CliError, Exit, type Io } from '../support/io.ts'
-import { screenOf } from './status.ts'
+import { runningCount, screenOf } from './status.ts'
 import { bytesText, countText, plural, sum } from '../support/text.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { table, widthOf } from '../support/table.ts'
@@ -141,7 +141,7 @@ function summaryOf(status: BrokerStatus, space: number, width: number): string {
   const total = (count: (node: (typeof nodes)[number]) => number): string => countText(Math.round(sum(nodes, count)))
   const alarms = alarmsOf(status)
   const sums = [
-    `nodes ${nodes.length}`,
+    `nodes ${runningCount(nodes)}`,
     `clients ${total(({ clients }) => clients)}`,
     `in/s ${total(({ rates }) => rates.messagesIn)}`,
     `out/s ${total(({ rates }) => rates.messagesOut)}`,

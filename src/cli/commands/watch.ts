@@ -9,6 +9,7 @@ import { type Io, note } from '../support/io.ts'
 import { escapeControls } from '../support/terminal.ts'
 import { clockText, sum } from '../support/text.ts'
 import { csvLine } from '../support/table.ts'
+import { runningCount } from './status.ts'
 
 interface WatchFlags extends AdminFlags, ShowFlags {
   readonly interval: number
@@ -64,7 +65,7 @@ export function statsBetween(before: readonly NodeSample[], now: readonly NodeSa
     return perSecond < 10 ? Number(perSecond.toPrecision(2)) : Math.round(perSecond)
   }
   return {
-    nodes: now.length,
+    nodes: runningCount(now),
     clients: sum(now, ({ clients }) => clients),
     queued: sum(now, ({ messages }) => messages.queued),
     publishedPerSecond: rate(({ published }) => published),
