@@ -132,6 +132,15 @@ groups:
             port is open between both machines. If it will not return, follow the advice of godwit status. With a
             replica, restore the node and do not evict it, because an eviction drops messages.
 
+      - alert: GodwitNodeDisplaced
+        expr: godwit_alarms{kind="node-displaced"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} reports two machines with the same node name'
+          description: >-
+            A second machine has taken over the replica of a running node, which has stopped. godwit status names both
+            machines and says what to do. Every machine needs its own cluster.node.
+
       - alert: GodwitNodeOpen
         expr: godwit_alarms{kind="node-open"} > 0
         for: 1m

@@ -287,6 +287,7 @@ export class RunningNode {
       this.#parts.storedOutputs.stop()
       // That is the usual end of a stand-in.
       if (isReplaced && this.#parts.standIn) return
+      replication?.reportDisplacement()
       const what = isReplaced ? 'this node was replaced' : 'the disk has failed'
       this.#host.log.error({ err: error }, `${what}: all clients are disconnected, as nothing can be stored`)
       void this.#clientListeners.close()

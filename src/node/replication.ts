@@ -1,5 +1,6 @@
 import type { FleetBroker } from '../fleet/fleet-broker.ts'
 import { AbsentCopies, type AbsentCopy } from '../cluster/failover/absent-copies.ts'
+import { type Displacement, Displacements } from '../cluster/failover/displacements.ts'
 import { Failover, type StandInRequest } from '../cluster/failover/failover.ts'
 import { mutedWhen } from '../cluster/failover/muted-net.ts'
 import { successorOf } from '../cluster/failover/successor-keys.ts'
@@ -69,6 +70,7 @@ export class Replication {
   #successors: Successors | undefined = undefined
   #failover: Failover | undefined = undefined
   #absentCopies: AbsentCopies | undefined = undefined
+  #displacements: Displacements | undefined = undefined
   #room: TakeoverRoom | undefined = undefined
   #stopAnswering = (): void => {}
   readonly #running = new Map<string, StandInNode>()
@@ -146,6 +148,16 @@ export class Replication {
     return this.#room?.shortage()
   }
 
+  displacements(): readonly Displacement[] {
+    return this.#displacements?.current() ?? []
+  }
+
+  /** Call it when the store has failed, while the cluster still runs. */
+  reportDisplacement(): void {
+    const { displacedBy } = this.replicator
+    if (displacedBy) this.#displacements?.report(displacedBy)
+  }
+
   /** For a stand-in, before its outputs start. */
   answerRecall(standIn: RecalledStandIn): void {
     const { database, replicator } = this
@@ -196,6 +208,7 @@ export class Replication {
       successorOf: (node) => successorOf(cluster, node),
     })
     this.#successors = new Successors({ cluster, clock: host.clock, room, warm: this.#warm!.copies })
+    this.#displacements = new Displacements(cluster, { holder: replicator.branch, address })
     this.#absentCopies = new AbsentCopies(cluster, database, host.clock, room)
   }
 

@@ -18,6 +18,7 @@ import { ClientAlarms } from './clients.ts'
 import { ClockAlarms } from './clocks.ts'
 import { commandAlarms, stallAlarms } from './commands.ts'
 import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
+import { displacementAlarm } from './displacements.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
@@ -88,6 +89,7 @@ export class Alarms {
       new ClientAlarms(services),
       new LimitAlarms(services),
       new ClockAlarms(node.broker.parts),
+      { problems: () => node.replica?.displacements().map(displacementAlarm) ?? [] },
       { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },

@@ -9,6 +9,10 @@ export const alarmKinds = {
   'log-in-database': { severity: 'critical', summary: 'the database of auth.sql cannot check log-ins' },
   memory: { severity: 'critical', summary: 'memory is short' },
   'node-down': { severity: 'critical', summary: 'a node is not reachable' },
+  'node-displaced': {
+    severity: 'critical',
+    summary: 'a second machine with the same name has displaced a running node',
+  },
   'node-open': { severity: 'critical', summary: 'a node allows what the log-ins or permissions of another one refuse' },
   'no-node': { severity: 'critical', summary: 'a configured queue, stream or output has no node' },
   dropped: { severity: 'critical', summary: 'acknowledged messages were dropped' },

@@ -1,5 +1,6 @@
 import { replicaContract, type ReplicaReport } from '../api/replica.ts'
 import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
+import type { Displacement } from '../../cluster/failover/displacements.ts'
 import type { Shortage } from '../../cluster/failover/takeover-room.ts'
 import type { Clock } from '../../base/host.ts'
 import type { CopyState, Done } from '../../store/replica/database.ts'
@@ -17,6 +18,8 @@ export interface ReplicaControl {
   absentCopy(node: string): AbsentCopy | undefined
   /** Undefined: another node has room to take this one over, or there is no other node. */
   shortage(): Shortage | undefined
+  /** Other nodes that were displaced by a second machine with their name. */
+  displacements(): readonly Displacement[]
 }
 
 /** The figures of a node matter most when the database hangs, so they do not wait longer for it. */

@@ -52,6 +52,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'log-in-database': (alarm) => [setting('auth.sql'), node(alarm.node)],
   memory: (alarm) => [node(alarm.node), setting('memory.limitBytes')],
   'node-down': ({ names }, { dead }) => [node(names?.node, dead.includes(names?.node ?? '') ? 'Evict' : undefined)],
+  'node-displaced': ({ names }) => [node(names?.node)],
   'node-open': toReload,
   // A queue, stream or output without a node has no page.
   'no-node': (alarm, serving) => [reload(alarm, serving), node(alarm.names?.node), queues],

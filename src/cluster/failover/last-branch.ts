@@ -32,6 +32,7 @@ export function allowsEarlyClaim(node: string, nodes: KnownNodes): boolean {
   return announcedBy(node, nodes, earlyClaimKey) === 1
 }
 
-function announcedBy(node: string, nodes: KnownNodes, key = branchKey): number {
+/** The `branchValue` of the last known process of the node, or its value of another key. 0: it has announced none. */
+export function announcedBy(node: string, nodes: KnownNodes, key = branchKey): number {
   return new Map(nodes.valuesOf(key)).get(node) ?? 0
 }

@@ -40,6 +40,7 @@ export const ChannelKind = {
   kafkaTransactions: 42,
   admissions: 47,
   certificateBans: 48,
+  displacements: 51,
   // The announcements of these two are not stored.
   temporaryQueues: 45,
   temporaryBindings: 46,

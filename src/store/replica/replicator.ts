@@ -96,6 +96,8 @@ const behindBytes = 32 * 1024 * 1024
  * A failed commit is repeated unchanged. The first copy and the catching up after an outage are just larger snapshots.
  */
 export class Replicator implements StoreReplica {
+  /** The running process that has fenced this one, unless that is a stand-in. */
+  displacedBy: Pick<CopyOwner, 'holder' | 'address'> | undefined = undefined
   readonly branch: string
   readonly restoredOffsetMs: number | undefined
   readonly restore: StoreReplica['restore']
@@ -426,6 +428,9 @@ export class Replicator implements StoreReplica {
     const relation = this.#relationOf(copy)
     if (relation === 'contained' && copy.epoch < epoch) return
     this.#ownership = 'fenced'
+    // Without a lease, the holder is a past process that an old dump has brought back.
+    if (copy.standIn === undefined && copy.holder !== this.#owner.holder && copy.leaseLeftMs > 0)
+      this.displacedBy = copy
     const by = copy.standIn === undefined ? 'another process' : `node ${copy.standIn}`
     const text = `${by} has taken over the replica of "${this.#context.node}"`
     const isAhead = relation === 'contained' && (this.#context.folder.acknowledged ?? 0) > logEndOf(copy.files)

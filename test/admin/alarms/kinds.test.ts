@@ -4,6 +4,7 @@ import { connectAsync } from 'mqtt'
 import { expect, test, vi } from 'vitest'
 import { parse } from 'yaml'
 import { ClockAlarms } from '../../../src/admin/alarms/clocks.ts'
+import { displacementAlarm } from '../../../src/admin/alarms/displacements.ts'
 import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
 import { SlowReplicaAlarm } from '../../../src/admin/alarms/slow-replica.ts'
 import { TakeoverRoomAlarm } from '../../../src/admin/alarms/takeover-room.ts'
@@ -212,6 +213,18 @@ const causes: Record<AlarmKind, Cause> = {
       yield { alarm: 'no-failover', text: 'node b lacks 90 MiB of memory', remedy: 'give the nodes more memory' }
     }),
   ),
+  // `test/system/postgres/displacement.test.ts` tests its cause.
+  async 'node-displaced'() {
+    const node = await adminNode()
+    const [displaced, by] = [
+      { holder: '1', address: 'one:7883' },
+      { holder: '2', address: 'two:7883' },
+    ]
+    vi.spyOn(NodeAlarms.prototype, 'problems').mockImplementation(function* () {
+      yield displacementAlarm({ node: 'node-b', displaced, by })
+    })
+    return { node, names: { node: 'node-b' }, end: () => vi.restoreAllMocks() }
+  },
   'stand-in': withReplica('replicating', ['node-b']),
   async 'node-down'(pass) {
     const start = await useCluster()

@@ -74,6 +74,8 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="stand-in"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="takeover-loop"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="takeover-loop"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="a", kind="node-displaced"}', values: '0x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="node-displaced"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="node-open"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="node-open"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="settings-differ"}', values: '0x90' }
@@ -137,6 +139,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitNoFailover"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitStandInRunning"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitTakeoverLoop"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitNodeDisplaced"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitNodeOpen"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitSettingsDiffer"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClocksDiffer"}', value: 1 }
