@@ -151,6 +151,15 @@ groups:
             Clients can do at one node what the other refuses; godwit status names the nodes and settings. Give all
             nodes the same configuration and files, and reload them.
 
+      - alert: GodwitDrainFailed
+        expr: godwit_alarms{kind="drain-failed"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} accepts no clients, because its drain has failed'
+          description: >-
+            godwit status shows what could not be moved. Fix the cause and run godwit cluster drain again, or restart the
+            node to cancel the drain.
+
       - alert: GodwitQueueWithoutNode
         expr: godwit_alarms{kind="no-node"} > 0
         for: 1m

@@ -248,7 +248,16 @@ export class ClusterNode implements Cluster {
 
   /** This node accepts no clients and no sessions. A stand-in never does. */
   get draining(): boolean {
-    return this.#departure.hasBegun || this.#options.standInOn !== undefined
+    return this.#departure.hasBegun || this.isStandIn
+  }
+
+  get isStandIn(): boolean {
+    return this.#options.standInOn !== undefined
+  }
+
+  /** The result of a failed drain that waits for the operator. A stand-in repeats its drain by itself. */
+  get failedDrain(): DrainProgress | undefined {
+    return this.isStandIn ? undefined : this.#departure.failure
   }
 
   get drained(): boolean {

@@ -18,6 +18,8 @@ export class NodeDeparture {
   readonly drainables: Drainable[] = []
   /** Everything is handed over, and the node is about to leave. */
   isDone = false
+  /** What the last drain has left here. Undefined while a drain runs, and if none has failed. */
+  failure: DrainProgress | undefined = undefined
   readonly #parts: DepartureParts
   readonly #store: Store
   readonly #clock: Clock
@@ -39,6 +41,7 @@ export class NodeDeparture {
     const targets = (): string[] => nodes.drainTargets().filter(nodes.keepsSameMessages)
     if (targets().length === 0) return false
     this.#drain?.end()
+    this.failure = undefined
     gossip.own.set(nodeStateKey, NodeState.draining)
     this.#drain = new Drain(
       {
@@ -59,6 +62,7 @@ export class NodeDeparture {
       clientsPerSecond,
       (progress) => {
         this.isDone ||= progress.done
+        this.failure = progress.done ? undefined : progress
         then(progress)
       },
     )

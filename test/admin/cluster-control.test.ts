@@ -151,6 +151,17 @@ describe('a cluster of three nodes', () => {
     for (const name of ['a', 'b']) expect(testCluster.node(name).membership.state('c')).toBe('left')
   })
 
+  test('leave: needs a drain while the cluster has another member, even one that is down', () => {
+    const testCluster = new TestCluster(['a', 'b'])
+    const { control } = controlOf(testCluster, 'a')
+    expect(control.needsDrain()).toBe(true)
+    testCluster.crash('b')
+    testCluster.until(() => testCluster.node('a').membership.state('b') === 'dead')
+    expect([control.needsDrain(), refusal(() => control.drain(100))]).toEqual([true, 'not-possible'])
+    control.evict('b')
+    expect(control.needsDrain()).toBe(false)
+  })
+
   test('leave: leaves messages for an unreachable node behind', () => {
     const testCluster = new TestCluster(['a', 'b', 'c'])
     testCluster.persistentSubscriber('c', 'keeper', 'demo/#').disconnect()

@@ -38,6 +38,7 @@ export class FakeControl implements ClusterControl {
   /** The received commands. */
   readonly done: string[] = []
   behind: LeftBehind = { sessions: 3, messages: 40, waiting: [{ node: 'c', messages: 1200 }] }
+  hasOtherNodes = false
   differences: Verified['differences'] = []
   drained: DrainReport = { moved: 3, remaining: 0, waiting: [] }
 
@@ -75,6 +76,10 @@ export class FakeControl implements ClusterControl {
 
   leftBehind(): LeftBehind {
     return this.behind
+  }
+
+  needsDrain(): boolean {
+    return this.hasOtherNodes
   }
 
   leave(): Promise<void> {

@@ -162,7 +162,7 @@ describe('commands that may lose data ask first', () => {
       'c is dead, with 1,200 messages (96.0 KiB) waiting for it here. Evict it, and give up what it stores? [y/N] error: cancelled, nothing was changed\n',
     )
     expect((await cluster(['leave'], { terminal: true, input: 'n\n' })).err).toBe(
-      '3 sessions with 40 messages are on this node and would not be available; 1200 messages for c are stored here and might not be delivered; to move them first, use drain. Leave anyway? [y/N] error: cancelled, nothing was changed\n',
+      '3 sessions with 40 messages are on this node and would not be available; 1200 messages for c are stored here and might not be delivered. Leave anyway? [y/N] error: cancelled, nothing was changed\n',
     )
     control.behind = { ...control.behind, sessions: 0, messages: 0 }
     expect(await cluster(['leave'])).toMatchObject({
@@ -214,6 +214,31 @@ test('evict of an unknown node exits with 4', async () => {
   })
 })
 
+describe.each([[[]], [['--yes']]])('leave %j with other nodes', (flags) => {
+  beforeEach(() => void (control.hasOtherNodes = true))
+
+  test('drains the node without a question', async () => {
+    const { code, err } = await cluster(['leave', ...flags])
+    expect([code, err, control.done]).toEqual([
+      0,
+      '3 sessions moved\nthe node has left the cluster, and stops\n',
+      ['drain 100'],
+    ])
+  })
+
+  test.each([
+    [{ remaining: 2 }, '2 sessions could not be moved'],
+    [{ waiting: [{ node: 'c', messages: 1 }] }, '1 message for c could not be delivered'],
+    [{ unmoved: ['2 dead letters'] }, 'this could not be moved: 2 dead letters'],
+  ])('fails if the drain leaves %j', async (left, text) => {
+    control.drained = { ...control.drained, ...left }
+    const { code, err } = await cluster(['leave', ...flags])
+    expect([code, control.done]).toEqual([5, ['drain 100']])
+    expect(err).toContain(`${text}. The node has not left the cluster`)
+    expect(err).toMatch(/drain again to finish, or restart the node to cancel/)
+  })
+})
+
 describe('drain', () => {
   test('reports the result', async () => {
     const { code, err } = await cluster(['drain', '--rate', '7.5'])
@@ -241,6 +266,7 @@ describe('drain', () => {
 
   test('shows its progress on a terminal, and continues in the node after an interruption', async () => {
     control.drain = () => new Promise(() => {})
+    control.state = 'draining'
     const command = new Godwit(['cluster', 'drain', '--data', data], { terminal: true })
     await command.err.until('draining: 2 clients, 3 sessions remaining')
     const status = control.status()

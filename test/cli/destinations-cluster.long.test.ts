@@ -22,7 +22,6 @@ test('each node of a cluster answers for all queues and streams', { tags: ['full
   const lamp = await subscriber(at('b'), 'lamp', 'job/#')
   expect(await a('streams replay log lamp --since earliest')).toContain('2 messages')
   expect(await received(lamp)).toBe('x')
-  expect(await b('cluster leave', 2)).toContain('2 messages in the queue $queue/jobs would be given up')
 
   await a('queues add jobs --node c')
   await expect.poll(() => a('queues ls --no-headers'), { ...patient, interval: 500 }).toMatch(/^.*active\tapi\tc\t0\n$/)
@@ -32,7 +31,7 @@ test('each node of a cluster answers for all queues and streams', { tags: ['full
   expect(await a('queues rm jobs --yes')).toContain('with 3 messages')
   expect(await b('queues ls --no-headers')).toBe('')
 
-  expect(await c('cluster drain')).toContain('has left the cluster')
+  expect(await c('cluster leave')).toContain('has left the cluster')
   await publish(at('a'), 'job/1', 'after the drain')
   await expect.poll(() => a('streams offsets log --json'), patient).toContain('"lag":4')
   await expect.poll(() => a('streams rm log --yes').catch(String), patient).toContain('with 4 messages')

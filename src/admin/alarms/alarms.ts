@@ -3,6 +3,7 @@ import { type AlarmKind, alarmKinds, kindNames } from '../api/alarm-kinds.ts'
 import type { Alarm } from '../api/status.ts'
 import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
+import type { DrainProgress } from '../../cluster/drain.ts'
 import { Census } from '../../fleet/devices/census.ts'
 import type { Clock, Log } from '../../base/host.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
@@ -19,6 +20,7 @@ import { ClockAlarms } from './clocks.ts'
 import { commandAlarms, stallAlarms } from './commands.ts'
 import { deviceAlarms, deviceCertificateAlarms, gatewayAlarms, namelessAlarms } from './devices.ts'
 import { displacementAlarm } from './displacements.ts'
+import { failedDrainAlarms } from './failed-drain.ts'
 import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
@@ -45,7 +47,11 @@ export interface WatchedNode {
   readonly logIns?: { readonly sqlFault: SqlFault | undefined }
   readonly kafka?: KafkaNodes | undefined
   readonly cluster:
-    | { status(): readonly NodeStatus[]; readonly forwarding: { readonly ledger: Ledger; readonly unserved: number } }
+    | {
+        status(): readonly NodeStatus[]
+        readonly failedDrain?: DrainProgress | undefined
+        readonly forwarding: { readonly ledger: Ledger; readonly unserved: number }
+      }
     | undefined
 }
 
@@ -90,6 +96,7 @@ export class Alarms {
       new LimitAlarms(services),
       new ClockAlarms(node.broker.parts),
       { problems: () => node.replica?.displacements().map(displacementAlarm) ?? [] },
+      { problems: () => failedDrainAlarms(node.cluster?.failedDrain) },
       { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },

@@ -14,6 +14,7 @@ export const alarmKinds = {
     summary: 'a second machine with the same name has displaced a running node',
   },
   'node-open': { severity: 'critical', summary: 'a node allows what the log-ins or permissions of another one refuse' },
+  'drain-failed': { severity: 'critical', summary: 'a node accepts no clients, because its drain has failed' },
   'no-node': { severity: 'critical', summary: 'a configured queue, stream or output has no node' },
   dropped: { severity: 'critical', summary: 'acknowledged messages were dropped' },
   overtaken: { severity: 'critical', summary: 'retention has removed messages that a reader had not read' },

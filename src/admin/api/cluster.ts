@@ -115,6 +115,9 @@ const drained = z.object({
     .describe('Other state that could not be moved: the node has not left the cluster.'),
 })
 
+export const defaultClientsPerSecond = 100
+const clientsPerSecond = z.number().min(0.1).max(1_000_000).default(defaultClientsPerSecond)
+
 export const clusterContract = contractOf(paths.cluster, () => ({
   status: {
     summary: 'The nodes of the cluster, and the messages queued for each',
@@ -134,18 +137,28 @@ export const clusterContract = contractOf(paths.cluster, () => ({
     answer: z.object({ items: z.array(givenUp) }),
   },
   leave: {
-    summary: 'Removes the node from the cluster, and stops it',
+    summary: 'Drains the node, removes it from the cluster and stops it; fails if the drain cannot finish',
     scope: 'admin',
+    slow: true,
     body: z.strictObject({
-      force: z.boolean().default(false).describe('Also when the inventory of the node is not empty.'),
+      force: z
+        .boolean()
+        .default(false)
+        .describe('For a stand-in or the last node, which leave without a drain: also if the inventory is not empty.'),
     }),
-    answer: z.looseObject({ left: z.boolean(), lost: leftBehind, sources, givenUp: allGivenUp }),
+    answer: z.looseObject({
+      left: z.boolean(),
+      moved: int.optional().describe('Sessions that were moved. Absent if the node has left without a drain.'),
+      lost: leftBehind,
+      sources,
+      givenUp: allGivenUp,
+    }),
   },
   drain: {
     summary: 'Moves all clients, sessions and messages to other nodes; answers at the end',
     scope: 'admin',
     slow: true,
-    body: z.strictObject({ clientsPerSecond: z.number().min(0.1).max(1_000_000).default(100) }),
+    body: z.strictObject({ clientsPerSecond }),
     answer: drained,
   },
   evict: {

@@ -19,6 +19,9 @@ export interface ClusterControlParts {
   readonly left: () => void
 }
 
+const noTargetText =
+  'there is no other node that can take over the sessions, so nothing was changed; godwit cluster status shows which nodes are down or draining'
+
 /** The cluster API of a node in a cluster. */
 export function clusterControl(parts: ClusterControlParts): ClusterControl {
   const { cluster, clusterId, sessions, afterAnswer = (leave) => leave(), left } = parts
@@ -44,7 +47,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
       if (done) void leave()
       else parts.log?.warn(report, 'the drain has failed: the node stays in the cluster, and accepts no clients')
     })
-    if (!started) throw new AdminProblem(409, 'not-possible', 'there is no other node that can take over the sessions')
+    if (!started) throw new AdminProblem(409, 'not-possible', noTargetText)
     return (drained = result)
   }
   const stateOf = (): ClusterStatus['state'] => {
@@ -69,6 +72,7 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
     room: () => cluster.capacity.estimate(),
     leftBehind: () => leftBehind(sessions.values(), cluster.status()),
     inventory: (node = cluster.node) => cluster.inventory.of(statusOf(cluster, node).node).map(givenUp),
+    needsDrain: () => !cluster.isStandIn && cluster.nodes.all().length > 0,
     leave,
     drain,
     otherServers: () => cluster.nodes.drainTargets().map((node) => cluster.nodes.clientAddress(node)),

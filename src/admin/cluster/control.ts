@@ -9,7 +9,12 @@ export interface ClusterControl {
   leftBehind(): LeftBehind
   /** Everything that is given up with a node; by default with this one. A node without a cluster has none. @throws AdminProblem */
   inventory?(node?: string): readonly GivenUp[]
-  /** Removes this node from the cluster. Its sessions become unavailable. @throws AdminProblem */
+  /**
+   * Whether this node must be drained to leave. The last node has nowhere to move its data. A stand-in is told to leave in
+   * order to discard the replica, whose data must then not reach the other nodes. @throws AdminProblem
+   */
+  needsDrain(): boolean
+  /** Removes this node from the cluster without a drain. Its sessions become unavailable. @throws AdminProblem */
   leave(): Promise<void>
   /**
    * Disconnects the clients at the given rate, moves the sessions to other nodes, and leaves the cluster when none remains,

@@ -1,4 +1,11 @@
-import { clusterContract, type ClusterStatus, type GivenUp, type LeftBehind } from '../api/cluster.ts'
+import {
+  clusterContract,
+  defaultClientsPerSecond,
+  type ClusterStatus,
+  type GivenUp,
+  type LeftBehind,
+} from '../api/cluster.ts'
+import { drainFailure } from '../api/drain-failure.ts'
 import type { AbsentCopy } from '../../cluster/failover/absent-copies.ts'
 import type { PartitionMove } from '../../destinations/partitions/balance.ts'
 import { type ClusterControl, isUnreachable } from '../cluster/control.ts'
@@ -34,14 +41,19 @@ export function clusterRoutes(
     },
     inventory: ({ query }) => ({ items: inventory(query.of) }),
     leave: async ({ body }) => {
+      if (control.needsDrain()) {
+        const report = await control.drain(defaultClientsPerSecond)
+        const failure = drainFailure(report)
+        if (failure !== undefined) throw new AdminProblem(409, 'not-possible', failure)
+        return { left: true, moved: report.moved, lost: { sessions: 0, messages: 0, waiting: [] } }
+      }
       const lost = control.leftBehind()
       const items = inventory()
       const losses = [
         ...lossTexts(lost),
         ...items.filter((item) => !isInLossTexts(item, lost)).map(({ text }) => `${text} would be given up`),
       ]
-      if (losses.length > 0 && !body.force)
-        throw new AdminProblem(409, 'would-lose', `${losses.join('; ')}; to move them first, use drain`)
+      if (losses.length > 0 && !body.force) throw new AdminProblem(409, 'would-lose', losses.join('; '))
       await control.leave()
       return { left: true, lost, ...staying(), ...listed(items) }
     },

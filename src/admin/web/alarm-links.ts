@@ -54,6 +54,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   'node-down': ({ names }, { dead }) => [node(names?.node, dead.includes(names?.node ?? '') ? 'Evict' : undefined)],
   'node-displaced': ({ names }) => [node(names?.node)],
   'node-open': toReload,
+  'drain-failed': toOwnNode,
   // A queue, stream or output without a node has no page.
   'no-node': (alarm, serving) => [reload(alarm, serving), node(alarm.names?.node), queues],
   dropped: (alarm) => [lettersOfLoss(alarm), ...objects(alarm), events('dropped')],

@@ -45,7 +45,7 @@ godwit cluster status --admin 10.0.0.7:18083 --token-file admin-token --json
 godwit cluster drain --rate 500
 godwit cluster rebalance
 godwit cluster leave --data ./a
-godwit cluster leave --data ./a --yes
+godwit cluster leave --node b
 godwit cluster evict b
 godwit cluster routes
 godwit cluster routes verify

@@ -13,6 +13,7 @@ import { type AlarmKind, alarmKinds, alarmsOf, kindNames } from '../../../src/ad
 import type { AlarmNames, BrokerStatus } from '../../../src/admin/api/status.ts'
 import { AdminClient } from '../../../src/cli/support/admin/client.ts'
 import { nodeFindings } from '../../../src/cli/commands/doctor/checks.ts'
+import { ClusterNode } from '../../../src/cluster/cluster.ts'
 import type { Config } from '../../../src/node/config/config.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
@@ -242,6 +243,13 @@ const causes: Record<AlarmKind, Cause> = {
     pass(10)
     const end = () => godwit(['cluster', 'evict', 'node-b', '--yes', '--data', node.data])
     return { node, names: { node: 'node-b' }, end }
+  },
+  // `nodes.test.ts` tests its cause.
+  async 'drain-failed'() {
+    const node = await (await useCluster())('node-a')
+    const failure = { done: false, moved: 0, remaining: 1, waiting: [] }
+    vi.spyOn(ClusterNode.prototype, 'failedDrain', 'get').mockReturnValue(failure)
+    return { node, end: () => vi.restoreAllMocks() }
   },
   async 'no-node'(pass) {
     const node = await (await useCluster())('node-a', destinations({ '$queue/jobs': { node: 'node-z' } }))

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import type { WatchedNode } from '../../../src/admin/alarms/alarms.ts'
+import { failedDrainAlarms } from '../../../src/admin/alarms/failed-drain.ts'
 import { LossAlarms } from '../../../src/admin/alarms/losses.ts'
 import { NodeAlarms } from '../../../src/admin/alarms/node.ts'
 import { clusterControl } from '../../../src/admin/cluster/cluster-control.ts'
@@ -15,6 +16,36 @@ test('a node that is down raises the alarm only after 10 seconds', () => {
   const alarms = new NodeAlarms(cluster.machine('a').broker.parts, undefined)
   const counts = [0, 9999, 10_000].map((nowMs) => [...alarms.problems(nowMs, cluster.node('a').status())].length)
   expect(counts).toEqual([0, 0, 1])
+})
+
+test.each(['finished', 'cancelled'])('a failed drain is an alarm until it is %s', (end) => {
+  const cluster = new TestCluster(['a', 'b', 'c'])
+  const alarms = () => [...failedDrainAlarms(cluster.node('a').failedDrain)].map(({ text }) => text)
+  const drain = (): boolean | undefined => {
+    let isDone: boolean | undefined
+    cluster.machine('a').process.enter(() => cluster.node('a').drain(100, ({ done }) => (isDone = done)))
+    expect(alarms()).toEqual([])
+    cluster.until(() => isDone !== undefined)
+    return isDone
+  }
+  cluster.persistentSubscriber('c', 'keeper', 't').disconnect()
+  cluster.crash('c')
+  cluster.until(() => cluster.node('a').membership.state('c') === 'dead')
+  cluster.publish(cluster.client('a', 'publisher'), 't', ['1'])
+  expect(drain()).toBe(false)
+  cluster.restart('c')
+  cluster.run(5000)
+  expect(alarms()).toEqual([
+    'this node accepts no clients, because its drain has failed: 1 message for c could not be delivered',
+  ])
+  if (end === 'finished') expect(drain()).toBe(true)
+  else {
+    cluster.crash('a')
+    cluster.restart('a')
+    cluster.run(5000)
+    cluster.client('a', 'publisher')
+  }
+  expect(alarms()).toEqual([])
 })
 
 test.each([

@@ -78,6 +78,7 @@ tests:
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="node-displaced"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="node-open"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="node-open"}', values: '1x90' }
+      - { series: 'godwit_alarms{job="godwit", instance="b", kind="drain-failed"}', values: '1x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="settings-differ"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="a", kind="clocks-differ"}', values: '0x90' }
       - { series: 'godwit_alarms{job="godwit", instance="b", kind="settings-differ"}', values: '1x90' }
@@ -120,6 +121,7 @@ tests:
           - { labels: '{instance="b", alertname="GodwitLogInDatabaseFailing"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitMemoryShort"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitClusterLinkDown"}', value: 1 }
+          - { labels: '{instance="b", alertname="GodwitDrainFailed"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitQueueWithoutNode"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitMessagesDropped"}', value: 1 }
           - { labels: '{instance="b", alertname="GodwitReaderOvertaken"}', value: 1 }

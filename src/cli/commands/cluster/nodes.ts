@@ -1,6 +1,7 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
-import type { ClusterStatus, DrainReport, GivenUp, TableReport, Verified } from '../../../admin/api/cluster.ts'
+import type { ClusterStatus, GivenUp, TableReport, Verified } from '../../../admin/api/cluster.ts'
+import { drainFailure } from '../../../admin/api/drain-failure.ts'
 import { api, type AnswerOf } from '../../../admin/api/index.ts'
 import { shownState, shownSuccessor } from '../../../admin/api/node-state.ts'
 import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../../support/admin/client.ts'
@@ -115,41 +116,33 @@ interface DrainFlags extends AdminFlags {
 async function drain(flags: DrainFlags, io: Io): Promise<void> {
   const client = await AdminClient.of(flags, io.env)
   const request = client.call(api.cluster.drain, { clientsPerSecond: flags.rate ?? 100 }, Infinity)
-  const progress = new Progress(io)
-  progress.poll(() => statusText(client))
-  const answer = await interruptible(io, request).finally(() => progress.end())
+  const answer = await withDrainProgress(io, client, request)
   if (flags.json) printJson(io, answer)
   else note(io, `${plural(answer.moved, 'session')} moved`)
-  const failure = failureText(answer)
-  if (failure !== undefined) throw new CliError(Exit.failure, failure)
+  const failure = drainFailure(answer)
+  if (failure !== undefined) throw new CliError(Exit.failure, escapeControls(failure))
   if (!flags.json) note(io, 'the node has left the cluster, and stops')
 }
 
+function withDrainProgress<Answer>(
+  io: Io,
+  client: AdminClient,
+  request: Promise<Answer>,
+  node?: string,
+): Promise<Answer> {
+  const progress = new Progress(io)
+  progress.poll(() => statusText(client, node))
+  return interruptible(io, request).finally(() => progress.end())
+}
+
 /** Ignores errors: the node may stop at any moment, and the drain request returns the result. */
-async function statusText(client: AdminClient): Promise<string | undefined> {
-  const status = await client.call(api.cluster.status, {}).catch(() => undefined)
-  if (status === undefined) return undefined
+async function statusText(client: AdminClient, node: string | undefined): Promise<string | undefined> {
+  const status = await client.call(api.cluster.status, { node }).catch(() => undefined)
+  if (status?.state !== 'draining') return undefined
   const { clients, sessions, unmoved: [first, ...others] = [] } = status
   const text = `draining: ${plural(clients, 'client')}, ${plural(sessions, 'session')} remaining`
   if (first === undefined) return text
   return `${text}; ${others.length > 0 ? `${others.length + 1} other items, such as ` : ''}${escapeControls(first)}`
-}
-
-/** Why the node has not left the cluster; undefined if it has. */
-function failureText({ remaining, waiting, unmoved = [] }: DrainReport): string | undefined {
-  if (unmoved.length > 0) {
-    const all = [
-      ...(remaining > 0 ? [plural(remaining, 'session')] : []),
-      ...unmoved.map((text) => escapeControls(text)),
-    ]
-    return `the node has not left the cluster, and accepts no clients, because this could not be moved: ${all.join('; ')}`
-  }
-  if (remaining > 0)
-    return `${plural(remaining, 'session')} could not be moved: the node still has them, has not left the cluster, and accepts no clients; the other nodes may be unreachable or short of memory or disk space, which godwit check alarms shows; then try again, or restart the node to cancel`
-  const queues = waiting.map(({ node, messages }) => `${plural(messages, 'message')} for ${escapeControls(node)}`)
-  if (queues.length > 0)
-    return `${queues.join(', ')} could not be delivered, because that node cannot be reached: this node has not left the cluster, and accepts no clients; try again when the other node is back, or evict it first`
-  return undefined
 }
 
 /** `godwit cluster rebalance`. A request begins only the next moves, so it is repeated. */
@@ -172,20 +165,22 @@ export function rebalanceCommand(io: Io): Command {
 }
 
 const leaveHelp = `
-The other nodes forget this node, and it ends. What it stores is not available until it is started again, and messages
-that wait on it for other nodes may never be delivered. The command lists all of this before it asks. To move it first,
-use drain. To stop a node for a while, end its process instead: the other nodes then keep messages for it.`
+The node is drained first, as with godwit cluster drain, so its sessions and messages move to the other nodes. If the
+drain cannot finish, the command fails, also with --yes. The last node of a cluster and the stand-in of a failed node
+leave without a drain: the command then lists what is given up, and asks for confirmation. To stop a node for a while,
+end its process instead: the other nodes then keep messages for it.`
 
-/** `godwit cluster leave`: removes a node without moving its sessions. */
+/** `godwit cluster leave`: removes a node, after a drain if there are nodes that can take over. */
 export function leaveCommand(io: Io): Command {
-  return adminCommand('leave', 'take a node out of the cluster at once, without moving its sessions')
+  return adminCommand('leave', 'drain a node and take it out of the cluster, or end the stand-in of a failed node')
     .option('--node <name>', 'another node of the cluster, or the stand-in of a failed one')
-    .option('--yes', 'do not ask for confirmation when something stays on the node')
+    .option('--yes', 'do not ask for confirmation when a stand-in or the last node gives up data')
     .option('--json', 'print JSON')
     .addHelpText('after', leaveHelp)
     .action(async (flags: AdminFlags) => {
       const client = await AdminClient.of(flags, io.env)
-      const leave = (force: boolean) => client.call(api.cluster.leave, { node: flags.node, force })
+      const leave = (force: boolean) =>
+        withDrainProgress(io, client, client.call(api.cluster.leave, { node: flags.node, force }, Infinity), flags.node)
       const answer = await leave(flags.yes ?? false).catch(async (error: unknown) => {
         if (!(error instanceof AdminRefusal) || error.error !== 'would-lose') throw error
         await confirm(io, `${error.message}. Leave anyway?`)
@@ -193,6 +188,7 @@ export function leaveCommand(io: Io): Command {
       })
       if (flags.json) return printJson(io, answer)
       const { sessions, messages, waiting } = answer.lost
+      if (answer.moved !== undefined) note(io, `${plural(answer.moved, 'session')} moved`)
       note(io, 'the node has left the cluster, and stops')
       if (answer.givenUp) return recordGivenUp(io, 'given up:', answer.givenUp)
       for (const address of answer.sources ?? [])
