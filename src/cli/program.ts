@@ -4,7 +4,7 @@ import { version } from '../base/version.ts'
 import { chooseConfig } from './support/config-option.ts'
 import { userFault } from './support/errors.ts'
 import { examplesOf } from './support/examples.ts'
-import { Exit, exitMeanings, note, type Io, usageError } from './support/io.ts'
+import { Exit, exitMeanings, noteError, type Io, usageError } from './support/io.ts'
 import { withoutSecrets } from './support/secret-arguments.ts'
 import { synonymError } from './support/synonyms.ts'
 import { convertValues } from './support/typed-values.ts'
@@ -99,7 +99,7 @@ export async function run(args: readonly string[], io: Io): Promise<Exit> {
   } catch (error) {
     // Monitoring systems take exit code 2 for a critical state.
     if (args[0] === 'check' && error instanceof CommanderError && error.exitCode !== 0) return Exit.config
-    return reportFault(error, (text) => note(io, withoutSecrets(text, args, io.env)))
+    return reportFault(error, (text) => noteError(io, withoutSecrets(text, args, io.env)))
   }
 }
 

@@ -1,4 +1,4 @@
-import { chmodSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { temporaryFolder } from '../support/broker.ts'
@@ -19,6 +19,32 @@ test('the log goes to each destination, and SIGHUP opens its file again', async 
   expect(readFileSync(`${log}.1`, 'utf8')).toContain(reloaded)
   expect(JSON.parse(readFileSync(log, 'utf8'))).toMatchObject({ level: 'error' })
   expect(command.err.text).toBe('')
+})
+
+test.for([
+  ['moved', (log: string) => renameSync(log, `${log}.1`)],
+  ['deleted', (log: string) => rmSync(log)],
+  ['replaced', (log: string) => [renameSync(log, `${log}.1`), writeFileSync(log, '')]],
+  ['truncated', (log: string) => truncateSync(log)],
+] as const)('the log continues at its path after its file was %s without a signal', async ([, rotate]) => {
+  const { command, file } = await started('logTo: [{ file: broker.log }]')
+  const log = join(dirname(file), 'broker.log')
+  rotate(log)
+  command.signal('SIGTERM')
+  await command.code
+  expect(readFileSync(log, 'utf8')).toMatch(/^{.*disconnecting the clients.*"stopped"/s)
+  expect(command.err.text).toBe('')
+})
+
+test('if the rotated file cannot be replaced, the log continues in it, with one warning', async () => {
+  const { command, file } = await started('logTo: [{ file: broker.log }]')
+  const log = join(dirname(file), 'broker.log')
+  renameSync(log, `${log}.1`)
+  mkdirSync(log)
+  command.signal('SIGTERM')
+  await command.code
+  expect(readFileSync(`${log}.1`, 'utf8')).toMatch(/disconnecting the clients.*"stopped"/s)
+  expect(command.err.text).toMatch(/^warning: .* writing continues in the old file\n$/)
 })
 
 test('an empty list logs nothing', { tags: ['full'] }, async () => {

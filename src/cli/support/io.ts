@@ -1,4 +1,5 @@
 import { Writable, type Readable } from 'node:stream'
+import { isJournal, severities, withPriority } from './journal.ts'
 import { escapeControlsInLines } from './terminal.ts'
 
 /** The parts of the process that commands use. Tests replace them. */
@@ -62,7 +63,17 @@ export class CliError extends Error {
 
 /** Prints a line on stderr, with control characters escaped. */
 export function note(io: Io, text: string): void {
-  io.stderr.write(`${escapeControlsInLines(text)}\n`)
+  printLines(io, text.startsWith('warning: ') ? severities.warn : severities.info, text)
+}
+
+/** `note` for the error that ends a command. */
+export function noteError(io: Io, text: string): void {
+  printLines(io, severities.error, text)
+}
+
+function printLines({ stderr, env }: Io, severity: number, text: string): void {
+  const lines = `${escapeControlsInLines(text)}\n`
+  stderr.write(isJournal(stderr, env['JOURNAL_STREAM']) ? withPriority(severity, lines) : lines)
 }
 
 /** Resolves when the reader of the stream, such as `head`, has closed it. */

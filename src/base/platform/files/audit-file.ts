@@ -1,6 +1,7 @@
-import { close, closeSync, openSync, write, writeSync } from 'node:fs'
+import { close, closeSync, openSync, stat, write, writeSync } from 'node:fs'
 import type { Log } from '../../host.ts'
 import { readOnlyCause } from './read-only.ts'
+import { type FileId, fileIdOf, isRotated } from './rotation.ts'
 
 /** Most bytes that wait for the disk. */
 const maxBytes = 4 * 1024 * 1024
@@ -10,12 +11,14 @@ export class AuditFile {
   readonly #path: string
   readonly #log: Log
   #descriptor: number
+  #id: FileId
   #lines: string[] = []
   /** Bytes that are being written, or could not be written. */
   #batch: Buffer = Buffer.alloc(0)
   #bytes = 0
   #writing = false
   #failed = false
+  #cannotReopen = false
   #closed = false
   #idle: (() => void) | undefined
   /** Descriptor of a rotated file, to be closed after the current write. */
@@ -26,6 +29,7 @@ export class AuditFile {
     this.#path = path
     this.#log = log
     this.#descriptor = openAudit(path)
+    this.#id = fileIdOf(this.#descriptor)
   }
 
   write(line: string): boolean {
@@ -43,6 +47,7 @@ export class AuditFile {
     if (this.#old === undefined && this.#writing) this.#old = this.#descriptor
     else close(this.#descriptor, () => {})
     this.#descriptor = fresh
+    this.#id = fileIdOf(fresh)
     this.#next()
   }
 
@@ -67,7 +72,33 @@ export class AuditFile {
       this.#batch = Buffer.from(this.#lines.splice(0).join(''))
     }
     this.#writing = true
-    write(this.#descriptor, this.#batch, (error, written) => {
+    const descriptor = this.#descriptor
+    // logrotate may send no signal.
+    stat(this.#path, { bigint: true }, (_error, atPath) => {
+      const isStale = descriptor === this.#descriptor && isRotated(this.#id, atPath)
+      this.#append(isStale ? this.#followRotation() : descriptor)
+    })
+  }
+
+  /** @returns the descriptor of the new file, or that of the old one if the new one cannot be opened */
+  #followRotation(): number {
+    try {
+      const old = this.#descriptor
+      this.#descriptor = openAudit(this.#path)
+      this.#id = fileIdOf(this.#descriptor)
+      this.#cannotReopen = false
+      close(old, () => {})
+    } catch (error) {
+      const fields = { err: (error as Error).message, file: this.#path }
+      if (!this.#cannotReopen)
+        this.#log.error(fields, 'the audit log cannot be opened again; writing continues in the old file')
+      this.#cannotReopen = true
+    }
+    return this.#descriptor
+  }
+
+  #append(descriptor: number): void {
+    write(descriptor, this.#batch, (error, written) => {
       this.#writing = false
       if (this.#old !== undefined) close(this.#old, () => {})
       this.#old = undefined

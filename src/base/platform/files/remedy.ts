@@ -32,11 +32,34 @@ export function rootWarning(directory: string): string | undefined {
   return `this broker runs as root, so user ${uid} cannot use the files that it adds to the store. Before that user starts it again, run ${repair}`
 }
 
+/**
+ * Whether systemd has started this very process. Shells and CI jobs inherit the variables of their own unit.
+ * SYSTEMD_EXEC_PID exists since systemd 248.
+ */
+export function isSystemdService(): boolean {
+  const { SYSTEMD_EXEC_PID, INVOCATION_ID } = process.env
+  return SYSTEMD_EXEC_PID ? SYSTEMD_EXEC_PID === String(process.pid) : Boolean(INVOCATION_ID) && process.ppid === 1
+}
+
+/** A sentence to append to the error of a `file` that systemd's sandbox makes read-only. Empty for other errors. */
+export function serviceRemedy(file: string, error: unknown): string {
+  const isReadOnly = (error as NodeJS.ErrnoException | undefined)?.code === 'EROFS'
+  return isReadOnly && isSystemdService() ? `. ${readWritePaths(dirname(resolve(file)))}` : ''
+}
+
+function readWritePaths(directory: string): string {
+  // systemd does not start a unit if such a path is missing.
+  const first = existsSync(directory) ? 'Run' : `Create ${directory} for the user of the service. Then run`
+  const path = /^[\w./-]+$/.test(directory) ? directory : JSON.stringify(directory.replaceAll('%', '%%'))
+  return `${first} "systemctl edit godwit", and add ReadWritePaths=${path} under [Service]`
+}
+
 export function shellWord(text: string): string {
   return /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }
 
 function remedyFor(directory: string, { code = '', syscall, path }: NodeJS.ErrnoException): string | undefined {
+  if (code === 'EROFS' && isSystemdService()) return readWritePaths(directory)
   if (code === 'EROFS') return `Mount a volume at ${directory}, without :ro or readOnly, or name another directory`
   if (syscall === 'listen' && ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EIO'].includes(code))
     return 'The lock is a Unix socket, which this file system cannot hold: use a local disk, or a named volume of Docker'

@@ -1,3 +1,4 @@
+import { isSystemdService, serviceRemedy } from '../../../base/platform/files/remedy.ts'
 import type { Config } from '../../../node/config/config.ts'
 import { addressUrl } from '../../../node/config/listener.ts'
 import { dataFault } from '../../support/errors.ts'
@@ -7,7 +8,21 @@ import type { StartWith } from './command-line.ts'
 
 /** Converts an error of `startNode` to a message that says what to do. Other errors are returned unchanged. */
 export function startFault(error: unknown, config: Config, startWith: StartWith): unknown {
-  return dataFault(config.data, error) ?? replicaFault(error, config) ?? listenFault(error, config, startWith)
+  return (
+    sandboxFault(error) ??
+    dataFault(config.data, error) ??
+    replicaFault(error, config) ??
+    listenFault(error, config, startWith)
+  )
+}
+
+/** A token or an audit log in a directory that the systemd unit makes read-only. */
+function sandboxFault(error: unknown): CliError | undefined {
+  const { name, message, cause } = error as Error
+  const { path } = Object(cause) as NodeJS.ErrnoException
+  if (path === undefined || !['AdminTokenError', 'AuditError'].includes(name)) return undefined
+  const remedy = serviceRemedy(path, cause)
+  return remedy === '' ? undefined : new CliError(Exit.data, message + remedy)
 }
 
 /** Not `Exit.data`: a service manager should try again, because the database may return. */
@@ -17,16 +32,25 @@ function replicaFault(error: unknown, { replica }: Config): CliError | undefined
 }
 
 const listenCauses = new Map([
-  ['EACCES', 'ports below 1024 need special permission: choose a higher one'],
   ['EADDRNOTAVAIL', 'this machine has no such address'],
   ['ENOTFOUND', 'no such host'],
   ['EAI_AGAIN', 'the name server does not answer'],
 ])
 
+/** The shipped unit has an empty bounding set, so the ambient capability alone is not enough. */
+const lowPortAsService =
+  'ports below 1024 need a capability. Run "systemctl edit godwit", and add AmbientCapabilities=CAP_NET_BIND_SERVICE and CapabilityBoundingSet=CAP_NET_BIND_SERVICE under [Service]'
+
+function listenCause(url: string, code: string | undefined, cause: Error): string | undefined {
+  if (url.startsWith('unix://')) return cause.message + serviceRemedy(url.slice('unix://'.length), cause.cause)
+  if (code !== 'EACCES') return listenCauses.get(code ?? '')
+  return isSystemdService() ? lowPortAsService : 'ports below 1024 need special permission: choose a higher one'
+}
+
 function listenFault(error: unknown, config: Config, startWith: StartWith): unknown {
   const { url, code, cause } = error as { url?: string; code?: string; cause?: unknown }
   if (url === undefined) return error
-  const known = listenCauses.get(code ?? '')
+  const known = listenCause(url, code, cause as Error)
   const flag = url.startsWith('http:') ? '--admin' : url.startsWith('cluster:') ? '--cluster-listen' : undefined
   if (code === 'EADDRINUSE' && flag !== undefined)
     return new CliError(

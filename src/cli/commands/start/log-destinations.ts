@@ -1,10 +1,15 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { appendFileSync, closeSync, openSync } from 'node:fs'
+import { appendFileSync, closeSync, openSync, statSync } from 'node:fs'
 import type { Socket } from 'node:net'
+import { serviceRemedy } from '../../../base/platform/files/remedy.ts'
+import { readOnlyCause } from '../../../base/platform/files/read-only.ts'
+import { fileIdOf, isRotated } from '../../../base/platform/files/rotation.ts'
+import { attempt } from '../../../base/util/attempt.ts'
 import { faultText } from '../../../node/config/files.ts'
 import type { LogDestination } from '../../../node/config/log.ts'
-import { CliError, Exit, type Io } from '../../support/io.ts'
+import { CliError, Exit, type Io, note, type OutputStream } from '../../support/io.ts'
+import { isJournal, severityOf, withPriority } from '../../support/journal.ts'
 import { logStream, type LogSink } from '../../support/logger.ts'
 import { escapeControls } from '../../support/terminal.ts'
 
@@ -15,15 +20,20 @@ interface OpenLog extends LogSink {
 
 /** Opens the destinations of `logTo`. They stay open until the process ends. @throws CliError */
 export async function openLog(destinations: readonly LogDestination[], io: Io): Promise<OpenLog> {
-  const report = (text: string): void => void io.stderr.write(`warning: ${escapeControls(text)}\n`)
+  const report = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
   const sinks: (LogSink & Partial<OpenLog>)[] = []
   for (const to of new Set(destinations))
     if (to === 'syslog') sinks.push(await openSyslog(io.env, report))
-    else sinks.push(typeof to === 'string' ? logStream(io[to]) : new LogFile(to.file, report))
+    else sinks.push(typeof to === 'string' ? openStream(io[to], io.env) : new LogFile(to.file, report))
   return {
     write: (line) => sinks.forEach((sink) => sink.write(line)),
     reopen: () => sinks.forEach((sink) => sink.reopen?.()),
   }
+}
+
+function openStream(stream: OutputStream, env: Io['env']): LogSink {
+  if (!isJournal(stream, env['JOURNAL_STREAM'])) return logStream(stream)
+  return { write: (line) => void stream.write(withPriority(severityOf(line), line)) }
 }
 
 /** Writes each line at once, so that the last lines before a crash are in the file. */
@@ -32,6 +42,7 @@ class LogFile implements OpenLog {
   readonly #report: (text: string) => void
   #descriptor: number
   #isFailing = false
+  #cannotReopen = false
 
   constructor(path: string, report: (text: string) => void) {
     this.#path = path
@@ -44,7 +55,10 @@ class LogFile implements OpenLog {
   }
 
   write(line: string): void {
+    // A logrotate rule may signal nobody, or only the Mosquitto service that this broker has replaced.
+    const atPath = attempt(() => statSync(this.#path, { bigint: true }))
     try {
+      if (isRotated(fileIdOf(this.#descriptor), atPath)) this.#reopen()
       appendFileSync(this.#descriptor, line)
       this.#isFailing = false
     } catch (error) {
@@ -54,12 +68,19 @@ class LogFile implements OpenLog {
   }
 
   reopen(): void {
+    this.#cannotReopen = false
+    this.#reopen()
+  }
+
+  #reopen(): void {
     try {
       const old = this.#descriptor
       this.#descriptor = this.#open()
+      this.#cannotReopen = false
       closeSync(old)
     } catch (error) {
-      this.#report(`${this.#faultOf(error)}; writing continues in the old file`)
+      if (!this.#cannotReopen) this.#report(`${this.#faultOf(error)}; writing continues in the old file`)
+      this.#cannotReopen = true
     }
   }
 
@@ -69,12 +90,12 @@ class LogFile implements OpenLog {
 
   #faultOf(error: unknown): string {
     const why = (error as NodeJS.ErrnoException).code === 'ENOENT' ? 'its directory does not exist' : faultText(error)
-    return `cannot write the log ${this.#path}: ${why}`
+    return `cannot write the log ${this.#path}: ${why}${serviceRemedy(this.#path, readOnlyCause(this.#path, error))}`
   }
 }
 
-/** The facility `daemon` with the severity of each level (RFC 5424, 6.2.1). */
-const priorities: Partial<Record<string, number>> = { error: 27, warn: 28, info: 30, debug: 31 }
+/** The facility `daemon`, as its share of a priority (RFC 5424, 6.2.1). */
+const daemon = 3 * 8
 /** Above this, lines are dropped: a syslog daemon that hangs must not fill the memory. */
 const maxUnsentBytes = 2 ** 20
 
@@ -94,8 +115,7 @@ async function openSyslog(env: Io['env'], report: (text: string) => void): Promi
   input.on('error', () => {}).unref()
   return {
     write(line) {
-      const level = /^{"level":"(\w+)"/.exec(line)?.[1] ?? ''
-      if (input.writable && input.writableLength < maxUnsentBytes) input.write(`<${priorities[level] ?? 27}>${line}`)
+      if (input.writable && input.writableLength < maxUnsentBytes) input.write(`<${daemon + severityOf(line)}>${line}`)
     },
   }
 }

@@ -1,4 +1,4 @@
-import { readFileSync, renameSync, statSync } from 'node:fs'
+import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { AuditFile } from '../../../../src/base/platform/files/audit-file.ts'
@@ -31,6 +31,20 @@ test('creates the file again after log rotation has moved it', async () => {
   await file.close()
   expect(read(`${path}.1`)).toBe('old 1\n')
   expect(read(path)).toBe('new 1\n')
+})
+
+test.for([
+  ['moved', (path: string) => renameSync(path, `${path}.1`)],
+  ['deleted', (path: string) => rmSync(path)],
+  ['replaced', (path: string) => [renameSync(path, `${path}.1`), writeFileSync(path, '')]],
+] as const)('follows a file that was %s without a signal', async ([, rotate]) => {
+  const path = join(temporaryFolder(), 'audit')
+  const file = new AuditFile(path, log)
+  rotate(path)
+  file.write('new 1\n')
+  file.write('new 2\n')
+  await file.close()
+  expect(read(path)).toBe('new 1\nnew 2\n')
 })
 
 test('limits the pending lines', async () => {
