@@ -16,10 +16,13 @@ RUN ln -s /opt/godwit/dist/main.js /usr/local/bin/godwit \
   && install -d -o 1883 -g 1883 -m 750 /secrets \
   && install -o 1883 -g 1883 -m 600 /dev/null /secrets/users.yaml
 USER 1883:1883
-ENV GODWIT_DATA=/data
+# Variables override a mounted configuration, so the image sets none that corresponds to a key of the file.
+ENV GODWIT_DEFAULT_DATA=/data
+# The health check and the commands of "docker exec" find the broker through this directory.
+ENV GODWIT_RUNTIME_DIRECTORY=/tmp/godwit-runtime
 # Imports and "godwit replica verify" write to /tmp, also if the root is read-only. A tmpfs would count as memory.
 VOLUME /data /backups /tmp
 EXPOSE 1883 8883
-HEALTHCHECK --interval=10s --start-period=5m CMD ["node", "-e", "fetch('http://127.0.0.1:18083/ready').then((r) => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
+HEALTHCHECK --interval=10s --start-period=5m CMD ["node", "-e", "process.exitCode = 1; net.connect(process.env.GODWIT_RUNTIME_DIRECTORY + '/health').on('data', (state) => { console.log(String(state)); if (String(state) === 'serving') process.exitCode = 0 }).on('error', (error) => console.log(error.message))"]
 ENTRYPOINT ["godwit"]
 CMD ["start"]

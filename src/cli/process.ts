@@ -33,7 +33,9 @@ export function systemSignals(signal: Signal, platform: NodeJS.Platform): readon
 
 /** Service and Compose files do not expand `~`. */
 export function withHomePaths(env: Io['env']): Io['env'] {
-  const paths = Object.entries(env).filter(([name]) => /^GODWIT_(DATA|CONFIG|\w+_(FILE|DIRECTORY))$/.test(name))
+  const paths = Object.entries(env).filter(([name]) =>
+    /^GODWIT_(DATA|DEFAULT_DATA|CONFIG|\w+_(FILE|DIRECTORY))$/.test(name),
+  )
   return { ...env, ...Object.fromEntries(paths.map(([name, path]) => [name, path && expandHome(path)])) }
 }
 

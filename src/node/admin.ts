@@ -4,6 +4,7 @@ import type { Alarms } from '../admin/alarms/alarms.ts'
 import { AdminApi } from '../admin/http/api.ts'
 import type { OtherNodes } from '../admin/cluster/across-nodes.ts'
 import { clusterControl } from '../admin/cluster/cluster-control.ts'
+import type { ClusterControl } from '../admin/cluster/control.ts'
 import type { ConfigurationControl } from '../admin/configuration.ts'
 import { createDashboard, type Dashboard } from '../admin/dashboard/dashboard.ts'
 import { browserUrl, logInLink } from '../admin/dashboard/link.ts'
@@ -61,6 +62,7 @@ export class NodeAdmin {
   #listener: OpenAdmin | undefined
   #api: AdminApi | undefined
   #dashboard: Dashboard | undefined
+  #control: ClusterControl | undefined
 
   constructor(node: AdministeredNode) {
     this.#node = node
@@ -73,6 +75,11 @@ export class NodeAdmin {
   /** Undefined: there is no listener. */
   get url(): string | undefined {
     return this.#listener?.url
+  }
+
+  /** As in the response to `/ready`. Only a node without a cluster can lack the API, and such a node always serves. */
+  get state(): string {
+    return this.#control?.status().state ?? 'serving'
   }
 
   /** Also without a listener. */
@@ -141,6 +148,7 @@ export class NodeAdmin {
           left: this.#node.leave,
         })
       : singleNodeControl(host.clock.wall(), sessions)
+    this.#control = control
     const refusals = (): Refusals => ({
       connections: pending.refused,
       // Nothing is refused for this reason, but programs that were written for earlier releases read the field.

@@ -243,6 +243,11 @@ export class RunningNode {
     return this.#admin.api
   }
 
+  /** `serving`, unless the node is draining or no longer a member of its cluster. */
+  get state(): string {
+    return this.#admin.state
+  }
+
   /** The node has begun to stop, so its store may already be closed. */
   get isStopping(): boolean {
     return this.#stopped !== undefined

@@ -20,6 +20,7 @@ import {
   tuneForStandIn,
   useCompilers,
 } from '../../base/platform/process/process.ts'
+import { announceNode } from '../../base/platform/process/runtime-directory.ts'
 import { notifyServiceManager } from '../../base/platform/process/service-manager.ts'
 import { configFlags } from '../support/config-flags.ts'
 import { CliError, Exit, type Io, note, type Signal } from '../support/io.ts'
@@ -65,10 +66,12 @@ async function start(flags: StartFlags, io: Io): Promise<void> {
   const stopped = untilSignal(io, log)
   const offReload = io.onSignal('SIGHUP', () => void node.configuration!.reloadBySignal())
   if (isReloadDue) void node.configuration!.reloadBySignal()
+  const closeHealthSocket = await announceNode(io.env.GODWIT_RUNTIME_DIRECTORY, node, log)
   io.stdout.write(startScreen(node, config, io, startWith))
   await notifyServiceManager(io.env.NOTIFY_SOCKET, 'READY=1', log)
 
   await Promise.race([stopped.first, node.failed, node.left])
+  closeHealthSocket()
   await notifyServiceManager(io.env.NOTIFY_SOCKET, 'STOPPING=1', log)
   const closeFault = await node.drain().catch((error: Error) => error)
   log.info({}, 'stopped')
@@ -105,6 +108,7 @@ async function openNode(
   for (const line of notesOf(config)) io.stdout.write(`${escapeControls(line)}\n`)
   const skipped = config.logTo && skippedImport(config)
   if (skipped) note(io, `warning: ${skipped.message}; ${escapeControls(skipped.advice)}`)
+  if (config.dataWarning) note(io, `warning: ${escapeControls(config.dataWarning)}`)
   // The other user may not be allowed to read the program's files.
   if (config.user !== undefined) await loadAdminRoutes()
   continueAs(config.user)

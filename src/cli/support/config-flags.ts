@@ -38,5 +38,5 @@ async function otherData(flags: Readonly<Record<string, unknown>>, env: Io['env'
   const data = (flags['data'] as string | undefined) ?? (env['GODWIT_DATA'] || undefined)
   if (local === undefined || data === undefined || env['GODWIT_CONFIG']) return undefined
   const { mayUseData } = await import('../commands/config/location.ts')
-  return mayUseData(local, data) ? undefined : anyOf('--data', 'GODWIT_DATA')(flags, env)
+  return mayUseData(local, data, env) ? undefined : anyOf('--data', 'GODWIT_DATA')(flags, env)
 }

@@ -1,4 +1,5 @@
 import { Command, InvalidArgumentError } from 'commander'
+import { readDataPath } from '../../base/platform/files/data-location.ts'
 import { parseDuration, parseSize } from '../../admin/api/units.ts'
 import { parseFilter, parseTopicName, type QoS } from '../../base/message/topic.ts'
 import { usageError, type Io } from './io.ts'
@@ -101,7 +102,12 @@ export const applyHelp = 'data directory of the broker that gets the change (def
 
 /** @param flag the value of --data */
 export function dataDirectory(flag: string | undefined, env: Io['env']): string {
-  return flag ?? (env['GODWIT_DATA'] || './godwit-data')
+  return flag ?? dataOfEnvironment(env) ?? './godwit-data'
+}
+
+/** The data directory for a command without `--data` and without a configuration file. */
+export function dataOfEnvironment(env: Io['env']): string | undefined {
+  return env['GODWIT_DATA'] || readDataPath(env['GODWIT_RUNTIME_DIRECTORY']) || env['GODWIT_DEFAULT_DATA'] || undefined
 }
 
 /** Flags that mean the same in each command that has them. */

@@ -14,6 +14,7 @@ import { type AdminConfig, adminListener } from './admin.ts'
 import { type AuthConfig, authOf, listenerAuthOf } from './auth.ts'
 import { type ClusterConfig, clusterOf } from './cluster.ts'
 import { type Connectors, connectorsOf } from './connectors.ts'
+import { dataOf, dataWarningOf } from './data-directory.ts'
 import { type DevicesConfig, devicesOf } from './devices.ts'
 import { durabilitiesOf } from './durability.ts'
 import { type ParsedFile, parseFile, withoutPastedSecret } from './file.ts'
@@ -51,6 +52,8 @@ export interface Config {
   readonly listeners: readonly Listener[]
   /** Data directory; not used when `store` is undefined. */
   readonly data: string
+  /** Why `data` is not the directory that the file sets, if no flag or variable overrides that. */
+  readonly dataWarning?: string | undefined
   /** A database of Mosquitto, which a start imports into an empty data directory. */
   readonly mosquittoDb?: string | undefined
   /** Undefined when the durability is `memory` for all listeners and topics: nothing is stored on disk. */
@@ -227,7 +230,8 @@ export function* readConfig(sources: ConfigSources): Steps<Config> {
 
   return {
     listeners,
-    data: expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file)),
+    data: expandHome(fromFlags.data ?? fromEnv.data ?? dataOf(file, env)),
+    dataWarning: onDisk && (fromFlags.data ?? fromEnv.data) === undefined ? dataWarningOf(file, env) : undefined,
     mosquittoDb: file && values?.mosquittoDb && besideFile(file.source, values.mosquittoDb),
     store: onDisk
       ? {
@@ -289,7 +293,7 @@ export function loadReplica(sources: ConfigSources): Pick<Config, 'replica' | 'd
   const node = flags.node ?? fromEnv.cluster.node ?? file?.values.cluster?.node
   const replica = replicaOf({ override: replicaUrlOf(sources), file, node, onDisk: true, readFile }, problems)
   if (problems.length > 0) throw configError(problems, file)
-  return { replica, data: flags.data ?? fromEnv.data ?? dataOf(file) }
+  return { replica, data: flags.data ?? fromEnv.data ?? dataOf(file, env) }
 }
 
 function configError(problems: readonly Problem[], file: ParsedFile | undefined): ConfigError {
@@ -299,11 +303,6 @@ function configError(problems: readonly Problem[], file: ParsedFile | undefined)
 function replicaUrlOf({ flags, nameOf = flagOf, env }: ConfigSources): { url: string | undefined; source: string } {
   if (flags.replica !== undefined) return { url: flags.replica, source: nameOf('replica') }
   return { url: env['GODWIT_REPLICA'] || undefined, source: 'GODWIT_REPLICA' }
-}
-
-/** The data directory of a file, without flags and variables. */
-export function dataOf(file: ParsedFile | undefined): string {
-  return file?.values.data ? besideFile(file.source, file.values.data) : './godwit-data'
 }
 
 function auditOf(source: string, named: string): AuditConfig {

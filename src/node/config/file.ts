@@ -30,6 +30,8 @@ export interface ParsedFile {
   readonly notes?: readonly Problem[]
   /** Only for a mosquitto.conf: some of its listeners are left out. */
   readonly omitsListeners?: boolean
+  /** Only for a mosquitto.conf: it names no directory, so `data` is in the working directory. */
+  readonly isDataImplied?: boolean
   /** Only for a mosquitto.conf: the files of its `include_dir`s that have options. */
   readonly included?: readonly string[]
   where(path: readonly PropertyKey[]): ProblemPlace

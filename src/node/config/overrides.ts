@@ -75,7 +75,12 @@ export const variables: ReadonlySet<string> = new Set([
 ])
 
 /** Also those that set no key of the file. */
-const knownVariables: ReadonlySet<string> = new Set([...variables, ...Object.values(firstUserVariables)])
+const knownVariables: ReadonlySet<string> = new Set([
+  ...variables,
+  ...Object.values(firstUserVariables),
+  'GODWIT_DEFAULT_DATA',
+  'GODWIT_RUNTIME_DIRECTORY',
+])
 
 /** The flag that sets a key of the file. */
 export const flagKeys: Readonly<Record<string, keyof Flags>> = {

@@ -57,6 +57,8 @@ export function settingsWithSecrets(config: Config, given: GivenSources, withLin
     const written = bySection.get(sectionOf(key.key)) ?? []
     const override = overrideOf(key, given)
     if (override) return [override]
+    if (key.key === 'data' && config.dataWarning)
+      return [{ key: 'data', value: config.data, source: 'GODWIT_DEFAULT_DATA' }]
     const inFile = written.filter((setting) => isWithin(setting.key, key.key))
     if (inFile.length > 0) return key.schema.properties ? [] : inFile
     const value = defaultOf(key, inUse, written)

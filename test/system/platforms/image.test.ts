@@ -55,13 +55,13 @@ test.for([
   expect(await second.stop()).toBe(0)
 })
 
-test('the health check passes with the default command, and fails without an answer on its port', async () => {
+test('the health check passes with the default command, and with another admin port', async () => {
   const container = await engine.start([])
   expect(await container.inspect('.State.Health.Status')).toBe('healthy')
 
   const other = await engine.launch(['--env=GODWIT_ADMIN_LISTEN=127.0.0.1:18084'])
   await expect.poll(() => other.exec('godwit status').code).toBe(0)
-  expect(await other.isHealthy()).toBe(false)
+  await expect.poll(() => other.isHealthy()).toBe(true)
 })
 
 test.for([

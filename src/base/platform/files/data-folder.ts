@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { DamagedIndexError, type Disk } from '../../host.ts'
+import { identityName } from './data-location.ts'
 import { createFolder, namesIn, sync, writeAtomically } from './file-system.ts'
 import { NodeDisk } from './node-disk.ts'
 import { FolderLock, LockedError } from './folder-lock.ts'
@@ -113,8 +114,6 @@ async function open(root: string, create: boolean): Promise<DataFolder> {
     throw error
   }
 }
-
-const identityName = 'store.json'
 
 /** Allowed in a new folder: the marks for a restore from a replica, and leftovers of an interrupted first start. */
 const ignoredNames = new Set([restoreMarkerName, replicaMarkerName, 'lock', 'index.new', `${identityName}.new`])

@@ -6,7 +6,7 @@ import { isNodeName } from '../../../base/platform/identity/cluster-names.ts'
 import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../../base/platform/identity/key-rotation.ts'
 import { expiryOf, joinCluster } from '../../../base/platform/identity/node-identity.ts'
 import { anyOf, localFiles, locatingOption } from '../../support/config-option.ts'
-import { duration, flagParser, repeatedly, type CommonFlags } from '../../support/flags.ts'
+import { dataOfEnvironment, duration, flagParser, repeatedly, type CommonFlags } from '../../support/flags.ts'
 import { note, usageError, type Io } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { shellWord } from '../../support/terminal.ts'
@@ -114,7 +114,7 @@ export function joinCommand(io: Io): Command {
 }
 
 async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
-  const { joinToken, data = io.env['GODWIT_DATA'] } = flags
+  const { joinToken, data = dataOfEnvironment(io.env) } = flags
   if (!data) throw usageError('name the data directory of this node: --data DIR')
   if (joinToken !== undefined && flags.node === undefined) throw usageError('name this node: --node NAME')
   // Takes the lock: a running node would keep its old certificate, but count as updated in a key rotation.

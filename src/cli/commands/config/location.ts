@@ -1,9 +1,10 @@
-import { dataOf } from '../../../node/config/config.ts'
+import { configuredDataOf, dataOf, namesData } from '../../../node/config/data-directory.ts'
 import { type ParsedFile, parseFile } from '../../../node/config/file.ts'
 import { besideFile } from '../../../node/config/files.ts'
 import { hostPortText } from '../../../base/util/host-port.ts'
 import { ConfigError, type Problem } from '../../../node/config/problem.ts'
 import { definedOnly } from '../../../base/util/defined-only.ts'
+import { readDataPath } from '../../../base/platform/files/data-location.ts'
 import { readText } from '../../../base/platform/files/read-file.ts'
 import { isSameDirectory } from '../../../base/platform/files/same-path.ts'
 import type { AdminFlags } from '../../support/admin/client.ts'
@@ -22,8 +23,9 @@ export function defaultsFrom(source: string, flags: { readonly data?: unknown },
     env[variable] || (name && besideFile(source, name))
   // Without a store there is no data directory in which the node could leave its address.
   const listen = durability === 'memory' && flags.data === undefined ? admin?.listen : undefined
+  const running = namesData(file) ? undefined : readDataPath(env['GODWIT_RUNTIME_DIRECTORY'])
   return {
-    data: env['GODWIT_DATA'] || dataOf(file),
+    data: env['GODWIT_DATA'] || (running ?? dataOf(file, env)),
     ...definedOnly({
       tokenFile: path('GODWIT_ADMIN_TOKEN_FILE', admin?.tokenFile),
       admin: typeof listen === 'object' ? hostPortText(listen) : undefined,
@@ -46,14 +48,15 @@ function parseLeniently(source: string): ParsedFile {
 }
 
 /** Whether a directory is, or may be, the data directory of a configuration file. Its mistakes must then stop the start. */
-export function mayUseData(source: string, directory: string): boolean {
-  const own = attempt(() => dataOf(parseLeniently(source)))
-  if (own !== undefined) return isSameDirectory(own, directory)
+export function mayUseData(source: string, directory: string, env: Io['env']): boolean {
+  const file = attempt(() => parseLeniently(source))
+  if ([dataOf(file, env), configuredDataOf(file, env)].some((own) => isSameDirectory(own, directory))) return true
+  if (file !== undefined) return false
   const text = attempt(() => readText(source))
   if (text === undefined) return true
   // The mistake may be in the key `data` itself, so each value counts.
   const values = new Set(text.replace(/\b\w+ ?[:=]|^data /gm, '\n').split(/[\n#"',[\]{}]/))
-  return [dataOf(undefined), ...values]
+  return [dataOf(undefined, {}), ...values]
     .map((value) => value.trim())
     .some((value) => value !== '' && isSameDirectory(besideFile(source, value), directory))
 }

@@ -33,6 +33,8 @@ export class Conversion {
   /** Listeners and bridges that are left out, each at the line to change. */
   readonly leftOut: Problem[] = []
   readonly omitsListeners: boolean
+  /** No option names a directory for the data. */
+  readonly isDataImplied: boolean
   /** Behaviour that the author of the file may not expect. */
   readonly hints: Problem[] = []
   /** The plugin that has become the general `auth`. */
@@ -50,6 +52,7 @@ export class Conversion {
     this.goAuth = kept.find(({ goAuth }) => goAuth)?.goAuth
     this.hints.push(...(this.goAuth?.hints ?? []))
     const storage = storageOf(global)
+    this.isDataImplied = !global.get('persistence_location') && !global.get('persistence_file')?.value.includes('/')
     const values = {
       ...this.#access(kept, global.get('dynamic_security') !== undefined),
       ...storage,

@@ -19,7 +19,7 @@ export function parseConf(
     if (!(error instanceof ConfigError)) throw error
     return void problems.push(...error.problems)
   }
-  const { config, leftOut, notes, omitsListeners } = conversion
+  const { config, leftOut, notes, omitsListeners, isDataImplied } = conversion
   // One line may be the reason for several listeners.
   if (config === undefined)
     return void problems.push(...new Map(leftOut.map((one) => [`${one.source}:${one.line}`, one])).values())
@@ -27,5 +27,14 @@ export function parseConf(
   const file = parseYaml(source, config, found)
   for (const { key = '', message } of found) problems.push({ ...conversion.placeOf(key), message })
   const included = [...new Set(conversion.lines.map((line) => line.source))].filter((name) => name !== source)
-  return file && { ...file, notes, omitsListeners, included, where: (path) => conversion.placeOf(path.join('.')) }
+  return (
+    file && {
+      ...file,
+      notes,
+      omitsListeners,
+      isDataImplied,
+      included,
+      where: (path) => conversion.placeOf(path.join('.')),
+    }
+  )
 }

@@ -69,7 +69,9 @@ export class Container {
   constructor(host: string, network: Network, env: Record<string, string>) {
     this.#host = host
     this.#network = network
-    this.#env = { ...image.env, ...env }
+    // `Program` sets GODWIT_DATA, which the image does not.
+    this.#env = { GODWIT_DATA: '', ...image.env, ...env }
+    this.mounts.set(image.env['GODWIT_RUNTIME_DIRECTORY']!, join(temporary(), 'run'))
     writeFileSync(join(this.#bin, 'godwit'), `#!/bin/sh\nexec '${process.execPath}' '${main}' "$@"\n`, { mode: 0o755 })
   }
 

@@ -1,0 +1,25 @@
+import { existsSync, readFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { attempt } from '../../util/attempt.ts'
+import { writeAtomically } from './file-system.ts'
+
+/** The file that marks a directory as a store. */
+export const identityName = 'store.json'
+
+export function containsStore(directory: string): boolean {
+  return existsSync(join(directory, identityName))
+}
+
+// `docker exec` does not pass on the flags of `start`, so the broker records its data directory in the runtime directory.
+const name = 'data-path'
+
+/** @throws as `node:fs` does */
+export function writeDataPath(runtimeDirectory: string, data: string): void {
+  writeAtomically(join(runtimeDirectory, name), resolve(data), false)
+}
+
+/** The data directory of the broker that was last started with this runtime directory. */
+export function readDataPath(runtimeDirectory: string | undefined): string | undefined {
+  if (!runtimeDirectory) return undefined
+  return attempt(() => readFileSync(join(runtimeDirectory, name), 'utf8')) || undefined
+}

@@ -1,0 +1,55 @@
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { expect, test } from 'vitest'
+import { defaultsFrom, mayUseData } from '../../../src/cli/commands/config/location.ts'
+import { readTextFile } from '../../../src/cli/support/read-file.ts'
+import { loadConfig } from '../../../src/node/config/config.ts'
+import { temporary } from '../../support/program.ts'
+
+const mosquitto = 'listener 1883 127.0.0.1\nallow_anonymous true\npersistence true\n'
+const files = {
+  'no data': ['godwit.yaml', 'logLevel: info'],
+  data: ['godwit.yaml', 'data: /mounted/godwit'],
+  'the default as data': ['godwit.yaml', 'data: image'],
+  'no location': ['mosquitto.conf', mosquitto],
+  location: ['mosquitto.conf', `${mosquitto}persistence_location /mounted/\n`],
+  'a path as persistence_file': ['mosquitto.conf', `${mosquitto}persistence_file /mounted/m.db\n`],
+} as const
+
+function prepare(kind: keyof typeof files, hasStore: boolean) {
+  const folder = temporary()
+  const [name, text] = files[kind]
+  const [config, image] = [join(folder, name), join(folder, 'image')]
+  writeFileSync(config, text)
+  mkdirSync(join(image, 'lost+found'), { recursive: true })
+  if (hasStore) writeFileSync(join(image, 'store.json'), '{}')
+  return { folder, config, image, env: { GODWIT_DEFAULT_DATA: image } }
+}
+
+test.for([
+  ['no data', false, 'image', false],
+  ['no data', true, 'image', false],
+  ['data', false, '/mounted/godwit', false],
+  ['data', true, 'image', true],
+  ['the default as data', true, 'image', false],
+  ['no location', false, 'image', false],
+  ['no location', true, 'image', false],
+  ['location', false, '/mounted/godwit', false],
+  ['location', true, 'image', true],
+  ['a path as persistence_file', false, '/mounted/godwit', false],
+] as const)('a file with %s; a store in the default: %s; uses %s; warns: %s', ([kind, hasStore, expected, warns]) => {
+  const { folder, config, env } = prepare(kind, hasStore)
+  const chosen = (flags: { data?: string }, more: Record<string, string>) => {
+    const loaded = loadConfig({ flags: { config, ...flags }, env: { ...env, ...more }, readFile: readTextFile })
+    return [loaded.data, loaded.dataWarning !== undefined]
+  }
+  expect(chosen({}, {})).toEqual([resolve(folder, expected), warns])
+  expect(defaultsFrom(config, {}, env).data).toBe(resolve(folder, expected))
+  expect(chosen({}, { GODWIT_DATA: '/variable' })).toEqual(['/variable', false])
+  expect(chosen({ data: '/flag' }, { GODWIT_DATA: '/variable' })).toEqual(['/flag', false])
+})
+
+test('--data with either directory keeps the authentication of the local file', () => {
+  const { config, image, env } = prepare('data', true)
+  expect([image, '/mounted/godwit', '/other'].map((data) => mayUseData(config, data, env))).toEqual([true, true, false])
+})
