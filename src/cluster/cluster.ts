@@ -365,7 +365,7 @@ export class ClusterNode implements Cluster {
   /** Until a failover, a node that has not heard of a session would give its client an empty one. */
   sessionBarrier(): RemoteAckCounter | undefined {
     const { store } = this.#options
-    if (store.replica === undefined || this.#options.settings.absentOwner !== 'wait') return undefined
+    if (store.replica === undefined || !this.handover.absentOwners.isEverAwaited) return undefined
     const wait = new RemoteAckCounter()
     wait.hold()
     const isAlive = (node: NodeId): boolean => this.membership.isAlive(node)
@@ -439,7 +439,7 @@ export class ClusterNode implements Cluster {
       storedTables: this.#storedTables,
       epochs: new Epochs(node, host.random, () => nodes.all()),
       claims,
-      absentOwner: this.#options.settings.absentOwner,
+      absentOwnerPolicy: this.#options.settings,
       broker: () => this.broker,
       accepts: () => !this.draining && this.broker.parts.memory.step === 0,
       nodes,

@@ -8,6 +8,8 @@ import type { NodeId } from './transport/peers.ts'
 export interface ClusterSettings {
   /** When the node of a client's session is unreachable: refuse the client for now, or give it an empty session. */
   readonly absentOwner: 'wait' | 'fresh'
+  /** `fresh` applies only when the node has been unreachable for this long. */
+  readonly freshAfterSeconds: number
   /** Limits of the queue for one unreachable node. */
   readonly handoffMessages: number
   readonly handoffBytes: number
@@ -19,8 +21,12 @@ export interface ClusterSettings {
   readonly tombstoneSeconds: number
 }
 
+/** The settings that a reload can change. */
+export type AbsentOwnerPolicy = Pick<ClusterSettings, 'absentOwner' | 'freshAfterSeconds'>
+
 export const defaultClusterSettings: ClusterSettings = {
   absentOwner: 'wait',
+  freshAfterSeconds: 0,
   handoffMessages: 1_000_000,
   handoffBytes: 1024 * 1024 * 1024,
   handoffAfterMs: 2000,

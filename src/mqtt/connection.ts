@@ -28,7 +28,7 @@ import { unsupportedBy } from './listener-rules.ts'
 import { isTls, wrongProtocol } from './wrong-protocol.ts'
 import type { QoS, Topic, TopicTable } from '../base/message/topic.ts'
 import { ClosedByBroker, type CloseOptions } from './closed-by-broker.ts'
-import { omitsConnack, refusingConnack, type TemporaryRefusals } from './refused-connect.ts'
+import { isPlainDeparture, omitsConnack, refusingConnack, type TemporaryRefusals } from './refused-connect.ts'
 import { answerTooLarge, packetTooLarge, withPacketFacts } from './refused-packet.ts'
 
 /** Services that all connections of a broker share. */
@@ -118,6 +118,11 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   /** Whether the client's packets wait for the broker. */
   get isHeld(): boolean {
     return this.#pause !== undefined && this.#pause.holds > 0
+  }
+
+  /** Whether a restart never causes a CONNACK with an error for this client. */
+  get waitsOutRestarts(): boolean {
+    return omitsConnack(this.#context.temporaryRefusals, this, true)
   }
 
   /** Monotonic milliseconds from which the keep alive counts. A held connection counts as active. */
@@ -486,7 +491,7 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
   }
 
   #sendRefusal(
-    { reason, isTemporary }: Pick<Refusal, 'reason' | 'isTemporary'>,
+    { reason, isTemporary, facts }: Pick<Refusal, 'reason' | 'isTemporary' | 'facts'>,
     why: string | undefined,
     serverReference?: string,
   ): void {
@@ -495,7 +500,8 @@ export class Connection<S> extends ConnectionBase<S> implements StreamEvents {
       const reasonCode = allowedReason(disconnectReasons, reason)
       if (this.version === 5) this.sender.packet({ cmd: 'disconnect', reasonCode, properties })
     } else if (this.state === 'connecting') {
-      if (isTemporary && omitsConnack(this.#context.temporaryRefusals, this)) return
+      const mayBeRestart = facts?.mayBeRestart ?? isPlainDeparture(reason, serverReference)
+      if (isTemporary && omitsConnack(this.#context.temporaryRefusals, this, mayBeRestart)) return
       const connack = refusingConnack(this.version, reason, properties)
       if (connack) this.sender.packet(connack)
     }

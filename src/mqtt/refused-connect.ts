@@ -4,7 +4,7 @@ import type { ProtocolVersion } from './packets.ts'
 
 /**
  * How a CONNECT is refused that can succeed later. mqtt.js stops reconnecting after any CONNACK with an error, but not after a
- * closed connection. `auto` closes only in MQTT 3, because programs read the codes of MQTT 5.
+ * closed connection. Applications read the codes of MQTT 5, so `auto` omits them only if a restart can be the cause.
  */
 export type TemporaryRefusals = 'auto' | 'code' | 'close'
 
@@ -16,10 +16,15 @@ interface RefusedClient {
 }
 
 /** Whether a client gets no CONNACK for a temporary refusal [MQTT-3.1.4-2]. */
-export function omitsConnack(setting: TemporaryRefusals, client: RefusedClient): boolean {
+export function omitsConnack(setting: TemporaryRefusals, client: RefusedClient, mayBeRestart: boolean): boolean {
   // Tools and bridges show the code, and would take a closed connection for a broker that lacks their protocol version.
   if (client.isTool || client.bridge || client.producer !== undefined) return false
-  return setting === 'close' || (setting === 'auto' && client.version !== 5)
+  return setting === 'close' || (setting === 'auto' && (client.version !== 5 || mayBeRestart))
+}
+
+/** Whether this node is stopping or draining, and the CONNACK would name no other server to try. */
+export function isPlainDeparture(reason: Reason, serverReference: string | undefined): boolean {
+  return departureReasons.includes(reason) && serverReference === undefined
 }
 
 /** Undefined: no return code fits, so the connection is closed without CONNACK [MQTT-3.2.2-6 of 3.1.1]. */

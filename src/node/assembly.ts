@@ -8,6 +8,7 @@ import { type ReloadEffects, reloadEffects } from '../broker/reload-effects.ts'
 import { alone } from '../cluster/alone.ts'
 import type { LargeTableSync } from '../coordination/tables/large-tables.ts'
 import { logInMethodsOf } from './config/auth.ts'
+import { clusterWarnings } from './config/cluster.ts'
 import type { Config } from './config/config.ts'
 import type { StandIn } from './cluster.ts'
 import { FileUsers } from './file-users.ts'
@@ -163,6 +164,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     broker.parts.accounts.node = cluster?.node ?? ''
     this.fileUsers = new FileUsers(broker.parts, clock, hooks, standIn ? 'stand-in' : cluster ? 'member' : 'single')
     this.#followLogIns()
+    this.#configureCluster(config)
     this.fileUsers.configure(config)
     for (const [name, createServer] of host.protocols ?? []) broker.protocols.set(name, createServer(broker))
     standIn?.runner.serveFor(broker)
@@ -176,6 +178,14 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     return standIn
       ? { ...policySet, isUnused: standIn.runner.parts.permissions.policySet.isUnused === true }
       : policySet
+  }
+
+  #configureCluster(config: Config): void {
+    const { cluster, standIn } = this.#host
+    if (!cluster || !config.cluster || standIn) return
+    cluster.node.handover.absentOwners.policy = config.cluster.settings
+    for (const [path, message] of clusterWarnings(config))
+      this.broker.parts.host.log.warn({ key: path.join('.') }, message)
   }
 
   #followLogIns(): void {
@@ -248,6 +258,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     try {
       // Before the log-ins: clients of removed tenants are disconnected, too.
       broker.reload({ ...reloadableOf(next), memoryLimitBytes: next.memory?.limitBytes })
+      this.#configureCluster(next)
       afterSettings?.()
       this.comparison?.use({ ...next, listeners: this.listeners.inUse, hooks: this.#config.hooks })
     } finally {

@@ -13,6 +13,7 @@ import type { Broker } from '../broker/broker.ts'
 import type { ReloadEffects } from '../broker/reload-effects.ts'
 import { keptUntilDeleted } from '../destinations/address.ts'
 import type { Config } from './config/config.ts'
+import { clusterWarnings } from './config/cluster.ts'
 import { filterWarnings } from './config/filter-warnings.ts'
 import { descriptionOf } from './config/keys.ts'
 import { ConfigError, firstProblems, problemText } from './config/problem.ts'
@@ -212,7 +213,8 @@ export class Reloads implements ConfigurationControl {
   }
 
   #warningsOf(next: Config): string[] {
-    const problems = filterWarnings(next.file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
+    const found = [...filterWarnings(next.file?.written), ...clusterWarnings(next)]
+    const problems = found.map(([path, message]) => ({ source: path.join('.'), message }))
     for (const [address, { partitions = 1 }] of next.destinations ?? []) {
       const count = this.#node.broker.destinations.partitions.countOf(address)
       const source = `${keyOf(address)}.partitions`

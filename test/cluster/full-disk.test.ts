@@ -183,7 +183,7 @@ test.each([
   ['a', { clean: true }, 0x97],
   ['b', { clean: true }, 0x88],
 ])('CONNACK confirms no unwritten end or expiry of a session: %s %j', (node, options, reason) => {
-  const cluster = new TestCluster(['a', 'b'])
+  const cluster = new TestCluster(['a', 'b'], { temporaryRefusals: 'code' })
   cluster.persistentSubscriber('a', 's', 't').disconnect()
   cluster.publish(cluster.client('a', 'p'), 't', texts)
   fill(cluster, 'a')

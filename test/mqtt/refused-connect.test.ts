@@ -15,6 +15,7 @@ interface Cause {
   readonly reason: Reason
   readonly returnCode: number
   readonly isTemporary: boolean
+  readonly mayBeRestart?: true
   readonly options?: ConstructorParameters<typeof InProcessBroker>[0]
   readonly prepare?: (server: InProcessBroker) => unknown
 }
@@ -45,6 +46,7 @@ const causes: readonly Cause[] = [
   },
   {
     name: 'a slow broker',
+    mayBeRestart: true,
     reason: Reason.serverUnavailable,
     returnCode: 3,
     isTemporary: true,
@@ -74,14 +76,15 @@ describe.each<{ temporaryRefusals: TemporaryRefusals; closes: number[] }>([
   { temporaryRefusals: 'code', closes: [] },
   { temporaryRefusals: 'close', closes: [3, 4, 5] },
 ])('temporaryRefusals: $temporaryRefusals', ({ temporaryRefusals, closes }) => {
-  test.each(causes)('refuses and logs $name', ({ reason, returnCode, isTemporary, options, prepare }) => {
+  test.each(causes)('refuses and logs $name', ({ reason, returnCode, isTemporary, mayBeRestart, options, prepare }) => {
     for (const version of [3, 4, 5] as const) {
       const server = new InProcessBroker({ ...options, temporaryRefusals })
       prepare?.(server)
       const client = server.open(version).send(connectPacket(version, { clientId: 'lamp', clean: false }))
       server.advance(6000)
       const connack = version === 5 ? { reasonCode: reason } : { returnCode }
-      expect(client.takePackets()).toMatchObject(isTemporary && closes.includes(version) ? [] : [connack])
+      const isClosed = mayBeRestart ? temporaryRefusals !== 'code' : isTemporary && closes.includes(version)
+      expect(client.takePackets()).toMatchObject(isClosed ? [] : [connack])
       expect(client.closed).toBe(true)
       expect(server.log.map(({ fields }) => fields)).toContainEqual(
         expect.objectContaining({ reason: reasonName(reason) }),
@@ -91,6 +94,17 @@ describe.each<{ temporaryRefusals: TemporaryRefusals; closes: number[] }>([
       )
     }
   })
+})
+
+test.each([
+  ['auto', []],
+  ['code', [{ reasonCode: Reason.serverUnavailable }]],
+] as const)('with %s, a stop answers a waiting MQTT 5 CONNECT with %j', (temporaryRefusals, packets) => {
+  const server = new InProcessBroker({ hooks: silent, temporaryRefusals })
+  const client = server.open(5).send(connectPacket(5, { clientId: 'lamp' }))
+  server.broker.drain()
+  server.advance(1)
+  expect([client.takePackets(), client.closed]).toMatchObject([packets, true])
 })
 
 test.each<[string, 4 | 5, Partial<IConnectPacket> & { bridgeMode?: true }]>([

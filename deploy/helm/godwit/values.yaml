@@ -34,7 +34,10 @@ config:
   limits:
     # Load balancers forget a connection that is idle for four minutes. TCP probes keep it known.
     probeSeconds: 120
-  # Recommended: mqtt.js with MQTT 5 then keeps reconnecting while a node restarts. Images up to 0.7.0 refuse this key.
+  # Without a replica, the chart gives clients new sessions when their node has been down for 30 seconds.
+  # To keep them waiting instead, or with an image up to 0.8.0:
+  # cluster: { absentOwner: wait }
+  # Recommended: mqtt.js with MQTT 5 then keeps reconnecting during any temporary fault. Images up to 0.7.0 refuse this key.
   # temporaryRefusals: close
   # replica: { url: 'postgres://godwit@db.example.com/mqtt', passwordFile: /secrets/replica-password }
   # admin:
@@ -83,4 +86,4 @@ tolerations: []
 affinity: {}
 
 # Do not change it. It tells these values from those of an earlier chart, which helm upgrade --reuse-values puts in their place.
-valuesVersion: 1
+valuesVersion: 2

@@ -99,14 +99,19 @@ export class NodeAlarms {
 }
 
 /** Adds what waits for a node that no other one takes over. The counts are those of its last report. */
-function withWaitingDevices(cause: AlarmCause, node: string, { inventory, handover }: Cluster): AlarmCause {
+function withWaitingDevices(cause: AlarmCause, node: string, cluster: Cluster): AlarmCause {
+  const { inventory, handover, isIsolated } = cluster
   const counts = new Map(inventory.announcedBy(node).map(({ kind, count }) => [kind, count]))
   const devices = handover.awaitsOwners ? counts.get('sessions') : undefined
   const wills = counts.get('wills')
   let { text, remedy } = cause
   if (devices) {
     text += `; ${counted(devices, 'device')} with a persistent session on it cannot connect without a clean start`
-    remedy += '; after an eviction, its devices get new sessions; with a replica, other nodes take the sessions over'
+    if (!isIsolated)
+      remedy =
+        'start it, or check the network; to let its devices connect meanwhile, set cluster.absentOwner: fresh and ' +
+        'cluster.freshAfterSeconds: 30 on the other nodes and run godwit config reload; only if it will not come back: ' +
+        'godwit cluster evict NODE, which discards its sessions'
   }
   if (wills) text += `; ${counted(wills, 'will')} cannot be published until it returns`
   return { ...cause, text, remedy }

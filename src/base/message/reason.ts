@@ -127,6 +127,8 @@ export interface RefusalFacts {
   readonly client?: string | undefined
   /** The user of a denied log-in. It must be known to exist: an unknown name may be a mistyped password. */
   readonly user?: string | undefined
+  /** An ordinary restart of a node can cause this temporary rejection of a CONNECT. See `TemporaryRefusals`. */
+  readonly mayBeRestart?: boolean | undefined
 }
 
 /** An error of the client, with the reason code for the answer and the clause of the standard. */

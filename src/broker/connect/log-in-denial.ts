@@ -8,6 +8,8 @@ export interface LogInDenial {
   readonly denied: string
   /** The credentials could not be checked, so the client may try again without delay. */
   readonly busy?: boolean | undefined
+  /** Busy because too many checks are waiting. */
+  readonly isOverload?: boolean | undefined
   /** The database of the users does not answer. */
   readonly unavailable?: boolean | undefined
   /** Undefined: no source knew the credentials. */
@@ -40,7 +42,9 @@ export function logInError(
     busy || unavailable
       ? temporary(new MqttError(notChecked, 'MQTT-3.1.4-2', why, 'try again later'))
       : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
-  return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser) })
+  // After a restart, all clients of the node authenticate at once.
+  const mayBeRestart = denial.isOverload
+  return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser), mayBeRestart })
 }
 
 /** Whether another program has the users, so that the broker cannot know which of them exist. */

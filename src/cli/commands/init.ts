@@ -30,6 +30,12 @@ data: godwit-data
 # With a replica they are acknowledged when PostgreSQL has them, too.
 # replica: postgres://godwit@db.example.com/mqtt
 
+# Applies only in a cluster: when a node has been down for 30 seconds, its clients get
+# new sessions on the other nodes. Remove both keys if you add a replica.
+cluster:
+  absentOwner: fresh
+  freshAfterSeconds: 30
+
 # During a temporary problem, new connections are closed without an error code,
 # because some clients, such as mqtt.js, never try again after a code.
 temporaryRefusals: close

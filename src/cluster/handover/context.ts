@@ -23,6 +23,7 @@ import type { EndedSessions } from './ended-sessions.ts'
 import type { EvictedSenders } from './evicted-senders.ts'
 import { HeldPacketIds } from './held-packet-ids.ts'
 import type { RetainedCorrections } from '../retained/corrections.ts'
+import type { AbsentOwnerPolicy } from '../options.ts'
 import { ExportWindow } from './export-window.ts'
 import { remedies } from '../../base/message/remedies.ts'
 import { targetOfRelayValue } from './relay-codec.ts'
@@ -40,7 +41,7 @@ export interface HandoverParts extends Pick<
   readonly forwarding: Pick<Forwarding, 'barrier' | 'nodes' | 'lastReceived' | 'serial'>
   readonly corrections: RetainedCorrections
   readonly missedMoves: MissedMoves
-  readonly absentOwner: 'wait' | 'fresh'
+  readonly absentOwnerPolicy: AbsentOwnerPolicy
   readonly broker: () => BrokerSide
   /** False while this node is drained or short of memory: then it refuses invitations. */
   readonly accepts: () => boolean
@@ -70,9 +71,13 @@ export const refusedOtherUser: SessionDecision = {
   options: { remedy: remedies.foreignSession },
 }
 
+const restart = { mayBeRestart: true }
+
+/** The other client may be this one, retrying. */
 export const refusedTakenOver: SessionDecision = {
   refused: Reason.sessionTakenOver,
   why: 'another client connected with this client id',
+  options: restart,
 }
 
 export const refusedNoSpace: SessionDecision = {
@@ -92,15 +97,21 @@ export function refusedUnmerged(node: NodeId): SessionDecision {
 export const refusedTimeout: SessionDecision = {
   refused: Reason.serverUnavailable,
   why: 'the session could not be moved to this node in time',
+  options: restart,
 }
 
 export function refusedOwnerUnreachable(node: NodeId): SessionDecision {
-  return { refused: Reason.serverUnavailable, why: `the session is on node ${node}, which cannot be reached` }
+  return {
+    refused: Reason.serverUnavailable,
+    why: `the session is on node ${node}, which cannot be reached`,
+    options: restart,
+  }
 }
 
 export const refusedUnknownOwner: SessionDecision = {
   refused: Reason.serverUnavailable,
   why: 'the session may be on a node that cannot be reached',
+  options: restart,
 }
 
 /** State and functions that the importer, the exporter, the merger and the relay share. */

@@ -4,6 +4,7 @@ import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import type { Durability, Lsn, RecoveredSession } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
+import { AbsentOwners } from './absent-owners.ts'
 import { ImportBuffer } from './imported-session.ts'
 import { SessionImporter } from './importer.ts'
 import { beats, type SessionClaim } from './claims.ts'
@@ -77,7 +78,7 @@ const tableWaitMs = 1000
  *   CONNECT ─▶ which node claims the id?
  *                  ├─ none ───────────────────────────────────────────────────▶ CONNACK
  *                  ├─ a reachable one ─▶ the session moves here ──────────────▶ CONNACK
- *                  └─ an unreachable one ─▶ wait for its takeover, refuse with 0x88, or start an empty session that is merged later
+ *                  └─ an unreachable one ─▶ wait for its return or takeover, refuse, or start an empty session that is merged later
  */
 export class Handover implements ClusterModule {
   readonly family = 0x50
@@ -88,12 +89,14 @@ export class Handover implements ClusterModule {
   readonly #merger: SessionMerger
   /** Relays late messages. */
   readonly relay: LateMessageRelay
+  readonly absentOwners: AbsentOwners
   /** The client whose empty session is being opened while its old one is unreachable, with the epoch that it inherits; 0: none. */
   readonly #replacing = new Map<string, number>()
   readonly #waiting = new WaitingClients()
 
   constructor(parts: HandoverParts) {
     this.#parts = parts
+    this.absentOwners = new AbsentOwners(parts.absentOwnerPolicy)
     this.#context = new HandoverContext(parts)
     this.#importer = new SessionImporter(this.#context, {
       retryLater: (waiting) => this.#retryLater(waiting),
@@ -263,13 +266,13 @@ export class Handover implements ClusterModule {
     else if (!this.#importer.request(request.clientId, best, waiting)) this.#retryLater(waiting)
   }
 
-  /** Whether a client is refused while the node with its persistent session is unreachable. */
+  /** Whether a client cannot connect for as long as the node with its persistent session is unreachable. */
   get awaitsOwners(): boolean {
-    return this.#parts.absentOwner === 'wait'
+    return this.absentOwners.policy.absentOwner === 'wait'
   }
 
   #decideWithoutClaim(waiting: WaitingClient): void {
-    const { absentOwner, claims, endedSessions, epochs, missedMoves } = this.#parts
+    const { claims, endedSessions, epochs, missedMoves } = this.#parts
     const { request, decide } = waiting
     const missed = missedMoves.targetOf(claims.keyOf(request.clientId))
     const { epoch } = missed
@@ -282,10 +285,16 @@ export class Handover implements ClusterModule {
       for (const successor of [missed, oddReadingOf(missed)].map(successorOf))
         endedSessions.add(claims.keyOf(request.clientId), successor, request.claimant, this.#parts.clock.wall())
     if (request.clean) return begin(Math.max(ended, epoch > 0 ? movedEpoch(epoch) : 0))
-    if (absentOwner !== 'wait' || !mayBeElsewhere) return begin(ended)
+    if (!this.absentOwners.isEverAwaited || !mayBeElsewhere) return begin(ended)
     const waitedMs = this.#context.now - (waiting.deadlineMs - progressTimeoutMs)
     if (waitedMs < tableWaitMs) this.#retryLater(waiting)
-    else decide(refusedUnknownOwner)
+    else if (this.awaitsOwners || this.#awaitedNodes().length > 0) decide(refusedUnknownOwner)
+    else begin(ended)
+  }
+
+  /** The unreachable nodes whose clients do not get new sessions yet. */
+  #awaitedNodes(): NodeId[] {
+    return this.#context.unreachable().filter((node) => this.absentOwners.isAwaited(node, this.#context.now))
   }
 
   /** May a node whose claim is not known have a later version of the session? */
@@ -298,21 +307,26 @@ export class Handover implements ClusterModule {
   }
 
   #decideWithoutOwner(waiting: WaitingClient, { node, epoch, persistent }: SessionClaim): void {
-    const { absentOwner, epochs } = this.#parts
+    const { epochs } = this.#parts
     const { request, decide } = waiting
     if (request.clean && !persistent) return decide({ epoch: epochs.clean(epoch) })
     // A session that is not persistent has ended with its connection.
-    if (!request.clean && persistent && absentOwner === 'wait') return this.#awaitOwner(waiting, node)
+    if (!request.clean && persistent && this.absentOwners.isAwaited(node, this.#context.now))
+      return this.#awaitOwner(waiting, node)
     // A clean start is also followed by a merge if the old session has moved or is resumed.
     this.#replacing.set(request.clientId, request.clean ? 0 : epoch)
     decide({ epoch: request.clean ? epochs.clean(epoch) : epochs.fresh(epoch) })
     this.#replacing.delete(request.clientId)
   }
 
-  /** With a replica, a takeover follows within seconds. Thousands of refused clients would delay it by connecting again and again. */
+  /**
+   * The node may only be restarting, and with a replica a takeover follows within seconds. Thousands of rejected clients would delay
+   * either by reconnecting in a loop. Without a replica, a client that expects a reason code gets it at once.
+   */
   #awaitOwner(waiting: WaitingClient, owner: NodeId): void {
-    if (this.#parts.store.replica === undefined) waiting.decide(refusedOwnerUnreachable(owner))
-    else this.#waiting.awaitOwner(waiting, owner, this.#context.now)
+    const isHeld = this.#parts.store.replica !== undefined || waiting.request.client.waitsOutRestarts === true
+    if (isHeld) this.#waiting.awaitOwner(waiting, owner, this.#context.now)
+    else waiting.decide(refusedOwnerUnreachable(owner))
   }
 
   /** Decides about the first client of the queue. False if there is none, or no space for its import. */
@@ -474,7 +488,8 @@ export class Handover implements ClusterModule {
     this.#importer.tick()
     this.#exporter.tick()
     const { now } = this.#context
-    for (const client of this.#waiting.takeRetries(this.#context.unreachable(), now)) this.#waitOrDecide(client)
+    this.absentOwners.tick(this.#context.unreachable(), now)
+    for (const client of this.#waiting.takeRetries(this.#awaitedNodes(), now)) this.#waitOrDecide(client)
     this.#waiting.expire(now)
     while (this.#dequeue());
     this.#context.rows.deleteUnused()

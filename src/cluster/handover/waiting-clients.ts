@@ -13,7 +13,7 @@ interface AwaitedOwner {
  *
  *   retries   something else must happen first: each tick tries them again
  *   queue     all imports are in use. When a node fails, this holds thousands of clients, so only the first ones are tried
- *   absent    the node of the session is unreachable, and may be taken over. They are tried when that has changed
+ *   absent    the node of the session is unreachable. They are tried when it returns, is taken over, or is no longer awaited
  */
 export class WaitingClients {
   readonly #retries = new Map<string, WaitingClient>()
@@ -57,15 +57,19 @@ export class WaitingClients {
     this.#absent.set(waiting.request.clientId, { waiting, owner, untilMs: nowMs + takeoverWaitMs })
   }
 
-  /** The clients to try again. They include those whose session's node is not unreachable any more. */
-  takeRetries(unreachable: readonly NodeId[], nowMs: number): WaitingClient[] {
+  /** The clients to try again. They include those whose session's node is no longer awaited. */
+  takeRetries(awaited: readonly NodeId[], nowMs: number): WaitingClient[] {
     const retries = [...this.#retries.values()]
     this.#retries.clear()
     for (const [clientId, { waiting, owner }] of this.#absent) {
-      if (unreachable.includes(owner)) continue
+      const { state, ended } = waiting.request.client
+      const hasGivenUp = state === 'closed' || ended === true
+      if (!hasGivenUp && awaited.includes(owner)) continue
       this.#absent.delete(clientId)
       waiting.deadlineMs = nowMs + progressTimeoutMs
-      retries.push(waiting)
+      // An abandoned CONNECT would later take the session away from the client's next connection.
+      if (hasGivenUp) waiting.decide(refusedOwnerUnreachable(owner))
+      else retries.push(waiting)
     }
     return retries
   }

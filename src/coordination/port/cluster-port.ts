@@ -177,7 +177,13 @@ export interface BrokerSide {
 /** An authenticated client that needs its session. */
 export interface SessionRequest {
   /** The connection that asks, which can close while it waits. */
-  readonly client: { readonly state: string }
+  readonly client: {
+    readonly state: string
+    /** The client has closed its end, and the connection only waits for this decision. */
+    readonly ended?: boolean
+    /** Its CONNECT is held, instead of rejected with a reason code, while the node with its session is unreachable. */
+    readonly waitsOutRestarts?: boolean
+  }
   readonly clientId: string
   readonly clean: boolean
   /** Increases with each CONNECT. */
@@ -279,7 +285,7 @@ export interface Cluster {
     awaitsEvicted(): boolean
   }
   readonly handover: {
-    /** A client is refused while the node with its persistent session is unreachable. */
+    /** A client cannot connect for as long as the node with its persistent session is unreachable. */
     readonly awaitsOwners: boolean
     /** A session has begun on this node, or was restored. */
     began(session: Session): void

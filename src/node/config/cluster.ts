@@ -32,8 +32,10 @@ export function clusterOf(
 ): ClusterConfig | undefined {
   const inFile = file?.values.cluster
   const merged = { ...inFile, ...env, ...flags }
-  const first = (Object.keys(merged) as ClusterKey[])[0]
-  if (first === undefined && inFile === undefined) return undefined
+  const keys = Object.keys(merged) as ClusterKey[]
+  // `godwit init` writes these two keys, and its file must also start a single broker.
+  const first = keys.find((key) => key !== 'absentOwner' && key !== 'freshAfterSeconds')
+  if (first === undefined && (inFile === undefined || keys.length > 0)) return undefined
   const where = (key: ClusterKey): ProblemPlace => {
     if (flags[key] !== undefined) return { source: flagOf(flagKeys[`cluster.${key}`]!) }
     if (env[key] !== undefined) return { source: variableOf('cluster', key) }
@@ -70,4 +72,16 @@ export function clusterOf(
     clientAddress: clientAddress && hostPortText(clientAddress),
     settings: { ...defaultClusterSettings, ...(numbers as Partial<ClusterSettings>) },
   }
+}
+
+/** A file that was written for a cluster without a replica may still choose `fresh` after one is added. */
+export function clusterWarnings(config: {
+  readonly cluster?: ClusterConfig | undefined
+  readonly replica?: object | undefined
+}): [string[], string][] {
+  if (!config.replica || config.cluster?.settings.absentOwner !== 'fresh') return []
+  const message =
+    'with a replica, a failover preserves sessions, but "fresh" gives clients empty ones if it takes longer than ' +
+    `cluster.freshAfterSeconds (${config.cluster.settings.freshAfterSeconds}); set "wait" unless this is intended`
+  return [[['cluster', 'absentOwner'], message]]
 }

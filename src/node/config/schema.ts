@@ -172,6 +172,9 @@ const storeFields: Record<keyof StoreConfig, z.ZodType<number>> = {
 
 // A barrier of 0 does not wait. Tombstones must be kept longer than any node is unavailable.
 const clusterFields: Record<Exclude<keyof ClusterSettings, 'absentOwner'>, z.ZodType<number>> = {
+  freshAfterSeconds: duration(0, 86_400).describe(
+    'With `absentOwner: fresh`: how long a node must be unreachable before its clients get new sessions. Until then they wait, so a short restart keeps their sessions. A reload applies changes.',
+  ),
   handoffMessages: wholeNumber(0, 1000 * million).describe(
     'Most messages that wait for one node that cannot be reached. Further ones are refused.',
   ),
@@ -239,7 +242,7 @@ export const fields = {
   temporaryRefusals: z
     .enum(temporaryRefusals, `must be ${temporaryRefusals.join(', ')}`)
     .describe(
-      'How an MQTT client is refused that can connect later, as after the restart of a node: `code` sends CONNACK with a code, `close` closes the connection without it, `auto` closes only for MQTT 3. mqtt.js stops reconnecting after a code.',
+      'How to reject an MQTT client that can connect later. `code` sends CONNACK with a reason code, after which mqtt.js stops reconnecting. `close` closes the connection without CONNACK. `auto` closes for MQTT 3, and for MQTT 5 if a restart can be the cause.',
     ),
   threads: z
     .union([z.literal('auto'), z.int(threadsRule).min(0, threadsRule).max(64, threadsRule)], threadsRule)
@@ -272,7 +275,7 @@ export const fields = {
     absentOwner: z
       .enum(absentOwners, `must be ${absentOwners.join(', ')}`)
       .describe(
-        'What a client gets whose session is on a node that cannot be reached: `wait` refuses it until that node is back, `fresh` starts a new session and merges the old one into it later.',
+        'What happens to a client whose session is on an unreachable node. `wait`: it cannot connect until that node is back. `fresh`: it gets a new session after `freshAfterSeconds`, and the old one is merged into it later. A reload applies changes.',
       ),
     ...clusterFields,
   },

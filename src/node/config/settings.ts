@@ -83,6 +83,7 @@ const reloadedListenerKey =
 /** Whether a change of this setting takes effect only at the next start. */
 export function needsRestart(key: string): boolean {
   if (/^listeners\./.test(key)) return !reloadedListenerKey.test(key) || key.endsWith('.tls.psk.hint')
+  if (key === 'cluster.absentOwner' || key === 'cluster.freshAfterSeconds') return false
   if (/^admin\.(tokens|groups|proxy)(\.|$)/.test(key)) return false
   return /^(listeners|data|mosquittoDb|store|replica|cluster|admin|audit|hooks|tracing|durability|logTo|user|threads|limits\.probeSeconds)(\.|$)/.test(
     key,

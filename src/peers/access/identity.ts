@@ -116,6 +116,8 @@ export interface Denial {
   readonly denied: string
   /** The credentials could not be checked, so the client may try again without delay. */
   readonly busy?: true
+  /** Busy because too many checks are waiting. */
+  readonly isOverload?: true
   /** The database of the users does not answer, so the client is told that the server is unavailable. */
   readonly unavailable?: true
   /** The credentials of this user were right, but the user may not log in. */

@@ -96,5 +96,5 @@ function connectTimeout(hasWaited: boolean): MqttError {
   const facts = { remedy: remedies.connectSeconds }
   if (!hasWaited) return new MqttError(Reason.protocolError, 'MQTT-3.1.4', 'no CONNECT was accepted in time', facts)
   const why = 'the broker did not answer CONNECT within limits.connectSeconds'
-  return temporary(new MqttError(Reason.serverUnavailable, 'MQTT-3.1.4', why, facts))
+  return temporary(new MqttError(Reason.serverUnavailable, 'MQTT-3.1.4', why, { ...facts, mayBeRestart: true }))
 }

@@ -66,7 +66,7 @@ test.each([
     expect(alarm!.text).toBe(
       `node b is not reachable, with 0 messages waiting for it${devices}; 1 will cannot be published until it returns`,
     )
-    expect(alarm!.remedy.includes('evict NODE; after an eviction, its devices get new sessions')).toBe(devices !== '')
+    expect(/absentOwner: fresh.*freshAfterSeconds.*evict NODE/.test(alarm!.remedy)).toBe(devices !== '')
   },
 )
 

@@ -29,7 +29,7 @@ test.each([70, 140])(
 )
 
 test('after a start, the older table that a third node has does not replace the stored one', () => {
-  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true, temporaryRefusals: 'code' })
   cluster.partition(['a'], ['b', 'c'])
   cluster.run(10_000)
   cluster.persistentSubscriber('c', 's', 't').disconnect()

@@ -7,7 +7,7 @@ import { caseCount } from '../../support/size.ts'
 const persistent = { clean: false, expirySeconds: 10_000 }
 
 function withSession() {
-  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true })
+  const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true, temporaryRefusals: 'code' })
   const first = cluster.persistentSubscriber('a', 's', 't')
   cluster.run(3000)
   const reboot = (node: string) => {

@@ -198,7 +198,7 @@ test(
 
 describe('the owner is down', () => {
   test('wait: refuses the client until the owner returns', () => {
-    const cluster = new TestCluster(['a', 'b'])
+    const cluster = new TestCluster(['a', 'b'], { temporaryRefusals: 'code' })
     cluster.persistentSubscriber('a', 's', 't').disconnect()
     cluster.publish(cluster.client('b', 'p'), 't', ['x'])
     cluster.run(1000)

@@ -107,7 +107,7 @@ test('when the old node is killed during the handover, late messages are not los
 test.each([1, 2, 3])(
   'when the old node is killed during the handover, and the session moves %i times, the client gets the newest one',
   (moves) => {
-    const cluster = new TestCluster(['a', 'b', 'c'], slowLinks)
+    const cluster = new TestCluster(['a', 'b', 'c'], { ...slowLinks, temporaryRefusals: 'code' })
     cluster.persistentSubscriber('a', 's', 't').disconnect()
     const first = cluster.dial('b', 's', persistent)
     cluster.until(() => cluster.machine('b').broker.sessions.get('s') !== undefined)

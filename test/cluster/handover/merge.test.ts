@@ -338,7 +338,11 @@ describe.each(['wait', 'fresh'] as const)(
   'the old node of a move fails before it deletes the session, %s',
   (absentOwner) => {
     function moved() {
-      const cluster = new TestCluster(['a', 'b', 'c'], { joinsAll: true, settings: { absentOwner } })
+      const cluster = new TestCluster(['a', 'b', 'c'], {
+        joinsAll: true,
+        settings: { absentOwner },
+        temporaryRefusals: 'code',
+      })
       cluster.persistentSubscriber('a', 's', 't').disconnect()
       publish(cluster, 'a', 't', 'once')
       const client = cluster.dial('b', 's', persistent)

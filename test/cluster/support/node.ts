@@ -41,6 +41,7 @@ export function configOf(options: TestClusterOptions, durability: Config['durabi
     ...keeping,
     limits: { ...simulatedLimits, ...limits },
     growsWindow: false,
+    temporaryRefusals: options.temporaryRefusals ?? 'auto',
     destinations,
     presence,
     formats,

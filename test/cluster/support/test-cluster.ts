@@ -29,6 +29,8 @@ export interface TestClusterOptions {
   /** For a store that a real broker has written. */
   readonly storeId?: number
   readonly settings?: Partial<ClusterSettings>
+  /** Default: `auto`. */
+  readonly temporaryRefusals?: Config['temporaryRefusals']
   readonly limits?: Partial<Limits>
   readonly keeping?: Partial<Pick<Config, 'durability' | 'durabilityByTopic' | 'overflow'>>
   /** Whether clients must log in. All log-ins succeed. */

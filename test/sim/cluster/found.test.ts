@@ -31,7 +31,7 @@ test('a third node finds a session at each moment of its move, and creates no ne
   for (const ms of upTo(30).filter((ms) => ms % bySize(4, 1) === 0)) {
     // With unequal latencies, a node can hear that the session has left before it hears where it is.
     const cluster = withSession(
-      { networkConditions: { latencyMs: [0.2, 4], syncMs: [1, 1], spikeProbability: 0.05 } },
+      { temporaryRefusals: 'code', networkConditions: { latencyMs: [0.2, 4], syncMs: [1, 1], spikeProbability: 0.05 } },
       ms,
     )
     cluster.dial('b', 's', persistent)
@@ -78,7 +78,7 @@ test('messages of a restarted node whose clock is years behind are not taken for
 
 test('a client that waits for a slow handover gets a reason code before the connect timeout', () => {
   const reasons = [1000, 2000, 3000, 4000].map((syncMs) => {
-    const cluster = withSession()
+    const cluster = withSession({ temporaryRefusals: 'code' })
     cluster.publish(cluster.client('a', 'p'), 't', ['queued'])
     cluster.syncMs = () => syncMs
     cluster.latencyMs = () => 200

@@ -78,6 +78,7 @@ export function runSeed(
     settings: {
       handoffAfterMs: random.pick([300, 2000]),
       absentOwner: random.pick(['wait', 'wait', 'fresh']),
+      freshAfterSeconds: new SimulationRandom(seed).fork(32).pick([0, 1, 5]),
     },
     limits: { inflightMessages: random.pick([2, 1024]), sessionExpirySeconds: 1_000_000 },
     creditBytes: random.pick([500, 4096, 4_194_304]),

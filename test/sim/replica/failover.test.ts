@@ -184,7 +184,7 @@ test.each([
 })
 
 test('a node that starts alone gives no empty session to a client that it has never heard of', () => {
-  const site = new Deployment(nodes).begin()
+  const site = new Deployment(nodes, { temporaryRefusals: 'code' }).begin()
   // A stand-in would hear of the session.
   for (const node of ['a', 'b']) site.machine(node).memory.spareBytes = 0
   site.machine('c').stop()
@@ -207,7 +207,7 @@ test.each([
   ['slow', (site: Deployment) => site.partition(['a'], ['b', 'c'])],
   ['interrupted', (site: Deployment) => ['b', 'c'].forEach((node) => site.breakLinks('a', node))],
 ])('a new session survives a failure just after its CONNACK when the links were %s', (_how, disturb) => {
-  const site = new Deployment(nodes).begin()
+  const site = new Deployment(nodes, { temporaryRefusals: 'code' }).begin()
   disturb(site)
   const first = site.dial('a', 's', persistent)
   const healMs = site.time.now() + 600

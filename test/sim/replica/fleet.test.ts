@@ -46,7 +46,7 @@ test('a client whose node has failed waits for the takeover, and needs no second
 })
 
 test.for([true, false])('a client waits 45 s for the takeover of a stopped node (it follows: %s)', (follows) => {
-  const site = new Deployment(['a', 'b', 'c'], { limits: { connectSeconds: 120 } }).begin()
+  const site = new Deployment(['a', 'b', 'c'], { temporaryRefusals: 'code', limits: { connectSeconds: 120 } }).begin()
   site.client('a', 'meter', persistent).disconnect()
   site.run(500)
   site.machine('a').stop()

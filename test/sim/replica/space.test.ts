@@ -11,7 +11,7 @@ import { ReplicatedMachine } from './machine.ts'
 /** Node a has a session whose queue fills several log files. */
 function filled(nodes: readonly string[]) {
   const keeping = { durability: 'fsync', overflow: 'reject' } as const
-  const site = new Deployment(nodes, { keeping })
+  const site = new Deployment(nodes, { temporaryRefusals: 'code', keeping })
   site.devices.length = 0
   site.begin()
   site.persistentSubscriber('a', 's', 'u').disconnect()

@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { loadConfig, type Config } from '../../../node/config/config.ts'
 import { parseFile, type ProblemPlace } from '../../../node/config/file.ts'
 import { faultText, type ReadFile } from '../../../node/config/files.ts'
+import { clusterWarnings } from '../../../node/config/cluster.ts'
 import { filterWarnings } from '../../../node/config/filter-warnings.ts'
 import { Conversion, importedUsersFile } from '../../../node/config/mosquitto/conversion.ts'
 import { sqlPasswordFile } from '../../../node/config/mosquitto/go-auth.ts'
@@ -82,6 +83,7 @@ export async function checkNamedFiles(config: Config, env: Io['env'] = {}): Prom
     return file && valueAt(file.written, path) !== undefined ? file.where(path) : { source: path.join('.') }
   }
   for (const [path, message] of [
+    ...clusterWarnings(config),
     ...outputWarnings(config),
     ...destinationWarnings(config),
     ...filterWarnings(file?.written),

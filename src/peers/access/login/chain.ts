@@ -117,7 +117,7 @@ async function answerOf(
   try {
     return await ask()
   } catch (error) {
-    if (error instanceof BusyError) return { denied: error.message, busy: true }
+    if (error instanceof BusyError) return { denied: error.message, busy: true, isOverload: true }
     const why = error instanceof Error ? error.message : 'something was thrown'
     return { denied: `it cannot be checked: ${why}`, busy: true }
   }

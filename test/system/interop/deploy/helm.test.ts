@@ -101,6 +101,19 @@ test.for([
 })
 
 test.for([
+  ['replicaCount=3', ['fresh', '30']],
+  ['config.cluster.freshAfterSeconds=0', ['fresh']],
+  ['config.cluster.absentOwner=wait', []],
+  ['config.replica=postgres://db/mqtt', []],
+  ['valuesVersion=1', []],
+] as const)('with %s, the chart sets the policy for absent nodes to %j', async ([setting, values], context) => {
+  const { StatefulSet } = await render(tool('helm', context), '--set', setting)
+  const names = ['GODWIT_CLUSTER_ABSENT_OWNER', 'GODWIT_CLUSTER_FRESH_AFTER_SECONDS']
+  const { env } = StatefulSet.spec.template.spec.containers[0]
+  expect(env.filter(({ name }) => names.includes(name)).map(({ value }) => value)).toEqual(values)
+})
+
+test.for([
   ['replicaCount=3', true],
   ['config.limits.packetBytes=2000', true],
   ['config.limits=null', false],
