@@ -11,6 +11,8 @@ import type { Log, Net } from '../base/host.ts'
 import { attempt } from '../base/util/attempt.ts'
 import { ClusterDirectory } from '../base/platform/identity/cluster-directory.ts'
 import { expiryOf, identityExpiries, openNodeIdentity, readIdentity } from '../base/platform/identity/node-identity.ts'
+import type { MemberAddress } from '../base/platform/identity/join-wire.ts'
+import { NodeKeys } from '../base/platform/identity/node-keys.ts'
 import { TlsNet } from '../base/platform/tls/cluster-net.ts'
 import type { Expiry } from '../base/platform/tls/expiry.ts'
 import { ListenError } from './listen-error.ts'
@@ -66,10 +68,17 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   const { log } = host
   const directory = config.directory === undefined ? undefined : new ClusterDirectory(config.directory)
   const identityOptions = { node: config.node, directory, joinToken, join, data, log }
-  let identity = await openNodeIdentity(identityOptions)
+  const identity = await openNodeIdentity(identityOptions)
   let expiries = identityExpiries(identity, data)
-  const certifiedNodes = directory?.nodes().map((one) => one.node)
-  const net = new TlsNet({ identity, directory, log })
+  const certifiedNodes = directory?.nodes()
+  const keys: NodeKeys = new NodeKeys(identityOptions, identity, {
+    members: () => membersOf(node),
+    use(fresh, freshDirectory) {
+      net.renew(fresh, freshDirectory)
+      expiries = identityExpiries(fresh, data)
+    },
+  })
+  const net = new TlsNet({ identity, directory, reportKeys: (apply) => keys.report(apply), log })
   const port = await net
     .listen(listen, (stream, peer) => node.links.accept(stream, peer))
     .catch((error: unknown) => {
@@ -78,6 +87,7 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   const { clusterId } = identity
   storeName(store, config.node, clusterId)
   const address = config.advertise ?? hostPortText({ host: listen.host, port })
+  keys.recordAddress(address)
   const node: ClusterNode = new ClusterNode({
     node: config.node,
     clusterId,
@@ -94,21 +104,14 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
   })
   // The process may run longer than its certificate is valid.
   const stopRenewing = host.clock.every(renewMs, () => {
-    void openNodeIdentity(identityOptions, identity).then(
-      (fresh) => {
-        if (fresh !== identity) net.renew(fresh)
-        identity = fresh
-        expiries = identityExpiries(fresh, data)
-      },
-      (err: unknown) => log.error({ err }, 'the certificate of this node could not be renewed'),
-    )
+    keys.renew().catch((err: unknown) => log.error({ err }, 'the certificate of this node could not be renewed'))
   })
   return {
     node,
     clusterId,
     address,
     tunnels: store.replica && new Tunnels(node, host.clock),
-    certificateExpiresMs: () => expiryOf(identity),
+    certificateExpiresMs: () => expiryOf(keys.identity),
     expiries: () => expiries,
     async close() {
       stopRenewing()
@@ -116,6 +119,19 @@ export async function openCluster(config: ClusterConfig, context: ClusterHost): 
       await net.close()
     },
   }
+}
+
+/** The other nodes that must confirm a key rotation. A lost node counts, because it may return. */
+function membersOf(cluster: ClusterNode): MemberAddress[] | undefined {
+  if (cluster.firstJoin.isWaiting) return undefined
+  return cluster
+    .status()
+    .filter(({ state, lost }) => state !== 'self' && (state !== 'left' || lost))
+    .map(({ node, address, version }) => ({
+      node,
+      address: address === '-' ? undefined : address,
+      isLinked: version > 0,
+    }))
 }
 
 /**

@@ -53,6 +53,7 @@ godwit cluster join 10.0.0.1:7001 --join-token TOKEN --node d --data ./d
 godwit cluster join 10.0.0.1:7001 --data ./d
 godwit cluster rotate-key prepare --cluster ./cluster
 godwit cluster rotate-key status --cluster ./cluster
+godwit cluster rotate-key status --cluster ./cluster-key --join 10.0.0.1:7001
 godwit cluster rotate-key switch --cluster ./cluster --without lost-node
 godwit cluster rotate-key finish --cluster ./cluster
 godwit commands send --group pumps --where firmware=1.2 --topic 'devices/%u/set' -m off --expires 1d

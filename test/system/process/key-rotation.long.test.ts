@@ -26,14 +26,15 @@ test('a key rotation of three nodes under load loses no message', { tags: ['full
   const load = await Load.start(cluster.nodes)
   onTestFinished(() => load.kill())
   for (const step of ['prepare', 'switch', 'finish']) {
+    await load.untilAcknowledged(100)
     await succeeds('rotate-key', step, ...directory)
-    for (const node of cluster.nodes) {
-      await load.untilAcknowledged(100)
-      await node.stop()
-      if (node === c) await succeeds(...joinCommand)
-      await node.start()
-      await cluster.untilConnected()
-    }
+    await cluster.untilConnected()
+  }
+  for (const node of cluster.nodes) {
+    await load.untilAcknowledged(100)
+    await node.stop()
+    await node.start()
+    await cluster.untilConnected()
   }
   await load.untilAcknowledged(100)
   expect(await load.findErrors()).toEqual([])

@@ -13,6 +13,11 @@ export function isIssuedBy(certificate: X509Certificate, authorities: string): b
   return certificate.verify(new X509Certificate(authorities).publicKey)
 }
 
+/** Whether any of the authorities has issued the certificate. */
+export function isTrustedBy(certificate: X509Certificate, authorities: string): boolean {
+  return parseAuthorities(authorities).some(({ publicKey }) => certificate.verify(publicKey))
+}
+
 /** Signs the list, so that a node without the key of an authority cannot change what another node trusts. */
 export function signAuthorities(authorities: string, key: string): string {
   return sign('sha256', Buffer.from(authorities), key).toString('base64')

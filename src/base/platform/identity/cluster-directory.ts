@@ -14,8 +14,9 @@ export const fileNames = {
   key: 'ca-key.pem',
   secret: 'join-secret',
   rotation: 'rotation.json',
+  excluded: 'excluded',
   nodes: 'nodes',
-  updated: 'updated',
+  addresses: 'addresses',
 } as const
 
 /** A key rotation in progress: the new authority, and the last step that was taken. */
@@ -65,7 +66,8 @@ export class JoinRefusal extends Error {
  *   nodes/<name>         hash of the node's public key
  *   used/<number>        used tokens: their expiry, and the node and key that used them
  *   rotation.json        the key rotation in progress
- *   updated/<name>       hash of the authorities that the node got last; from the first key rotation on
+ *   excluded             names of the nodes that the latest key rotation leaves out
+ *   addresses/<name>     cluster address of a node that was started with this directory
  */
 export class ClusterDirectory {
   readonly clusterId: string
@@ -74,7 +76,8 @@ export class ClusterDirectory {
   /** The authorities that nodes trust, as PEM: `certificate`, and a second one during a key rotation. */
   readonly authorities: string
   readonly rotation: Rotation | undefined
-  readonly #root: string
+  readonly excluded: readonly string[]
+  readonly root: string
   readonly #key: string
   readonly #secret: string
 
@@ -88,9 +91,12 @@ export class ClusterDirectory {
         `${root} contains no cluster (${name} is missing): create one with godwit cluster init`,
       )
     }
-    this.#root = root
+    this.root = root
     const stored = { certificate: `${part(fileNames.certificate)}\n`, key: part(fileNames.key) }
-    const rotation = (this.rotation = readRotation(join(root, fileNames.rotation)))
+    const found = readRotation(join(root, fileNames.rotation))
+    // Copying a finished rotation over a directory leaves its rotation.json behind, which must not keep the old key trusted.
+    const rotation = (this.rotation = found?.previous === stored.certificate ? found : undefined)
+    this.excluded = (readSecret(join(root, fileNames.excluded)) ?? '').split(/\s+/).filter(isNodeName)
     const isSwitched = rotation?.step === 'switch'
     const issuer = isSwitched ? rotation : stored
     this.certificate = issuer.certificate
@@ -98,6 +104,21 @@ export class ClusterDirectory {
     this.#key = issuer.key
     this.#secret = part(fileNames.secret)
     this.clusterId = authorityOf(this.certificate, join(root, fileNames.certificate))
+    if (!attempt(() => new X509Certificate(issuer.certificate).checkPrivateKey(createPrivateKey(issuer.key))))
+      throw new ClusterIdentityError(
+        `${join(root, fileNames.key)} is not the key of ${fileNames.certificate}: copy both files from the same cluster directory`,
+      )
+  }
+
+  /** Equal for two directories if they trust, issue and admit the same. */
+  digest(): string {
+    return hash('sha256', JSON.stringify([this.authorities, this.#secret, this.rotation ? this.excluded : []]))
+  }
+
+  /** The files that a copy of this directory needs. The others are records that each copy keeps for itself. */
+  sharedFiles(): string[] {
+    const { certificate, key, secret, rotation, excluded } = fileNames
+    return [certificate, key, secret, rotation, excluded].filter((name) => existsSync(join(this.root, name)))
   }
 
   /** The signature of `authorities`. */
@@ -105,11 +126,26 @@ export class ClusterDirectory {
     return signAuthorities(this.authorities, this.#key)
   }
 
-  /** The nodes that got a certificate, by name, and whether they have the current `authorities`. */
-  nodes(): { readonly node: string; readonly updated: boolean }[] {
-    const folder = join(this.#root, fileNames.nodes)
-    const found = existsSync(folder) ? readdirSync(folder).filter(isNodeName) : []
-    return found.sort().map((node) => ({ node, updated: this.#isUpdated(node) }))
+  /** The nodes that got a certificate, by name. */
+  nodes(): string[] {
+    return this.#namesIn(fileNames.nodes)
+  }
+
+  /** The last known cluster address of each node that was started with this directory. */
+  addresses(): Map<string, string> {
+    const addressOf = (node: string): string => readSecret(join(this.root, fileNames.addresses, node))?.trim() ?? ''
+    return new Map(this.#namesIn(fileNames.addresses).map((node) => [node, addressOf(node)]))
+  }
+
+  /** Tells a key rotation where to find the cluster. @throws ClusterIdentityError */
+  recordAddress(node: string, address: string): void {
+    const file = this.#file(fileNames.addresses, node)
+    if (readSecret(file)?.trim() !== address) writeSecret(file, `${address}\n`)
+  }
+
+  /** A certificate (PEM) with which a command authenticates to the nodes. It is not recorded. */
+  issueForCommand(publicKey: KeyObject): Promise<string> {
+    return this.#sign('rotate-key', publicKey)
   }
 
   /** A certificate (PEM) for a node on this machine. Readers of the directory may use any node name. */
@@ -150,27 +186,25 @@ export class ClusterDirectory {
   async renew(node: string, publicKey: KeyObject): Promise<string> {
     this.#checkCurrent()
     // Otherwise an excluded node, or anyone with the old key, could get a certificate of the new one.
-    if (this.rotation && readSecret(this.#file(fileNames.nodes, node)) === undefined)
+    if (this.rotation && (this.excluded.includes(node) || !this.nodes().includes(node)))
       throw new JoinRefusal(`${node} is not part of the key rotation, and needs a new token`)
     this.#takeName(node, publicKey)
     return this.#sign(node, publicKey)
   }
 
   #sign(node: string, publicKey: KeyObject): Promise<string> {
-    if (!this.#isUpdated(node))
-      writeSecret(this.#file(fileNames.updated, node), `${hash('sha256', this.authorities)}\n`)
     return issue({ certificate: this.certificate, key: this.#key }, this.clusterId, node, publicKey, Date.now())
   }
 
-  #isUpdated(node: string): boolean {
-    const folder = join(this.#root, fileNames.updated)
-    return !existsSync(folder) || readSecret(join(folder, node))?.trim() === hash('sha256', this.authorities)
+  #namesIn(name: string): string[] {
+    const folder = join(this.root, name)
+    return existsSync(folder) ? readdirSync(folder).filter(isNodeName).sort() : []
   }
 
   /** Each step of a key rotation replaces the secret. @throws JoinRefusal when that happened since the directory was read */
   #checkCurrent(): void {
-    if (readSecret(join(this.#root, fileNames.secret))?.trim() !== this.#secret)
-      throw new JoinRefusal('it has not applied the last step of the key rotation: restart it first')
+    if (readSecret(join(this.root, fileNames.secret))?.trim() !== this.#secret)
+      throw new JoinRefusal('it has not applied the last step of the key rotation: repeat that step first')
   }
 
   #checkName(node: string, publicKey: KeyObject): void {
@@ -206,7 +240,7 @@ export class ClusterDirectory {
   }
 
   #folder(name: string): string {
-    const folder = join(this.#root, name)
+    const folder = join(this.root, name)
     makeSecretFolder(folder)
     return folder
   }

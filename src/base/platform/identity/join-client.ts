@@ -1,11 +1,17 @@
 import { createHash, createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
-import { connect, type ConnectionOptions, type DetailedPeerCertificate, type TLSSocket } from 'node:tls'
+import {
+  connect,
+  type ConnectionOptions,
+  type DetailedPeerCertificate,
+  type PeerCertificate,
+  type TLSSocket,
+} from 'node:tls'
 import { attempt } from '../../util/attempt.ts'
 import { splitAddress } from '../net/sockets.ts'
 import { isIssuedBy, verifyAuthorities } from './authorities.ts'
 import { certificateOwner } from './cluster-names.ts'
 import { parseToken } from './join-token.ts'
-import { alpn, readLine, writeLine } from './join-wire.ts'
+import { alpn, type KeyAnswer, type KeyReport, readLine, type WantedKeys, writeLine } from './join-wire.ts'
 import type { NodeIdentity } from './node-identity.ts'
 
 /** No node issued a certificate. The message contains the reason of each. */
@@ -61,10 +67,7 @@ async function fetchFrom(
   const socket = await connectTls(address, {
     ...(typeof proof !== 'string' && { cert: proof.certificate, key }),
     ca: trusted,
-    checkServerIdentity: (_host, { raw }) =>
-      certificateOwner(new X509Certificate(raw))?.node === undefined
-        ? new Error('it is not a node of the cluster')
-        : undefined,
+    checkServerIdentity: checkIsNode,
   })
   try {
     const publicKey = createPublicKey(createPrivateKey(key))
@@ -79,6 +82,54 @@ async function fetchFrom(
     return { certificate, authority }
   } finally {
     socket.destroy()
+  }
+}
+
+function checkIsNode(_host: string, { raw }: PeerCertificate): Error | undefined {
+  const isNode = certificateOwner(new X509Certificate(raw))?.node !== undefined
+  return isNode ? undefined : new Error('it is not a node of the cluster')
+}
+
+/** The outcome of asking an address about its keys. */
+export type KeyProbe =
+  | {
+      readonly kind: 'report'
+      readonly node: string
+      readonly certificate: X509Certificate
+      readonly report: KeyReport
+    }
+  /** The node runs 0.8.0 or an earlier release. */
+  | { readonly kind: 'old-release'; readonly node: string; readonly certificate: X509Certificate }
+  /** One side does not trust the certificate of the other. */
+  | { readonly kind: 'untrusted' }
+  | { readonly kind: 'unreachable'; readonly why: string }
+
+/** A node that joined with a token may have to ask several others for its certificate. */
+const reportMs = 3 * timeoutMs
+/** A report lists all members. */
+const reportBytes = 1024 * 1024
+
+/** Asks a node which keys it uses, after it has tried to apply the given ones. */
+export async function probeKeys(
+  address: string,
+  { certificate: cert, key, authority: ca }: Pick<NodeIdentity, 'certificate' | 'key' | 'authority'>,
+  apply?: WantedKeys,
+): Promise<KeyProbe> {
+  let socket: TLSSocket | undefined
+  try {
+    // Verified below, to tell a node with other keys from one that is down.
+    socket = await connectTls(address, { cert, key, ca, checkServerIdentity: checkIsNode, rejectUnauthorized: false })
+    if (!socket.authorized) return { kind: 'untrusted' }
+    const certificate = new X509Certificate(socket.getPeerCertificate().raw)
+    const node = certificateOwner(certificate)!.node!
+    writeLine(socket, { keys: { apply } })
+    const { report } = (await readLine(socket, apply ? reportMs : timeoutMs, reportBytes)) as Partial<KeyAnswer>
+    if (report === undefined) return { kind: 'old-release', node, certificate }
+    return report === null ? { kind: 'untrusted' } : { kind: 'report', node, certificate, report }
+  } catch (error) {
+    return { kind: 'unreachable', why: (error as Error).message }
+  } finally {
+    socket?.destroy()
   }
 }
 

@@ -1,21 +1,37 @@
-import { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import type { Log } from '../../host.ts'
 import { type ClusterDirectory, JoinRefusal, parseJoinRequest } from './cluster-directory.ts'
-import { certificateOwner } from './cluster-names.ts'
-import { type JoinAnswer, type JoinRequest, readLine, writeLine } from './join-wire.ts'
+import { type JoinAnswer, type JoinRequest, type KeyReport, readLine, type WantedKeys, writeLine } from './join-wire.ts'
 
 const timeoutMs = 10_000
 
-/** Answers a certificate request, then closes the socket. @param directory undefined: this node cannot issue certificates */
-export async function answerJoin(socket: TLSSocket, directory: ClusterDirectory | undefined, log: Log): Promise<void> {
+/** Applies the keys, if they are given and the node can get them, and reports those in use. */
+export type KeyReporter = (apply: WantedKeys | undefined) => Promise<KeyReport>
+
+export interface JoinContext {
+  /** The name with which the client has authenticated; undefined: it has no certificate that this node trusts. */
+  readonly peer: string | undefined
+  /** Undefined: this node cannot issue certificates. */
+  readonly directory: ClusterDirectory | undefined
+  readonly reportKeys: KeyReporter | undefined
+  readonly log: Log
+}
+
+/** Answers a request for a certificate or a key report, then closes the socket. */
+export async function answerJoin(socket: TLSSocket, context: JoinContext): Promise<void> {
+  const { peer, reportKeys, log } = context
   const remote = `${socket.remoteAddress}:${socket.remotePort}`
   try {
-    const request = (await readLine(socket, timeoutMs)) as Partial<Record<keyof JoinRequest, unknown>>
-    const answer = await answerTo(request, socket, directory)
-    if ('refused' in answer) log.warn({ remote, why: answer.refused }, 'the certificate request of a node was refused')
-    else log.info({ remote, node: request.node }, 'a certificate was issued to a node')
-    writeLine(socket, answer)
+    const request = (await readLine(socket, timeoutMs)) as Partial<Record<keyof JoinRequest | 'keys', unknown>>
+    if (reportKeys && request.keys !== undefined)
+      writeLine(socket, { report: peer === undefined ? null : await reportKeys(wantedIn(request.keys)) })
+    else {
+      const answer = await answerTo(request, context)
+      if ('refused' in answer)
+        log.warn({ remote, why: answer.refused }, 'the certificate request of a node was refused')
+      else log.info({ remote, node: request.node }, 'a certificate was issued to a node')
+      writeLine(socket, answer)
+    }
   } catch (error) {
     log.warn({ remote, err: (error as Error).message }, 'the certificate request of a node could not be answered')
   }
@@ -27,14 +43,13 @@ export async function answerJoin(socket: TLSSocket, directory: ClusterDirectory 
 
 async function answerTo(
   { token, node: name, publicKey: key }: Partial<Record<keyof JoinRequest, unknown>>,
-  socket: TLSSocket,
-  directory: ClusterDirectory | undefined,
+  { peer, directory }: JoinContext,
 ): Promise<JoinAnswer> {
   try {
     if (!directory)
       throw new JoinRefusal('this node cannot issue certificates: ask one that was started with --cluster DIR')
     const { node, publicKey } = parseJoinRequest(name, key)
-    if (typeof token !== 'string' && !isProven(socket, directory, node))
+    if (typeof token !== 'string' && peer !== node)
       throw new JoinRefusal('a token is required: create one with godwit cluster token')
     const certificate =
       typeof token === 'string'
@@ -47,9 +62,7 @@ async function answerTo(
   }
 }
 
-/** Whether the client has authenticated as `node` with its certificate. */
-function isProven(socket: TLSSocket, { clusterId }: ClusterDirectory, node: string): boolean {
-  const presented = socket.authorized ? socket.getPeerX509Certificate() : undefined
-  const owner = presented && certificateOwner(new X509Certificate(presented.raw))
-  return owner?.clusterId === clusterId && owner.node === node
+function wantedIn(keys: unknown): WantedKeys | undefined {
+  const { authorities, digest } = (keys as { apply?: Partial<Record<keyof WantedKeys, unknown>> } | null)?.apply ?? {}
+  return typeof authorities === 'string' && typeof digest === 'string' ? { authorities, digest } : undefined
 }

@@ -2,7 +2,7 @@ import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { join, resolve } from 'node:path'
 import type { Log } from '../../host.ts'
 import { expiriesIn, type Expiry, lastExpiryIn } from '../tls/expiry.ts'
-import { isIssuedBy, parseAuthorities } from './authorities.ts'
+import { isIssuedBy, isTrustedBy } from './authorities.ts'
 import { needsRenewal, hasExpired, newKey } from './certificates.ts'
 import { authorityOf, type ClusterDirectory } from './cluster-directory.ts'
 import { certificateOwner } from './cluster-names.ts'
@@ -156,9 +156,7 @@ export function readIdentity(data: string): NodeIdentity | undefined {
     const parsed = new X509Certificate(certificate)
     const owner = certificateOwner(parsed)
     // Any of them, because a crash during a key rotation may leave the new authorities with the previous certificate.
-    const fits =
-      parsed.checkPrivateKey(createPrivateKey(key)) &&
-      parseAuthorities(authority).some(({ publicKey }) => parsed.verify(publicKey))
+    const fits = parsed.checkPrivateKey(createPrivateKey(key)) && isTrustedBy(parsed, authority)
     if (fits && owner?.node !== undefined && owner.clusterId === clusterId)
       return { clusterId, node: owner.node, certificate, key, authority }
   } catch {
@@ -167,7 +165,8 @@ export function readIdentity(data: string): NodeIdentity | undefined {
   throw new ClusterIdentityError(`${folder} is damaged: remove it, and start with --cluster DIR or --join-token TOKEN`)
 }
 
-function writeIdentity(data: string, { key, certificate, authority }: NodeIdentity): void {
+/** @throws ClusterIdentityError */
+export function writeIdentity(data: string, { key, certificate, authority }: NodeIdentity): void {
   const folder = folderOf(data)
   makeSecretFolder(folder)
   writeSecret(join(folder, files.key), key)

@@ -1,5 +1,6 @@
-import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, chownSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { attempt } from '../../util/attempt.ts'
 import { isReadableByOthers } from '../files/file-access.ts'
 import { isMissing, isSystemError, sync, writeAtomically } from '../files/file-system.ts'
 import { readOnlyCause } from '../files/read-only.ts'
@@ -32,6 +33,19 @@ export function writeSecret(file: string, text: string): void {
     sync(dirname(file))
   } catch (error) {
     throw isSystemError(error) ? cannot('write', file, error) : error
+  }
+}
+
+/** Gives files the owner and mode that `model` has now, so that a service can still read what root has written. */
+export function keepingAccess(model: string): (files: readonly string[]) => void {
+  const { uid, gid, mode } = statSync(model)
+  return (files) => {
+    // Only root can give files away. If they stay unreadable, the node reports that and does not confirm the step.
+    for (const file of files)
+      attempt(() => {
+        chownSync(file, uid, gid)
+        chmodSync(file, mode & 0o660)
+      })
   }
 }
 

@@ -1,9 +1,11 @@
+import type { X509Certificate } from 'node:crypto'
 import type { AddressInfo, Socket } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Log, Net, ByteStream, StreamEvents } from '../../host.ts'
+import { isTrustedBy } from '../identity/authorities.ts'
 import type { ClusterDirectory } from '../identity/cluster-directory.ts'
 import { certificateOwner } from '../identity/cluster-names.ts'
-import { answerJoin } from '../identity/join-server.ts'
+import { answerJoin, type KeyReporter } from '../identity/join-server.ts'
 import { alpn } from '../identity/join-wire.ts'
 import type { NodeIdentity } from '../identity/node-identity.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
@@ -16,11 +18,19 @@ export interface TlsNetOptions {
   readonly identity: NodeIdentity
   /** If set, this node also issues certificates to nodes on other machines. */
   readonly directory: ClusterDirectory | undefined
+  /** Responds to `godwit cluster rotate-key`. */
+  readonly reportKeys?: KeyReporter
   readonly log: Log
   /** Time limit for the TCP connection. The default allows one retransmission of the SYN. */
   readonly connectMs?: number
   /** Time limit for the TLS handshake. */
   readonly handshakeMs?: number
+}
+
+/** The authenticated other end of a socket. */
+interface Peer {
+  readonly node: string
+  readonly certificate: X509Certificate
 }
 
 /** Most handshakes and certificate requests at the same time; further connections are closed. */
@@ -31,20 +41,22 @@ const maxHandshakes = 256
  * name of the node. No data is processed before this is verified.
  */
 export class TlsNet implements Net {
-  readonly #directory: ClusterDirectory | undefined
+  readonly #reportKeys: KeyReporter | undefined
   readonly #log: Log
   readonly #connectMs: number
   readonly #handshakeMs: number
   readonly #sockets = new Set<Socket>()
   /** The sockets that have become links. */
-  readonly #links = new Set<TLSSocket>()
+  readonly #links = new Map<TLSSocket, Peer>()
   readonly #throttle = new LogThrottle({ now: () => performance.now() })
   #identity: NodeIdentity
+  #directory: ClusterDirectory | undefined
   #server: Server | undefined = undefined
 
-  constructor({ identity, directory, log, connectMs = 1500, handshakeMs = 5000 }: TlsNetOptions) {
+  constructor({ identity, directory, reportKeys, log, connectMs = 1500, handshakeMs = 5000 }: TlsNetOptions) {
     this.#identity = identity
     this.#directory = directory
+    this.#reportKeys = reportKeys
     this.#log = log
     this.#connectMs = connectMs
     this.#handshakeMs = handshakeMs
@@ -78,12 +90,12 @@ export class TlsNet implements Net {
       timer = setTimeout(late('no TLS handshake'), this.#handshakeMs)
     })
     socket.once('secureConnect', () => {
-      const node = this.#peerName(socket)
-      if (node === undefined || socket.alpnProtocol !== alpn.link)
+      const peer = this.#peerOf(socket)
+      if (peer === undefined || socket.alpnProtocol !== alpn.link)
         return void socket.destroy(new Error('the server there is not a node of this cluster'))
       clearTimeout(timer)
       socket.off('close', fail)
-      this.#open(socket, node, opened)
+      this.#open(socket, peer, opened)
     })
   }
 
@@ -136,36 +148,42 @@ export class TlsNet implements Net {
     return (server.address() as AddressInfo).port
   }
 
-  /** Uses a new certificate for new links. Open links are kept. */
-  renew(identity: NodeIdentity): void {
+  /** Uses a new certificate for new links. Open links are kept, unless their peer's authority is no longer trusted. */
+  renew(identity: NodeIdentity, directory = this.#directory): void {
     this.#identity = identity
+    this.#directory = directory
     this.#server?.setSecureContext(this.#credentials())
+    for (const [socket, { certificate }] of this.#links)
+      if (!isTrustedBy(certificate, identity.authority)) socket.destroy()
   }
 
   /** Stops listening, and closes all links. Those that are ending get `lingerMs` to deliver their last frames. */
   async close(): Promise<void> {
     const server = this.#server
     const closed = server && new Promise<void>((resolve) => server.close(() => resolve()))
-    const ending = [...this.#links].filter((socket) => socket.writableEnded)
+    const ending = [...this.#links.keys()].filter((socket) => socket.writableEnded)
     await Promise.all(ending.map((socket) => new Promise((resolve) => socket.once('close', resolve))))
     for (const socket of this.#sockets) socket.destroy()
     await closed
   }
 
   #accept(socket: TLSSocket, accept: (stream: ByteStream, node: string) => StreamEvents): void {
-    if (socket.alpnProtocol === alpn.join) return void answerJoin(socket, this.#directory, this.#log)
-    const node = this.#peerName(socket)
-    if (node !== undefined && socket.alpnProtocol === alpn.link) return this.#open(socket, node, accept)
+    const peer = this.#peerOf(socket)
+    if (socket.alpnProtocol === alpn.join) {
+      const context = { peer: peer?.node, directory: this.#directory, reportKeys: this.#reportKeys, log: this.#log }
+      return void answerJoin(socket, context)
+    }
+    if (peer !== undefined && socket.alpnProtocol === alpn.link) return this.#open(socket, peer, accept)
     const why: unknown = socket.authorizationError ?? 'its certificate names no node of this cluster'
     this.#logFailure(socket, 'a connection to the cluster port was refused', String(why))
     socket.destroy()
   }
 
-  #open(socket: TLSSocket, node: string, take: (stream: ByteStream, node: string) => StreamEvents): void {
-    this.#links.add(socket)
+  #open(socket: TLSSocket, peer: Peer, take: (stream: ByteStream, node: string) => StreamEvents): void {
+    this.#links.set(socket, peer)
     socket.once('close', () => this.#links.delete(socket))
     const stream = new SocketStream(socket)
-    stream.feed(take(stream, node))
+    stream.feed(take(stream, peer.node))
   }
 
   /** Repeated failures of one address are combined into one line. */
@@ -174,11 +192,13 @@ export class TlsNet implements Net {
     this.#throttle.log(`${remote} ${why}`, (more) => this.#log[level]({ remote, why, ...more }, message))
   }
 
-  /** The node name in the peer's certificate; undefined when it is not a node of this cluster. */
-  #peerName(socket: TLSSocket): string | undefined {
-    const presented = socket.authorized ? socket.getPeerX509Certificate() : undefined
-    const owner = presented && certificateOwner(presented)
-    return owner?.clusterId === this.#identity.clusterId ? owner.node : undefined
+  /** Undefined when the peer is not a node of this cluster. */
+  #peerOf(socket: TLSSocket): Peer | undefined {
+    const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
+    // The handshake may have begun before a key rotation withdrew an authority.
+    if (!certificate || !isTrustedBy(certificate, this.#identity.authority)) return undefined
+    const { clusterId, node } = certificateOwner(certificate) ?? {}
+    return clusterId === this.#identity.clusterId && node !== undefined ? { node, certificate } : undefined
   }
 
   #credentials() {

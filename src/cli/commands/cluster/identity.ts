@@ -3,13 +3,19 @@ import { hostPortText, parseHostPort } from '../../../base/util/host-port.ts'
 import { openDataFolder } from '../../../base/platform/files/data-folder.ts'
 import { ClusterDirectory, initCluster } from '../../../base/platform/identity/cluster-directory.ts'
 import { isNodeName } from '../../../base/platform/identity/cluster-names.ts'
-import { nextStep, rotateKey, type RotationStep, rotationSteps } from '../../../base/platform/identity/key-rotation.ts'
+import {
+  rotateKey,
+  rotationStatus,
+  type RotationStep,
+  rotationSteps,
+} from '../../../base/platform/identity/key-rotation.ts'
 import { expiryOf, joinCluster } from '../../../base/platform/identity/node-identity.ts'
 import { anyOf, localFiles, locatingOption } from '../../support/config-option.ts'
 import { dataOfEnvironment, duration, flagParser, repeatedly, type CommonFlags } from '../../support/flags.ts'
 import { note, usageError, type Io } from '../../support/io.ts'
 import { printRecord } from '../../support/output.ts'
 import { shellWord } from '../../support/terminal.ts'
+import { printRotation } from './rotation-report.ts'
 
 function directoryOption(): Option {
   return new Option('--cluster <directory>', 'directory of the cluster (default: GODWIT_CLUSTER_DIRECTORY)')
@@ -93,7 +99,7 @@ export function tokenCommand(io: Io): Command {
 const joinHelp = `
 Run it on the machine of the node, while the node is stopped. The certificate is stored in the data directory, so
 godwit start needs no token. Without a token, the command updates the certificates of a node that has joined before,
-as each step of godwit cluster rotate-key requires.`
+for example one that was stopped during a step of godwit cluster rotate-key.`
 
 interface JoinFlags extends CommonFlags {
   readonly joinToken?: string
@@ -117,7 +123,7 @@ async function join(address: string, flags: JoinFlags, io: Io): Promise<void> {
   const { joinToken, data = dataOfEnvironment(io.env) } = flags
   if (!data) throw usageError('name the data directory of this node: --data DIR')
   if (joinToken !== undefined && flags.node === undefined) throw usageError('name this node: --node NAME')
-  // Takes the lock: a running node would keep its old certificate, but count as updated in a key rotation.
+  // Takes the lock: a running node would keep its old certificate.
   const folder = await openDataFolder(data, joinToken !== undefined)
   const identity = await joinCluster({ address, joinToken, node: flags.node, data }).finally(() => folder.close())
   const { clusterId, node } = identity
@@ -135,18 +141,19 @@ function checkedAddress(text: string): string {
 }
 
 const rotateKeyHelp = `
-Run it on the machine with the cluster directory. The steps:
+Run every step on the same cluster directory, on a machine that can reach the cluster port of each node. The steps:
 
   prepare   creates the new key; nodes trust both keys
   switch    nodes get certificates of the new key
   finish    deletes the old key; nodes no longer trust it
 
-After each step, restart the nodes one at a time, first those that have the directory. For each other node, run
-godwit cluster join while it is stopped. A step is refused until all nodes have applied the previous one. Each step
-makes all earlier join tokens invalid.`
+The running nodes apply a step without a restart. The command succeeds only when every member has confirmed the step.
+Otherwise it exits with 5 and says what to do, such as which files to copy to which node. Do that, and repeat the step.
+Each step invalidates all earlier join tokens.`
 
 interface RotateFlags extends CommonFlags {
   readonly cluster?: string
+  readonly join?: readonly string[]
   readonly without?: readonly string[]
 }
 
@@ -158,6 +165,11 @@ export function rotateKeyCommand(io: Io): Command {
     .addOption(locatingOption(anyOf('--cluster', 'GODWIT_CLUSTER_DIRECTORY')))
     .addOption(directoryOption())
     .option(
+      '--join <address>',
+      'cluster address of a running node, for a directory that no node uses (may be repeated)',
+      repeatedly(flagParser(checkedAddress)),
+    )
+    .option(
       '--without <node>',
       'exclude a lost or removed node: it gets no new certificate (may be repeated)',
       repeatedly(nodeName),
@@ -167,21 +179,13 @@ export function rotateKeyCommand(io: Io): Command {
     .action((step: RotationStep | 'status', flags: RotateFlags) => rotate(step, flags, io))
 }
 
-async function rotate(step: RotationStep | 'status', { cluster, without, json }: RotateFlags, io: Io): Promise<void> {
+async function rotate(step: RotationStep | 'status', flags: RotateFlags, io: Io): Promise<void> {
+  const { cluster, join: seeds = [], without = [], json = false } = flags
   const path = directoryOf(cluster, io)
-  if (step !== 'status') await rotateKey(path, step, without ?? [])
-  else if (without) throw usageError('--without needs a step: prepare, switch or finish')
-  const directory = new ClusterDirectory(path)
-  const nodes = directory.nodes()
-  const next = nextStep(directory)
-  if (json) return printRecord(io, { next, nodes })
-  for (const { node, updated } of nodes) io.stdout.write(`${node}\t${updated ? 'up to date' : 'needs a restart'}\n`)
-  const isApplied = nodes.every(({ updated }) => updated)
-  if (!isApplied) {
-    note(io, 'restart the nodes one at a time, first those that have the cluster directory')
-    note(io, `while a node without it is stopped, run there: ${io.invocation} cluster join HOST:PORT --data DIR`)
-  }
-  if (next !== 'prepare')
-    note(io, `next step: ${io.invocation} cluster rotate-key ${next} --cluster ${shellWord(path)}`)
-  else note(io, isApplied ? 'no rotation is in progress' : 'each node trusts the old key until then')
+  if (step === 'status' && without.length > 0) throw usageError('--without needs a step: prepare, switch or finish')
+  const status =
+    step === 'status' ? await rotationStatus(path, seeds) : await rotateKey(path, step, { join: seeds, without })
+  const where = [`--cluster ${shellWord(path)}`, ...seeds.map((address) => `--join ${shellWord(address)}`)].join(' ')
+  const commandFor = (next: RotationStep): string => `${io.invocation} cluster rotate-key ${next} ${where}`
+  printRotation(io, status, { step, without, json, commandFor })
 }
