@@ -19,6 +19,7 @@ import type { Session } from '../sessions/session.ts'
 import type { Durability, RecoveredSession } from '../store/port.ts'
 import { Capacity } from './capacity/capacity.ts'
 import { Channels } from './channels.ts'
+import { ClientMoves } from './client-moves.ts'
 import { NodeDeparture } from './departure.ts'
 import type { DrainProgress } from './drain.ts'
 import { branchKey, branchValue, earlyClaimKey } from './failover/last-branch.ts'
@@ -98,6 +99,7 @@ export class ClusterNode implements Cluster {
   readonly channel: OpenChannel
   readonly inventory: Inventory
   readonly capacity: Capacity
+  readonly clientMoves: ClientMoves
   readonly leases: Leases
   readonly firstJoin: FirstJoin
   broker!: BrokerSide
@@ -175,6 +177,7 @@ export class ClusterNode implements Cluster {
       log,
     })
     this.#departure = new NodeDeparture(this, store, clock)
+    this.clientMoves = new ClientMoves(this, () => clock.now())
     this.corrections = new RetainedCorrections({
       ...this.#shared,
       forwarding: this.forwarding,
@@ -279,6 +282,7 @@ export class ClusterNode implements Cluster {
   }
 
   stop(): void {
+    this.clientMoves.stop()
     this.#departure.stop()
     this.#stopTicking()
     this.membership.stop()
@@ -493,6 +497,7 @@ export class ClusterNode implements Cluster {
     this.lostSubscribers.tick()
     this.handover.tick()
     this.corrections.tick()
+    this.clientMoves.tick()
     this.#departure.tick()
     this.inventory.tick()
     this.capacity.tick()

@@ -65,6 +65,44 @@ export function unwrittenChanges(store: Pick<Store, 'stalled'>): Drainable {
   }
 }
 
+/** Limits how fast a drain or a rebalance disconnects clients. A burst is at most one second's worth. */
+export class DisconnectRate {
+  readonly #clientsPerSecond: number
+  /** Clients that may be disconnected now. Fractions are kept. */
+  #allowance: number
+  #lastMs: number
+
+  constructor(clientsPerSecond: number, nowMs: number, allowance: number) {
+    this.#clientsPerSecond = clientsPerSecond
+    this.#lastMs = nowMs
+    this.#allowance = allowance
+  }
+
+  /**
+   * Calls `close` for as many of the next clients as the rate allows.
+   * @param qualifies checked again, because a client may have disconnected since it was listed
+   * @returns false when the list has ended
+   */
+  disconnect(
+    nowMs: number,
+    clients: Iterator<Session>,
+    qualifies: (session: Session) => boolean,
+    close: (session: Session) => void,
+  ): boolean {
+    const rate = this.#clientsPerSecond
+    this.#allowance = Math.min(Math.max(1, rate), this.#allowance + ((nowMs - this.#lastMs) / 1000) * rate)
+    this.#lastMs = nowMs
+    while (this.#allowance >= 1) {
+      const next = clients.next()
+      if (next.done === true) return false
+      if (!qualifies(next.value)) continue
+      this.#allowance--
+      close(next.value)
+    }
+    return true
+  }
+}
+
 /**
  * Hands everything on this node over to other nodes, in these steps:
  *
@@ -78,10 +116,7 @@ export class Drain {
   readonly #parts: DrainParts
   readonly #then: (drained: DrainProgress) => void
   readonly #movedBefore: number
-  readonly #clientsPerSecond: number
-  /** Clients that may be disconnected now. Fractions are kept. */
-  #allowance = 1
-  #tickMs: number
+  readonly #rate: DisconnectRate
   /** Sessions whose clients are still to be disconnected. No new clients are accepted. */
   readonly #clients: Iterator<Session>
   readonly #disconnectedMs = new Map<Session, number>()
@@ -100,8 +135,8 @@ export class Drain {
   constructor(parts: DrainParts, clientsPerSecond: number, then: (drained: DrainProgress) => void) {
     this.#parts = parts
     this.#then = then
-    this.#clientsPerSecond = clientsPerSecond
-    this.#tickMs = this.#progressMs = parts.now()
+    this.#progressMs = parts.now()
+    this.#rate = new DisconnectRate(clientsPerSecond, this.#progressMs, 1)
     this.#movedBefore = parts.transfers().left
     // The library ends its internal subscribers itself, after the last client has left.
     this.#clients = [...parts.sessions.values()]
@@ -153,18 +188,11 @@ export class Drain {
   }
 
   #disconnectClients(nowMs: number): void {
-    const rate = this.#clientsPerSecond
-    this.#allowance = Math.min(Math.max(1, rate), this.#allowance + ((nowMs - this.#tickMs) / 1000) * rate)
-    this.#tickMs = nowMs
-    while (this.#allowance >= 1) {
-      const next = this.#clients.next()
-      if (next.done === true) return
-      // The client may have disconnected meanwhile.
-      if (!next.value.online) continue
-      this.#allowance--
-      this.#disconnectedMs.set(next.value, nowMs)
-      this.#parts.disconnect(next.value, this.nextAddress())
-    }
+    const isOnline = ({ online }: Session): boolean => online
+    this.#rate.disconnect(nowMs, this.#clients, isOnline, (session) => {
+      this.#disconnectedMs.set(session, nowMs)
+      this.#parts.disconnect(session, this.nextAddress())
+    })
   }
 
   #handOverSessions(nowMs: number): void {

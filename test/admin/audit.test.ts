@@ -18,6 +18,7 @@ type Change = readonly [request: string, body: object | undefined, outcome: stri
 const changes: readonly Change[] = [
   ['POST /v1/cluster/leave', { force: true }, 'failed', { force: true }],
   ['POST /v1/cluster/drain', {}, 'failed', { clientsPerSecond: 100 }],
+  ['POST /v1/cluster/move-clients', { run: 'r', count: 1 }, 'failed', { count: 1 }],
   ['POST /v1/cluster/evict', { node: 'b' }, 'failed', { node: 'b' }],
   ['POST /v1/cluster/rebalance', undefined, 'done', {}],
   ['POST /v1/replica/rebuild', undefined, 'failed', {}],

@@ -4,6 +4,7 @@ import type {
   DrainReport,
   Evicted,
   LeftBehind,
+  MovedClients,
   TableReport,
   Verified,
 } from '../../src/admin/api/cluster.ts'
@@ -90,6 +91,10 @@ export class FakeControl implements ClusterControl {
   drain(clientsPerSecond: number): Promise<DrainReport> {
     this.done.push(`drain ${clientsPerSecond}`)
     return Promise.resolve(this.drained)
+  }
+
+  moveClients(): Promise<MovedClients> {
+    return Promise.resolve({ moved: 0, returned: 0, missing: 0, cleanSubscribers: 0 })
   }
 
   otherServers(): readonly string[] {

@@ -277,6 +277,13 @@ describe('drain', () => {
   })
 })
 
+test.each([
+  [['--clients'], 1, 'node c is dead, so clients might be unable to reconnect'],
+  [['--rate', '5'], 2, '--rate needs --clients'],
+])('rebalance %j fails', async (flags, code, text) => {
+  expect(await cluster(['rebalance', ...flags])).toMatchObject({ code, err: expect.stringContaining(text) as string })
+})
+
 describe('routes', () => {
   const rows =
     'NODE\tINCARNATION\tVERSION\tENTRIES\tHASH\na\t5\t17\t3\t00000000deadbeef\nb\t6\t4\t1\t0000000000000007\n'

@@ -115,6 +115,15 @@ const drained = z.object({
     .describe('Other state that could not be moved: the node has not left the cluster.'),
 })
 
+const movedClients = z.object({
+  moved: int.describe('Clients that have connected to another node.'),
+  returned: int.describe('Clients that have connected to this node again.'),
+  missing: int.describe('Clients that have not reconnected within 30 seconds.'),
+  cleanSubscribers: int.describe(
+    'How many of all these have subscriptions and a clean session, and can miss messages.',
+  ),
+})
+
 export const defaultClientsPerSecond = 100
 const clientsPerSecond = z.number().min(0.1).max(1_000_000).default(defaultClientsPerSecond)
 
@@ -161,6 +170,17 @@ export const clusterContract = contractOf(paths.cluster, () => ({
     body: z.strictObject({ clientsPerSecond }),
     answer: drained,
   },
+  moveClients: {
+    summary: 'Disconnects one batch of clients for a rebalance, and reports where they have reconnected',
+    scope: 'admin',
+    slow: true,
+    body: z.strictObject({
+      run: z.string().min(1).max(64).describe('Any id. Batches with the same id disconnect a client at most twice.'),
+      count: int.min(1).max(1000).describe('Most clients to disconnect.'),
+      clientsPerSecond,
+    }),
+    answer: movedClients,
+  },
   evict: {
     summary:
       'Removes a lost node from the cluster, and keeps the messages queued for it until their recipients return or they become dead letters',
@@ -173,6 +193,7 @@ export const clusterContract = contractOf(paths.cluster, () => ({
 export type ClusterStatus = DeepReadonly<Infer<typeof status>>
 export type LeftBehind = DeepReadonly<Infer<typeof leftBehind>>
 export type DrainReport = DeepReadonly<Infer<typeof drained>>
+export type MovedClients = Readonly<Infer<typeof movedClients>>
 export type GivenUp = Infer<typeof givenUp>
 export type Evicted = Infer<typeof evicted>
 export type TableReport = Infer<typeof table>

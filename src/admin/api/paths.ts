@@ -56,6 +56,7 @@ export const paths = {
     inventory: get('/v1/cluster/inventory'),
     leave: post('/v1/cluster/leave'),
     drain: post('/v1/cluster/drain'),
+    moveClients: post('/v1/cluster/move-clients'),
     evict: post('/v1/cluster/evict', []),
   },
   partitions: { rebalance: post('/v1/cluster/rebalance') },

@@ -75,6 +75,15 @@ export function clusterControl(parts: ClusterControlParts): ClusterControl {
     needsDrain: () => !cluster.isStandIn && cluster.nodes.all().length > 0,
     leave,
     drain,
+    moveClients: (request) =>
+      new Promise((resolve) => {
+        if (!cluster.clientMoves.begin(request, resolve))
+          throw new AdminProblem(
+            409,
+            'not-possible',
+            `node ${cluster.node} is still moving clients for another rebalance`,
+          )
+      }),
     otherServers: () => cluster.nodes.drainTargets().map((node) => cluster.nodes.clientAddress(node)),
     evict: (node) => evict(cluster, node),
     routes: () =>

@@ -1,4 +1,14 @@
-import type { ClusterStatus, DrainReport, Evicted, GivenUp, LeftBehind, TableReport, Verified } from '../api/cluster.ts'
+import type {
+  ClusterStatus,
+  DrainReport,
+  Evicted,
+  GivenUp,
+  LeftBehind,
+  MovedClients,
+  TableReport,
+  Verified,
+} from '../api/cluster.ts'
+import type { MoveRequest } from '../../cluster/client-moves.ts'
 
 /** Cluster operations of the admin API. `cluster-control.ts` implements them for a `ClusterNode`, `single-node-control.ts` without a cluster. */
 export interface ClusterControl {
@@ -21,6 +31,8 @@ export interface ClusterControl {
    * and no queue or stream. A second call returns the result of the drain in progress. @throws AdminProblem
    */
   drain(clientsPerSecond: number): Promise<DrainReport>
+  /** Sends a batch of clients to other nodes, and resolves when they have reconnected or are overdue. @throws AdminProblem */
+  moveClients(request: MoveRequest): Promise<MovedClients>
   /** Where clients of each other node that accepts clients connect; undefined: not known. @throws AdminProblem */
   otherServers(): readonly (string | undefined)[]
   /** Removes a lost node. @returns the messages for it that could not be kept @throws AdminProblem */

@@ -58,6 +58,7 @@ export function clusterRoutes(
       return { left: true, lost, ...staying(), ...listed(items) }
     },
     drain: async ({ body }) => ({ ...(await control.drain(body.clientsPerSecond)), ...staying() }),
+    moveClients: ({ body }) => control.moveClients(body),
     evict: ({ body: { node } }) => {
       const items = inventory(node)
       const keptBefore = control.status().keptAtEvictions ?? 0

@@ -1,13 +1,7 @@
 import type { Command } from 'commander'
-import {
-  drainCommand,
-  evictCommand,
-  leaveCommand,
-  rebalanceCommand,
-  routesCommand,
-  statusCommand,
-} from './cluster/nodes.ts'
+import { drainCommand, evictCommand, leaveCommand, routesCommand, statusCommand } from './cluster/nodes.ts'
 import { initCommand, joinCommand, rotateKeyCommand, tokenCommand } from './cluster/identity.ts'
+import { rebalanceCommand } from './cluster/rebalance.ts'
 import { commandGroup } from '../support/flags.ts'
 import type { Io } from '../support/io.ts'
 

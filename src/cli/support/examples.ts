@@ -44,6 +44,7 @@ godwit cluster status
 godwit cluster status --admin 10.0.0.7:18083 --token-file admin-token --json
 godwit cluster drain --rate 500
 godwit cluster rebalance
+godwit cluster rebalance --clients --rate 20
 godwit cluster leave --data ./a
 godwit cluster leave --node b
 godwit cluster evict b

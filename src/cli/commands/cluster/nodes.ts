@@ -145,25 +145,6 @@ async function statusText(client: AdminClient, node: string | undefined): Promis
   return `${text}; ${others.length > 0 ? `${others.length + 1} other items, such as ` : ''}${escapeControls(first)}`
 }
 
-/** `godwit cluster rebalance`. A request begins only the next moves, so it is repeated. */
-export function rebalanceCommand(io: Io): Command {
-  return adminCommand('rebalance', 'spread partitions evenly over the nodes, and wait until they have moved').action(
-    async (flags: AdminFlags) => {
-      const client = await AdminClient.of(flags, io.env)
-      // Two answers must agree, because a node may not have heard of the last move yet.
-      for (let before = -1; ; await interruptible(io, wait(pauseMs))) {
-        const { nodes, unreachable } = await client.call(api.partitions.rebalance, {})
-        if (unreachable)
-          throw new CliError(Exit.failure, `node ${escapeControls(unreachable.join(', '))} did not answer`)
-        const left = nodes.reduce((sum, { moves }) => sum + moves, 0)
-        if (left === 0 && before === 0) return note(io, 'the partitions are balanced')
-        if (left > 0 && left !== before) note(io, `${plural(left, 'partition')} to move`)
-        before = left
-      }
-    },
-  )
-}
-
 const leaveHelp = `
 The node is drained first, as with godwit cluster drain, so its sessions and messages move to the other nodes. If the
 drain cannot finish, the command fails, also with --yes. The last node of a cluster and the stand-in of a failed node
