@@ -311,6 +311,16 @@ groups:
             If this node fails, its sessions and messages stay unavailable until it is replaced. godwit status says how
             much memory or disk space the other nodes lack.
 
+      - alert: GodwitSessionsLost
+        expr: godwit_alarms{kind="sessions-lost"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} keeps messages for sessions that a node has lost'
+          description: >-
+            A node was evicted or has returned without its data. Clients receive the messages when they reconnect and
+            subscribe again. godwit status shows when the remaining messages become dead letters.
+
       - alert: GodwitStandInRunning
         expr: godwit_alarms{kind="stand-in"} > 0
         for: 1m

@@ -429,6 +429,7 @@ export class ClusterNode implements Cluster {
       deliverToMoved: (message, durability) => this.handover.deliverToMoved(message, durability),
       deliverToReturned: (claim, message, durability) => this.lostSubscribers.deliver(claim, message, durability),
       keepOrphan: (other, message, filters) => this.lostSubscribers.keep(other, message, filters),
+      keepForLost: (message, local, isRouted) => this.lostSubscribers.keepPublished(message, local, isRouted),
       barrierLsn: () => Math.max(this.persistedTables.barrierLsn, this.handover.exportedAt),
       exportedAt: () => this.handover.exportedAt,
       subscriptions: new RemoteSubscriptions([random.below(0x1_0000_0000), random.below(0x1_0000_0000)]),

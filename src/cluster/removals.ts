@@ -59,8 +59,7 @@ export class NodeRemovals {
     const { cluster, evictedSenders } = this.#parts
     // Each start learns of recent evictions again.
     if (cluster.persistedTables.has(node) || cluster.nodes.hasTable(node)) evictedSenders.add(node)
-    const isAwaited = (cluster.forwarding.findQueue(node)?.messages ?? 0) > 0
-    return this.#forget(node, incarnation, isAwaited ? new EvictedSubscribers(node, cluster) : undefined)
+    return this.#forget(node, incarnation, new EvictedSubscribers(node, cluster))
   }
 
   /** Stops waiting for evicted nodes that have returned or are overdue. */

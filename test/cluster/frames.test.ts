@@ -1,6 +1,10 @@
 import { expect, test } from 'vitest'
 import { leaseFrames, tunnelFrames } from '../../src/cluster/failover/frames.ts'
-import { absentSubscriptionFrames, forwardingFrames } from '../../src/cluster/forwarding/frames.ts'
+import {
+  absentSubscriptionFrames,
+  forwardingFrames,
+  lostSubscriberFrames,
+} from '../../src/cluster/forwarding/frames.ts'
 import { settingsFrames } from '../../src/cluster/frames.ts'
 import { gossipFrames, tableEntry } from '../../src/cluster/gossip/frames.ts'
 import { handoverFrames } from '../../src/cluster/handover/frames.ts'
@@ -126,6 +130,7 @@ const contents: [name: string, fields: Codec<unknown>, value: unknown, hex: stri
   ['tunnel data', tunnelFrames, { type: 'data', isFromOpener: false, number: 300, bytes: Buffer.of(8,9) }, '0200ac02020809'],
   ['tunnel close', tunnelFrames, { type: 'close', isFromOpener: true, number: 300, bytes: Buffer.of() }, '0301ac0200'],
   ['settings', settingsFrames, { type: 'settings', settings: [{ section: 's', key: 'k', digest: 'd', effect: 3 }] }, '01010173016b016403'],
+  ['lost wait', lostSubscriberFrames, { type: 'wait', node: 'b', leftMs: 300, claims: ['c'], routes: [['t', true]] }, '020162ac0201016301017401'],
   ['absent versions', absentSubscriptionFrames, { type: 'versions', tables: [storedTable] }, '000101630203'],
   ['absent subscription', absentSubscriptionFrames, { type: 'subscription', ...storedTable, key: 'k', value: 300 }, '0101630203016bac02'],
   ['absent end', absentSubscriptionFrames, { type: 'end' }, '02'],

@@ -4,6 +4,7 @@ import type { Alarm } from '../api/status.ts'
 import type { FleetBroker } from '../../fleet/fleet-broker.ts'
 import type { NodeStatus } from '../../cluster/cluster.ts'
 import type { DrainProgress } from '../../cluster/drain.ts'
+import type { LostWait } from '../../cluster/forwarding/lost-subscribers.ts'
 import { Census } from '../../fleet/devices/census.ts'
 import type { Clock, Log } from '../../base/host.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
@@ -25,6 +26,7 @@ import { InheritedAlarms } from './inherited.ts'
 import { LimitAlarms } from './limits.ts'
 import { logInDatabaseAlarms } from './log-in-database.ts'
 import { LossAlarms } from './losses.ts'
+import { lostSessionAlarms } from './lost-sessions.ts'
 import { type MissingUsers, missingUsersAlarms } from './missing-users.ts'
 import { NodeAlarms } from './node.ts'
 import { OutputAlarms } from './outputs.ts'
@@ -51,6 +53,7 @@ export interface WatchedNode {
         status(): readonly NodeStatus[]
         readonly failedDrain?: DrainProgress | undefined
         readonly forwarding: { readonly ledger: Ledger; readonly unserved: number }
+        readonly lostSubscribers: { waits(): readonly LostWait[] }
       }
     | undefined
 }
@@ -97,6 +100,7 @@ export class Alarms {
       new ClockAlarms(node.broker.parts),
       { problems: () => node.replica?.displacements().map(displacementAlarm) ?? [] },
       { problems: () => failedDrainAlarms(node.cluster?.failedDrain) },
+      { problems: () => lostSessionAlarms(node.cluster?.lostSubscribers.waits() ?? []) },
       { problems: () => transactionAlarms(destinations, clock.wall()) },
       { problems: () => deviceAlarms(this.census.outages) },
       { problems: () => gatewayAlarms(this.census.lostGateways) },

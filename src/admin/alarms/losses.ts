@@ -114,6 +114,11 @@ export class LossAlarms {
   #notForwarded(loss: Loss, key: string): void {
     // `offline` concerns only sessions that end with their connection. Their clients usually get the message on another node.
     if (loss === 'expired' || loss === 'offline') return
+    if (loss === 'queue-full' && key.startsWith(internalQueues.orphans.prefix)) {
+      const node = key.slice(internalQueues.orphans.prefix.length)
+      const remedy = 'free disk space, or raise cluster.handoffMessages and cluster.handoffBytes'
+      return this.#dropped.add(`lost ${node}`, 1, dropped(loss, { node }, remedy, `the lost sessions of node ${node}`))
+    }
     const { prefix } = internalQueues.toNode
     const node = key.startsWith(prefix) ? key.slice(prefix.length, key.lastIndexOf('/')) : key
     const remedy =

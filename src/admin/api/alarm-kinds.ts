@@ -31,6 +31,7 @@ export const alarmKinds = {
   'output-filling': { severity: 'warning', summary: 'the buffer of an output is nearly full' },
   'output-removed': { severity: 'warning', summary: 'an output that is no longer configured has unsent messages' },
   'dead-letters': { severity: 'warning', summary: 'there are new dead letters' },
+  'sessions-lost': { severity: 'warning', summary: 'messages are waiting for sessions that a node has lost' },
   stalled: { severity: 'warning', summary: 'a consumer does not acknowledge its messages' },
   'transaction-open': { severity: 'warning', summary: 'a Kafka transaction holds back the readers of a stream' },
   'disk-filling': { severity: 'warning', summary: 'queues and streams are filling the disk' },

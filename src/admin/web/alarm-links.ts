@@ -81,6 +81,7 @@ const linksOfKinds: Readonly<Record<AlarmKind, LinksOf>> = {
   ],
   'replica-slow': toOwnNode,
   'no-failover': toOwnNode,
+  'sessions-lost': toOwnNode,
   'stand-in': ({ names }) => [node(names?.node)],
   'devices-silent': ({ names: { group, tenant } = {} }) => [
     { text: 'Silent devices', page: 'devices', query: { state: 'silent', group, tenant } },

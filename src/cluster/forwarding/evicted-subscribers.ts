@@ -1,11 +1,11 @@
 import type { Message } from '../../base/message/message.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import type { ClusterNode } from '../cluster.ts'
-import { KeyKind } from '../gossip/keys.ts'
 import type { NodeId } from '../transport/peers.ts'
 import type { MissingSubscribers, SubscriberKeeper } from './eviction.ts'
+import { isGroupName } from './lost-routes.ts'
 import { isForSessions } from './publish-frame.ts'
-import { lostFilters } from './restarted-nodes.ts'
+import { lostRoutes, subscribersOf } from './restarted-nodes.ts'
 
 type Parts = Pick<ClusterNode, 'forwarding' | 'persistedTables' | 'lostSubscribers'>
 
@@ -23,13 +23,12 @@ export class EvictedSubscribers implements SubscriberKeeper {
     this.#node = node
     this.#parts = parts
     this.#filters = new FilterIndex(tree.hashKey)
-    const claims = [...persistedTables.keysOf(node, KeyKind.claim)]
-    if (claims.length === 0) return
-    const values = persistedTables.valuesOf(node, KeyKind.filter)
-    for (const filter of lostFilters(values, backlog.destinationsOn(node).all))
-      this.#filters.set(filter, filter, [filter])
+    const subscribers = subscribersOf(node, persistedTables)
+    if (subscribers.claims.size === 0) return
+    const routes = lostRoutes(subscribers, backlog.destinationsOn(node).all)
+    for (const [name] of routes) if (!isGroupName(name)) this.#filters.set(name, name, [name])
     // Before the first message leaves the queue, so that a crash keeps none without its sessions.
-    lostSubscribers.expect(node, claims)
+    lostSubscribers.expect(node, subscribers.claims, routes)
   }
 
   keep(message: Message, { hasSessions, groups, mayReroute }: MissingSubscribers): boolean {

@@ -48,6 +48,8 @@ export interface ForwardingParts extends Pick<NodeQueueContext, 'barrierLsn' | '
   readonly deliverToReturned: StreamReceiverContext['deliverToReturned']
   /** See `LostSubscribers.keep`. */
   readonly keepOrphan: (node: NodeId, message: Message, filters: readonly string[]) => Lsn
+  /** See `LostSubscribers.keepPublished`. */
+  readonly keepForLost: (message: Message, local: Match<LocalSubscriber>, isRouted: boolean) => boolean
   readonly incarnation: number
   readonly settings: NodeQueueContext['settings']
 }
@@ -318,6 +320,10 @@ export class Forwarding implements ClusterModule, NodeQueueContext, StreamReceiv
       }
     }
     if (selected.size > 0) this.#forwardToGroups(message, code, handling)
+    if (this.#parts.keepForLost(message, local, deliveries.length > 0 || local.deliveries.length > 0)) {
+      forwarded.nodes++
+      forwarded.recorded = true
+    }
     return forwarded
   }
 

@@ -36,6 +36,8 @@ export const forwardingFrames = {
 export const lostSubscriberFrames = variants({
   question: [0, struct({ claim: text })],
   filters: [1, struct({ claim: text, filters: list(text) })],
+  /** A part of the sessions and routes that the sender still waits for, for a node that has not seen their loss. */
+  wait: [2, struct({ node: text, leftMs: varint, claims: list(text), routes: list(row(text, flag)) })],
 })
 
 /** The version of the table of a third node that the sender has stored. */

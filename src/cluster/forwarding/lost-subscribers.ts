@@ -1,33 +1,57 @@
 import { type Channel, ChannelKind } from '../../coordination/port/channel.ts'
 import { lostRecipientMs } from '../../coordination/port/cluster-port.ts'
-import { writing } from '../../coordination/port/wire/fields.ts'
+import { type ValueOf, writing } from '../../coordination/port/wire/fields.ts'
 import type { Log } from '../../base/host.ts'
 import type { Message } from '../../base/message/message.ts'
 import { parseFilter } from '../../base/message/topic.ts'
+import type { Match } from '../../routing/delivery.ts'
+import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import type { Session } from '../../sessions/session.ts'
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import type { Durability, Lsn } from '../../store/port.ts'
 import type { RecordReader } from '../../store/records/codec.ts'
 import type { Table } from '../../store/tables/table.ts'
 import type { ClusterNode } from '../cluster.ts'
-import type { SessionClaims } from '../handover/claims.ts'
+import { claimedEpoch, type SessionClaims } from '../handover/claims.ts'
+import { creationIdOf, hasEnded } from '../handover/epochs.ts'
 import { parseRowKey, rowKey } from '../tables.ts'
 import type { NodeId } from '../transport/peers.ts'
 import { lostSubscriberFrames } from './frames.ts'
+import { isAmong } from './group-nodes.ts'
+import { isGroupName, type LostRoute, LostRoutes, lostRows } from './lost-routes.ts'
 import { Orphans } from './orphans.ts'
 import { DurabilityCode, returnedSession } from './publish-frame.ts'
 import { StreamDeliveryOptions } from './stream.ts'
+import { severalKey } from './subscriptions.ts'
 
-type Parts = Pick<ClusterNode, 'channel' | 'gossip' | 'nodes' | 'forwarding' | 'onDrain' | 'ready'>
+type Parts = Pick<ClusterNode, 'channel' | 'gossip' | 'nodes' | 'forwarding' | 'onDrain' | 'ready' | 'draining'>
+type WaitFrame = Extract<ValueOf<typeof lostSubscriberFrames>, { type: 'wait' }>
 
 interface LostSession {
   readonly node: NodeId
   readonly claim: string
+  /** Messages up to this serial reach the session in another way, if at all. It is the value of the row. */
+  readonly afterSerial: number
+  /** The messages up to this serial were routed while the client had no session. */
+  absentSerial: number
   /** Since when a node is known to have a session of its client again. */
   returnedMs?: number
 }
 
-const kind = 'lost-session'
+/** What this node keeps for the lost sessions of one node. */
+export interface LostWait {
+  readonly node: NodeId
+  readonly sessions: number
+  readonly messages: number
+  readonly leftMs: number
+}
+
+/** How long messages are kept for lost sessions. A device that wakes once a day may miss one wake-up. */
+export const lostSessionMs = 48 * 3_600_000
+/** Values of `LostSession.afterSerial`. */
+const getsAll = 1
+const getsNone = Number.MAX_SAFE_INTEGER
+const itemsPerFrame = 1000
 /** The time that a client has for its subscriptions after it has connected. */
 const subscribeMs = 1000
 const sessionsPerTick = 200
@@ -36,13 +60,15 @@ const messagesPerTick = 2000
 const maxQueued = 10_000
 
 /**
- * Keeps the messages that have waited for the persistent sessions and shared subscriptions that a node has lost.
+ * Keeps the messages for the persistent sessions and shared subscriptions that a node has lost: those that were waiting for it, and those
+ * that are published here afterwards.
  *
  *   a node claims a lost session again ─▶ question ─▶ ◀─ its filters ─▶ their messages, for this session alone
  *   a shared subscription has a member again ─▶ its messages
- *   `lostRecipientMs` are over ─▶ dead letters
+ *   `lostSessionMs` are over, or the limit is reached ─▶ dead letters
  *
- * Tables do not say which session had which filter. So while one session is missing, each message may be for it.
+ * Tables do not say which session had which filter. So while one session is missing, each message may be for it, unless a session has
+ * returned with a filter that only one had.
  */
 export class LostSubscribers {
   /** Messages that were kept for the subscribers of evicted nodes. */
@@ -57,35 +83,72 @@ export class LostSubscribers {
   readonly #sessions = new Map<string, LostSession>()
   /** The messages that may still be read in this tick. */
   #budget = 0
+  /** A session that had received a message up to `#settledSerial` would be known here by now. */
+  #settledSerial = 0
+  #settling = { serial: 0, sinceMs: 0 }
 
   constructor(parts: Parts, claims: SessionClaims, rows: Table<number>, log: Log) {
     this.#parts = parts
     this.#claims = claims
     this.#rows = rows
     this.#log = log
-    this.#channel = parts.channel(ChannelKind.lostSubscribers, { frame: (from, reader) => this.#frame(from, reader) })
-    for (const row of rows.keys()) {
-      if (!row.startsWith(rowKey(kind, ''))) continue
-      const [node, claim] = parseRowKey(parseRowKey(row)[1])
-      this.#sessions.set(row, { node, claim })
-    }
+    this.#channel = parts.channel(ChannelKind.lostSubscribers, {
+      frame: (from, reader) => this.#frame(from, reader),
+      linked: (other) => this.report(other),
+      unlinked: (other) => {
+        for (const orphans of this.#orphans.values()) if (orphans.reportedBy === other) orphans.reportedBy = undefined
+      },
+    })
+    parts.gossip.own.set(severalKey(''), 1)
   }
 
   /** Call it before the broker is restored. */
   attach(): void {
     const { prefix } = internalQueues.orphans
+    this.#restoreRows()
     this.#parts.forwarding.broker.stored.onRestore(prefix, (sessions) => {
       for (const session of sessions) this.#orphansOf(session.clientId.slice(prefix.length)).restore(session)
     })
-    const all = (): Orphans[] => [...this.#orphans.values()]
     this.#parts.onDrain({
-      left: () => all().reduce((sum, { size }) => sum + size, 0),
+      left: () => this.waits().reduce((sum, { messages }) => sum + messages, 0),
       // A drain moves dead letters.
-      handOver: () => all().forEach((orphans) => (orphans.endMs = 0)),
+      handOver: () => this.#orphans.forEach((orphans) => (orphans.endMs = 0)),
       holdings: () =>
-        all().map(({ node, size }) => ({ kind: 'kept-messages', name: `a lost session of node ${node}`, count: size })),
-      describe: () => all().map(({ node, size }) => `messages for lost subscribers of node ${node}: ${size}`),
+        this.waits().map(({ node, messages }) => ({
+          kind: 'kept-messages',
+          name: `a lost session of node ${node}`,
+          count: messages,
+        })),
+      describe: () =>
+        this.waits().map(({ node, messages }) => `messages for lost subscribers of node ${node}: ${messages}`),
     })
+  }
+
+  #restoreRows(): void {
+    const { store } = this.#parts.forwarding
+    for (const [row, value] of this.#rows) {
+      const [kind, rest] = parseRowKey(row)
+      const [node, name] = parseRowKey(rest)
+      if (kind === lostRows.end) this.#orphansOf(rest).endMs = value - store.offsetMs
+      else if (kind === lostRows.route) this.#orphansOf(node).routes.restore(name)
+      else if (kind === lostRows.session) {
+        this.#sessions.set(row, { node, claim: name, afterSerial: value, absentSerial: 0 })
+        this.#orphansOf(node).missing++
+      }
+    }
+  }
+
+  /** The nodes for whose lost subscribers messages are waiting here. */
+  waits(): LostWait[] {
+    const nowMs = this.#parts.forwarding.now()
+    return [...this.#orphans.values()]
+      .filter(({ size }) => size > 0)
+      .map(({ node, missing, size, endMs }) => ({
+        node,
+        sessions: missing,
+        messages: size,
+        leftMs: Math.max(0, endMs - nowMs),
+      }))
   }
 
   /** Announces that this node has all the data of its start with this incarnation. */
@@ -97,26 +160,134 @@ export class LostSubscribers {
   keep(node: NodeId, message: Message, filters: readonly string[]): Lsn {
     const orphans = this.#orphansOf(node)
     if (orphans.size === 0) this.#log.warn({ node }, 'a node has lost subscribers: their messages are kept for a while')
-    orphans.endMs = this.#parts.forwarding.now() + lostRecipientMs
+    orphans.endMs = Math.max(orphans.endMs, this.#parts.forwarding.now() + lostRecipientMs)
+    if (message.qos === 2) orphans.alsoRouted.add(orphans.next)
     return orphans.add(message, filters)
   }
 
-  /** The kept messages of a node may be for the sessions with these claim keys. */
-  expect(node: NodeId, claims: readonly string[]): void {
-    // If no message is kept, the next tick removes the sessions again.
-    this.#orphansOf(node)
-    for (const claim of claims) {
-      // A session that may have moved gets the messages from `LostRelays`.
-      if (this.#mayBeElsewhere(claim, node)) continue
-      this.#sessions.set(rowOf(node, claim), { node, claim })
-      this.#rows.set(rowOf(node, claim), 1)
+  /**
+   * Keeps a message that is published here, if a lost subscription matches. It never delays or rejects the publisher.
+   * @param isRouted the message has other recipients
+   * @returns whether it was added to the store's record, which the caller must then complete
+   */
+  keepPublished(message: Message, local: Match<LocalSubscriber>, isRouted: boolean): boolean {
+    if (this.#orphans.size === 0 || message.qos === 0 || message.origin.isRetainOnly) return false
+    let isRecorded = false
+    for (const orphans of this.#orphans.values()) {
+      const routes = orphans.routes.matching(message.topic)
+      if (routes.length === 0 || orphans.endMs === 0) continue
+      // All sessions share one copy.
+      const filters: string[] = []
+      for (const { value: name } of routes)
+        if (!isGroupName(name)) filters.push(name)
+        else if (!isAmong(local.groups, name) && this.#parts.forwarding.membersOf(name) === 0)
+          isRecorded = this.#add(orphans, message, [name], false) || isRecorded
+      if (filters.length > 0) isRecorded = this.#add(orphans, message, filters, isRouted) || isRecorded
+    }
+    return isRecorded
+  }
+
+  #add(orphans: Orphans, message: Message, filters: readonly string[], isRouted: boolean): boolean {
+    const { store, ledger } = this.#parts.forwarding
+    // `tick` enforces the limit, because no dead letter can be stored during this record. Twice the limit means that it cannot keep up.
+    if (store.full || this.#usage(orphans) >= 2) {
+      ledger.loseUncounted('queue-full', orphans, message)
+      return false
+    }
+    if (isRouted && message.qos === 2) orphans.alsoRouted.add(orphans.next)
+    return orphans.addToRecord(message, filters)
+  }
+
+  /** 1 at the limit. The messages take at most half of the free disk space, because a full disk would reject publishers. */
+  #usage({ size, bytes }: Orphans): number {
+    const { settings, store, broker } = this.#parts.forwarding
+    const room = store.hasDisk ? (store.spareBytes ?? Infinity) : broker.sessions.limits.deadLetterBytes
+    const maxBytes = Math.max(1, Math.min(settings.handoffBytes, room))
+    return Math.max(size / settings.handoffMessages, bytes / maxBytes)
+  }
+
+  /**
+   * Begins the wait for the sessions that a node has lost.
+   * @param claims their keys and values in the table of that node
+   */
+  expect(node: NodeId, claims: ReadonlyMap<string, number>, routes: readonly LostRoute[]): void {
+    const { forwarding, nodes } = this.#parts
+    // Without routes or messages, the next tick removes the sessions again.
+    const orphans = this.#orphansOf(node)
+    // A session that may have moved gets the waiting messages from `LostRelays`.
+    const mayHaveMoved = nodes.all().some((other) => other !== node && !nodes.isCurrent(other))
+    let isAnyLost = false
+    for (const [claim, value] of claims) {
+      const epoch = claimedEpoch(value)
+      const others = this.#epochsElsewhere(claim, node)
+      // A session that began without its predecessor (`absentOwner: fresh`) gets the messages that a merge would have brought.
+      const isLost = !others.some((other) => creationIdOf(other) === creationIdOf(epoch) || hasEnded(other, epoch))
+      const afterSerial = !isLost ? getsNone : mayHaveMoved ? forwarding.serial : getsAll
+      this.#addSession(orphans, { node, claim, afterSerial, absentSerial: others.length > 0 ? 0 : forwarding.serial })
+      isAnyLost ||= isLost
+    }
+    if (!isAnyLost || routes.length === 0) return
+    this.#log.warn({ node, sessions: claims.size }, 'a node has lost sessions: their messages are kept for 48 hours')
+    orphans.reportedBy = undefined
+    this.#route(orphans, routes, lostSessionMs)
+  }
+
+  #epochsElsewhere(claim: string, node: NodeId): number[] {
+    const { gossip, nodes } = this.#parts
+    const values = nodes.valuesOf(claim).flatMap(([other, value]) => (other === node ? [] : value))
+    return [gossip.own.get(claim), ...values].filter((value) => value > 0).map(claimedEpoch)
+  }
+
+  #addSession(orphans: Orphans, session: LostSession): void {
+    const row = rowOf(session.node, session.claim)
+    if (!this.#sessions.has(row)) orphans.missing++
+    this.#sessions.set(row, session)
+    this.#rows.set(row, session.afterSerial)
+  }
+
+  #deleteSession(orphans: Orphans, row: string): void {
+    this.#sessions.delete(row)
+    this.#rows.delete(row)
+    orphans.missing--
+  }
+
+  #route(orphans: Orphans, routes: readonly LostRoute[], waitMs: number): void {
+    // That is not possible during the record of a published message.
+    if (orphans.number === 0) orphans.save()
+    this.#endIn(orphans, waitMs)
+    for (const route of routes) orphans.routes.add(route)
+  }
+
+  #endIn(orphans: Orphans, waitMs: number): void {
+    const { forwarding } = this.#parts
+    orphans.endMs = forwarding.now() + waitMs
+    this.#rows.set(rowKey(lostRows.end, orphans.node), Math.ceil(orphans.endMs + forwarding.store.offsetMs))
+  }
+
+  /** Tells another node what is still awaited. A node with an empty data directory does not know the lost subscriptions. */
+  report(to: NodeId): void {
+    for (const { node, routes, endMs } of this.#orphans.values()) {
+      const leftMs = Math.floor(endMs - this.#parts.forwarding.now())
+      if (routes.size === 0 || leftMs <= 0) continue
+      const claims = [...this.#sessions.values()].flatMap((lost) => (lost.node === node ? lost.claim : []))
+      const all = [...routes.all()]
+      const send = (part: Pick<WaitFrame, 'claims' | 'routes'>): boolean =>
+        this.#channel.send(to, writing(lostSubscriberFrames, { type: 'wait', node, leftMs, ...part }))
+      // The first frame has both sessions and routes, because a wait ends without either.
+      const parts = Math.ceil(Math.max(claims.length, all.length) / itemsPerFrame)
+      for (let from = 0; from < parts * itemsPerFrame; from += itemsPerFrame)
+        send({ claims: claims.slice(from, from + itemsPerFrame), routes: all.slice(from, from + itemsPerFrame) })
     }
   }
 
-  #mayBeElsewhere(claim: string, node: NodeId): boolean {
-    const { gossip, nodes } = this.#parts
-    if (nodes.all().some((other) => other !== node && !nodes.isCurrent(other))) return true
-    return gossip.own.get(claim) > 0 || nodes.valuesOf(claim).some(([other, value]) => other !== node && value > 0)
+  #adopt(from: NodeId, { node, leftMs, claims, routes }: WaitFrame): void {
+    const known = this.#orphans.get(node)
+    // The sender may still list a session that has got the messages of this node, and must not get them twice.
+    if (this.#parts.draining || (known !== undefined && known.reportedBy !== from)) return
+    const orphans = this.#orphansOf(node)
+    orphans.reportedBy = from
+    for (const claim of claims) this.#addSession(orphans, { node, claim, afterSerial: getsAll, absentSerial: 0 })
+    this.#route(orphans, routes, leftMs)
   }
 
   /** @param filter of a lost subscription, or the name of a shared one */
@@ -139,6 +310,7 @@ export class LostSubscribers {
     const { store } = this.#parts.forwarding
     this.#budget = store.full || store.behind ? 0 : messagesPerTick
     if (this.#orphans.size === 0 || !this.#parts.ready) return
+    this.#settle()
     for (let left = Math.min(sessionsPerTick, this.#sessions.size); left > 0 && this.#sessions.size > 0; left--) {
       const [row, session] = this.#sessions.entries().next().value!
       this.#sessions.delete(row)
@@ -147,8 +319,31 @@ export class LostSubscribers {
     }
     for (const orphans of this.#orphans.values()) {
       this.#sendToGroups(orphans)
-      if (orphans.size === 0 || this.#parts.forwarding.now() >= orphans.endMs) this.#giveUp(orphans)
+      this.#review(orphans)
     }
+  }
+
+  #settle(): void {
+    const { forwarding, nodes } = this.#parts
+    const nowMs = forwarding.now()
+    const isLive = nodes.all().every((node) => nodes.isCurrent(node) && forwarding.findQueue(node)?.storing !== true)
+    if (isLive && nowMs - this.#settling.sinceMs < subscribeMs) return
+    if (isLive) this.#settledSerial = this.#settling.serial
+    this.#settling = { serial: isLive ? forwarding.serial : this.#settledSerial, sinceMs: nowMs }
+  }
+
+  /** Applies the limit, and ends the routes and the wait when nobody is expected any more. */
+  #review(orphans: Orphans): void {
+    const { forwarding } = this.#parts
+    const { routes } = orphans
+    const leftMs = orphans.endMs - forwarding.now()
+    if (orphans.missing === 0 || leftMs <= 0) routes.deleteSome(messagesPerTick)
+    if (routes.size === 0 && leftMs > lostRecipientMs) this.#endIn(orphans, lostRecipientMs)
+    if (leftMs <= 0) this.#giveUp(orphans)
+    while (this.#budget > 0 && this.#usage(orphans) > 1)
+      this.#giveUpOldest(orphans, ', and the limit for kept messages is reached')
+    orphans.pruneIndex()
+    if (orphans.size === 0 && routes.size === 0) this.#end(orphans)
   }
 
   #lookFor(lost: LostSession): void {
@@ -157,7 +352,10 @@ export class LostSubscribers {
     const host = here
       ? this.#channel.self
       : [...this.#parts.nodes.valuesOf(claim)].find(([, value]) => value % 2 === 1)?.[0]
-    if (host === undefined) return void delete lost.returnedMs
+    if (host === undefined) {
+      lost.absentSerial = Math.max(lost.absentSerial, this.#settledSerial)
+      return void delete lost.returnedMs
+    }
     const nowMs = this.#parts.forwarding.now()
     if (nowMs - (lost.returnedMs ??= nowMs) < subscribeMs) return
     if (here) this.#returned(host, claim, filtersOf(here))
@@ -167,6 +365,7 @@ export class LostSubscribers {
   #frame(from: NodeId, reader: RecordReader): void {
     const frame = lostSubscriberFrames.read(reader)
     if (frame === undefined) return
+    if (frame.type === 'wait') return this.#adopt(from, frame)
     const { claim } = frame
     if (frame.type === 'filters') return this.#returned(from, claim, frame.filters)
     const session = this.#claims.sessionOf(claim)
@@ -180,22 +379,31 @@ export class LostSubscribers {
     if (filters.length === 0 || this.#budget <= 0 || (forwarding.findQueue(host)?.messages ?? 0) >= maxQueued) return
     for (const orphans of this.#orphans.values()) {
       const row = rowOf(orphans.node, claim)
-      if (!this.#sessions.delete(row)) continue
+      const lost = this.#sessions.get(row)
+      if (lost === undefined) continue
+      const { routes } = orphans
+      const hadRoutes = routes.size > 0
+      for (const filter of filters) routes.subscribed(filter)
       const numbers = [...new Set(filters.flatMap((filter) => orphans.byFilter.get(filter) ?? []))]
       for (const seq of numbers.sort((a, b) => a - b)) {
-        const message = orphans.find(seq)?.message
-        if (message && this.#send(host, claim, message)) orphans.taken.add(seq)
+        const found = orphans.find(seq)
+        if (found === undefined || !this.#handOver(host, lost, found.message, orphans.alsoRouted.has(seq))) continue
+        if (hadRoutes && !found.filters.some((filter) => routes.has(filter))) orphans.remove(seq)
+        else orphans.taken.add(seq)
       }
       this.#budget -= numbers.length
-      this.#rows.delete(row)
-      if (!this.#expectsMore(orphans.node)) for (const seq of orphans.taken) orphans.remove(seq)
+      this.#deleteSession(orphans, row)
+      if (orphans.missing === 0) for (const seq of orphans.taken) orphans.remove(seq)
     }
     forwarding.store.sync()
   }
 
-  #expectsMore(node: NodeId): boolean {
-    for (const session of this.#sessions.values()) if (session.node === node) return true
-    return false
+  /** False: the session may lack the message, which therefore becomes a dead letter. */
+  #handOver(host: NodeId, lost: LostSession, message: Message, isAlsoRouted: boolean): boolean {
+    if (lost.afterSerial !== getsAll && message.serial <= lost.afterSerial) return false
+    // QoS 2 allows no second copy [MQTT-4.3.3].
+    if (isAlsoRouted && message.serial > lost.absentSerial) return false
+    return this.#send(host, lost.claim, message)
   }
 
   #send(host: NodeId, claim: string, message: Message): boolean {
@@ -232,47 +440,56 @@ export class LostSubscribers {
   }
 
   #giveUp(orphans: Orphans): void {
-    const { forwarding } = this.#parts
-    const { node } = orphans
-    const missing = [...this.#sessions].filter(([, session]) => session.node === node)
+    const { node, missing: sessions } = orphans
     let messages = 0
-    for (; orphans.size > 0 && this.#budget > 0; this.#budget--) {
-      const seq = orphans.head
-      const found = orphans.find(seq)
-      const isTaken = orphans.taken.has(seq)
-      if (found && found.message.expiresAtMs > forwarding.now() && (!isTaken || missing.length > 0)) {
-        const detail = isTaken
-          ? `a session has got it, but others that node ${node} has lost have not returned`
-          : `node ${node} has lost the subscription`
-        this.addDeadLetter(found.filters[0]!, found.message, detail)
-        messages++
-      }
-      orphans.remove(seq)
-    }
-    if (messages > 0)
-      this.#log.warn({ node, messages, sessions: missing.length }, 'messages for lost subscribers are dead letters now')
-    if (orphans.size > 0) return
-    for (const [row] of missing) {
-      this.#sessions.delete(row)
-      this.#rows.delete(row)
-    }
+    while (orphans.size > 0 && this.#budget > 0) if (this.#giveUpOldest(orphans, '')) messages++
+    if (messages > 0) this.#log.warn({ node, messages, sessions }, 'messages for lost subscribers are dead letters now')
+  }
+
+  /** @param why the end of the letter's detail @returns whether the message has become a dead letter */
+  #giveUpOldest(orphans: Orphans, why: string): boolean {
+    const { node, head: seq } = orphans
+    const found = orphans.find(seq)
+    const isTaken = orphans.taken.has(seq)
+    const isLetter =
+      found !== undefined &&
+      found.message.expiresAtMs > this.#parts.forwarding.now() &&
+      (!isTaken || orphans.missing > 0)
+    const detail = isTaken
+      ? `a session has got it, but others that node ${node} has lost have not returned`
+      : `node ${node} has lost the subscription`
+    if (isLetter) this.addDeadLetter(found.filters[0]!, found.message, detail + why)
+    orphans.remove(seq)
+    this.#budget--
+    return isLetter
+  }
+
+  #end(orphans: Orphans): void {
+    for (const [row, { node }] of this.#sessions) if (node === orphans.node) this.#deleteSession(orphans, row)
+    this.#rows.delete(rowKey(lostRows.end, orphans.node))
     orphans.delete()
-    this.#orphans.delete(node)
+    this.#orphans.delete(orphans.node)
   }
 
   #orphansOf(node: NodeId): Orphans {
+    const known = this.#orphans.get(node)
+    if (known) return known
     const { forwarding } = this.#parts
-    const { sessions: queues, stored } = forwarding.broker
-    const orphans = this.#orphans.get(node) ?? new Orphans(node, forwarding.now() + lostRecipientMs, { queues, stored })
+    const { sessions: queues, stored, tree } = forwarding.broker
+    const routes = new LostRoutes(node, this.#rows, tree.hashKey)
+    const orphans = new Orphans(node, forwarding.now() + lostRecipientMs, routes, { queues, stored })
     this.#orphans.set(node, orphans)
     return orphans
   }
 }
 
-/** Those that are not shared, as tables have them. A client without a persistent session has not asked for earlier messages. */
+/**
+ * The filters as tables have them. A shared subscription gets its messages as a group, so its filter is empty, and only shows that the
+ * client has subscribed. A client without a persistent session has not asked for earlier messages.
+ */
 function filtersOf({ subscriptions, persistent }: Session): string[] {
   if (!persistent) return []
-  return [...subscriptions.keys()].map(parseFilter).flatMap(({ filter, group }) => (group === undefined ? filter : []))
+  return [...subscriptions.keys()].map(parseFilter).map(({ filter, group }) => (group === undefined ? filter : ''))
 }
 
 function shown(filter: string, { topic }: Message): string {
@@ -280,5 +497,5 @@ function shown(filter: string, { topic }: Message): string {
 }
 
 function rowOf(node: NodeId, claim: string): string {
-  return rowKey(kind, rowKey(node, claim))
+  return rowKey(lostRows.session, rowKey(node, claim))
 }

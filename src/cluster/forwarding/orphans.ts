@@ -3,23 +3,35 @@ import { type StoredContext, StoredMessages } from '../../sessions/stored/stored
 import { internalQueues } from '../../sessions/stored/stored-sessions.ts'
 import type { Lsn, RecoveredSession } from '../../store/port.ts'
 import type { NodeId } from '../transport/peers.ts'
+import { isGroupName, type LostRoutes } from './lost-routes.ts'
 
 /** U+0000 is not allowed in filters. */
 const separator = '\0'
+const minPruned = 10_000
 
 /** The messages for the subscriptions that one node has lost. Each has their filters as its annotation. */
 export class Orphans extends StoredMessages {
   /** The numbers of the messages that a session has got since the start. */
   readonly taken = new Set<number>()
+  /** The numbers of the QoS 2 messages that a returning session may also have received directly. */
+  readonly alsoRouted = new Set<number>()
   /** The numbers of the messages by filter, the oldest first. They include removed ones. */
   readonly byFilter = new Map<string, number[]>()
   /** The filters that are shared subscriptions. */
   readonly groups = new Set<string>()
 
+  /** The lost sessions that have not subscribed again. */
+  missing = 0
+  /** The node that has reported the loss. Undefined: this node has seen it, or has restored it. */
+  reportedBy: NodeId | undefined = undefined
+  /** Messages that were removed since `byFilter` was last pruned. */
+  #removed = 0
+
   /** @param endMs when the wait for the subscribers ends */
   constructor(
     readonly node: NodeId,
     public endMs: number,
+    readonly routes: LostRoutes,
     context: StoredContext,
   ) {
     super(internalQueues.orphans.prefix + node, context)
@@ -32,10 +44,35 @@ export class Orphans extends StoredMessages {
 
   /** @returns the lsn of its record; 0: there is no disk */
   add(message: Message, filters: readonly string[]): Lsn {
-    const { store } = this.context
+    return this.addToRecord(message, filters) ? this.context.store.endMessage(message) : 0
+  }
+
+  /** @returns true if the store was given a recipient: then the record must be completed */
+  addToRecord(message: Message, filters: readonly string[]): boolean {
+    const { persistent } = message
     this.#index(this.next, filters)
-    message.persistent = store.hasDisk
-    return this.addMessage(message, 0, filters.join(separator)) ? store.endMessage(message) : 0
+    message.persistent = this.context.store.hasDisk
+    const isRecorded = this.addMessage(message, 0, filters.join(separator))
+    message.persistent = persistent
+    return isRecorded
+  }
+
+  override remove(seq: number): boolean {
+    this.taken.delete(seq)
+    this.alsoRouted.delete(seq)
+    this.#removed++
+    return super.remove(seq)
+  }
+
+  /** At the limit, each new message replaces an old one, so the index would grow for as long as the wait lasts. */
+  pruneIndex(): void {
+    if (this.#removed < Math.max(minPruned, this.size)) return
+    this.#removed = 0
+    for (const [filter, numbers] of this.byFilter) {
+      const left = numbers.filter((seq) => this.has(seq))
+      if (left.length > 0 || this.groups.has(filter)) this.byFilter.set(filter, left)
+      else this.byFilter.delete(filter)
+    }
   }
 
   /** May wait for the disk. Undefined: it was removed or is damaged. */
@@ -53,7 +90,7 @@ export class Orphans extends StoredMessages {
 
   #index(seq: number, filters: readonly string[]): void {
     for (const filter of filters) {
-      if (filter.startsWith('$share/')) this.groups.add(filter)
+      if (isGroupName(filter)) this.groups.add(filter)
       const numbers = this.byFilter.get(filter)
       if (numbers) numbers.push(seq)
       else this.byFilter.set(filter, [seq])

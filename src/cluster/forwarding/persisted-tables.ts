@@ -95,10 +95,11 @@ export class PersistedTables {
     for (const [key] of this.#entriesOf(node)) if (key.startsWith(kind)) yield key
   }
 
-  /** The keys of `keysOf` with their values. */
-  valuesOf(node: NodeId, kind: string): Map<string, number> {
-    const values = new Map<string, number>()
-    for (const [key, value] of this.#entriesOf(node)) if (key.startsWith(kind)) values.set(key, value)
+  /** For each kind, the keys of `keysOf` with their values. */
+  valuesOf(node: NodeId, kinds: readonly string[]): Map<string, number>[] {
+    const values = kinds.map(() => new Map<string, number>())
+    for (const [key, value] of this.#entriesOf(node))
+      values[kinds.findIndex((kind) => key.startsWith(kind))]?.set(key, value)
     return values
   }
 

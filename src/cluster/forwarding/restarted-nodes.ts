@@ -1,27 +1,36 @@
 import { ChannelKind } from '../../coordination/port/channel.ts'
 import type { NodeDestination, NodeDestinations } from '../../coordination/port/cluster-port.ts'
+import { MqttError, orRefusal } from '../../base/message/reason.ts'
+import { parseFilter } from '../../base/message/topic.ts'
 import { FilterIndex } from '../../routing/filter-index.ts'
 import { clientIdOf } from '../../sessions/client-key.ts'
 import type { ClusterNode } from '../cluster.ts'
 import { channelKey, KeyKind, keyName, StartState } from '../gossip/keys.ts'
 import { relayKeyOf } from '../handover/claims.ts'
 import type { NodeId } from '../transport/peers.ts'
-import type { KnownTable } from './persisted-tables.ts'
-import { recipientsOf } from './subscriptions.ts'
+import { type LostRoute, sharePrefix } from './lost-routes.ts'
+import type { KnownTable, PersistedTables } from './persisted-tables.ts'
+import { recipientsOf, severalKey } from './subscriptions.ts'
 
 type RestartParts = Pick<
   ClusterNode,
   'links' | 'gossip' | 'forwarding' | 'persistedTables' | 'lostRelays' | 'lostSubscribers'
 >
 
+/** The persistent sessions of a node and their subscriptions, as keys and values of its table. */
+interface Subscribers {
+  readonly claims: ReadonlyMap<string, number>
+  readonly filters: ReadonlyMap<string, number>
+  readonly groups: ReadonlyMap<string, number>
+  /** See `severalKey`. */
+  readonly several: ReadonlyMap<string, number>
+}
+
 /** The recipients that a node had before its start. */
-interface Recipients {
+interface Recipients extends Subscribers {
   /** Of the last start that is known here. */
   readonly incarnation: number
   readonly destinations: NodeDestinations
-  /** The keys and values of its persistent filters and claims. Empty if nothing has waited for it. */
-  readonly filters: ReadonlyMap<string, number>
-  readonly claims: ReadonlyMap<string, number>
 }
 
 /**
@@ -56,14 +65,7 @@ export class RestartedNodes {
     if (this.#startOf(node) <= incarnation) return
     const destinations = forwarding.broker.backlog.destinationsOn(node)
     const isAwaited = (forwarding.findQueue(node)?.messages ?? 0) > 0
-    const valuesOf = (kind: string): Map<string, number> =>
-      isAwaited ? persistedTables.valuesOf(node, kind) : new Map<string, number>()
-    this.#before.set(node, {
-      incarnation,
-      destinations,
-      filters: valuesOf(KeyKind.filter),
-      claims: valuesOf(KeyKind.claim),
-    })
+    this.#before.set(node, { incarnation, destinations, ...subscribersOf(node, persistedTables) })
     if (isAwaited || destinations.all.some(({ isConfigured, isRetired }) => isConfigured && !isRetired))
       forwarding.queueTo(node).isPaused = true
   }
@@ -82,7 +84,11 @@ export class RestartedNodes {
     const table = gossip.replica(node)!
     const state = table.get(KeyKind.start)
     if (before === undefined || table.incarnation < this.#startOf(node) || state !== StartState.restored) return
-    if (before.destinations.all.some((one) => !one.isRetired && one.mayDiffer())) return void this.#differing.add(node)
+    if (before.destinations.all.some((one) => !one.isRetired && one.mayDiffer())) {
+      // The table has no lost subscriptions any more, so new messages for them cannot wait in the queue.
+      if (!this.#differing.has(node)) this.#expectLost(node, before, table)
+      return void this.#differing.add(node)
+    }
     this.#keepForLost(node, before, table)
     const wasPaused = forwarding.findQueue(node)?.isPaused === true
     if (wasPaused) lostRelays.copyLost(node, table)
@@ -104,28 +110,38 @@ export class RestartedNodes {
     return Math.max(links.incarnationOf(node), gossip.replica(node)?.incarnation ?? 0)
   }
 
+  /** Makes `LostSubscribers` wait for the sessions that the node has lost. @returns whether there are any */
+  #expectLost(node: NodeId, before: Recipients, table: KnownTable): boolean {
+    const { lostSubscribers } = this.#parts
+    if (continues(before, table)) return false
+    // A session that has begun anew has another value.
+    const claims = [...before.claims].filter(
+      ([key, value]) => table.get(key) !== value && table.get(relayKeyOf(key)) === 0,
+    )
+    if (claims.length === 0) return false
+    lostSubscribers.expect(node, new Map(claims), lostRoutes(before, goneDestinations(before, table), table))
+    lostSubscribers.report(node)
+    return true
+  }
+
   /** The messages stay in the queue, for other subscribers. May wait for the disk. */
   #keepForLost(node: NodeId, before: Recipients, table: KnownTable): void {
     const { forwarding, lostSubscribers } = this.#parts
     const { backlog } = forwarding.broker
     const streams = forwarding.findQueue(node)?.streams ?? []
-    const isAnnounced = (kind: ChannelKind, key: string): boolean => table.get(channelKey(kind, clientIdOf(key))) !== 0
-    const gone = before.destinations.all.filter(({ key }) => !isAnnounced(ChannelKind.queues, key))
-    const lost = new Set(gone.filter(({ key, isRetired }) => !isRetired && !isAnnounced(ChannelKind.deletions, key)))
-    // The sessions of a node that still has its data have ended in the ordinary way.
-    const hasData = table.get(channelKey(ChannelKind.lostSubscribers, String(before.incarnation))) !== 0
+    const gone = goneDestinations(before, table)
+    const lost = new Set(
+      gone.filter(({ key, isRetired }) => !isRetired && !announces(table, ChannelKind.deletions, key)),
+    )
+    const hasData = continues(before, table)
     if (!hasData) for (const stream of streams) stream.restartedAt = stream.outbox.next
-    // A session that has begun anew has another value.
-    const claims = (hasData ? [] : [...before.claims])
-      .filter(([key, value]) => table.get(key) !== value && table.get(relayKeyOf(key)) === 0)
-      .map(([key]) => key)
-    if (lost.size === 0 && claims.length === 0) return
+    const lacksSessions = this.#expectLost(node, before, table)
+    if (lost.size === 0 && !lacksSessions) return
     // A node of an earlier release does not announce the filters of its destinations.
-    const mayLackFilters = claims.length > 0 || (!hasData && [...lost].some(({ isConfigured }) => !isConfigured))
+    const mayLackFilters = lacksSessions || (!hasData && [...lost].some(({ isConfigured }) => !isConfigured))
     const filters = new FilterIndex<string, string>(forwarding.broker.tree.hashKey)
     if (mayLackFilters)
       for (const filter of lostFilters(before.filters, gone, table)) filters.set(filter, filter, [filter])
-    let hasOrphans = false
     for (const stream of streams)
       for (let seq = stream.outbox.head; seq < stream.outbox.next; seq++) {
         const found = stream.find(seq)
@@ -136,10 +152,8 @@ export class RestartedNodes {
         const lsns = takers.map(({ key }) => backlog.keep(key, message))
         const matching = message.origin.isRetainOnly ? [] : filters.matching(message.topic).map(({ value }) => value)
         if (matching.length > 0) lsns.push(lostSubscribers.keep(node, message, matching))
-        hasOrphans ||= matching.length > 0
         if (wait) wait.lsn = Math.max(wait.lsn, ...lsns)
       }
-    if (hasOrphans) lostSubscribers.expect(node, claims)
     for (const { key } of lost) {
       // A restored table is verified only later.
       this.#remove(node, channelKey(ChannelKind.queues, clientIdOf(key)))
@@ -149,8 +163,48 @@ export class RestartedNodes {
   }
 }
 
+/** The node still has its data, so its missing sessions have ended in the ordinary way. */
+function continues({ incarnation }: Recipients, table: KnownTable): boolean {
+  return table.get(channelKey(ChannelKind.lostSubscribers, String(incarnation))) !== 0
+}
+
+function announces(table: KnownTable, kind: ChannelKind, destinationKey: string): boolean {
+  return table.get(channelKey(kind, clientIdOf(destinationKey))) !== 0
+}
+
+function goneDestinations({ destinations }: Recipients, table: KnownTable): NodeDestination[] {
+  return destinations.all.filter(({ key }) => !announces(table, ChannelKind.queues, key))
+}
+
+/** Reads the stored table of the node once, because it may be large and each restart needs this. */
+export function subscribersOf(node: NodeId, tables: PersistedTables): Subscribers {
+  const [claims, filters, groups, several] = tables.valuesOf(node, [
+    KeyKind.claim,
+    KeyKind.filter,
+    KeyKind.persistentGroup,
+    severalKey(''),
+  ])
+  return { claims: claims!, filters: filters!, groups: groups!, several: several! }
+}
+
+/** The subscriptions that have lost a persistent session. @param table undefined: the node was evicted */
+export function lostRoutes(
+  { filters, groups, several }: Subscribers,
+  gone: readonly NodeDestination[],
+  table?: KnownTable,
+): LostRoute[] {
+  const isSole = (filter: string): boolean => several.has(severalKey('')) && !several.has(severalKey(filter))
+  // The limits of the other node may allow a filter that is invalid here.
+  return [
+    ...lostFilters(filters, gone, table).map((filter): LostRoute => [filter, isSole(filter)]),
+    ...[...groups.keys()]
+      .filter((key) => !table?.get(key))
+      .map((key): LostRoute => [sharePrefix + keyName(key), false]),
+  ].filter(([name]) => !(orRefusal(() => parseFilter(name)) instanceof MqttError))
+}
+
 /** The filters that have lost a persistent subscriber other than the destinations in `gone`. @param table undefined: the node was evicted */
-export function lostFilters(
+function lostFilters(
   before: ReadonlyMap<string, number>,
   gone: readonly NodeDestination[],
   table?: KnownTable,

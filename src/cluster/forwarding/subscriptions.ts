@@ -1,6 +1,7 @@
 import { isRouted } from '../../broker/session-tree.ts'
 import { awaitsQos0, isDestinationKey } from '../../destinations/address.ts'
-import { filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
+import { ChannelKind } from '../../coordination/port/channel.ts'
+import { channelKey, filterKey, groupKey, KeyKind, keyName } from '../gossip/keys.ts'
 import { type ParsedFilter, parseFilter, type Topic } from '../../base/message/topic.ts'
 import type { Match, Merger } from '../../routing/delivery.ts'
 import type { HashKey } from '../../routing/path.ts'
@@ -13,6 +14,7 @@ import { type RemoteNode, RemoteFullSubscriptions } from './full-subscriptions.t
 //   f<filter>           `SubscriberKind` bits, and above them the number of recipients after the first: see `NodeDelivery.recipients`
 //   g<group>/<filter>   members of a shared subscription, rounded down to a power of two
 //   p<group>/<filter>   the same for members with a persistent session
+//   `severalKey`        several persistent sessions have the filter
 export const SubscriberKind = {
   any: 1,
   persistent: 2,
@@ -82,9 +84,13 @@ export class LocalSubscriptions {
     const now = before + change
     let implied = 0
     if (group === undefined) {
-      const valueBefore = filterValue(before, this.#destinations.get(key) ?? noDestinations)
-      const value = filterValue(now, this.#countDestinations(key, destinationChange))
-      this.#update(key, valueBefore, value)
+      const destinationsBefore = this.#destinations.get(key) ?? noDestinations
+      const destinations = this.#countDestinations(key, destinationChange)
+      const value = filterValue(now, destinations)
+      this.#update(key, filterValue(before, destinationsBefore), value)
+      const isOfSeveral = persistentSessions(now, destinations) > 1
+      if (isOfSeveral !== persistentSessions(before, destinationsBefore) > 1)
+        this.#table.set(severalKey(filter), Number(isOfSeveral))
       implied = soleCountOf(value)
     } else {
       this.#update(key, weightOf(before % persistentUnit), weightOf(now % persistentUnit))
@@ -107,6 +113,18 @@ export class LocalSubscriptions {
   #update(key: string, before: number, now: number): void {
     if (before !== now) this.#table.set(key, now)
   }
+}
+
+/**
+ * Tells `LostSubscribers` that the return of one session does not end the wait for this filter. With the empty filter, the key says that
+ * the node announces such keys, which release 0.8.0 does not.
+ */
+export function severalKey(filter: string): string {
+  return channelKey(ChannelKind.lostSubscribers, `*${filter}`)
+}
+
+function persistentSessions(count: number, destinations: DestinationCounts): number {
+  return Math.floor(count / persistentUnit) - destinations.persistent
 }
 
 function filterValue(count: number, { persistent, awaiting }: DestinationCounts): number {

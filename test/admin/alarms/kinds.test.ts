@@ -14,6 +14,7 @@ import type { AlarmNames, BrokerStatus } from '../../../src/admin/api/status.ts'
 import { AdminClient } from '../../../src/cli/support/admin/client.ts'
 import { nodeFindings } from '../../../src/cli/commands/doctor/checks.ts'
 import { ClusterNode } from '../../../src/cluster/cluster.ts'
+import { LostSubscribers } from '../../../src/cluster/forwarding/lost-subscribers.ts'
 import type { Config } from '../../../src/node/config/config.ts'
 import { godwit } from '../../cli/godwit.ts'
 import { publish } from '../../cli/destinations.ts'
@@ -227,6 +228,13 @@ const causes: Record<AlarmKind, Cause> = {
     return { node, names: { node: 'node-b' }, end: () => vi.restoreAllMocks() }
   },
   'stand-in': withReplica('replicating', ['node-b']),
+  async 'sessions-lost'() {
+    const start = await useCluster()
+    const node = await start('node-a')
+    const waits = [{ node: 'node-b', sessions: 2, messages: 5, leftMs: 3_600_000 }]
+    vi.spyOn(LostSubscribers.prototype, 'waits').mockReturnValue(waits)
+    return { node, names: { node: 'node-b' }, end: () => vi.restoreAllMocks() }
+  },
   async 'node-down'(pass) {
     const start = await useCluster()
     const node = await start('node-a')

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { lostRecipientMs } from '../../../src/coordination/port/cluster-port.ts'
+import { lostSessionMs } from '../../../src/cluster/forwarding/lost-subscribers.ts'
 import { encodeArguments, type ExchangeBinding } from '../../../src/destinations/bindings/binding.ts'
 import { type Definition, queueDefaults, streamDefaults } from '../../../src/destinations/definition.ts'
 import { DestinationCluster, earliest, persistent } from '../../destinations/destination-cluster.ts'
@@ -188,6 +189,9 @@ test('the wait ends by itself, and each recipient has its own dead letters', () 
   cluster.time.stall(lostRecipientMs - 15_000)
   cluster.run(2000)
   expect(letters(cluster)).toEqual([])
+  cluster.run(13_000)
+  expect(letters(cluster)).toEqual(texts.map((text) => `$queue/q ${text}`))
+  cluster.time.stall(lostSessionMs - lostRecipientMs)
   cluster.run(13_000)
   expect(letters(cluster).sort()).toEqual(['$queue/q', 't/#'].flatMap((name) => texts.map((text) => `${name} ${text}`)))
   expect(reported).toHaveLength(6)

@@ -220,6 +220,7 @@ export class Node implements Peers {
     this.forwarding = new Forwarding({
       deliverToMoved: () => 0,
       deliverToReturned: () => undefined,
+      keepForLost: () => false,
       keepOrphan: () => 0,
       keepsRemoved: () => false,
       peers: this,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { LocalSubscriptions, RemoteGroup } from '../../../src/cluster/forwarding/subscriptions.ts'
+import { LocalSubscriptions, RemoteGroup, severalKey } from '../../../src/cluster/forwarding/subscriptions.ts'
 import { parseFilter } from '../../../src/base/message/topic.ts'
 import type { Session } from '../../../src/sessions/session.ts'
 import { SimulationRandom } from '../../sim/random.ts'
@@ -16,6 +16,7 @@ function expected(sessions: readonly { persistent: boolean; subscriptions: Reado
     if (filter.startsWith('$SYS/')) continue
     const all = sessions.filter(({ subscriptions }) => subscriptions.has(text))
     const persistentSessions = all.filter(({ persistent }) => persistent)
+    if (group === undefined && persistentSessions.length > 1) put(severalKey(filter), 1)
     if (group === undefined) put(`f${filter}`, (all.length > 0 ? 1 : 0) + (persistentSessions.length > 0 ? 2 : 0))
     else {
       put(`g${group}/${filter}`, weight(all.length))

@@ -145,6 +145,14 @@ export class Operator {
       this.hasKept ||= this.#everLost.has(other)
       return LostSubscribers.prototype.keep.call(cluster.lostSubscribers, other, ...rest)
     }
+    cluster.lostSubscribers.keepPublished = (message, ...rest) => {
+      const isKept = LostSubscribers.prototype.keepPublished.call(cluster.lostSubscribers, message, ...rest)
+      if (isKept && this.#givenUp.size + this.#everLost.size > 0) {
+        this.hasKept = true
+        losses.keeps(message)
+      }
+      return isKept
+    }
     const evict = forwarding.evict.bind(forwarding)
     forwarding.evict = (other, unknown, keeper) => {
       // Messages for a node that has left by itself may not be discarded, so they do not count as allowed losses.

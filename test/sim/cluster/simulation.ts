@@ -15,7 +15,7 @@ import type { SimulatedClock } from '../clock.ts'
 import type { Wire } from '../wire.ts'
 import { Violation } from '../simulation.ts'
 import { ClusterHistory, type SubscriptionHistory, isShared, matches, type Publication } from './history.ts'
-import { lostRecipientMs } from '../../../src/coordination/port/cluster-port.ts'
+import { lostSessionMs } from '../../../src/cluster/forwarding/lost-subscribers.ts'
 import { internalQueues } from '../../../src/sessions/stored/stored-sessions.ts'
 import { AllowedLosses } from './allowed-losses.ts'
 import { SessionLog } from './session-log.ts'
@@ -473,7 +473,10 @@ export class ClusterSimulation {
     const left = this.leftOver()
     if (left !== undefined) this.fail('leak', left)
     const [node] = this.present
-    if (this.operator.hasKept) this.run(lostRecipientMs)
+    if (this.operator.hasKept) {
+      this.time.stall(lostSessionMs)
+      this.run(15_000)
+    }
     // The end of a session is not acknowledged, so a slow disk may not have recorded it yet.
     this.run(1000)
     // The node learns only with the next link that message streams of earlier starts have ended. For some time after a

@@ -66,7 +66,7 @@ export function evictionLines(
   const lines = all.some((one) => one.kept)
     ? [
         `${node} was evicted; ${totalText(all, 'kept', 'kept for its subscribers')}, and ${dropped}`,
-        'a kept message becomes a dead letter unless its client subscribes again within five minutes: godwit dlq ls',
+        'a kept message becomes a dead letter unless its client subscribes again within 48 hours: godwit dlq ls',
       ]
     : [`${node} was evicted; ${dropped}`]
   for (const other of others.filter(({ messages }) => messages === undefined))

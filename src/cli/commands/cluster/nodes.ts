@@ -184,9 +184,10 @@ export function leaveCommand(io: Io): Command {
 }
 
 const evictHelp = `
-It first lists what is given up, which is what the node has last reported to store. The other nodes keep the messages
-that wait for its persistent sessions, shared subscriptions, queues and streams. A message becomes a dead letter if its
-recipient is not back within five minutes. Those for configured queues and streams wait without a limit.`
+It first lists what is given up, which is what the node has last reported to store. The other nodes keep the waiting and
+new messages for its persistent sessions and shared subscriptions for 48 hours, and deliver them when the clients
+subscribe again. Messages that wait for its queues and streams are kept for five minutes, or without a limit if these
+are configured. After that time, kept messages become dead letters.`
 
 function recordGivenUp(io: Io, head: string, items: readonly GivenUp[]): void {
   if (items.length > 0) note(io, head)

@@ -1,0 +1,19 @@
+import type { LostWait } from '../../cluster/forwarding/lost-subscribers.ts'
+import { type AlarmCause, counted } from './alarm.ts'
+
+/** One alarm for each node whose lost sessions have messages waiting on this node. */
+export function lostSessionAlarms(waits: readonly LostWait[]): AlarmCause[] {
+  return waits.map(({ node, sessions, messages, leftMs }) => {
+    const minutes = Math.ceil(leftMs / 60_000)
+    const left = minutes > 90 ? counted(Math.round(minutes / 60), 'hour') : counted(minutes, 'minute')
+    const recipients = sessions > 0 ? counted(sessions, 'session') : 'subscriptions'
+    return {
+      alarm: 'sessions-lost',
+      names: { node },
+      text: `${counted(messages, 'message')} kept for ${recipients} that node ${node} has lost, for another ${left}`,
+      remedy:
+        'let the clients reconnect to any node with a persistent session and subscribe again; ' +
+        'messages that are not collected become dead letters (godwit dlq ls)',
+    }
+  })
+}
