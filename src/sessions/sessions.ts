@@ -396,6 +396,11 @@ export class Sessions implements SessionContext, Pick<StateSource, 'session' | '
     return will !== undefined && Math.min(willDueMs, endDueMs) <= this.now() && !this.effects.keepsWill?.(session)
   }
 
+  /** The session is offline, and its will must wait for `canRouteWills`. So must the end of the session, which publishes it. */
+  holdsWill(session: Session): boolean {
+    return session.will !== undefined && !session.online && !this.effects.canRouteWills(session)
+  }
+
   timerDue(session: Session, nowMs: number): void {
     // Until wills can be routed, the will stays in the store.
     if (session.will !== undefined && !this.effects.canRouteWills(session))

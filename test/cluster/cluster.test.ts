@@ -227,10 +227,10 @@ describe('a will that becomes due at a start', () => {
   })
 
   test.each([
-    ['an empty session', 'fresh', false],
-    ['a clean start', 'wait', true],
-    ['its session', 'wait', false],
-  ] as const)('reaches all nodes when its client gets %s elsewhere', (_what, absentOwner, clean) => {
+    ['an empty session', 'fresh', false, []],
+    ['a clean start', 'wait', true, []],
+    ['its session', 'wait', false, ['gone']],
+  ] as const)('reaches all nodes or none when its client gets %s elsewhere', (_what, absentOwner, clean, texts) => {
     const cluster = new TestCluster(['a', 'b', 'c'], { settings: { absentOwner } })
     // Node b may learn the filter from node a before its link to node c is up. It then keeps only messages for persistent sessions.
     const watcher = cluster.client('c', 'w', { clean: false, expirySeconds: 1000 })
@@ -249,7 +249,7 @@ describe('a will that becomes due at a start', () => {
     cluster.run(100)
     cluster.heal()
     cluster.run(6000)
-    expect([watcher.texts, client.reason, cluster.machine('b').broker.sessions.size]).toEqual([['gone'], 0, 0])
+    expect([watcher.texts, client.reason, cluster.machine('b').broker.sessions.size]).toEqual([texts, 0, 0])
   })
 
   test('waits at most some seconds', () => {

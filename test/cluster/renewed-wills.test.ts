@@ -1,29 +1,61 @@
 import { expect, test } from 'vitest'
 import { TestCluster } from './support/test-cluster.ts'
 
-test.each([
-  [0, 'gone', []],
-  [1000, 'gone', []],
-  [0, 'other', ['gone']],
-])(
-  'a crashed node returns; the client with expiry %i has left the will "%s" elsewhere',
-  (expirySeconds, payload, got) => {
-    const cluster = new TestCluster(['a', 'b'])
-    const watcher = cluster.client('b', 'watcher')
+const sessions = [
+  { absentOwner: 'wait', clean: true, expirySeconds: 0 },
+  { absentOwner: 'wait', clean: true, expirySeconds: 1000 },
+  { absentOwner: 'fresh', clean: true, expirySeconds: 0 },
+  { absentOwner: 'fresh', clean: false, expirySeconds: 1000 },
+] as const
+// The node is down for 15 seconds, so one delay ends before its return, and one after it.
+const wills = [{}, { retain: true }, { delaySeconds: 5 }, { delaySeconds: 30 }]
+const visitors = [
+  { visitor: 'the same client', username: 'ann@north', published: [] },
+  { visitor: 'another user', username: 'bob@north', published: ['old'] },
+  { visitor: 'another tenant', username: 'ann@south', published: ['old'] },
+  { visitor: 'nobody', username: undefined, published: ['old'] },
+]
+const cases = sessions.flatMap((session) =>
+  wills.flatMap((options) => visitors.map((visitor) => ({ session, options, ...visitor }))),
+)
+
+test.for(cases)(
+  'a node returns while $visitor is online elsewhere: $session, will $options',
+  ({ session: { absentOwner, ...session }, options, username, published }) => {
+    const cluster = new TestCluster(['a', 'b'], { logIns: true, settings: { absentOwner } })
+    const watcher = cluster.client('b', 'watcher', { username: 'ann@north' })
     cluster.subscribe(watcher, 't')
-    const will = { topic: 't', payload: 'gone', retain: true }
-    cluster.client('a', 'lamp', { expirySeconds, will })
-    cluster.crash('a', 'kill')
+    cluster.client('a', 'lamp', { ...session, username: 'ann@north', will: { topic: 't', payload: 'old', ...options } })
+    cluster.run(500)
+    cluster.crash('a')
     cluster.run(15_000)
-    const lamp = cluster.client('b', 'lamp', { expirySeconds, will: { ...will, payload } })
+    const will = { topic: 't', payload: 'new' }
+    const lamp = username === undefined ? undefined : cluster.client('b', 'lamp', { ...session, username, will })
+    if ('retain' in options) lamp?.publish('t', 'online', 1, { retain: true })
+    cluster.run(500)
     cluster.restart('a')
-    cluster.run(10_000)
-    expect(watcher.texts).toEqual(got)
-    lamp.drop()
+    cluster.run(40_000)
+    expect(watcher.texts.filter((text) => text === 'old')).toEqual(published)
+    if (published.length > 0) return
+    lamp!.drop()
     cluster.run(1000)
-    expect(watcher.texts).toEqual([...got, payload])
+    expect(watcher.texts.at(-1)).toBe('new')
   },
 )
+
+test('the will of a client that has visited another node and left again is published', () => {
+  const cluster = new TestCluster(['a', 'b'], { settings: { absentOwner: 'fresh' } })
+  const watcher = cluster.persistentSubscriber('b', 'watcher', 't')
+  const session = { clean: false, expirySeconds: 1000 }
+  cluster.client('a', 'lamp', { ...session, will: { topic: 't', payload: 'gone' } })
+  cluster.run(500)
+  cluster.crash('a')
+  cluster.run(15_000)
+  cluster.client('b', 'lamp', session).disconnect()
+  cluster.restart('a')
+  cluster.run(10_000)
+  expect(watcher.texts).toEqual(['gone'])
+})
 
 test.each([
   ['crash', 'stays', 'b'],

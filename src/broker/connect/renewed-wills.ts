@@ -1,5 +1,6 @@
 import type { BrokerServices } from '../../peers/broker-services.ts'
 import { ChannelKind } from '../../coordination/port/channel.ts'
+import type { Cluster } from '../../coordination/port/cluster-port.ts'
 import type { WillPacket } from '../../mqtt/packets.ts'
 import { fingerprint } from '../../base/platform/fingerprint.ts'
 import { NodeCalls, type NodeCallsContext } from '../../coordination/port/node-calls.ts'
@@ -7,30 +8,39 @@ import { f64, struct, text, trailing, writing } from '../../coordination/port/wi
 import type { Session } from '../../sessions/session.ts'
 import { publisherOf } from '../../store/records/records.ts'
 
+/** The client that has left a will. Its session key includes the tenant. */
+type WillOwner = Pick<Session, 'clientId' | 'username'>
+
 const willCall = struct({
   sessionKey: text,
+  /** Up to release 0.8.0, only a connection with the same retained will counts. */
   willFingerprint: text,
-  /** Undefined: only the client's connection counts, and not what the client has retained. */
+  /** A message that the client has retained on this topic after this time also counts. */
   left: trailing(struct({ topic: text, atMs: f64 }), undefined),
+  /** Empty: the client has no user name. Undefined: the caller runs release 0.8.0 or older. */
+  username: trailing(text, undefined),
 })
 
 const answerMs = 2000
 
 /**
- * Asks the other nodes whether the client of a late retained will is connected there with the same will, or has retained a later
- * message on its topic there. The will would replace that state.
+ * A will that has waited for a start, a takeover or its delay would report a client as offline that may have reconnected since. This
+ * asks the other nodes whether the same user is connected there with the client ID, or has replaced the will's retained message there.
  */
 export class RenewedWills {
   readonly #calls: NodeCalls
+  readonly #cluster: Cluster
   readonly #states = new WeakMap<WillPacket, 'asked' | 'renewed' | 'due'>()
 
   constructor(parts: NodeCallsContext & Pick<BrokerServices, 'sessions' | 'retained'>) {
+    this.#cluster = parts.cluster
     this.#calls = new NodeCalls(ChannelKind.wills, parts, {
       called: (reader, answer) => {
-        const { sessionKey, willFingerprint, left } = willCall.read(reader)
+        const { sessionKey, willFingerprint, left, username } = willCall.read(reader)
         const session = parts.sessions.get(sessionKey)
-        if (session?.online && fingerprintOf(session) === willFingerprint) return answer(1)
-        if (left === undefined) return answer(0)
+        if (session?.online && isSameClient(session, username, willFingerprint)) return answer(1)
+        const isOtherUser = session && username !== undefined && (session.username ?? '') !== username
+        if (left === undefined || isOtherUser) return answer(0)
         const kept = parts.retained.get(left.topic)
         if (kept?.stamp?.node !== this.#calls.channel.self) return answer(0)
         answer(Number(publisherOf(kept) === sessionKey && kept.stamp.ms > left.atMs))
@@ -38,28 +48,40 @@ export class RenewedWills {
     })
   }
 
-  /** Begins to ask. False: the answers have not come yet. */
-  isDecided(session: Session): boolean {
-    const will = session.will!
-    if (will.retain && !this.#states.has(will)) {
-      this.#states.set(will, 'asked')
-      // A will with a delay may have moved here from the node of its connection.
-      const left = will.delaySeconds > 0 ? undefined : will.left && { topic: will.topic, atMs: will.left.atMs }
-      this.#calls.callAll(
-        this.#calls.channel.nodes(),
-        answerMs,
-        writing(willCall, { sessionKey: session.clientId, willFingerprint: fingerprintOf(session), left }),
-        (codes) => this.#states.set(will, codes.includes(1) ? 'renewed' : 'due'),
-      )
-    }
+  /** Begins to ask. False: the responses have not arrived yet. */
+  isDecided(owner: WillOwner, will: WillPacket): boolean {
+    if (!this.#states.has(will) && this.#mayBeRenewed(owner, will)) this.#ask(owner, will)
     return this.#states.get(will) !== 'asked'
   }
 
   has(will: WillPacket): boolean {
     return this.#states.get(will) === 'renewed'
   }
+
+  /** A connected client has a session, so most wills need no call. A retained message outlasts the session. */
+  #mayBeRenewed({ clientId }: WillOwner, will: WillPacket): boolean {
+    return will.retain || this.#cluster.handover.sessionsElsewhere(clientId).creationIds.length > 0
+  }
+
+  #ask({ clientId: sessionKey, username = '' }: WillOwner, will: WillPacket): void {
+    this.#states.set(will, 'asked')
+    // A will with a delay may have moved here from the node of its connection.
+    const leftMs = will.retain && will.delaySeconds === 0 ? will.left?.atMs : undefined
+    const left = { topic: will.topic, atMs: leftMs ?? Infinity }
+    this.#calls.callAll(
+      this.#calls.channel.nodes(),
+      answerMs,
+      writing(willCall, { sessionKey, willFingerprint: fingerprintOf(username, will), left, username }),
+      (codes) => this.#states.set(will, codes.includes(1) ? 'renewed' : 'due'),
+    )
+  }
 }
 
-function fingerprintOf({ will, username = '' }: Session): string {
-  return will?.retain ? fingerprint(`${username}\0${will.topic}\0${Buffer.from(will.payload).toString('base64')}`) : ''
+function isSameClient({ username = '', will }: Session, wanted: string | undefined, willFingerprint: string): boolean {
+  if (wanted !== undefined) return username === wanted
+  return will !== undefined && fingerprintOf(username, will) === willFingerprint
+}
+
+function fingerprintOf(username: string, { topic, payload }: WillPacket): string {
+  return fingerprint(`${username}\0${topic}\0${Buffer.from(payload).toString('base64')}`)
 }

@@ -116,7 +116,7 @@ export class Wills {
 
   /** For a will that has waited for a start or for its delay. */
   canPublish(session: Session): boolean {
-    return this.canRoute && this.#renewed.isDecided(session)
+    return this.canRoute && this.#renewed.isDecided(session, session.will!)
   }
 
   /** See `SessionPermissions.areOfOtherNode`. */
@@ -140,11 +140,17 @@ export class Wills {
   #resumeWhenReady(restored: readonly (readonly [string, DueWill])[]): void {
     this.#parts.wheel.at(this.#parts.now() + readyCheckMs, () => {
       if (!this.canRoute || this.#parts.permissions.areOfOtherNode) return this.#resumeWhenReady(restored)
+      const undecided = restored.filter(
+        ([, { will, publisher }]) =>
+          !this.#renewed.isDecided({ clientId: publisher.client, username: publisher.username }, will),
+      )
+      if (undecided.length > 0) return this.#resumeWhenReady(restored)
       for (const [key, due] of restored) this.#resume(key, due)
     })
   }
 
   #resume(key: string, { will, publisher }: DueWill): void {
+    if (this.#renewed.has(will)) return void this.#due.delete(key)
     const message = this.#messageOf(will, undefined).keep()
     this.#check(this.#steps.admission.publishers.stored(publisher), message, (result) => {
       const outcome = this.#decide(publisher, message, result, () => publisher)

@@ -115,7 +115,8 @@ export class SessionMerger {
     this.#superseded.set(session, sinceMs)
     if (isOlderCopy) return
     if (this.#exporter.awaitsWill(session)) return
-    if (this.#context.isEnded(session.clientId, session.epoch)) return this.#applyEnd(session, node)
+    if (this.#context.isEnded(session.clientId, session.epoch))
+      return sessions.holdsWill(session) ? undefined : this.#applyEnd(session, node)
     sessions.closeFor(node, session)
     if (!this.#superseded.has(session)) return
     // The announcement of the end may be in a table that has not arrived yet.

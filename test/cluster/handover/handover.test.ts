@@ -267,7 +267,7 @@ describe('sessions of one client that start separately', () => {
     cluster.audit()
   })
 
-  test('a clean start ends the session of an unreachable node, and its will is published', () => {
+  test('a clean start ends the session of an unreachable node, without the will of the connected client', () => {
     const cluster = new TestCluster(['a', 'b', 'c'])
     const will = { topic: 'will', payload: 'gone', delaySeconds: 1000 }
     const watcher = cluster.persistentSubscriber('b', 'watcher', 'will')
@@ -288,7 +288,7 @@ describe('sessions of one client that start separately', () => {
     cluster.until(() => third.received.length === 1)
     cluster.restart('a')
     cluster.run(10_000)
-    expect([third.texts, watcher.texts]).toEqual([['new'], ['gone']])
+    expect([third.texts, watcher.texts]).toEqual([['new'], []])
     expect(cluster.machine('a').broker.sessions.get('s')).toBeUndefined()
     cluster.audit()
   })

@@ -6,6 +6,7 @@ import { isNewer, type Stamp } from '../../../src/base/message/stamp.ts'
 import type { RetainedStore } from '../../../src/retain/retained.ts'
 import { StreamDeliveryOptions } from '../../../src/cluster/forwarding/stream.ts'
 import { Entry, type QueueView, type Recovered, type RecoveredSession, type Store } from '../../../src/store/port.ts'
+import type { Session } from '../../../src/sessions/session.ts'
 import { idOf } from '../publication.ts'
 import type { ClusterHistory, SessionHistory, Publication } from './history.ts'
 import { unpacked } from '../../store/unpacked.ts'
@@ -31,7 +32,7 @@ const outPrefix = internalQueues.toNode.prefix
  * each copy in a queue, and retained messages that a crash has lost before they were acknowledged (kind 1).
  */
 export class AllowedLosses {
-  /** Wills of lost sessions. */
+  /** Wills of lost sessions, and wills that were still waiting while their client was connected to another node. */
   readonly wills = new Set<Publication>()
   /** Messages that were retained on a single node. */
   readonly retained = new Set<Publication>()
@@ -89,6 +90,15 @@ export class AllowedLosses {
   restarted(node: NodeId, retained: Pick<RetainedStore, 'stampOf'>): void {
     for (const [publication, stamp] of this.#atCrash.get(node) ?? [])
       if (isNewer(stamp, retained.stampOf(publication.topic))) this.unstored.add(publication)
+  }
+
+  /** @param sessions those of one client on all running nodes */
+  reconnected(sessions: readonly Session[]): void {
+    if (!sessions.some(({ online }) => online)) return
+    for (const { online, will } of sessions) {
+      const publication = !online && will && this.#history.find(idOf(will.payload))
+      if (publication) this.wills.add(publication)
+    }
   }
 
   /** Records the loss of a disk with all its data. Returns the client ids of the sessions on it. */

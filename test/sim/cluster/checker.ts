@@ -223,7 +223,7 @@ export class Checker {
     if (!this.#simulation.survives(publication)) return false
     if (publication.expirySeconds !== undefined && publication.expirySeconds < persistentSeconds) return false
     if (!publication.isWill) return publication.ackedSeq < Infinity
-    // Kind 3: the will was on a lost disk.
+    // Kind 3: the will was on a lost disk. A will is also discarded if its client is already online elsewhere.
     return publication.isDue && !publication.isWithdrawn && !this.#simulation.losses.wills.has(publication)
   }
 

@@ -104,6 +104,7 @@ export class ClusterSimulation {
         settings: all,
         keeping: { durability: 'fsync', durabilityByTopic: classes, overflow: 'drop-newest' },
         crosses: (from, to, bytes) => cluster && this.#crosses(`${from}▶${to}`, bytes, false),
+        withBroker: ({ parts }) => void (parts.observer.connected = ({ id }) => this.#noteWaitingWills(id)),
         logged: ({ level, message, fields }, machine) => this.#logged(level, message, fields, machine),
       },
       seed,
@@ -195,9 +196,15 @@ export class ClusterSimulation {
       this.cluster.restart(node)
     })
     this.losses.restarted(node, this.machine(node).broker.retained)
+    for (const { options } of this.clients) this.#noteWaitingWills(options.id)
     this.operator.watch(node)
     this.sessions.watch(node)
     for (const outage of this.#outages) if (outage.node === node) outage.toMs = Math.min(outage.toMs, this.time.now())
+  }
+
+  #noteWaitingWills(clientId: string): void {
+    const running = this.nodes.map((node) => this.machine(node)).filter(({ isUp }) => isUp)
+    this.losses.reconnected(running.flatMap(({ broker }) => broker.sessions.get(clientId) ?? []))
   }
 
   restart(node: NodeId): void {
