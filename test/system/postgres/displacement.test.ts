@@ -57,8 +57,8 @@ test('status marks a crashed node while its stand-in serves', async () => {
   await b.kill(false)
   const status = () => a.command('status')
   await expect.poll(status).toMatchObject({
-    out: expect.stringMatching(/^b\t.*\t[ac]$/m),
-    err: expect.stringMatching(/node b has stopped or failed: .* stand-in on node [ac]/),
+    out: expect.stringMatching(/^b\t.*\t[ac]$/m) as unknown,
+    err: expect.stringMatching(/node b has stopped or failed: .* stand-in on node [ac]/) as unknown,
   })
 })
 
