@@ -10,8 +10,8 @@ let count = 0
 
 /** A connection of a script: the client's side of the stream, and what it received. */
 export class Peer implements ByteStream {
-  /** Different addresses, because the broker delays clients after failures from the same address. */
-  readonly remote = `fuzz-${++count % 50}:${count}`
+  /** The broker delays clients after failures from the same address, and counts all invalid addresses as one. */
+  readonly remote = `10.${(++count >> 16) & 255}.${(count >> 8) & 255}.${count & 255}:50000`
   connection!: Connection<Session>
   /** Whether it acknowledges messages. */
   answers = false
