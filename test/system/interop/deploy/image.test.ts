@@ -1,9 +1,10 @@
 import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
+import { announceNode } from '../../../../src/base/platform/process/runtime-directory.ts'
 import { variables } from '../../../../src/node/config/overrides.ts'
 import { Authority } from '../../../support/authority.ts'
-import { main, Program, temporary } from '../../../support/program.ts'
+import { freePort, main, Program, temporary } from '../../../support/program.ts'
 import { image, output } from './kit.ts'
 
 /** Runs commands with the variables of the image. `ROOT` in files and arguments stands for the container's root. */
@@ -77,6 +78,23 @@ test('the health check fails before the start and after a stop, and passes after
   expect(await health()).toBe(0)
   broker.signal('SIGTERM')
   await output(broker)
+  expect(await health()).toBe(1)
+})
+
+test('a cluster node without an admin listener is healthy', async () => {
+  const { godwit, start, health } = await containerWith({})
+  await output(godwit('cluster init ROOT/cluster'))
+  await start(`${listen} --admin off --cluster ROOT/cluster --node a --cluster-listen 127.0.0.1:${await freePort()}`)
+  expect(await health()).toBe(0)
+})
+
+test.for(['draining', 'evicted', 'left'])('a node in the state %s is unhealthy', async (state) => {
+  const { root, health } = await containerWith({})
+  const log = { debug() {}, info() {}, warn() {}, error() {} }
+  const node = { data: undefined, state: 'serving' }
+  onTestFinished(await announceNode(join(root, image.env['GODWIT_RUNTIME_DIRECTORY']!), node, log))
+  expect(await health()).toBe(0)
+  node.state = state
   expect(await health()).toBe(1)
 })
 
