@@ -8,6 +8,6 @@ export function displacementAlarm({ node, displaced, by }: Displacement): AlarmC
     alarm: 'node-displaced',
     names: { node },
     text: `node ${node} at ${displaced.address} was running, and has stopped because a second machine ${newcomer} started with the same node name and took over its replica`,
-    remedy: `if the name was copied by mistake, stop godwit on the second machine, wait until godwit cluster status shows ${node} as taken-over, start godwit on the first machine, and give the second one its own cluster.node and an empty data directory; if the second machine is meant to replace the first, disable godwit on the first one and restart node ${node} to clear this alarm`,
+    remedy: `stop the second machine, start the first once ${node} is taken-over, and give the second its own cluster.node and an empty data directory; to keep the second instead, restart it`,
   }
 }
