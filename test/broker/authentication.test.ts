@@ -118,11 +118,11 @@ describe.each([3, 4, 5] as const)('version %i', (version) => {
     await client.drop()
   })
 
-  test('answers "server busy" when too many passwords are being checked', async () => {
+  test('closes without CONNACK when too many passwords are being checked', async () => {
     const hasher = new CountingHasher()
     hasher.busy = true
     const broker = await start({ hasher })
-    expect(await enter(broker, 'anna', 'right')).toBe(unavailable)
+    expect(await enter(broker, 'anna', 'right')).toBe('closed')
     hasher.busy = false
     // It does not count as a failed log-in of the user.
     expect(await enter(broker, 'anna', 'right')).toBe(0)

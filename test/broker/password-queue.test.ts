@@ -25,7 +25,7 @@ class Fleet {
     const table = new PasswordTable(times(users, (at) => [`u${at}`, { password: hashOf(`salt ${at}`) }] as const))
     const chain = new Chain([new PasswordAuthenticator('users', table, check)], check)
     const access = { logIns: { chain, scram: undefined, separate: false }, audit: undefined }
-    this.server = new InProcessBroker({ access, limits: { connectSeconds: 10, ...limits } })
+    this.server = new InProcessBroker({ access, temporaryRefusals: 'code', limits: { connectSeconds: 10, ...limits } })
   }
 
   /** As `PasswordPool`. */
