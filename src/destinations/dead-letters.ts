@@ -160,6 +160,8 @@ export class DeadLetters extends StoredMessages {
   ownerOfDestination = (destination: string): string => destination
   /** `Definition.key` of a queue or stream. Undefined: this node does not know it. */
   keyOfDestination = (_address: string): string | undefined => undefined
+  /** Why this node's ACL rules or users may be out of date. Undefined: the nodes agree, so a denial is deliberate. */
+  rulesMismatch = (): string | undefined => undefined
   readonly exchanges: LetterExchanges
   #policy: DeadLetterPolicy | undefined = undefined
   /** By holder, which is the source of a letter, a line feed, and its owner. */
@@ -175,6 +177,7 @@ export class DeadLetters extends StoredMessages {
   readonly #unrecorded: OwnedLetter[] = []
   /** A loss happens in the middle of a delivery, when nothing can be published. */
   readonly #unpublished: Message[] = []
+  #lettersInTurn = 0
   #unpublishedBytes = 0
   #lastLsn: Lsn = 0
   readonly #throttle: LogThrottle
@@ -230,27 +233,37 @@ export class DeadLetters extends StoredMessages {
 
   /** A delivery has failed. @param key the session key of the client @returns whether it has become a dead letter */
   lost(loss: string, key: string, message: Message | undefined): boolean {
-    if (message === undefined || !keptReasons.has(loss) || !this.wants(message) || isDestinationKey(key)) return false
+    if (message === undefined || !keptReasons.has(loss) || !canBeLetter(message)) return false
+    const detail = loss === 'not-allowed' ? this.rulesMismatch() : undefined
+    const isWanted = this.wants(message)
+    if ((!isWanted && detail === undefined) || isDestinationKey(key)) return false
     if (message.bytes >= smallBytes && this.#isTurnFull()) return false
     const owner = this.#context.queues.ownerOf(key) ?? anonymous
-    const letter = this.#letter(loss, clientIdOf(key), message, undefined, {})
+    // ACL rules that narrow a wide subscription deny messages all the time. Those must not replace other letters.
+    if (!isWanted && !this.#hasRoomFor(owner, message)) return false
+    const letter = this.#letter(loss, clientIdOf(key), message, undefined, { detail })
     this.onLetter?.(loss, key, false)
     this.hasNew = true
     // The letter is recorded before the removal of the message, so a crash cannot lose both.
     if (this.context.store.isRecording === true) this.#unrecorded.push([letter, owner, message.origin])
     else this.#keep([letter, owner, message.origin])
-    if (this.#unpublished.push(publishedLetter(letter, owner, message)) === 1)
-      this.#context.clock.endOfTurn(() => this.#publishNew())
+    // Without a policy, nobody has decided that subscribers of `$dlq/#` may see a denied message.
+    if (isWanted) this.#unpublished.push(publishedLetter(letter, owner, message))
+    if (++this.#lettersInTurn === 1) this.#context.clock.endOfTurn(() => this.#publishNew())
     this.#unpublishedBytes += letter.bytes
     if (this.#isTurnFull()) this.context.readsLost = false
     return true
+  }
+
+  #hasRoomFor(owner: string, { bytes }: Message): boolean {
+    return this.countQuota.refusal(owner, 1) === undefined && this.bytesQuota.refusal(owner, bytes) === undefined
   }
 
   /** A queue on disk, or the copies of one message, can exceed the memory, where letters are until they are written. */
   #isTurnFull(): boolean {
     const bytes = this.#unpublishedBytes
     if (bytes < minBytesPerTurn) return false
-    return bytes >= this.bytesQuota.limit / 4 || this.#unpublished.length >= this.countQuota.limit
+    return bytes >= this.bytesQuota.limit / 4 || this.#lettersInTurn >= this.countQuota.limit
   }
 
   /** Call it when the record of a routed message is complete. @returns the lsn of the last letter */
@@ -262,14 +275,15 @@ export class DeadLetters extends StoredMessages {
 
   #publishNew(): void {
     this.recordNew()
-    this.#unpublishedBytes = 0
+    this.#lettersInTurn = this.#unpublishedBytes = 0
     this.context.readsLost = this.#policy !== undefined
     for (const letter of this.#unpublished.splice(0)) this.#context.publish(letter)
   }
 
   /** Whether the configuration asks for a dead letter when this message is lost. */
-  wants({ qos, topic }: Message): boolean {
-    if (this.#policy === undefined || qos === 0 || isDeadLetter(topic)) return false
+  wants(message: Message): boolean {
+    if (this.#policy === undefined || !canBeLetter(message)) return false
+    const { topic } = message
     return this.#policy.filters.some((filter) => filter === '#' || topicMatches(filter, topic.shown))
   }
 
@@ -556,6 +570,10 @@ function publishedLetter(letter: Message, owner: string, lost: Message): Message
 function isOfOutput(origin: Origin): boolean {
   const isOfExchange = origin.amqpProperties !== undefined || origin.firstExchange !== undefined
   return isOfExchange ? origin.firstArrival !== undefined : origin !== noOrigin
+}
+
+function canBeLetter({ qos, topic }: Message): boolean {
+  return qos > 0 && !isDeadLetter(topic)
 }
 
 function isDeadLetter({ shown }: Topic): boolean {

@@ -150,6 +150,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.outputs = new Outputs(broker)
     this.comparison = cluster && !standIn ? new SettingsComparison(cluster, store, hooks, clock) : undefined
     this.comparison?.use(config)
+    broker.parts.deadLetters.rulesMismatch = () => this.comparison?.rulesMismatch()
     if (standIn && standInSettings) {
       standInSettings.compare(broker, cluster!, standIn.runner.destinations.self)
       host.storedOutputs.adapt((ofHost) => standInSettings.outputs(ofHost))

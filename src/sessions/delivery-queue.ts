@@ -377,7 +377,8 @@ export abstract class DeliveryQueue extends Ring {
 
   protected countLoss(loss: MessageLoss, offset: number, known: Message | undefined): void {
     const { ledger, store, readsLost } = this.context
-    const lsn = known === undefined && readsLost ? this.lsnOf(this.head + offset) : 0
+    // A denied message can become a dead letter without a policy.
+    const lsn = known === undefined && (readsLost || loss === 'not-allowed') ? this.lsnOf(this.head + offset) : 0
     const message = lsn === 0 ? known : store.readNow(lsn, this.owner.number, this.head + offset)?.message
     // The topic was not known when the message was read from the store or came from another node.
     if (message !== undefined && this.head + offset < this.uncountedTo) ledger.topics.of(message.topic).copies++

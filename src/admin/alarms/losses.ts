@@ -43,6 +43,8 @@ const shareRemedy = 'consume or delete the messages of the queue, or raise the l
 const abandonedRemedy =
   'nobody had read the queue: raise its x-expires; if it has none, define it in the configuration, or raise limits.unusedSeconds'
 const replayRemedy = 'list them with godwit dlq ls, remove the cause, and then use godwit dlq replay or godwit dlq rm'
+const mismatchRemedy = 'give all nodes the same ACL rules and users, and reload them'
+const mismatchReplayRemedy = `${mismatchRemedy}; then use godwit dlq replay --reason not-allowed, or godwit dlq rm if the denial was intended`
 /** An output that reads a stream has no buffer to which a dead letter could return. */
 const rewindRemedy =
   'list them with godwit dlq ls --output NAME, remove the cause, send the messages again with godwit outputs rewind NAME, ' +
@@ -93,8 +95,11 @@ export class LossAlarms {
     message: Message | undefined,
     share?: string,
   ): void {
-    const remedy = (isDestinationKey(key) ? destinationRemedy(loss, message, share) : undefined) ?? remedies[loss]
-    if (remedy === undefined || message?.qos === 0) return
+    if (message?.qos === 0) return
+    const mismatch = this.#mismatchOf(loss)
+    const usual = (isDestinationKey(key) ? destinationRemedy(loss, message, share) : undefined) ?? remedies[loss]
+    const remedy = mismatch === undefined ? usual : mismatchRemedy
+    if (remedy === undefined) return
     // A client without a persistent session has asked that its messages end with its connection.
     if (loss === 'session-ended' && persistent === false) return
     // This has the alarm `overtaken`, with the name of the output.
@@ -105,9 +110,13 @@ export class LossAlarms {
     const internal = internalSessionText(key)
     if (internal !== undefined) this.#dropped.begin(id, 1, dropped(loss, {}, remedy, shortened(internal)))
     else if (isDestinationKey(key))
-      this.#dropped.begin(id, 1, withShare(dropped(loss, { source: clientIdOf(key) }, remedy), share))
+      this.#dropped.begin(id, 1, withDetail(dropped(loss, { source: clientIdOf(key) }, remedy), share ?? mismatch))
     else if (loss === 'withdrawn') this.#dropped.begin(id, 1, withdrawn(key, remedy))
-    else this.#dropped.begin(id, 1, dropped(loss, clientNames(key), remedy))
+    else this.#dropped.begin(id, 1, withDetail(dropped(loss, clientNames(key), remedy), mismatch))
+  }
+
+  #mismatchOf(loss: string): string | undefined {
+    return loss === 'not-allowed' ? this.#deadLetters.rulesMismatch() : undefined
   }
 
   /** @param key the name of a node, or the internal session of its queue */
@@ -131,7 +140,8 @@ export class LossAlarms {
   }
 
   #deadLetter(reason: string, key: string, isOfSource: boolean): void {
-    const id = `${reason} ${isOfSource} ${key}`
+    const mismatch = this.#mismatchOf(reason)
+    const id = `${reason} ${isOfSource} ${mismatch !== undefined} ${key}`
     if (this.#letters.repeat(id, 1)) return
     const names = isOfSource ? consumerNames(key) : clientNames(key)
     this.#letters.begin(id, 1, (count) => {
@@ -141,8 +151,8 @@ export class LossAlarms {
         alarm: 'dead-letters',
         reason,
         names,
-        remedy: this.#letterRemedy(names),
-        text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason}), ${waiting} waiting`,
+        remedy: mismatch === undefined ? this.#letterRemedy(names) : mismatchReplayRemedy,
+        text: `${counted(count, 'new dead letter')} of ${namesText(names)} (${reason}), ${waiting} waiting${mismatch === undefined ? '' : `: ${mismatch}`}`,
       }
     })
   }
@@ -196,10 +206,10 @@ function dropped(reason: string, names: AlarmNames, remedy: string, recipient = 
   })
 }
 
-function withShare(describe: (count: number) => AlarmCause, share: string | undefined) {
+function withDetail(describe: (count: number) => AlarmCause, detail: string | undefined) {
   return (count: number): AlarmCause => {
     const cause = describe(count)
-    return share === undefined ? cause : { ...cause, text: `${cause.text}: ${share}` }
+    return detail === undefined ? cause : { ...cause, text: `${cause.text}: ${detail}` }
   }
 }
 
