@@ -22,7 +22,8 @@ export function configCommand(io: Io): Command {
 
 const checkHelp = `
 Reads the file as godwit start would with the same flags and variables, and also the files that it names: users, rules,
-keys, certificates and tokens. Nothing is changed, and no port is opened. The exit code is 3 when there is a mistake.`
+keys, certificates and tokens. Also checks the data directory, the files that a start creates, and the listener addresses.
+It changes nothing, and works while the broker is running. The exit code is 3 when the next start would fail.`
 
 function checkCommand(io: Io): Command {
   return configFlags(new Command('check').description('find mistakes in a configuration, without starting a broker'))

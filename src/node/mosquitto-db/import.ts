@@ -7,7 +7,7 @@ import { type FileBytes, ImportFolder, openFileBytes } from '../../base/platform
 import { type DiskStore, openDiskStore } from '../../store/disk-store.ts'
 import { isClockSet } from '../../store/store-time.ts'
 import { MosquittoFile, UnknownFormatError } from './format.ts'
-import { skippedImport } from './skipped.ts'
+import { importObstacle, skippedImport } from './skipped.ts'
 import { MosquittoTransfer, remarks } from './transfer.ts'
 
 export interface ImportOptions {
@@ -54,13 +54,8 @@ export async function importMosquittoDb(file: string, options: ImportOptions): P
 async function transfer(file: string, bytes: FileBytes, folder: ImportFolder, options: ImportOptions): Promise<void> {
   const { config, host, storeId } = options
   const { clock, log } = host
-  // An empty data directory means that the node is to be restored from its replica.
-  if (config.replica) throw new ImportRefusal('start once without replica, which imports it')
-  if (config.cluster?.join.length)
-    throw new ImportRefusal(
-      'this node joins a cluster, which would deliver the messages twice if another node has imported them. ' +
-        'Remove mosquittoDb here, or, if no node has, start once without the cluster',
-    )
+  const obstacle = importObstacle(config)
+  if (obstacle !== undefined) throw new ImportRefusal(obstacle)
   const source = new MosquittoFile(bytes)
   log.info({ file, bytes: bytes.size }, 'importing mosquitto.db')
   const disk = folder.begin()

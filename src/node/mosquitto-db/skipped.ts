@@ -15,3 +15,14 @@ export function skippedImport({ mosquittoDb, data }: Config): { message: string;
       : 'mosquitto.db has changed since it was imported, and is not imported again'
   return { message, advice: `to replace all data of godwit by the file, remove ${data}` }
 }
+
+/** Why a start with this configuration refuses to import mosquitto.db, if it does. */
+export function importObstacle({ replica, cluster }: Config): string | undefined {
+  // An empty data directory means that the node is to be restored from its replica.
+  if (replica) return 'start once without replica, which imports it'
+  if (!cluster?.join.length) return undefined
+  return (
+    'this node joins a cluster, which would deliver the messages twice if another node has imported them. ' +
+    'Remove mosquittoDb here, or, if no node has, start once without the cluster'
+  )
+}

@@ -64,6 +64,20 @@ export async function openNodeIdentity(options: IdentityOptions, current?: NodeI
   }
 }
 
+/** Fails as `openNodeIdentity` would, but writes nothing and contacts no node. @throws ClusterIdentityError */
+export function checkNodeIdentity({ directory, node, data, joinToken }: Omit<IdentityOptions, 'join' | 'log'>): void {
+  const stored = data === undefined ? undefined : readIdentity(data)
+  if (stored) checkOwner(stored, data, node, directory?.clusterId)
+  const isValid = stored !== undefined && !hasExpired(new X509Certificate(stored.certificate), Date.now())
+  if (!isValid && !directory && joinToken === undefined) throw noCertificate(data)
+}
+
+function noCertificate(data: string | undefined): ClusterIdentityError {
+  return new ClusterIdentityError(
+    `${data ?? 'this node'} has no valid certificate: use --cluster DIR on the machine with the cluster directory, or --join-token TOKEN on another`,
+  )
+}
+
 interface JoinOptions {
   readonly address: string
   /** Undefined: the node authenticates with its stored certificate. */
@@ -127,10 +141,7 @@ async function fetchIdentity(
   known: string | undefined,
   valid: NodeIdentity | undefined,
 ): Promise<NodeIdentity> {
-  if (joinToken === undefined && !valid)
-    throw new ClusterIdentityError(
-      `${data ?? 'this node'} has no valid certificate: use --cluster DIR on the machine with the cluster directory, or --join-token TOKEN on another`,
-    )
+  if (joinToken === undefined && !valid) throw noCertificate(data)
   // Always the same key, so that the request can be repeated with the same token when the answer was lost.
   const key = known ?? (data === undefined ? newKey() : openKey(data))
   const proof = valid ?? joinToken!

@@ -45,3 +45,13 @@ export function asUser<T>(uid: number, fallbackGid: number, action: () => T): T 
     system.setgroups(ownGroups)
   }
 }
+
+/** The ids of a user, for a process of root. @throws when there is no such user, or the system refuses */
+export function idsOfUser(name: string): { readonly uid: number; readonly gid: number } {
+  process.seteuid!(name)
+  try {
+    return userInfo()
+  } finally {
+    process.seteuid!(0)
+  }
+}

@@ -1,4 +1,4 @@
-import { accessSync, constants, existsSync, writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { loadConfig, type Config } from '../../../node/config/config.ts'
 import { parseFile, type ProblemPlace } from '../../../node/config/file.ts'
@@ -24,7 +24,9 @@ import { printRecord } from '../../support/output.ts'
 import { readTextFile, readWith } from '../../support/read-file.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { storedEntriesOf } from '../acl/review.ts'
+import { brokerUserOf, isDenialCertain } from './broker-user.ts'
 import { loadWithPaths } from './load.ts'
+import { auditObstacles, type Obstacle, startObstacles } from './start-obstacles.ts'
 import { unreadableFiles } from './unreadable-files.ts'
 import { valueAt } from '../../../node/config/readings.ts'
 import { destinationWarnings, tenantWarnings } from '../../../node/config/user-tenants.ts'
@@ -39,13 +41,14 @@ export async function check(flags: Flags & { readonly json?: true }, io: Io): Pr
   let warnings: readonly Problem[] = []
   try {
     const { config, paths } = loadWithPaths(flags, io.env)
-    ;({ problems, warnings } = await checkNamedFiles(config, io.env))
+    const user = brokerUserOf(config)
+    ;({ problems, warnings } = await checkNamedFiles(config, io.env, await startObstacles(config, user, io.env)))
     await loadHooks(config)
-    const unreadable = unreadableFiles(config, paths).map(({ file, message, advice }) => ({
-      source: file,
-      message: `${message}; ${advice}`,
-    }))
-    warnings = [...unreadable, ...warnings]
+    for (const { file, message, advice } of unreadableFiles(config, paths)) {
+      const found = { source: file, message: `${message}; ${advice}` }
+      if (user.kind === 'owner' && isDenialCertain(user, file, 'read')) problems = [...problems, found]
+      else warnings = [found, ...warnings]
+    }
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error
     problems = error.problems
@@ -66,8 +69,16 @@ interface Findings {
   readonly warnings: readonly Problem[]
 }
 
-/** Reads the files that only a start reads: certificates, tokens and the cluster directory. */
-export async function checkNamedFiles(config: Config, env: Io['env'] = {}): Promise<Findings> {
+/**
+ * Reads the files that only a start reads: certificates, tokens and the cluster directory.
+ * @param obstacles are added to the findings, with their places in the file
+ */
+export async function checkNamedFiles(
+  config: Config,
+  env: Io['env'] = {},
+  obstacles: readonly Obstacle[] = [],
+): Promise<Findings> {
+  const user = brokerUserOf(config)
   const problems: Problem[] = []
   const auths = [config.auth, ...(config.listenerAuth?.values() ?? [])]
   const warnings = [
@@ -95,7 +106,10 @@ export async function checkNamedFiles(config: Config, env: Io['env'] = {}): Prom
     try {
       await read()
     } catch (error) {
-      problems.push({ ...placeOf(path), message: (error as Error).message })
+      const { message, code, cause } = error as NodeJS.ErrnoException
+      // The broker's secrets are meant to be closed to other users.
+      const isDenied = (code ?? (cause as NodeJS.ErrnoException | undefined)?.code) === 'EACCES'
+      ;(isDenied && user.kind === 'other' ? warnings : problems).push({ ...placeOf(path), message })
     }
   }
   for (const [at, { tls }] of config.listeners.entries())
@@ -104,7 +118,7 @@ export async function checkNamedFiles(config: Config, env: Io['env'] = {}): Prom
         const contexts = await TlsContexts.open(tls, Date.now())
         for (const message of contexts.warnings) warnings.push({ ...placeOf(['listeners', at, 'tls']), message })
       })
-  const { admin, audit, cluster } = config
+  const { admin, cluster } = config
   const tokens = [
     [['admin', 'tokenFile'], admin?.tokenFile] as const,
     ...(admin?.tokens ?? []).map((token, at) => [['admin', 'tokens', at, 'file'], token.file] as const),
@@ -114,8 +128,8 @@ export async function checkNamedFiles(config: Config, env: Io['env'] = {}): Prom
     if (name !== undefined && existsSync(name)) await attempt(path, () => readToken(name))
   if (cluster?.directory !== undefined)
     await attempt(['cluster', 'directory'], () => new ClusterDirectory(cluster.directory!))
-  if (audit && audit.inData === undefined)
-    await attempt(['audit', 'file'], () => accessSync(dirname(audit.file), constants.W_OK))
+  for (const { key, message, isCertain } of [...auditObstacles(config, user), ...obstacles])
+    (isCertain ? problems : warnings).push({ ...placeOf(key), message })
   return { problems, warnings }
 }
 

@@ -16,7 +16,7 @@ const credentialsFolder = '/run/credentials/'
 
 /**
  * For a check by root, who can read everything: the files that the user of the broker cannot read. That user is assumed to be
- * the owner of the data directory, and a service can have further groups, so the result justifies only a warning.
+ * the owner of the data directory, and a service can have further groups, so only `isDenialCertain` justifies an error.
  * @param loaded the files that were read for the configuration
  */
 export function unreadableFiles(config: Config, loaded: readonly string[]): readonly UnreadableFile[] {
