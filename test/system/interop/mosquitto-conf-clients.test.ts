@@ -130,7 +130,7 @@ test.each([
   const { cert, key } = await (await Authority.make('root')).issue('CN=s')
   files.write('cert', cert.pem)
   chmodSync(files.write('key', key.pem), 0o644)
-  const text = `listener 1 127.0.0.1\nallow_anonymous true\ncertfile @cert\nkeyfile @key\n${line}\n`
+  const text = `listener 8883 127.0.0.1\nallow_anonymous true\ncertfile @cert\nkeyfile @key\n${line}\n`
   const conf = files.write('mosquitto.conf', text.replaceAll('@', `${files.folder}/`))
   const { code, out, err } = await godwit(['config', 'check', conf])
   expect([code, out + err]).toEqual([0, expect.stringMatching(expected)])
