@@ -8,6 +8,7 @@ export function displacementAlarm({ node, displaced, by }: Displacement): AlarmC
     alarm: 'node-displaced',
     names: { node },
     text: `node ${node} at ${displaced.address} was running, and has stopped because a second machine ${newcomer} started with the same node name and took over its replica`,
-    remedy: `stop the second machine, start the first once ${node} is taken-over, and give the second its own cluster.node and an empty data directory; to keep the second instead, restart it`,
+    remedy:
+      'stop the second machine, start the first once the node is taken-over, and give the second its own cluster.node and an empty data directory; to keep the second instead, restart it',
   }
 }
