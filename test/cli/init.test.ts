@@ -62,3 +62,11 @@ test('an empty password leaves no files', async () => {
   const { code } = await godwit(['init', folder, '--user', 'ann'], { input: '' })
   expect([code, readdirSync(folder)]).toEqual([2, []])
 })
+
+test('the data directory is beside the file, or the default of the image', async () => {
+  const [onHost, inImage, volume] = [temporaryFolder(), temporaryFolder(), temporaryFolder()]
+  await godwit(['init', onHost])
+  await godwit(['init', inImage], { env: { GODWIT_DEFAULT_DATA: volume } })
+  const dataOf = (folder: string) => loadAsStart({ config: join(folder, 'godwit.yaml') }, {}).data
+  expect([dataOf(onHost), dataOf(inImage)]).toEqual([join(onHost, 'godwit-data'), volume])
+})

@@ -11,7 +11,9 @@ interface InitFlags extends PasswordFlags {
   readonly user?: string
 }
 
-const configuration = `# Relative paths are relative to this file. "godwit config show FILE" lists all settings.
+const configurationWith = (
+  data: string,
+): string => `# Relative paths are relative to this file. "godwit config show FILE" lists all settings.
 
 listeners:
   # Only programs on this machine can connect here.
@@ -22,7 +24,7 @@ listeners:
   # - url: tls://0.0.0.0:8883
   #   tls: { cert: broker.pem, key: broker.key }
 
-data: godwit-data
+data: ${data}
 
 # Stored messages are acknowledged when they are synced to disk.
 # durability: fsync
@@ -96,10 +98,13 @@ async function init(directory: string, flags: InitFlags, io: Io): Promise<void> 
   )
   if (existing !== undefined) throw new CliError(Exit.refused, `${existing} exists already: name another directory`)
   const entry = user === undefined ? '' : await firstUser(user, flags, io)
+  // In the image, a directory beside the file would not be on the data volume.
+  const defaultData = io.env['GODWIT_DEFAULT_DATA']
+  const data = defaultData ? JSON.stringify(resolve(defaultData)) : 'godwit-data'
   mkdirSync(directory, { recursive: true })
   writeFileSync(users, `users:\n${entry}`, { flag: 'wx', mode: 0o600 })
   try {
-    writeFileSync(config, configuration, { flag: 'wx', mode: 0o644 })
+    writeFileSync(config, configurationWith(data), { flag: 'wx', mode: 0o644 })
   } catch (error) {
     rmSync(users)
     throw error
