@@ -13,7 +13,7 @@ import { AuthFiles } from '../support/auth.ts'
 import { migrated, pluginClient, pluginConf } from '../support/dynamic-security.ts'
 import { godwit } from './godwit.ts'
 
-const listener = 'listener 1 127.0.0.1'
+const listener = 'listener 1883 127.0.0.1'
 const acl = (acltype: string, topic: string, allow: boolean, priority = 0) => ({ acltype, topic, allow, priority })
 const definitionsOf = (json: object) => pluginDefinitions(parseDynamicSecurity('f', JSON.stringify(json)), true)
 

@@ -197,13 +197,13 @@ test('a certificate does not replace a password, and the new file passes config 
   const { cert, key } = await makeCertificate(folder)
   const tls = `certfile ${cert};keyfile ${key};cafile ${cert};require_certificate true`
   const output = join(folder, 'godwit.yaml')
-  await convert(`password_file @/pw;listener 1;${tls};use_identity_as_username true;listener 2;${tls}`, '-o', output)
+  await convert(`password_file @/pw;listener 8883;${tls};use_identity_as_username true;listener 8884;${tls}`, '-o', output)
   expect((await convert('', '-o', output)).err).toContain('it exists already')
   const files = { cert, key, ca: cert, ciphers: 'DEFAULT', requestCert: true }
   expect(accessOf(parse(readFileSync(output, 'utf8')))).toEqual({
     listeners: [
-      { url: `tls://${any}:1`, tls: files, auth: { certificate: { user: 'cn' }, ...takeover } },
-      { url: `tls://${any}:2`, tls: files, auth: { mosquitto: { password_file: join(folder, 'pw') }, ...takeover } },
+      { url: `tls://${any}:8883`, tls: files, auth: { certificate: { user: 'cn' }, ...takeover } },
+      { url: `tls://${any}:8884`, tls: files, auth: { mosquitto: { password_file: join(folder, 'pw') }, ...takeover } },
     ],
   })
   expect((await godwit(['config', 'check', output])).code).toBe(0)
