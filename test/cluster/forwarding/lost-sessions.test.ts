@@ -76,6 +76,7 @@ describe.each(ways)('a node that is %s', (how) => {
 
   test('other clients get nothing, and the wait ends with dead letters', () => {
     const cluster = lose(how, { device: 't/#', worker: '$share/g/t/#' })
+    cluster.powerCycle('c')
     cluster.send('c', ['kept'])
     cluster.powerCycle('c')
     const stranger = cluster.client('a', 'stranger', { clean: false, expirySeconds: 1 })
