@@ -82,7 +82,7 @@ class Nodes {
         members: () =>
           [...this.members]
             .filter(([name]) => name !== node)
-            .map(([name, address]) => ({ node: name, address, isLinked: this.running.has(name) })),
+            .map(([name, address]) => ({ node: name, address, isLinked: false })),
         use: (fresh, from) => port.net.renew(fresh, from),
       })
       const port = new TestNode(keys.identity, {
@@ -172,7 +172,7 @@ describe('godwit cluster rotate-key', { timeout: 600_000 }, () => {
       for (const path of copies) waysToCopy[way](nodes.path, path)
       expect(await nodes.rotate('status')).toMatchObject({
         code: 5,
-        out: expect.stringContaining('b\thas not applied'),
+        out: expect.stringContaining('b\thas not applied') as string,
       })
       await nodes.take(step, 'status')
       await nodes.expectLinks()

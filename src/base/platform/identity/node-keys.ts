@@ -76,8 +76,10 @@ export class NodeKeys {
     const { node, data } = this.#options
     const proof = this.#identity
     const faults: string[] = []
-    for (const { address, isLinked } of this.#user.members() ?? []) {
-      if (address === undefined || !isLinked) continue
+    // A node without a link may be down and take long to fail, but it may also have just closed its links at `finish`.
+    const members = [...(this.#user.members() ?? [])].sort((a, b) => Number(b.isLinked) - Number(a.isLinked))
+    for (const { address } of members) {
+      if (address === undefined) continue
       const issued = await fetchCertificate({ join: [address], node, key: proof.key, proof }).catch(
         (error: unknown) => void faults.push((error as Error).message),
       )
@@ -87,7 +89,7 @@ export class NodeKeys {
       if (data !== undefined) writeIdentity(data, fresh)
       return this.#applied(fresh, undefined)
     }
-    throw new JoinError(['no linked node has issued a certificate for this step', ...faults].join('; '))
+    throw new JoinError(['no node has issued a certificate for this step', ...faults].join('; '))
   }
 
   #applied(identity: NodeIdentity, directory: ClusterDirectory | undefined): void {
