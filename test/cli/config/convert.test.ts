@@ -197,7 +197,11 @@ test('a certificate does not replace a password, and the new file passes config 
   const { cert, key } = await makeCertificate(folder)
   const tls = `certfile ${cert};keyfile ${key};cafile ${cert};require_certificate true`
   const output = join(folder, 'godwit.yaml')
-  await convert(`password_file @/pw;listener 8883;${tls};use_identity_as_username true;listener 8884;${tls}`, '-o', output)
+  await convert(
+    `password_file @/pw;listener 8883;${tls};use_identity_as_username true;listener 8884;${tls}`,
+    '-o',
+    output,
+  )
   expect((await convert('', '-o', output)).err).toContain('it exists already')
   const files = { cert, key, ca: cert, ciphers: 'DEFAULT', requestCert: true }
   expect(accessOf(parse(readFileSync(output, 'utf8')))).toEqual({
