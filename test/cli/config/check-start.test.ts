@@ -153,6 +153,14 @@ describe.runIf(process.platform === 'linux' && process.geteuid?.() === 0)('a ser
   const secret = 's'.repeat(40)
   const isPrivileged = (): boolean => asUser(service, service, () => isPortDenied(1))
 
+  /** As in the guide for three nodes, the service can read the keys, but the directory belongs to root. */
+  const readOnlyKeys: Setup = async (at) => {
+    await godwit(['cluster', 'init', at('keys')])
+    fs.chmodSync(at('keys'), 0o755)
+    for (const name of fs.readdirSync(at('keys'))) fs.chownSync(at(`keys/${name}`), service, service)
+    return node({ directory: 'keys' })
+  }
+
   // The columns: whether the broker starts, and whether the check of root passes.
   test.for<[string, boolean, boolean, Setup]>([
     ['a token in its data directory', true, true, () => token('data/token')],
@@ -164,6 +172,7 @@ describe.runIf(process.platform === 'linux' && process.geteuid?.() === 0)('a ser
     ['an audit log in a read-only directory', false, false, (at) => ({ audit: { file: at('audit') } })],
     ['a socket in a read-only directory', false, false, (at) => listen(`unix://${at('socket')}`)],
     ['a lock directory of root', false, false, (at) => (fs.mkdirSync(at('data/lock'), { recursive: true }), {})],
+    ['a first start with a read-only cluster directory', true, true, readOnlyKeys],
     // Root cannot know the capabilities of the service.
     ['a privileged port', false, true, () => listen('tcp://127.0.0.1:1')],
   ])('%s', async ([name, starts, passesForRoot, setup], { skip }) => {

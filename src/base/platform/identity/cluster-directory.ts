@@ -2,6 +2,7 @@ import { hash, createPrivateKey, createPublicKey, type KeyObject, randomBytes, X
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { isSystemEntry } from '../files/system-entries.ts'
+import { isWriteDenied } from '../files/write-access.ts'
 import { attempt } from '../../util/attempt.ts'
 import { signAuthorities } from './authorities.ts'
 import { type CertificatePair, issue, makeAuthority } from './certificates.ts'
@@ -150,8 +151,13 @@ export class ClusterDirectory {
 
   /** A certificate (PEM) for a node on this machine. Readers of the directory may use any node name. */
   issue(node: string, publicKey: KeyObject): Promise<string> {
-    const file = this.#file(fileNames.nodes, node)
-    if (readSecret(file)?.trim() !== keyHash(publicKey)) writeSecret(file, `${keyHash(publicKey)}\n`)
+    try {
+      const file = this.#file(fileNames.nodes, node)
+      if (readSecret(file)?.trim() !== keyHash(publicKey)) writeSecret(file, `${keyHash(publicKey)}\n`)
+    } catch (error) {
+      // A service cannot write below /etc. The record reserves the name against join tokens, which it then cannot redeem either.
+      if (!(error instanceof ClusterIdentityError && isWriteDenied(error.cause ?? error))) throw error
+    }
     return this.#sign(node, publicKey)
   }
 
