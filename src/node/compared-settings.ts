@@ -55,6 +55,8 @@ export function* comparedSettings(config: Config, hooks: Hooks): Steps<ComparedS
     listeners: listenerRows(listeners),
     formats: [['formats', other, formatsOf(config)]],
     devices: deviceRows(config),
+    // The URLs may differ while they lead to one database. A node of 0.8.0 does not send this row, so only `accessIfBoth` fits.
+    replica: [['only one of them has a replica', accessIfBoth, config.replica ? 'on' : 'off']],
     outputs: named(
       'outputs and bridges',
       outputs.map(({ name, kind, to, settings }) => [

@@ -115,6 +115,8 @@ test.for<[string, object, object, string[]]>([
   ['the silence of devices', { devices: { silentAfter: '1h' } }, {}, ['settings-differ devices']],
   ['a group of devices', { devices: { groups: { g: { listed: false } } } }, {}, ['settings-differ devices']],
   ['an attribute', attribute('payload.fw'), attribute('payload.version'), ['settings-differ devices']],
+  ['the address of the replica', { replica: 'postgres://u@one/d' }, { replica: 'postgres://u@other/d' }, []],
+  ['a missing replica', { replica: 'postgres://u@one/d' }, {}, ['settings-differ replica']],
 ])('both nodes compare %s', ([, first, second, wanted]) => {
   const { use, alarms, sent } = clusterOf(['a', 'b'])
   use('a', first)
@@ -128,9 +130,9 @@ test.for<[string, object, object, string[]]>([
   for (const text of [secret, ann.split('$').at(-1)!.trim()]) expect(Buffer.concat(sent).includes(text)).toBe(false)
 })
 
-test('a release without the list of devices is no difference', () => {
+test('a release that does not compare devices or the replica is no difference', () => {
   const { cluster, exchanges, use, alarms } = clusterOf(['a', 'old'])
-  const earlier = settingsOf({}).filter(({ section }) => section !== 'devices')
+  const earlier = settingsOf({}).filter(({ section }) => !['devices', 'replica'].includes(section))
   cluster.machine('old').process.enter(() => exchanges.get('old')!.publish(earlier))
   use('a', attribute('payload.fw'))
   expect([alarms('a'), alarms('old')]).toEqual([[], []])

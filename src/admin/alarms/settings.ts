@@ -28,8 +28,9 @@ export function kafkaAddressAlarms(brokers: KafkaNodes | undefined): AlarmCause[
 }
 
 function causeOf(self: string, { node, section, settings }: SettingsDifference): AlarmCause {
-  // The settings of devices allow nothing. Their effect only keeps earlier releases from comparing them.
-  const isOpen = section !== 'devices' && settings.some(({ effect }) => effect !== SettingEffect.other)
+  // These sections allow nothing. Their effect only keeps earlier releases from comparing them.
+  const isOpen =
+    !['devices', 'replica'].includes(section) && settings.some(({ effect }) => effect !== SettingEffect.other)
   const openings = settings.filter(({ effect }) => effect === SettingEffect.opens)
   const keys = settings.map(({ key }) => shortened(key))
   const listed = keys.slice(0, maxKeys).join(', ') + (keys.length > maxKeys ? ` and ${keys.length - maxKeys} more` : '')
