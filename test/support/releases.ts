@@ -5,8 +5,11 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import { root, run, temporary } from './program.ts'
 
-/** 0.7.0, which writes store format 12. */
-export const previousRelease = '8148f6cd'
+/** 0.8.0, which writes store format 13. It is the only release from which a rolling upgrade must work. */
+export const previousRelease = '30d1013cf'
+
+/** 0.7.0, whose data directories and replicas this release must still open. */
+export const format12Release = '8148f6cd'
 
 /** A shallow clone or an archive does not have the commits of releases. */
 export function hasRelease(release: string): boolean {

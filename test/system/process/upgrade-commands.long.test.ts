@@ -2,7 +2,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { main } from '../../support/program.ts'
-import { buildRelease, hasRelease, previousRelease } from '../../support/releases.ts'
+import { buildRelease, format12Release, hasRelease } from '../../support/releases.ts'
 
 const sleepers = ['sleeper-1', 'sleeper-2', 'sleeper-3']
 const update = {
@@ -16,11 +16,11 @@ const update = {
 }
 const slow = { topic: 'devices/%c/slow', payload: 'off', devicesPerMinute: 1 }
 
-test.skipIf(!hasRelease(previousRelease))(
+test.skipIf(!hasRelease(format12Release))(
   'the open commands of 0.7.0 continue after the upgrade, under the rules of this release',
   { timeout: 300_000 },
   async () => {
-    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
+    const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(format12Release) }
     const node = (await Cluster.start(['a'], () => place)).node('a')
     const awake = ['done', 'installing', 'silent', 'unacknowledged']
     const [done] = await Promise.all(awake.map((id) => wake(node, id, id !== 'unacknowledged')))

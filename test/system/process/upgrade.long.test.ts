@@ -7,7 +7,7 @@ import { format } from '../../../src/base/platform/files/store-format.ts'
 import { Cluster, type Node } from '../../support/cluster.ts'
 import { Load } from '../../support/load.ts'
 import { main, temporary } from '../../support/program.ts'
-import { buildRelease, hasRelease, previousRelease } from '../../support/releases.ts'
+import { buildRelease, format12Release, hasRelease, previousRelease } from '../../support/releases.ts'
 
 /** 0.6.0, which has wire version 5. */
 const tooOld = '69f5694a'
@@ -16,7 +16,7 @@ const hasReleases = hasRelease(tooOld)
 const env = { GODWIT_LIMITS_TRANSACTION_SECONDS: '3600', GODWIT_LIMITS_DEDUPLICATION_SECONDS: '3600' }
 const patient = { timeout: 60_000 }
 
-test.skipIf(!hasReleases)('a rolling upgrade from 0.7.0 under load loses nothing', { timeout: 600_000 }, async () => {
+test.skipIf(!hasReleases)('a rolling upgrade from 0.8.0 under load loses nothing', { timeout: 600_000 }, async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(previousRelease) }
   const cluster = await Cluster.start(['a', 'b', 'c'], () => place, [], env)
   const { nodes } = cluster
@@ -31,7 +31,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.7.0 under load loses nothing
   await progress()
   let expectCommand: (() => Promise<void>) | undefined
   for (const node of nodes) {
-    expect(formatOf(node)).toBe(12)
+    expect(formatOf(node)).toBe(13)
     await (node.name === 'b' ? node.kill() : node.stop())
     await load.untilAcknowledged(50)
     node.main = main
@@ -49,7 +49,7 @@ test.skipIf(!hasReleases)('a rolling upgrade from 0.7.0 under load loses nothing
   await expectCommand!()
 })
 
-/** Sends a command to a device on an upgraded node, and to one on a node of 0.7.0. @returns a check for the end of the upgrade */
+/** Sends a command to a device on an upgraded node, and to one on a node of 0.8.0. @returns a check for the end of the upgrade */
 async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<void>> {
   const received = new Set<string>()
   const subscribe = async ({ url }: Node, clientId: string): Promise<void> => {
@@ -76,7 +76,7 @@ async function sendCommand(upgraded: Node, old: Node): Promise<() => Promise<voi
 }
 
 test.skipIf(!hasReleases)(
-  'outputs and dead letters know the publisher across 0.7.0 and this release',
+  'outputs and dead letters know the publisher across 0.8.0 and this release',
   { timeout: 300_000 },
   async () => {
     const old = await buildRelease(previousRelease)
@@ -130,6 +130,25 @@ async function expectPublishers(oldMain: string, leaving: string, staying: strin
   await watcher.endAsync()
   await to.stop()
 }
+
+test.skipIf(!hasReleases)('a cluster of 0.7.0 that is stopped for its upgrade keeps its data', async () => {
+  const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(format12Release) }
+  const cluster = await Cluster.start(['a', 'b'], () => place, [], env)
+  const state = new NodeState(cluster.node('a'), cluster.node('b'))
+  await state.create()
+  const publishing = state.publishUntilStopped()
+  await state.untilRounds(3)
+
+  await Promise.all([cluster.node('a').kill(), cluster.node('b').stop()])
+  expect(cluster.nodes.map(formatOf)).toEqual([12, 12])
+  for (const node of cluster.nodes) node.main = main
+  await Promise.all(cluster.nodes.map((node) => node.start()))
+  await state.untilRounds(3)
+  state.isStopped = true
+  await publishing
+  await state.expectWhole()
+  expect(cluster.nodes.map(formatOf)).toEqual([format, format])
+})
 
 test.skipIf(!hasReleases)('a node of 0.6.0 is refused, and joins with its data after its upgrade', async () => {
   const place = { host: '127.0.0.1', commandPrefix: [], main: await buildRelease(tooOld) }
