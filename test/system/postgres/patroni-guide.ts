@@ -10,6 +10,12 @@ import { binaries, databaseFolder } from './server.ts'
 const names = ['a', 'b', 'c']
 const hostOf = (name: string): string => `127.0.0.${names.indexOf(name) + 1}`
 
+interface Member {
+  readonly name: string
+  readonly role: string
+  readonly timeline?: number
+}
+
 /** etcd, Patroni and PostgreSQL with the files of the guide. Each machine has a loopback address of its own. */
 export class PatroniGuide {
   readonly #blocks = readFileSync(join(root, 'docs/guides/patroni.md'), 'utf8').split(/^```\w*\n/m)
@@ -52,17 +58,26 @@ export class PatroniGuide {
     await this.#kills.get(name)!()
   }
 
+  /** Asks a member that runs. @returns the machine that it knows as the primary */
+  async leader(asked: string): Promise<string | undefined> {
+    return (await this.#members(asked)).find(({ role }) => role === 'leader')?.name
+  }
+
   /** Waits until all three members run on one timeline. @returns the machine with the primary */
   async primary(): Promise<string> {
-    let members: { name: string; role: string; timeline?: number }[] = []
-    const leader = (): (typeof members)[number] | undefined => members.find(({ role }) => role === 'leader')
+    let members: Member[] = []
+    const leader = (): Member | undefined => members.find(({ role }) => role === 'leader')
     const roles = async (): Promise<string[]> => {
-      const answer = await fetch(`http://127.0.0.1:${this.#ports.get('8008')}/cluster`)
-      members = ((await answer.json()) as { members: typeof members }).members
+      members = await this.#members('a')
       return members.flatMap(({ role, timeline }) => (timeline && timeline === leader()?.timeline ? role : [])).sort()
     }
     await expect.poll(roles, { interval: 1000 }).toEqual(['leader', 'replica', 'sync_standby'])
     return leader()!.name
+  }
+
+  async #members(asked: string): Promise<Member[]> {
+    const answer = await fetch(`http://${hostOf(asked)}:${this.#ports.get('8008')}/cluster`)
+    return ((await answer.json()) as { members: Member[] }).members
   }
 
   #example(beginning: string): string {

@@ -32,16 +32,47 @@ export class Machine extends Node {
   /** Adds a rule for the topics below each prefix to the file. */
   allow(...prefixes: string[]): void {
     this.#prefixes.push(...prefixes)
-    const rule = { effect: 'allow', who: 'everybody', actions: ['publish', 'subscribe', 'receive'] }
+    const rule = { effect: 'allow', who: 'everybody', actions: ['publish', 'retain', 'subscribe', 'receive'] }
     this.edit({ permissions: this.#prefixes.map((prefix) => ({ ...rule, topics: [`${prefix}/#`] })) })
   }
 
   /** Runs a command of the installed release, which must succeed. @returns what it prints */
   async godwit(...words: string[]): Promise<string> {
-    const env = { GODWIT_DATA: this.data, GODWIT_CONFIG: this.file }
-    const { code, out, err } = await run(process.execPath, [this.main, ...words], { env })
+    const { code, out, err } = await this.#command(words)
     expect(code, `godwit ${words.join(' ')} on ${this.name}: ${out}${err}`).toBe(0)
     return out.trim()
+  }
+
+  /** Runs a command that must fail with this message. @returns the match */
+  async expectFailure(message: RegExp, ...words: string[]): Promise<RegExpExecArray> {
+    const { code, out, err } = await this.#command(words)
+    expect(code, `godwit ${words.join(' ')} on ${this.name}: ${out}${err}`).not.toBe(0)
+    expect(err).toMatch(message)
+    return message.exec(err)!
+  }
+
+  async expectFailedStart(message: RegExp): Promise<void> {
+    await expect(this.start()).rejects.toThrow(message)
+  }
+
+  /**
+   * Waits until `godwit check alarms` fails with the alarm, and corrects the mistake. The alarm must then end, which shows that
+   * the mistake was its cause.
+   */
+  async expectAlarm(alarm: RegExp, correct: () => Promise<unknown>): Promise<void> {
+    const check = async (): Promise<string> => {
+      const { code, out, err } = await this.#command(['check', 'alarms'])
+      // Exit code 3 means that the alarms are unknown, which must not count as their end.
+      expect([0, 1, 2], out + err).toContain(code)
+      return code === 0 ? '' : out
+    }
+    await expect.poll(check, { interval: 3000 }).toMatch(alarm)
+    await correct()
+    await expect.poll(check, { interval: 3000 }).not.toMatch(alarm)
+  }
+
+  #command(words: readonly string[]): ReturnType<typeof run> {
+    return run(process.execPath, [this.main, ...words], { env: { GODWIT_DATA: this.data, GODWIT_CONFIG: this.file } })
   }
 
   async loseWithDisk(): Promise<void> {
@@ -81,12 +112,12 @@ export class Site {
     return machines
   }
 
-  /** Prepares a machine, which joins the first one when it starts. Without a token, it has the cluster directory. */
-  async add(name: string, token?: string): Promise<Machine> {
+  /** Prepares a machine, which joins the first one when it starts. By default, it has the site's cluster directory. */
+  async add(name: string, { token, copy }: { token?: string; copy?: string } = {}): Promise<Machine> {
     const data = join(temporary(), name)
     const ports = { link: await freePort(), client: await freePort() }
     const flags = ['-c', `${data}.yaml`, ...(token === undefined ? [] : ['--join-token', token])]
-    const directory = token === undefined ? this.directory : undefined
+    const directory = token === undefined ? (copy ?? this.directory) : undefined
     const machine = new Machine(name, { host: '127.0.0.1', commandPrefix: [] }, ports, data, directory, flags, {})
     machine.seeds = this.machines.slice(0, 1).map(({ linkAddress }) => linkAddress)
     machine.edit(this.#settings)
