@@ -140,7 +140,7 @@ covers(['5:MQTT-3.14.0-1'], 'sends no DISCONNECT before CONNACK', async () => {
     'a CONNECT above the limit': [undefined, connect(5, { payload: ['id', Buffer.alloc(65_536)] })],
     'silence before CONNECT': [undefined, Buffer.alloc(0), () => advanceClock(11)],
     'a drain before CONNECT': [undefined, Buffer.alloc(0), (broker) => broker.node.drain(0)],
-    'a drain before CONNACK': [0x88, connect(5), (broker) => broker.node.drain(0)],
+    'a drain before CONNACK': [undefined, connect(5), (broker) => broker.node.drain(0)],
     'a hook that is too slow': [0x88, connect(5), () => advanceClock(6)],
   }
   for (const transport of transports)

@@ -246,11 +246,13 @@ describe('the chain of authentication methods', () => {
     expect(await chain.authenticate(credentialsOf('anna', 'x'))).toEqual({
       denied: 'too many',
       busy: true,
+      isOverload: true,
       by: 'users',
     })
     expect(await chain.authenticate(credentialsOf('berta', 'x'))).toEqual({
       denied: 'too many',
       busy: true,
+      isOverload: true,
       by: undefined,
     })
   })
