@@ -241,7 +241,8 @@ const events: [name: string, startCluster: () => TestCluster, event: Event, expe
       'ls q': '12, 12 earlier',
       'show q': '12 and 12 on c',
       'lag ps': '20',
-      queued: 24,
+      // The batches from before the crash, from before the eviction, and from after it.
+      queued: 36,
     },
   ],
 ]

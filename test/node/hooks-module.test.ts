@@ -89,7 +89,7 @@ test.each([
   ['authenticate', true],
   ['authorizePublish', false],
 ])('with %s, a listener may accept other machines: %s', async (hook, isValid) => {
-  const config = filesWith(`export const ${hook} = () => true`, { listeners: [{ url: 'tcp://192.0.2.1:1883' }] })
+  const config = filesWith(`export const ${hook} = () => true`, { listeners: [{ url: 'tcp://0.0.0.0:1883' }] })
   const { code, err } = await godwit(['config', 'check', config]).ended()
   expect([code === 0, err.includes('open to other machines')]).toEqual([isValid, !isValid])
 })
