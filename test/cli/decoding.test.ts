@@ -15,7 +15,7 @@ test.each([
 test('a new connection ends the births, because a newer one may be missed', () => {
   const decoding = new Decoding({ decode: 'sparkplug' }, ['#'])
   const notes: string[] = []
-  const print = decoding.printer(() => '', { stderr: { write: (text: string) => notes.push(text) } } as never)
+  const print = decoding.printer(() => '', { env: {}, stderr: { write: (text: string) => notes.push(text) } } as never)
   const receive = decoding.following(
     (topic, packet) => print({ topic, packet, payload: packet.payload } as never) === '',
   )
