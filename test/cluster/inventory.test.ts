@@ -10,7 +10,9 @@ function controlOf(cluster: DestinationCluster, node: string) {
 }
 
 function post(cluster: DestinationCluster, node: string, action: string, body: object): unknown {
-  const route = clusterRoutes(controlOf(cluster, node)).find(({ path }) => path.endsWith(action))!
+  // Only a stand-in or the last node gives up its state when it leaves. Others drain first.
+  const control = { ...controlOf(cluster, node), needsDrain: () => false }
+  const route = clusterRoutes(control).find(({ path }) => path.endsWith(action))!
   return route.handle({ body } as never)
 }
 
@@ -45,7 +47,7 @@ const stored = [
   '1 open transaction',
 ]
 
-test('leave names each kind of state before it is forced, and in its answer', async () => {
+test('a leave without a drain names each kind of state before it is forced, and in its answer', async () => {
   const cluster = filled()
   expect(textsOf(cluster, 'b')).toEqual(stored)
   const refusal = await (post(cluster, 'b', 'leave', { force: false }) as Promise<unknown>).catch(String)
@@ -55,7 +57,7 @@ test('leave names each kind of state before it is forced, and in its answer', as
   })
 })
 
-test('leave asks also if only a delayed message would stay', async () => {
+test('a leave without a drain asks also if only a delayed message would stay', async () => {
   const cluster = new DestinationCluster('ab')
   cluster.send('b', ['1'], undefined, '$delayed/900/later')
   await expect(post(cluster, 'b', 'leave', { force: false })).rejects.toMatchObject({ code: 'would-lose' })

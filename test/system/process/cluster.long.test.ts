@@ -164,13 +164,14 @@ describe('three nodes', () => {
     expect(await after.received(1)).toEqual(['kept'])
   })
 
-  test('leave requires --yes when sessions would be lost', { tags: ['slow'] }, async () => {
+  test('leave moves the sessions first, so it needs no --yes', { tags: ['slow'] }, async () => {
     const { a, c } = await startThree()
     await createSession(c)
-    expect(await command(['leave'], c)).toMatchObject({ code: 2 })
-    expect(await json(['leave', '--yes'], c)).toMatchObject({ left: true, lost: { sessions: 1 } })
+    expect(await json(['leave'], c)).toMatchObject({ left: true, moved: 1, lost: { sessions: 0 } })
     expect(await c.program.code).toBe(0)
     await sees(a, 'c', 'left')
+    await (await client(a)).publish('later')
+    expect(await (await client(a, kept)).received(1)).toEqual(['later'])
   })
 })
 

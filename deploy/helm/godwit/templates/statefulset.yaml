@@ -62,7 +62,6 @@ spec:
             - { name: GODWIT_CLUSTER_NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: GODWIT_CLUSTER_LISTEN, value: '0.0.0.0:7001' }
             - { name: GODWIT_CLUSTER_ADVERTISE, value: '$(GODWIT_CLUSTER_NODE).{{ $domain }}:7001' }
-            # A node waits for an answer from these addresses, so they must exist.
             {{- /* Not in the ConfigMap: during an upgrade, pods with the old image read that too, and reject unknown keys. */}}
             {{- $cluster := .Values.config.cluster | default dict }}
             {{- if and (ge (int .Values.valuesVersion) 2) (not .Values.config.replica) (not $cluster.absentOwner) }}
@@ -71,6 +70,7 @@ spec:
             - { name: GODWIT_CLUSTER_FRESH_AFTER_SECONDS, value: '30' }
             {{- end }}
             {{- end }}
+            # A node waits for an answer from these addresses, so they must exist.
             - { name: GODWIT_CLUSTER_JOIN, value: '{{ $name }}-0.{{ $domain }}:7001{{ if ne (int .Values.replicaCount) 1 }},{{ $name }}-1.{{ $domain }}:7001{{ end }}' }
           ports:
             - { name: cluster, containerPort: 7001 }

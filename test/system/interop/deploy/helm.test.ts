@@ -186,7 +186,8 @@ test.for([
   [nullIds, `podSecurityContext: { ${withoutIds} }`],
 ] as const)('earlier values with %s give the same objects as the current ones', async ([setting, added], context) => {
   const helm = tool('helm', context)
-  const args = ['--set', setting]
+  // Earlier values keep `wait` on purpose, which the test of the policy for absent nodes checks.
+  const args = ['--set', `${setting},config.cluster.absentOwner=wait`]
   expect(await renderChart(helm, withEarlierValues(added), args)).toEqual(await render(helm, ...args))
 })
 
