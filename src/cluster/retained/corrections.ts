@@ -6,6 +6,7 @@ import type { Topic } from '../../base/message/topic.ts'
 import { BucketMap } from '../../base/util/bucket-map.ts'
 import { clearingMessage } from '../../retain/tombstones.ts'
 import type { Delivery } from '../../routing/delivery.ts'
+import { CatchUpBudget } from '../../sessions/held-traffic.ts'
 import type { LocalSubscriber } from '../../sessions/local-subscriber.ts'
 import { Session } from '../../sessions/session.ts'
 import type { Store } from '../../store/port.ts'
@@ -87,6 +88,7 @@ export class RetainedCorrections {
   readonly #parts: CorrectionParts
   /** By topic name. */
   readonly #corrections = new BucketMap<Correction>()
+  readonly #catchUpBudget = new CatchUpBudget()
   /** Those that have changed in this turn. */
   readonly #changed = new Set<Correction>()
   /** Where the next tick continues. */
@@ -271,6 +273,7 @@ export class RetainedCorrections {
     const isDue = (session: Session): boolean => !isBusy(session) && (isOverdue || needsNoWait(correction, session))
     const due = new Set<LocalSubscriber>(leaving ? [leaving] : [...sessions.keys()].filter(isDue))
     const message = due.size > 0 ? this.#current(topic) : undefined
+    this.#catchUpBudget.refill()
     if (message !== undefined)
       for (const delivery of this.#parts.broker().tree.match(topic).deliveries)
         if (due.has(delivery.subscriber) && !this.#serve(correction, message, delivery)) due.delete(delivery.subscriber)
@@ -295,6 +298,8 @@ export class RetainedCorrections {
     // message [MQTT-3.3.1-12], because Home Assistant ignores all but the first message of a topic that has it.
     const isMarked = (mayBeSecond && isQueued) || correction.mayBeOvertaken
     const retain = delivery.retainAsPublished || isMarked || (isInitial && message.payloadLength > 0)
+    // An older message of this topic may be held behind the retained messages of a new subscription.
+    session.prepareFor(message, delivery, this.#catchUpBudget)
     message.persistent = store.hasDisk && !store.full
     this.#parts.broker().sessions.ledger.topics.of(correction.topic).copies++
     if (session.deliverUnfiltered(message, delivery, retain)) store.endMessage(message)

@@ -20,6 +20,10 @@ test('an evicted node sends a missed retained change before the restart that it 
   expect(() => runSeed(1_347_675_850, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
 })
 
+test('a correction does not pass an older message that is held behind a waiting SUBACK', () => {
+  expect(() => runSeed(242_329_065, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
+})
+
 test('nothing is kept for a shared subscription that has ended on a node which restarts with its data', () => {
   expect(() => runSeed(1354)).not.toThrow()
 })
