@@ -184,6 +184,7 @@ export class ClusterNode implements Cluster {
       links: this.links,
       broker: () => this.broker,
       mayForward: (other) => !this.membership.evicted && this.isMember(other),
+      isEvicted: () => this.membership.evicted,
       isCopying: () => this.retained.isCopying(),
     })
     this.handover = this.#createHandover(evictedSenders, claims)

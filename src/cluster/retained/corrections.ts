@@ -24,6 +24,8 @@ export interface CorrectionParts {
   readonly links: Pick<Links, 'hasFailedSince'>
   /** Whether the node may still forward messages to this one. False for this node. */
   readonly mayForward: (node: NodeId) => boolean
+  /** An evicted node receives no forwarded copies, and is about to restart. */
+  readonly isEvicted: () => boolean
   /** See `Cluster.retained.isCopying`. */
   readonly isCopying: () => boolean
 }
@@ -267,9 +269,9 @@ export class RetainedCorrections {
 
   /** Serves the sessions that need not wait. @param leaving only this session, which cannot wait */
   #send(correction: Correction, leaving?: Session): void {
-    const { clock, links } = this.#parts
+    const { clock, links, isEvicted } = this.#parts
     const { topic, stamp, sessions, sinceMs } = correction
-    const isOverdue = clock.now() - sinceMs >= patienceMs || links.hasFailedSince(stamp.node, sinceMs)
+    const isOverdue = isEvicted() || clock.now() - sinceMs >= patienceMs || links.hasFailedSince(stamp.node, sinceMs)
     const isDue = (session: Session): boolean => !isBusy(session) && (isOverdue || needsNoWait(correction, session))
     const due = new Set<LocalSubscriber>(leaving ? [leaving] : [...sessions.keys()].filter(isDue))
     const message = due.size > 0 ? this.#current(topic) : undefined

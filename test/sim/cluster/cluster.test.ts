@@ -16,8 +16,8 @@ searchSeeds('subscribers end with the retained messages', [1, 1000], (seed, prin
   runSeed(seed, print, undefined, { retains: 60, subscribe: 25 }),
 )
 
-test('an evicted node sends a missed retained change before the restart that it needs', () => {
-  expect(() => runSeed(1_347_675_850, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
+test.each([1_347_675_850, 695_824_095])('an evicted node sends a missed retained change at once: seed %i', (seed) => {
+  expect(() => runSeed(seed, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
 })
 
 test('a correction does not pass an older message that is held behind a waiting SUBACK', () => {
