@@ -141,6 +141,8 @@ export class IdentitySimulation {
 
   /** Sends a command to all devices, to the user of a client, or to its id. */
   async #send(target: RealClient): Promise<void> {
+    // Otherwise a millisecond can decide whether the node already knows that a connection elsewhere has ended.
+    if (this.#scenario.awaitsCommands) this.#cluster.run(listLagMs)
     const { user } = target.profile
     const known = this.#devices.filter(({ hasSubscribed }) => hasSubscribed)
     const choices: [CommandRequest['to'], RealClient[]][] = [[{ all: true }, known]]
