@@ -115,13 +115,26 @@ export class RetainedCorrections {
   }
 
   /**
+   * A change of another node has become the retained message. A session that had it before an older message needs it again, and its
+   * duplicate filter drops a forwarded copy.
+   */
+  replaced(topic: Topic, stamp: Stamp | undefined): void {
+    if (this.#corrections.size === 0) return
+    const sessions = this.#corrections.get(topic.name)?.sessions
+    this.cancel(topic.name)
+    if (sessions === undefined || stamp === undefined) return
+    for (const session of sessions.keys())
+      if (!isNewer(stamp, this.interests.ahead(session, topic.name))) this.#owe(session, topic, stamp, repeat)
+  }
+
+  /**
    * The retained message has changed, and no subscriber here was sent the change.
    * @param isVisible false: it has cleared a topic that had no message
    */
   missed(topic: Topic, stamp: Stamp, isVisible: boolean): void {
     const { name } = topic
     if (!isVisible && !this.#corrections.has(name)) return
-    this.cancel(name)
+    this.replaced(topic, stamp)
     for (const { subscriber } of this.#parts.broker().tree.match(topic).deliveries) {
       if (!this.#isClient(subscriber)) continue
       const ahead = this.interests.takeAhead(subscriber, name)

@@ -76,6 +76,10 @@ export class RetainedInterests {
     this.#ahead.set(session, (this.#ahead.get(session) ?? new Map<string, Stamp>()).set(topic, stamp))
   }
 
+  ahead(session: Session, topic: string): Stamp | undefined {
+    return this.#ahead.get(session)?.get(topic)
+  }
+
   /** Removes and returns what `receivedAhead` has noted. */
   takeAhead(session: Session, topic: string): Stamp | undefined {
     const stamps = this.#ahead.get(session)

@@ -122,7 +122,7 @@ export class RetainedReplication implements ClusterModule {
     const { corrections } = this.#options
     const { topic, stamp } = message
     if (!isRetained) return isDelivered ? corrections?.forwarded(message) : undefined
-    if (isDelivered) corrections?.cancel(topic.name)
+    if (isDelivered) corrections?.replaced(topic, stamp)
     else if (stamp !== undefined) corrections?.missed(topic, stamp, true)
   }
 

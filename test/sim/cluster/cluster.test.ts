@@ -20,6 +20,10 @@ test.each([1_347_675_850, 695_824_095])('an evicted node sends a missed retained
   expect(() => runSeed(seed, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
 })
 
+test('a merged session gets the retained message again after an older one that was forwarded later', () => {
+  expect(() => runSeed(94_337_874, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
+})
+
 test('a correction does not pass an older message that is held behind a waiting SUBACK', () => {
   expect(() => runSeed(242_329_065, undefined, undefined, { retains: 60, subscribe: 25 })).not.toThrow()
 })
