@@ -81,6 +81,7 @@ export class IdentitySimulation {
       this.#cluster.run(this.#random.pick([0, 0, 0, 20, 1500, 6000]))
       this.#checkSuccesses()
     }
+    this.#awaitRegistry()
     this.#noteReports()
     for (const client of this.#clients) client.timeOut()
     this.#runAll(settleMs)
@@ -98,6 +99,11 @@ export class IdentitySimulation {
 
   #log(line: string): void {
     this.#print?.(`${Math.floor(this.#cluster.time.now())} ${line}`)
+  }
+
+  /** In compared runs, a millisecond must not decide whether a node already knows of a connect or disconnect elsewhere. */
+  #awaitRegistry(): void {
+    if (this.#scenario.awaitsCommands) this.#cluster.run(listLagMs)
   }
 
   #runAll(ms: number): void {
@@ -141,8 +147,7 @@ export class IdentitySimulation {
 
   /** Sends a command to all devices, to the user of a client, or to its id. */
   async #send(target: RealClient): Promise<void> {
-    // Otherwise a millisecond can decide whether the node already knows that a connection elsewhere has ended.
-    if (this.#scenario.awaitsCommands) this.#cluster.run(listLagMs)
+    this.#awaitRegistry()
     const { user } = target.profile
     const known = this.#devices.filter(({ hasSubscribed }) => hasSubscribed)
     const choices: [CommandRequest['to'], RealClient[]][] = [[{ all: true }, known]]
