@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { attributeLimits, deviceStates } from '../../fleet/devices/states.ts'
+import { attributeLimits, authenticationMethods, deviceStates } from '../../fleet/devices/states.ts'
 import { int, missingExpiryField } from './fields.ts'
 import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
@@ -21,6 +21,7 @@ const filterFields = {
   tenant: z.string().optional().describe('The exact name. Empty: the devices without a tenant.'),
   silentSeconds: seconds.describe('No message for at least this time, which begins at the first connect.'),
   reportedSeconds: seconds.describe('A message within this time.'),
+  authentication: z.enum(authenticationMethods).optional().describe('How its last connection was authenticated.'),
   oldPassword: z.stringbool().optional().describe('Whether the device has `oldPasswordUntil`.'),
   certificateExpiring: z.stringbool().optional().describe('Whether the device has `certificateExpiring`.'),
   certificateExpiresSeconds: seconds.describe('Its `certificateExpires` is within this time, or has passed.'),
@@ -93,6 +94,19 @@ const device = z.object({
   lastDisconnect: z.object(ending).nullable(),
   lastRefusal: z.object({ ...ending, remedy: z.string().optional() }).nullable(),
   missingExpiry: missingExpiryField,
+  authentication: z
+    .enum(authenticationMethods)
+    .optional()
+    .describe(
+      'The method that accepted its last connection. `other`: a JWT, an HTTP service, a hook, or anonymous access. ' +
+        'Absent: it has never connected, is behind a gateway, or last connected to godwit 0.8.0 or older.',
+    ),
+  certificateFingerprint: z
+    .string()
+    .optional()
+    .describe(
+      'SHA-256 of the last verified certificate that it presented, even if it has since connected without one: 64 hexadecimal digits in lower case.',
+    ),
   oldPasswordUntil: z
     .string()
     .optional()

@@ -195,7 +195,7 @@ function positionOf({ id, tenant = '', user = '' }: DeviceName): string {
 /** @param isUnconfirmed a node has not answered the request for its times */
 function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceItem {
   const { id, user, tenant, state, client, node, lastDisconnect, lastRefusal, oldPasswordUntil } = device
-  const { gateway, topics, certificateExpiresMs } = device
+  const { gateway, topics, authentication, certificateFingerprint, certificateExpiresMs } = device
   const remedy = lastRefusal?.remedy
   const isExpiryMissing = !device.isConnected && !gateway && lastDisconnect?.reason.endsWith(missingExpiry.detail)
   const unknownUntilMs = device.unknownUntilMs(isUnconfirmed)
@@ -219,6 +219,8 @@ function itemOf(device: Device, wallMs: number, isUnconfirmed: boolean): DeviceI
     lastDisconnect: lastDisconnect ? endingOf(lastDisconnect) : null,
     lastRefusal: lastRefusal ? { ...endingOf(lastRefusal), ...(remedy !== undefined && { remedy }) } : null,
     ...(isExpiryMissing && { missingExpiry: { reason: missingExpiry.detail, remedy: missingExpiry.remedy } }),
+    ...(authentication !== undefined && { authentication }),
+    ...(certificateFingerprint !== undefined && { certificateFingerprint }),
     ...(oldPasswordUntil !== undefined && { oldPasswordUntil }),
     ...(certificateExpiresMs !== undefined && { certificateExpires: timeText(certificateExpiresMs) }),
     ...(isExpiring(device.expiryNotice, wallMs) && { certificateExpiring: true }),

@@ -42,7 +42,7 @@ export class SkippedValues {
  */
 export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: SkippedValues): DeviceTest {
   const { state, connected, id, user, group, tenant, silentSeconds, reportedSeconds, oldPassword, where = '' } = filter
-  const { certificateExpiring, certificateExpiresSeconds } = filter
+  const { authentication, certificateExpiring, certificateExpiresSeconds } = filter
   const tests: DeviceTest[] = []
   if (state !== undefined) tests.push((device) => device.state === state)
   if (connected !== undefined) tests.push((device) => device.isConnected === connected)
@@ -50,6 +50,7 @@ export function deviceTest(filter: DeviceFilter, wallMs: number, skipped?: Skipp
   if (group !== undefined) tests.push(({ groups }) => (group === '' ? groups.length === 0 : groups.includes(group)))
   if (id !== undefined) tests.push(textTest(id, (device) => device.id))
   if (user !== undefined) tests.push(textTest(user, (device) => device.user))
+  if (authentication !== undefined) tests.push((device) => device.authentication === authentication)
   if (oldPassword !== undefined) tests.push((device) => (device.oldPasswordUntil !== undefined) === oldPassword)
   if (certificateExpiring !== undefined)
     tests.push((device) => isExpiring(device.expiryNotice, wallMs) === certificateExpiring)

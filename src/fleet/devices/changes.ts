@@ -8,7 +8,15 @@ import { LazyRow } from './lazy-row.ts'
 import { earlier, mergeDisconnects, mergePresence, mergeReports } from './merge.ts'
 import { problemOf } from './problems.ts'
 import { hasRoomFor } from './retention.ts'
-import { type DeviceRow, emptyRow, isTombstone, type RowConnection, type RowPresence, type RowRefusal } from './row.ts'
+import {
+  type DeviceRow,
+  emptyRow,
+  isTombstone,
+  type RowConnection,
+  type RowPresence,
+  type RowRefusal,
+  withFingerprintOf,
+} from './row.ts'
 
 /** What has happened to a device on this node since its row was written. */
 export class DeviceChange {
@@ -217,7 +225,7 @@ export class PendingChanges {
     const hasMoved = known && !own.isOpen && known.node !== own.node && (runs.isLive(known) || known.atMs > own.atMs)
     if (hasMoved && !displaces(this.#context, own, known)) return known
     // Only the change has this object, so it needs no copy.
-    return Object.assign(own, { stampMs: Math.max(stampMs, (known?.stampMs ?? 0) + 1) })
+    return Object.assign(withFingerprintOf(own, known), { stampMs: Math.max(stampMs, (known?.stampMs ?? 0) + 1) })
   }
 }
 

@@ -1,6 +1,6 @@
 import { canEnd } from '../../peers/access/authorization/accounts.ts'
-import type { Identity } from '../../peers/access/identity.ts'
-import { validityOf } from '../../peers/connections/certificate-facts.ts'
+import type { CredentialSource, Identity } from '../../peers/access/identity.ts'
+import { certificateOf, validityOf } from '../../peers/connections/certificate-facts.ts'
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { checkClient } from '../../peers/connections/peer.ts'
 import { cutText } from '../../base/message/own-text.ts'
@@ -20,14 +20,34 @@ import { isAssignedId } from '../../sessions/client-key.ts'
 import { isNameless } from './nameless-ids.ts'
 import { isEvidence, NamelessUser } from './nameless-user.ts'
 import { type Faults, problemOf, recoveredAfterMs, repeatedFault } from './problems.ts'
-import { decodeRow, type DeviceRow, emptyRow, type RowConnection, type RowRefusal, rowText } from './row.ts'
+import {
+  decodeRow,
+  type DeviceRow,
+  emptyRow,
+  type RowConnection,
+  type RowRefusal,
+  rowText,
+  withFingerprintOf,
+} from './row.ts'
 import type { DeviceSettings } from './settings.ts'
+import type { AuthenticationMethod } from './states.ts'
 import { maxPeriodMs } from './time-lag.ts'
 
 const maxReasonChars = 200
 const maxGroups = 32
 /** One connection of this length establishes a device, as does one of half its `silentAfter`. */
 const establishedAfterMs = 3_600_000
+
+const methodsBySource: Record<CredentialSource, AuthenticationMethod> = {
+  users: 'password',
+  mosquitto: 'password',
+  scram: 'password',
+  sql: 'password',
+  certificate: 'certificate',
+  psk: 'psk',
+  jwt: 'other',
+  http: 'other',
+}
 
 /** Which device a connected client is. */
 export interface DeviceConnection {
@@ -315,7 +335,9 @@ export class DeviceConnections {
     if (change === undefined) return undefined
     const connection = this.#connectionOf(client, watched, isOpen)
     const other = change.connection && !isSame(change.connection, connection) ? change.connection : undefined
-    if (isOpen || !other?.isOpen || displaces(this.#context, connection, other)) change.connection = connection
+    if (isOpen || !other?.isOpen || displaces(this.#context, connection, other))
+      change.connection = withFingerprintOf(connection, change.connection)
+    else change.connection = withFingerprintOf(other, connection)
     change.firstConnectMs = earlier(change.firstConnectMs, watched.atMs)
     change.isEstablished ||= this.#establishes(watched) || other !== undefined
     const { account } = client.session!
@@ -351,6 +373,8 @@ export class DeviceConnections {
     const { node, run } = this.#context.runs
     const { clientId, remote } = client
     const { username } = client.session!
+    const certificate = validityOf(client.transport)
+    const fingerprint = certificate && certificateOf(client.transport)?.fingerprint
     return {
       stampMs: 0,
       atMs: watched.atMs,
@@ -362,7 +386,9 @@ export class DeviceConnections {
       remote: rowText(remote),
       groups: watched.identity?.groups?.slice(0, maxGroups).map(boundedName) ?? [],
       newPasswordOf: watched.identity?.newPasswordOf,
-      certificate: validityOf(client.transport),
+      certificate,
+      authentication: watched.identity ? methodsBySource[watched.identity.source] : 'other',
+      fingerprint: fingerprint && Buffer.from(fingerprint, 'hex').toString('base64url'),
     }
   }
 

@@ -10,7 +10,7 @@ import type { LazyRow } from './lazy-row.ts'
 import { NamelessUser } from './nameless-user.ts'
 import { problemOf, recoveredAfterMs } from './problems.ts'
 import { type DeviceRow, emptyRow, lastContactMs } from './row.ts'
-import type { DeviceState } from './states.ts'
+import type { AuthenticationMethod, DeviceState } from './states.ts'
 
 export interface DeviceOwner {
   readonly user: string | undefined
@@ -282,6 +282,17 @@ export class Device implements DeviceName {
     const rotation = this.#rotation
     if (rotation === undefined || this.#row.connection?.newPasswordOf === rotation.id) return undefined
     return this.#context.users.isValid?.(this.user!, rotation) ? rotation.until : undefined
+  }
+
+  /** What has accepted its last connection. Undefined: it is not known, or the device is behind a gateway. */
+  get authentication(): AuthenticationMethod | undefined {
+    return this.naming === 'topic' ? undefined : this.#row.connection?.authentication
+  }
+
+  /** SHA-256 of the last verified certificate that it has presented, in hexadecimal, even if it has since connected without one. */
+  get certificateFingerprint(): string | undefined {
+    const fingerprint = this.naming === 'topic' ? undefined : this.#row.connection?.fingerprint
+    return fingerprint && Buffer.from(fingerprint, 'base64url').toString('hex')
   }
 
   /** The end of the certificate of its last connection. */

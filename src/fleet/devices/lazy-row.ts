@@ -16,6 +16,7 @@ import {
   type RowRefusal,
   type RowReport,
 } from './row.ts'
+import type { AuthenticationMethod } from './states.ts'
 
 /** As the result of `decodeRow`, but the getters decode what a walk over all devices rarely reads. A spread omits those. */
 export class LazyRow implements DeviceRow {
@@ -108,8 +109,8 @@ const fieldsBefore = { connection: 8, report: 14 } as const
 
 /** The `RowReport.gateway` of a row. Empty: it has none. */
 export function gatewayIn(text = ''): string {
-  // A report is the last field, and most rows end with an empty one.
-  if (text === '' || text.charCodeAt(text.length - 1) === 1) return ''
+  // A report is the last field, and most rows end with an empty one, or with the two characters of an authentication method.
+  if (text === '' || text.charCodeAt(text.length - 1) === 1 || text.charCodeAt(text.length - 3) === 1) return ''
   return fieldAt(text, fieldsBefore.report).text()
 }
 
@@ -176,6 +177,14 @@ class LazyConnection implements RowConnection {
 
   get certificate(): Validity | undefined {
     return credentialsIn(this.#credentials).certificate
+  }
+
+  get authentication(): AuthenticationMethod | undefined {
+    return credentialsIn(this.#credentials).authentication
+  }
+
+  get fingerprint(): string | undefined {
+    return credentialsIn(this.#credentials).fingerprint
   }
 
   get #credentials(): string {

@@ -1,6 +1,7 @@
 import type { Validity } from '../../peers/connections/certificate-facts.ts'
 import type { DeviceDisconnect, DeviceRefusal, GatewayKind } from './device.ts'
 import { RowReader } from './row-reader.ts'
+import { type AuthenticationMethod, authenticationMethods } from './states.ts'
 
 // A row is one flat string, because objects would take three times the memory. U+0001 separates the fields in the order of
 // `encodeRow`, and U+0002 the parts of a field. Times are Unix times in milliseconds, in base 36; 0 means never and is left out.
@@ -24,9 +25,13 @@ export interface RowConnection {
   readonly newPasswordOf?: string | undefined
   /** Only one that TLS has verified. */
   readonly certificate?: Validity | undefined
+  /** Undefined: a node of 0.8.0 or older has accepted the connection. */
+  readonly authentication?: AuthenticationMethod | undefined
+  /** SHA-256 of the last verified certificate, in base64url. A connection without one inherits it from the previous connection. */
+  readonly fingerprint?: string | undefined
 }
 
-type RowCredentials = Pick<RowConnection, 'newPasswordOf' | 'certificate'>
+type RowCredentials = Pick<RowConnection, 'newPasswordOf' | 'certificate' | 'authentication' | 'fingerprint'>
 
 export interface RowRefusal extends DeviceRefusal {
   /** False: the attempt may have come from a stranger. */
@@ -141,14 +146,24 @@ export function connectionText(connection: RowConnection): string {
   return parts.join(betweenParts)
 }
 
+const methodMarks = { certificate: '~c', psk: '~k', password: '~p', other: '~o' } as const
+const methodsByLetter = new Map(authenticationMethods.map((method) => [methodMarks[method][1], method]))
+
 /**
- * Many connections have neither, so this field follows the attributes, and is left out with its separator. 0.7.0 refuses a row with
- * a further field or part, but keeps any text here, and only compares it with the id of a password change. So dots separate the
- * times of the certificate. They are in seconds, because a certificate may end in the year 9999.
+ * `[newPasswordOf][~method[fingerprint]][.from.expires]`. The field follows the attributes, and is omitted with its separator if empty.
+ * 0.7.0 and 0.8.0 reject a row with a further field or part, but keep any text before the first dot, which they only compare with
+ * the id of a password change. That id implies a password, so it stays unmarked if possible, and they still recognize it.
+ * The times are in seconds, because a certificate may expire in the year 9999.
  */
-export function credentialsText({ newPasswordOf = '', certificate }: RowCredentials): string {
-  if (certificate === undefined) return newPasswordOf
-  return `${newPasswordOf}.${timeText(certificate.fromMs / 1000)}.${timeText(certificate.expiresMs / 1000)}`
+export function credentialsText(credentials: RowCredentials): string {
+  const { newPasswordOf = '', certificate, authentication, fingerprint = '' } = credentials
+  const isImplied = newPasswordOf !== '' && authentication === 'password' && fingerprint === ''
+  const head =
+    authentication === undefined || isImplied
+      ? newPasswordOf
+      : newPasswordOf + methodMarks[authentication] + fingerprint
+  if (certificate === undefined) return head
+  return `${head}.${timeText(certificate.fromMs / 1000)}.${timeText(certificate.expiresMs / 1000)}`
 }
 
 export function reportText({ gateway, atMs, kind, client, topic }: RowReport): string {
@@ -215,10 +230,23 @@ const lastCertificateMs = Date.UTC(9999, 11, 31, 23, 59, 59)
 /** Reverses `credentialsText`. */
 export function credentialsIn(text: string): RowCredentials {
   const dot = text.indexOf('.')
-  if (dot < 0) return { newPasswordOf: text || undefined, certificate: undefined }
-  const reader = new RowReader(text, dot + 1)
-  const certificate = { fromMs: reader.time() * 1000, expiresMs: Math.min(reader.time() * 1000, lastCertificateMs) }
-  return { newPasswordOf: text.slice(0, dot) || undefined, certificate }
+  const head = dot < 0 ? text : text.slice(0, dot)
+  const certificate = dot < 0 ? undefined : readValidity(new RowReader(text, dot + 1))
+  const mark = head.indexOf('~')
+  const method = mark < 0 ? undefined : methodsByLetter.get(head[mark + 1])
+  const newPasswordOf = (method ? head.slice(0, mark) : head) || undefined
+  const fingerprint = (method && head.slice(mark + 2)) || undefined
+  return { newPasswordOf, certificate, authentication: method ?? (head === '' ? undefined : 'password'), fingerprint }
+}
+
+function readValidity(reader: RowReader): Validity {
+  return { fromMs: reader.time() * 1000, expiresMs: Math.min(reader.time() * 1000, lastCertificateMs) }
+}
+
+/** Keeps a certificate revocable after its holder has connected without it. @returns `connection`, unless it inherits */
+export function withFingerprintOf(connection: RowConnection, previous: RowConnection | undefined): RowConnection {
+  const fingerprint = connection.fingerprint === undefined ? previous?.fingerprint : undefined
+  return fingerprint === undefined ? connection : { ...connection, fingerprint }
 }
 
 export function readPresence(reader: RowReader): RowPresence | undefined {

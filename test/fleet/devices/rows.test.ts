@@ -5,6 +5,7 @@ import { LazyRow } from '../../../src/fleet/devices/lazy-row.ts'
 import { mergeDisconnects, mergeRows } from '../../../src/fleet/devices/merge.ts'
 import { decodeRow, decodeValidRow, type DeviceRow, emptyRow, encodeRow } from '../../../src/fleet/devices/row.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
+import { authenticationMethods } from '../../../src/fleet/devices/states.ts'
 import { SeededRandom } from '../../support/random.ts'
 
 /** Few different values, so that ties are frequent. */
@@ -15,7 +16,10 @@ function randomRow(random: SeededRandom): DeviceRow {
   const some = <T>(make: () => T): T[] => Array.from({ length: random.below(4) }, make)
   const ending = () => ({ atMs: time() + 1, remote: text(), reason: text() })
   const certificate = flag() ? { fromMs: random.below(2) * 1000, expiresMs: Date.UTC(flag() ? 2030 : 9999) } : undefined
-  const credentials = { newPasswordOf: text() || undefined, certificate }
+  const newPasswordOf = text() || undefined
+  const authentication = newPasswordOf ? 'password' : [undefined, ...authenticationMethods][random.below(5)]
+  const fingerprint = authentication && flag() ? (flag() ? '-' : 'A').repeat(43) : undefined
+  const credentials = { newPasswordOf, certificate, authentication, fingerprint }
   const process = { node: text(), run: time(), isOpen: flag(), isTool: flag(), ...credentials }
   return {
     removedMs: random.once(4) ? time() : 0,

@@ -1,7 +1,12 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { boundWarnings, conditionTexts, parseCondition } from '../../../admin/api/attribute-conditions.ts'
 import type { DeviceFilter } from '../../../admin/api/devices.ts'
-import { type DeviceState, deviceStates } from '../../../fleet/devices/states.ts'
+import {
+  type AuthenticationMethod,
+  authenticationMethods,
+  type DeviceState,
+  deviceStates,
+} from '../../../fleet/devices/states.ts'
 import type { AdminFlags, AdminRefusal } from '../../support/admin/client.ts'
 import { duration, onlyOnce, repeatedly } from '../../support/flags.ts'
 import { type Io, note } from '../../support/io.ts'
@@ -16,6 +21,7 @@ export interface FilterFlags extends AdminFlags {
   readonly disconnected?: true
   readonly silentFor?: number
   readonly reportedWithin?: number
+  readonly authentication?: AuthenticationMethod
   readonly oldPassword?: true
   readonly certificateExpiring?: true
   readonly certificateExpiresWithin?: number
@@ -33,6 +39,11 @@ export function filterFlags(command: Command): Command {
     .addOption(new Option('--disconnected', 'only devices that are not connected').conflicts('connected'))
     .option('--silent-for <time>', 'without a message for at least this time, such as 12h or 30d', duration())
     .option('--reported-within <time>', 'with a message within this time', duration())
+    .addOption(
+      new Option('--authentication <method>', 'only devices whose last connection was accepted by this method').choices(
+        authenticationMethods,
+      ),
+    )
     .option('--old-password', 'only devices that still use an old password of their user')
     .option('--certificate-expiring', 'only devices that the alarm device-certificates counts')
     .option(
@@ -63,8 +74,8 @@ export function filterOf(flags: FilterFlags): DeviceFilter {
   const { state, id, user, group, tenant, silentFor: silentSeconds, reportedWithin: reportedSeconds } = flags
   const connected = flags.disconnected ? false : flags.connected
   const [oldPassword, where] = [flags.oldPassword, flags.where?.join(',')]
-  const { certificateExpiring, certificateExpiresWithin: certificateExpiresSeconds } = flags
-  const ofCredentials = { oldPassword, certificateExpiring, certificateExpiresSeconds }
+  const { authentication, certificateExpiring, certificateExpiresWithin: certificateExpiresSeconds } = flags
+  const ofCredentials = { authentication, oldPassword, certificateExpiring, certificateExpiresSeconds }
   return { state, id, user, group, tenant, connected, silentSeconds, reportedSeconds, ...ofCredentials, where }
 }
 

@@ -108,6 +108,8 @@ export function detailRows(device: DeviceItem): readonly FieldRow[] {
     ['user', device.user],
     ['tenant', device.tenant],
     ['groups', device.groups.join(', ') || undefined],
+    ['authentication', device.authentication],
+    ['certificate fingerprint', device.certificateFingerprint],
     ['password', oldPasswordUntil && `the old one, valid until ${untilText(oldPasswordUntil)}`],
     [
       'certificate expires',
