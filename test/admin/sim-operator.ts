@@ -7,6 +7,10 @@ import { workQueueRoutes } from '../../src/admin/routes/destinations.ts'
 import { BusiestSampler } from '../../src/admin/sessions/busiest.ts'
 import { messageRoutes } from '../../src/admin/routes/diagnostics.ts'
 import { deadLetterRoutes, delayedRoutes } from '../../src/admin/routes/stored-messages.ts'
+import { DeviceScans } from '../../src/admin/devices/scans.ts'
+import type { AccessInUse } from '../../src/admin/routes/access.ts'
+import { banRoutes } from '../../src/admin/routes/bans.ts'
+import { deviceRoutes } from '../../src/admin/routes/devices.ts'
 import { exchangeRoutes } from '../../src/admin/routes/exchanges.ts'
 import { kafkaTransactionRoutes } from '../../src/admin/routes/kafka-transactions.ts'
 import { streamRoutes } from '../../src/admin/routes/streams.ts'
@@ -18,6 +22,8 @@ import { FleetBroker } from '../../src/fleet/fleet-broker.ts'
 import type { ClusterNode } from '../../src/cluster/cluster.ts'
 import type { TestCluster } from '../cluster/support/test-cluster.ts'
 import { recordedLog } from './kit.ts'
+
+const noUsers = { methods: [], stored: { unused: () => 'not configured' } } as unknown as AccessInUse
 
 interface NodeAdmin {
   readonly api: AdminApi
@@ -84,6 +90,8 @@ export class SimOperator {
       ...streamRoutes(new DestinationAdmin('stream', services, self), new SessionAdmin(services, self)),
       ...kafkaTransactionRoutes(broker, self),
       ...exchangeRoutes(broker),
+      ...banRoutes(broker, self),
+      ...deviceRoutes(services, new DeviceScans(services.devices, services.clock), () => noUsers),
       ...deadLetterRoutes(services, self),
       ...delayedRoutes(services, self),
     ]

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { attributeLimits, authenticationMethods, deviceStates } from '../../fleet/devices/states.ts'
-import { int, missingExpiryField } from './fields.ts'
+import { parseFingerprint } from '../../peers/access/bans/bans.ts'
+import { int, missingExpiryField, parsedText } from './fields.ts'
 import { naturalQuery, pageQuery, pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf, type Infer } from './route.ts'
@@ -178,6 +179,20 @@ export const oneDevice = {
   answer: device,
 }
 
+const revocationRequest = z.strictObject({
+  reason: z.string().max(500, 'has more than 500 characters').optional().describe('Shown in the list of bans.'),
+  fingerprint: parsedText('must be the SHA-256 fingerprint of a certificate', parseFingerprint)
+    .optional()
+    .describe('Revoke only if this is still its last certificate, as returned by a dry run.'),
+  dryRun: z.boolean().optional().describe('Only return the fingerprint and the warnings.'),
+})
+
+const revocation = z.object({
+  fingerprint: z.string().describe('To lift the revocation, remove the ban of this fingerprint.'),
+  nodes: z.array(z.string()).describe('The nodes that have confirmed it. Empty without a cluster, and in a dry run.'),
+  warnings: z.array(z.string()).describe('How the device can still connect, and which other devices are affected.'),
+})
+
 export const deviceContract = contractOf(paths.devices, () => ({
   list: {
     summary: 'The devices of the cluster, with their states',
@@ -215,10 +230,20 @@ export const deviceContract = contractOf(paths.devices, () => ({
     summary: 'Forgets a device until it connects again. Its session and user stay',
     scope: 'operate',
   },
+  revoke: {
+    ...oneDevice,
+    summary:
+      'Permanently bans the certificate that a device last used. Fails with 409 if none is recorded, and with 503 if a node has not confirmed the ban',
+    scope: 'operate',
+    body: revocationRequest,
+    answer: revocation,
+  },
 }))
 
 export type DeviceOrder = (typeof deviceOrders)[number]
 export type DeviceChoice = Infer<typeof oneDevice.parameters> & Infer<typeof oneDevice.query>
 export type DeviceItem = Infer<typeof device>
+export type RevocationRequest = Infer<typeof revocationRequest>
+export type Revocation = Infer<typeof revocation>
 export type DeviceFilter = Infer<typeof filterFields>
 export type DeviceSummary = Infer<typeof summary>

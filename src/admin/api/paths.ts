@@ -92,6 +92,7 @@ export const paths = {
     show: get('/v1/devices/:id'),
     set: post('/v1/devices/:id/attributes', ['node', 'tenant', 'user']),
     delete: remove('/v1/devices/:id'),
+    revoke: post('/v1/devices/:id/revoke', ['node', 'tenant', 'user']),
   },
   declaredQueues: { add: post('/v1/declared-queues') },
   exchanges: {

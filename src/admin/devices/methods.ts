@@ -1,4 +1,4 @@
-import type { AttributeValues, DeviceChoice, DeviceItem, DeviceSummary } from '../api/devices.ts'
+import type { AttributeValues, DeviceChoice, DeviceItem, DeviceSummary, Revocation } from '../api/devices.ts'
 import { api, type ApiCall, type InputOf } from '../api/index.ts'
 import type { ListPage } from '../api/pages.ts'
 import { unlessMissing } from '../http/requests.ts'
@@ -16,6 +16,8 @@ export interface DeviceMethods {
   set(id: string, attributes: AttributeValues, owner?: DeviceOwner): Promise<DeviceItem>
   /** Forgets a device until it connects again. Its session and user stay. */
   delete(id: string, owner?: DeviceOwner): Promise<DeviceItem>
+  /** Permanently bans the certificate that a device last used. Rejects if none is recorded, or a node has not confirmed the ban. */
+  revoke(id: string, options?: Omit<InputOf<typeof api.devices.revoke>, 'id' | 'node'>): Promise<Revocation>
 }
 
 export function deviceMethods(call: ApiCall): DeviceMethods {
@@ -25,5 +27,6 @@ export function deviceMethods(call: ApiCall): DeviceMethods {
     show: (id, owner) => unlessMissing(call(api.devices.show, { ...owner, id })),
     set: (id, attributes, owner) => call(api.devices.set, { ...owner, id, attributes }),
     delete: (id, owner) => call(api.devices.delete, { ...owner, id }),
+    revoke: (id, options) => call(api.devices.revoke, { ...options, id }),
   }
 }

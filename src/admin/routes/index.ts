@@ -94,7 +94,7 @@ export function adminRoutes(node: AdminParts): readonly Route[] {
     ...(node.configuration ? configurationRoutes(node.configuration) : []),
     ...(node.logLevels ? logRoutes(node.logLevels) : []),
     ...sessionRoutes(sessions, services, control),
-    ...deviceRoutes(services, scans),
+    ...deviceRoutes(services, scans, node.access),
     ...commandRoutes(services, scans, node.waits),
     ...queueRoutes(new QueueAdmin(services, sessions)),
     ...retainedRoutes(new RetainedAdmin(services)),

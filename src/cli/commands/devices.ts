@@ -3,7 +3,7 @@ import { type DeviceItem, type DeviceOrder, deviceOrders } from '../../admin/api
 import { api } from '../../admin/api/index.ts'
 import { AdminClient, adminCommand, AdminRefusal, callAdmin, type AdminFlags } from '../support/admin/client.ts'
 import { type ListFlags, listFlags, showList } from '../support/admin/list.ts'
-import { confirm } from '../support/confirm.ts'
+import { canAsk, confirm } from '../support/confirm.ts'
 import { commandGroup } from '../support/flags.ts'
 import { CliError, Exit, note, usageError, type Io } from '../support/io.ts'
 import { isForScreen, pairColumns, printJson, rowsText, type ShowFlags, showFlags } from '../support/output.ts'
@@ -27,6 +27,7 @@ export function devicesCommand(io: Io): Command {
     .addCommand(summaryCommand(io))
     .addCommand(setCommand(io))
     .addCommand(removeCommand(io))
+    .addCommand(revokeCommand(io))
 }
 
 /** A broker of 0.5.0 does not know the paths. @throws CliError */
@@ -189,4 +190,49 @@ async function remove(id: string, flags: OneDeviceFlags, io: Io): Promise<void> 
   if (removed.gateway)
     return note(io, `${escapeControls(id)} was forgotten, and belongs to the user who next reports for it`)
   note(io, `${escapeControls(id)} was forgotten${removed.connected ? ', and is listed anew as it is connected' : ''}`)
+}
+
+interface RevokeFlags extends OneDeviceFlags {
+  readonly reason?: string
+  readonly dryRun?: true
+}
+
+const revokeHelp = `
+The certificate is banned on all nodes, for any client ID and user, until "godwit bans rm --fingerprint" lifts the ban.
+The device may be offline. Its password, if it has one, remains valid.
+Revoke before "godwit users rm" or "godwit devices rm", which remove the fingerprint from the registry.`
+
+/** `godwit devices revoke ID`. */
+function revokeCommand(io: Io): Command {
+  return oneDeviceCommand('revoke', 'revoke the certificate that a device last used, and disconnect the device')
+    .option('--reason <text>', 'shown in the list of bans')
+    .option('--dry-run', 'only show the certificate and the warnings')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', revokeHelp)
+    .action((id: string, flags: RevokeFlags) => revoke(id, flags, io).catch(explainRevocation))
+}
+
+/** @throws CliError */
+function explainRevocation(error: unknown): never {
+  if (!(error instanceof AdminRefusal && error.error === 'not-found')) return explainChoice(error)
+  throw new CliError(Exit.failure, 'the broker is too old for this command: use "godwit bans add --fingerprint"')
+}
+
+async function revoke(id: string, flags: RevokeFlags, io: Io): Promise<void> {
+  const client = await AdminClient.of(flags, io.env)
+  const { user, tenant, reason, dryRun } = flags
+  const request = { id, user, tenant, reason, dryRun }
+  const name = escapeControls(id)
+  const asks = !flags.yes && !dryRun && canAsk(io)
+  const planned = asks ? await client.call(api.devices.revoke, { ...request, dryRun: true }) : undefined
+  const warn = (text: string): void => note(io, `warning: ${escapeControls(text)}`)
+  planned?.warnings.forEach(warn)
+  if (planned) await confirm(io, `Revoke certificate ${planned.fingerprint} of ${name}?`)
+  const result = await client.call(api.devices.revoke, { ...request, fingerprint: planned?.fingerprint })
+  if (flags.json) return printJson(io, result)
+  const { fingerprint, nodes, warnings } = result
+  const where = nodes.length > 1 ? ` on nodes ${nodes.join(', ')}` : ''
+  note(io, `certificate ${fingerprint} of ${name} ${dryRun ? 'would be revoked' : `was revoked${where}`}`)
+  if (!dryRun) note(io, `to undo this, run: godwit bans rm --fingerprint ${fingerprint}`)
+  warnings.filter((text) => !planned?.warnings.includes(text)).forEach(warn)
 }

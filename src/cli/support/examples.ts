@@ -104,6 +104,7 @@ godwit devices summary --group meters --by firmware
 godwit devices set meter-7 site=north floor=2
 godwit devices set meter-7 floor=
 godwit devices rm meter-7
+godwit devices revoke meter-7 --reason stolen
 godwit delayed rm 17
 godwit delayed rm 17 --node b --yes
 godwit delayed rm --topic 'lamp/+/set' --due-after 7d --dry-run

@@ -65,7 +65,7 @@ const mergeRules: Record<CollectionName, MergeRules> = {
 /** Objects by key that every node has completely and may change: users, rules, bans, outputs and known devices. */
 export class Collections {
   /** Undefined: the node has no cluster. */
-  sync: Pick<LargeTableSync, 'whenApplied'> | undefined = undefined
+  sync: Pick<LargeTableSync, 'whenApplied' | 'whenCopied' | 'channel'> | undefined = undefined
   /** False: the node has started, and has yet to get the changes that it has missed. */
   isCurrent = true
   readonly #all: readonly Collection<object>[]

@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/host.ts'
-import { type Channel, ChannelKind } from '../port/channel.ts'
+import { type Channel, type ChannelMember, ChannelKind } from '../port/channel.ts'
 import type { Cluster, Drainable } from '../port/cluster-port.ts'
 import { f64, list, row, struct, text, u8, type ValueOf, variants, varint, writing } from '../port/wire/fields.ts'
 import { bucketCount } from '../../base/util/bucket-map.ts'
@@ -34,6 +34,7 @@ type SyncFrame = NonNullable<ValueOf<typeof syncFrame>>
 
 const tickMs = 250
 const confirmTicks = 4
+const copyTicks = 12
 /** A node that does not answer for this long is given up. */
 const silentTicks = 40
 const rowsPerRequest = 1024
@@ -176,6 +177,23 @@ export class LargeTableSync implements Drainable {
         this.#ticks >= untilTick ||
         wanted.every(({ node, peer, frames }) => peer.applied >= frames || this.#peers.get(node) !== peer),
       then,
+    )
+  }
+
+  /**
+   * Calls `then` when the reachable nodes have all changes of this one, or after about three seconds.
+   * @param then gets the nodes, reachable or not, that are not known to have them
+   */
+  whenCopied(then: (missing: string[]) => void): void {
+    const untilTick = this.#ticks + copyTicks
+    const copied = new Set<string>()
+    const missing = (): ChannelMember[] => {
+      for (const node of this.#peers.keys()) if (this.isCopiedBy(node)) copied.add(node)
+      return this.channel.members().filter(({ node }) => !copied.has(node))
+    }
+    this.#wait(
+      () => !missing().some(({ isReachable }) => isReachable) || this.#ticks >= untilTick,
+      () => then(missing().map(({ node }) => node)),
     )
   }
 

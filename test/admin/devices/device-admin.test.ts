@@ -77,7 +77,9 @@ function routesOf(all: readonly Device[]) {
     whenConfirmed: (then: () => void) => then(),
   }
   const api = new AdminApi({
-    routes: deviceRoutes({ devices, clock, store: { stalled: false } } as never, new DeviceScans(devices, clock)),
+    routes: deviceRoutes({ devices, clock, store: { stalled: false } } as never, new DeviceScans(devices, clock), () =>
+      expect.unreachable(),
+    ),
     tokens: [],
     sameSecret: () => false,
     host: 'localhost',

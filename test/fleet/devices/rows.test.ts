@@ -3,7 +3,14 @@ import { settingsFor } from '../../../src/fleet/devices/groups.ts'
 import { deviceKey, nameOf } from '../../../src/fleet/devices/keys.ts'
 import { LazyRow } from '../../../src/fleet/devices/lazy-row.ts'
 import { mergeDisconnects, mergeRows } from '../../../src/fleet/devices/merge.ts'
-import { decodeRow, decodeValidRow, type DeviceRow, emptyRow, encodeRow } from '../../../src/fleet/devices/row.ts'
+import {
+  credentialsIn,
+  decodeRow,
+  decodeValidRow,
+  type DeviceRow,
+  emptyRow,
+  encodeRow,
+} from '../../../src/fleet/devices/row.ts'
 import { defaultDeviceSettings } from '../../../src/fleet/devices/settings.ts'
 import { authenticationMethods } from '../../../src/fleet/devices/states.ts'
 import { SeededRandom } from '../../support/random.ts'
@@ -80,6 +87,19 @@ test('a certificate is in the field in which 0.7.0 keeps any text, and other row
   const certificate = { fromMs: 10_000, expiresMs: 36_000 }
   const cases = [{}, { newPasswordOf: 'id' }, { certificate }, { newPasswordOf: 'id', certificate }]
   expect(cases.map(furtherFields)).toEqual([[], ['id'], ['.a.10'], ['id.a.10']])
+  // 0.8.0 keeps the text before the first dot, and still recognizes the id of a password change if nothing follows it.
+  const later = [
+    { authentication: 'password' },
+    { authentication: 'password', newPasswordOf: 'id' },
+    { authentication: 'password', newPasswordOf: 'id', fingerprint: 'F-_' },
+    { authentication: 'certificate', fingerprint: 'F', certificate },
+  ]
+  expect(later.map(furtherFields)).toEqual([['~p'], ['id'], ['id~pF-_'], ['~cF.a.10']])
+  expect(['', '.a.10', 'id.a.10'].map((text) => credentialsIn(text).authentication)).toEqual([
+    undefined,
+    undefined,
+    'password',
+  ])
 })
 
 const empty = encodeRow(emptyRow)

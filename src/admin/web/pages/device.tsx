@@ -68,6 +68,7 @@ function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNo
       {(device) => (
         <>
           <BanNotice client={device.client ?? id} tenant={device.tenant} />
+          {device.certificateFingerprint !== undefined && <RevokedNotice fingerprint={device.certificateFingerprint} />}
           <State device={device} />
           <LastMessages device={device} />
           <DeviceCommands device={device} />
@@ -84,6 +85,8 @@ function Details({ query: { id = '', user = '', tenant = '' } }: PageProps): VNo
   )
 }
 
+const methodNames = { certificate: 'Certificate', psk: 'Pre-shared key', password: 'Password', other: 'Other or none' }
+
 function State({ device }: OfDevice): VNode {
   const { id, user = '', tenant = '', state, gateway, lastDisconnect, lastRefusal } = device
   const why = whyOf(device)
@@ -93,10 +96,12 @@ function State({ device }: OfDevice): VNode {
     'Last message': lastMessageOf(device),
     ...connectionFacts(device),
     ...(device.node !== undefined && { Node: device.node }),
+    ...(device.authentication !== undefined && { Authentication: methodNames[device.authentication] }),
     ...(device.oldPasswordUntil !== undefined && {
       Password: `The old one, valid ${untilText(device.oldPasswordUntil)}`,
     }),
     ...(device.certificateExpires !== undefined && { 'Certificate expires': certificateOf(device) }),
+    ...(device.certificateFingerprint !== undefined && { 'Certificate fingerprint': device.certificateFingerprint }),
   }
   const endings = [
     ...(lastRefusal ? [{ event: 'Last refusal', ...lastRefusal }] : []),
@@ -113,9 +118,13 @@ function State({ device }: OfDevice): VNode {
     { head: 'Address', cell: (row) => row.address },
     { head: 'Reason', cell: reasonOf },
   ]
+  const hasCertificate =
+    device.authentication === 'certificate' ||
+    (device.certificateFingerprint ?? device.certificateExpires) !== undefined
   const actions = (
     <>
       <SendCommand to={{ devices: [{ id, user, tenant }] }} whom={id} />
+      {hasCertificate && <Revoke device={device} />}
       {state !== 'never-seen' && <Forget device={device} />}
     </>
   )
@@ -162,6 +171,42 @@ function gatewayLink(
   const text = visible(client, 120)
   if (kind === 'bridge') return <a href={linkTo('output', { name: client.slice('$bridge/'.length) })}>{text}</a>
   return kind === 'mqtt' ? <a href={linkTo('device', { client, user, tenant })}>{text}</a> : text
+}
+
+function RevokedNotice({ fingerprint }: { fingerprint: string }): VNode | null {
+  const { data } = useAnswer(api.bans.list, { search: fingerprint })
+  const isRevoked = data?.items.some(
+    (ban) => ban.fingerprint === fingerprint && (ban.client ?? ban.user ?? ban.address ?? ban.tenant) === undefined,
+  )
+  if (!isRevoked) return null
+  return (
+    <p class="notice warn">
+      The last certificate of this device is revoked. <a href={linkTo('bans')}>Show the bans</a>
+    </p>
+  )
+}
+
+function Revoke({ device: { id, user = '', tenant = '', certificateFingerprint: fingerprint } }: OfDevice): VNode {
+  const request = { id, user, tenant, fingerprint }
+  const noticesOf = (warnings: readonly string[]): VNode[] =>
+    warnings.map((text) => <p class="notice warn">{visible(text)}</p>)
+  const preview = async (): Promise<VNode> => {
+    const { warnings } = await call(api.devices.revoke, { ...request, dryRun: true })
+    return <>{noticesOf(warnings)}</>
+  }
+  const run = async (): Promise<string | VNode> => {
+    const { warnings } = await call(api.devices.revoke, request)
+    const done = `Revoked the certificate of ${id}.`
+    if (warnings.length === 0) return done
+    return (
+      <>
+        <p>{visible(done)}</p>
+        {noticesOf(warnings)}
+      </>
+    )
+  }
+  const question = `Revoke the certificate that ${id} last used? The device is disconnected, and all nodes reject the certificate until you remove its ban.`
+  return <Action label="Revoke certificate" danger question={question} preview={preview} needsPreview run={run} />
 }
 
 function Forget({ device: { id, user = '', tenant = '', gateway } }: OfDevice): VNode {

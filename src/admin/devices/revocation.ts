@@ -1,0 +1,123 @@
+import type { DeviceChoice, Revocation, RevocationRequest } from '../api/devices.ts'
+import { api, type ApiCall } from '../api/index.ts'
+import type { Device } from '../../fleet/devices/device.ts'
+import { noPasswordHash } from '../../peers/access/login/no-password.ts'
+import { counted } from '../alarms/alarm.ts'
+import { AdminProblem } from '../http/problem.ts'
+import { unlessMissing } from '../http/requests.ts'
+import type { AccessInUse } from '../routes/access.ts'
+import type { AdminServices } from '../services.ts'
+import type { DeviceAdmin } from './device-admin.ts'
+import type { DeviceScans } from './scans.ts'
+
+export interface RevocationParts extends Pick<AdminServices, 'collections'> {
+  readonly devices: DeviceAdmin
+  readonly scans: DeviceScans
+  readonly access: () => AccessInUse
+}
+
+const banByFile = 'If you have the certificate, ban it with "godwit bans add --fingerprint"'
+
+/**
+ * Bans the certificate that a device last used. The ban names only the fingerprint, so it outlasts the user and applies to any client ID.
+ * @throws AdminProblem if no certificate is recorded, or a node has not confirmed the ban
+ */
+export async function revokeCertificate(
+  parts: RevocationParts,
+  choice: DeviceChoice,
+  { fingerprint: expected, reason, dryRun }: RevocationRequest,
+  call: ApiCall,
+): Promise<Revocation> {
+  const { devices, scans, collections } = parts
+  const gaps = await scans.complete()
+  const device = await devices.find(choice)
+  const { id, user, tenant, certificateFingerprint: fingerprint } = device
+  const otherAccess = otherAccessOf(device, parts.access())
+  if (gaps.length > 0) otherAccess.push(`The registry may lack its latest connection: ${gaps.join('; ')}.`)
+  if (fingerprint === undefined) {
+    const why = `nothing was revoked: ${JSON.stringify(id)} ${whyUnknown(device)}.`
+    throw new AdminProblem(409, 'no-certificate', [why, ...otherAccess].join(' '))
+  }
+  if (expected !== undefined && expected !== fingerprint) {
+    const why = `nothing was revoked: the last certificate of ${JSON.stringify(id)} is ${fingerprint}, not ${expected}`
+    throw new AdminProblem(409, 'other-certificate', why)
+  }
+  if (!dryRun) {
+    await call(api.bans.add, { fingerprint, reason: reason || `revoked certificate of ${id}` })
+    // The ban disconnects only clients that have presented the certificate.
+    if (device.isConnected && device.certificateExpiresMs === undefined)
+      await unlessMissing(call(api.sessions.disconnect, { id: device.client!, user, tenant }))
+  }
+  const { sync } = collections
+  const unconfirmed = dryRun || !sync ? [] : await new Promise<string[]>((resolve) => sync.whenCopied(resolve))
+  const nodes = sync ? [sync.channel.self, ...sync.channel.members().map(({ node }) => node)] : []
+  const confirmed = nodes.filter((node) => !unconfirmed.includes(node)).sort()
+  const warnings = [...(await sharingOf(device, scans)), ...otherAccess]
+  if (unconfirmed.length === 0) return { fingerprint, nodes: dryRun ? [] : confirmed, warnings }
+  const why =
+    `certificate ${fingerprint} is revoked on ${confirmed.join(', ')}, but ${unconfirmed.join(', ')} did not confirm it ` +
+    'and may still accept the certificate. A node receives the revocation when it reconnects; revoke again to verify that.'
+  throw new AdminProblem(503, 'not-confirmed', [why, ...warnings].join(' '))
+}
+
+function whyUnknown(device: Device): string {
+  if (device.naming === 'topic') return 'reports through a gateway, and has no certificate of its own'
+  if (device.lastConnectMs === undefined) return `has no recorded connection. ${banByFile}`
+  if (device.authentication === undefined)
+    return `last connected to godwit 0.8.0 or older, which did not record fingerprints. ${banByFile}`
+  if (device.authentication === 'certificate')
+    return 'connects through a proxy that terminates TLS, so only the proxy sees its certificate. Revoke it at the proxy'
+  return 'has not presented a verified certificate to the broker'
+}
+
+/** How the device can connect without the certificate. */
+function otherAccessOf(device: Device, access: AccessInUse): string[] {
+  const { user, authentication, certificateFingerprint, certificateExpiresMs } = device
+  if (device.naming === 'topic') return []
+  const warnings: string[] = []
+  const password = user === undefined ? undefined : passwordRemedyOf(user, access)
+  if (password !== undefined)
+    warnings.push(`User ${JSON.stringify(user)} can still authenticate with its password. ${password}.`)
+  else if (authentication === 'password' || authentication === 'psk' || authentication === 'other')
+    warnings.push(
+      `Its last connection was not authenticated by a certificate (${authentication}), so check that access too.`,
+    )
+  else if (access.methods.some((method) => ['sql', 'http', 'jwt', 'psk'].includes(method)))
+    warnings.push('A password, token or pre-shared key that is managed outside the user list remains valid.')
+  if (authentication === 'certificate' && certificateFingerprint !== undefined && certificateExpiresMs === undefined)
+    warnings.push(
+      'It last connected through a proxy that terminates TLS, where the revocation has no effect. Revoke its certificate at the proxy too.',
+    )
+  return warnings
+}
+
+/** Undefined: no file or stored user gives this name a password. */
+function passwordRemedyOf(name: string, { users, mosquitto, stored }: AccessInUse): string | undefined {
+  const remedy = 'Replace it with "godwit users passwd", or remove it by adding --certificate'
+  const inFile = users?.get(name)
+  if (inFile) {
+    const hasPassword = (inFile.password?.text ?? noPasswordHash) !== noPasswordHash || inFile.scram !== undefined
+    return hasPassword && !inFile.disabled ? remedy : undefined
+  }
+  if (mosquitto?.has(name)) return 'Replace it in the Mosquitto password file'
+  const user = stored.unused('users') === undefined ? stored.users.get(name) : undefined
+  return user && user.password !== noPasswordHash ? `${remedy} (both with --stored)` : undefined
+}
+
+/** Some fleets install one certificate on many devices. */
+async function sharingOf({ id, user, tenant, certificateFingerprint }: Device, scans: DeviceScans): Promise<string[]> {
+  let count = 0
+  let example: string | undefined
+  await scans.read({
+    visit(other) {
+      if (other.certificateFingerprint !== certificateFingerprint) return
+      if (other.id === id && other.user === user && other.tenant === tenant) return
+      example ??= other.id
+      count++
+    },
+  })
+  if (count === 0) return []
+  return [
+    `The revocation also affects ${counted(count, 'other device')} with the same certificate, such as ${JSON.stringify(example)}.`,
+  ]
+}

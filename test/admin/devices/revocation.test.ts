@@ -1,0 +1,157 @@
+import { X509Certificate } from 'node:crypto'
+import { connectAsync, type IClientOptions } from 'mqtt'
+import { expect, onTestFinished, test } from 'vitest'
+import { adminMethods } from '../../../src/admin/methods.ts'
+import { signatureTwin } from '../../../src/base/platform/identity/signature-twin.ts'
+import { cells, startAdministered } from '../../cli/administered.ts'
+import { AuthFiles, quickHash } from '../../support/auth.ts'
+import { Authority, type IssuedCertificate } from '../../support/authority.ts'
+import { temporaryFolder } from '../../support/broker.ts'
+
+const authority = await Authority.make('Fleet')
+const server = await authority.issue('CN=server')
+const [stolen, replacement] = [await authority.issue('CN=meter'), await authority.issue('CN=meter')]
+const stolenCertificate = new X509Certificate(stolen.cert.pem)
+const fingerprint = stolenCertificate.fingerprint256.replaceAll(':', '').toLowerCase()
+const twin = {
+  ...stolen,
+  cert: { ...stolen.cert, pem: new X509Certificate(signatureTwin(stolenCertificate.raw)!).toString() },
+}
+const passwordHash = await quickHash('secret')
+const login = { username: 'meter', password: 'secret' }
+const banned = { code: 0x8a }
+
+async function start(data = temporaryFolder(), order = 'certificate, users') {
+  const files = new AuthFiles()
+  for (const [name, { pem }] of Object.entries({ cert: server.cert, key: server.key, ca: authority.cert }))
+    files.write(name, pem)
+  files.write('users.yaml', `users: { idle: { password: '${passwordHash}' } }`)
+  const { listeners, auth } = files.config(`
+listeners: [{ url: "tls://127.0.0.1:0", tls: { cert: cert, key: key, ca: ca, requestCert: optional } }]
+auth: { users: users.yaml, stored: true, certificate: { user: cn }, order: [${order}] }`)
+  const broker = await startAdministered({ config: { listeners, auth } }, data)
+  const { devices, bans } = adminMethods(() => broker.node.api)
+  const connect = async (issued: IssuedCertificate | undefined, options: IClientOptions = {}) => {
+    const tls = { ca: authority.cert.pem, ...(issued && { cert: issued.cert.pem, key: issued.key.pem }) }
+    const url = broker.node.listeners[0]!.url.replace('tls', 'mqtts')
+    const client = await connectAsync(url, {
+      ...tls,
+      clientId: 'meter',
+      protocolVersion: 5,
+      reconnectPeriod: 0,
+      ...options,
+    })
+    onTestFinished(() => client.endAsync(true))
+    return client
+  }
+  const addUser = (user: object = { password: 'secret' }) =>
+    broker.node.api.call('POST', '/v1/users', { name: 'meter', ...user })
+  return { ...broker, devices, bans, connect, addUser }
+}
+
+test('the certificate of an offline device stays revoked after a restart and a new user, until its ban is removed', async () => {
+  const data = temporaryFolder()
+  const first = await start(data)
+  await first.addUser({ certificate: true })
+  await (await first.connect(stolen)).endAsync()
+  expect(cells((await first.run(['devices', 'show', 'meter'])).out)).toEqual(
+    expect.arrayContaining([
+      ['authentication', 'certificate'],
+      ['certificate fingerprint', fingerprint],
+    ]),
+  )
+  await first.node.close()
+
+  const { run, connect, addUser, bans } = await start(data)
+  expect((await run(['devices', 'revoke', 'meter', '--dry-run'])).err).toContain(
+    `${fingerprint} of meter would be revoked`,
+  )
+  expect((await bans.list()).items).toEqual([])
+  const { code, err } = await run(['devices', 'revoke', 'meter', '--reason', 'stolen'])
+  expect([code, err]).toEqual([0, expect.stringContaining(`${fingerprint} of meter was revoked`)])
+  expect(err).not.toContain('warning')
+  expect((await bans.list()).items).toEqual([
+    { fingerprint, reason: 'stolen', automatic: false, createdAt: expect.any(String) as string },
+  ])
+  expect(await run(['users', 'rm', 'meter', '--stored', '--yes'])).toMatchObject({ code: 0 })
+  await addUser()
+  for (const issued of [stolen, twin])
+    for (const clientId of ['meter', 'other']) await expect(connect(issued, { clientId })).rejects.toMatchObject(banned)
+  await connect(replacement)
+  expect(await run(['bans', 'rm', '--fingerprint', fingerprint])).toMatchObject({ code: 0 })
+  await connect(stolen)
+})
+
+test.for([true, false])(
+  'a later connection by password keeps the fingerprint (row written between: %s)',
+  async (isWritten) => {
+    const { run, connect, addUser, devices } = await start()
+    await addUser()
+    await connect(stolen)
+    if (isWritten) await devices.show('meter')
+    const thief = await connect(undefined, login)
+    expect(await devices.show('meter')).toMatchObject({
+      authentication: 'password',
+      certificateFingerprint: fingerprint,
+    })
+    const { code, err } = await run(['devices', 'revoke', 'meter'])
+    expect([code, err]).toEqual([
+      0,
+      expect.stringContaining('warning: User "meter" can still authenticate with its password'),
+    ])
+    await expect.poll(() => thief.connected).toBe(false)
+    await expect(connect(stolen)).rejects.toMatchObject(banned)
+  },
+)
+
+test('a revocation disconnects each client with the certificate, and replaces a temporary ban', async () => {
+  const { connect, devices, bans } = await start()
+  const clients = [await connect(twin), await connect(twin, { clientId: 'meter-2' })]
+  const planned = await devices.revoke('meter', { dryRun: true })
+  expect(planned.warnings).toEqual([
+    expect.stringContaining('1 other device with the same certificate, such as "meter-2"'),
+  ])
+  await expect(devices.revoke('meter', { fingerprint })).rejects.toThrow(
+    `is ${planned.fingerprint}, not ${fingerprint}`,
+  )
+  await devices.revoke('meter', { fingerprint: planned.fingerprint })
+  await expect.poll(() => clients.some(({ connected }) => connected)).toBe(false)
+  await expect(connect(stolen)).rejects.toMatchObject(banned)
+  await bans.add({ fingerprint: planned.fingerprint, seconds: 60 })
+  await devices.revoke('meter')
+  expect((await bans.list()).items.map(({ expiresAt }) => expiresAt)).toEqual([undefined])
+})
+
+test('the registry has the method that accepted a device, not the certificate that it presented', async () => {
+  const { run, connect, addUser } = await start(temporaryFolder(), 'users, certificate')
+  await addUser()
+  await connect(stolen, { ...login, clientId: 'both' })
+  await connect(undefined, { ...login, clientId: 'old' })
+  await connect(stolen, { clientId: 'new' })
+  const listed = async (method: string) =>
+    cells((await run(['devices', 'ls', '--no-headers', '--authentication', method])).out)
+  expect((await listed('password')).map(([id]) => id)).toEqual(['both', 'old'])
+  expect((await listed('certificate')).map(([id]) => id)).toEqual(['new'])
+})
+
+test('without a recorded certificate, nothing is revoked, and the error says why', async () => {
+  const { node, run, connect, addUser, devices, bans } = await start()
+  await addUser()
+  await connect(undefined, login)
+  const accept = node.broker.accept.bind(node.broker)
+  const certificate = { isProxied: true, authorized: true, subject: { CN: 'proxied' } } as const
+  node.broker.accept = (stream, ...rest) =>
+    accept(Object.defineProperty(stream, 'certificate', { value: certificate }), ...rest)
+  await connect(undefined, { clientId: 'proxied' })
+  expect(await devices.show('proxied')).toMatchObject({ authentication: 'certificate' })
+  for (const [id, why] of Object.entries({
+    meter: /has not presented a verified certificate.*can still authenticate with its password/,
+    proxied: /only the proxy sees its certificate/,
+    idle: /has no recorded connection/,
+    nobody: /there is no device "nobody"/,
+  })) {
+    const { code, err } = await run(['devices', 'revoke', id])
+    expect([code === 0, err]).toEqual([false, expect.stringMatching(why)])
+  }
+  expect((await bans.list()).items).toEqual([])
+})

@@ -1,0 +1,68 @@
+import { X509Certificate } from 'node:crypto'
+import { expect, test } from 'vitest'
+import { api } from '../../../src/admin/api/index.ts'
+import { SimOperator } from '../../admin/sim-operator.ts'
+import { TestCluster } from '../../cluster/support/test-cluster.ts'
+import { Authority } from '../../support/authority.ts'
+import { Deployment } from './deployment.ts'
+
+const authority = await Authority.make('Fleet')
+const issue = async () => ({
+  ...new X509Certificate((await authority.issue('CN=meter')).cert.pem).toLegacyObject(),
+  authorized: true,
+})
+const certificates = { stolen: await issue(), good: await issue() }
+const session = (id: keyof typeof certificates) => ({
+  clean: false,
+  expirySeconds: 1000,
+  certificate: certificates[id],
+})
+
+/** The reason code of CONNACK on each node. */
+function answersOf(cluster: TestCluster, id: keyof typeof certificates, nodes: readonly string[]): unknown[] {
+  return nodes.map((node) => {
+    const client = cluster.dial(node, id, session(id))
+    cluster.until(() => client.state !== 'new')
+    return client.reason
+  })
+}
+
+test('a revocation succeeds only when all nodes have it, and reaches a node that was down', async () => {
+  const { cluster, change } = new SimOperator('a', () => new TestCluster(['a', 'b', 'c'], { joinsAll: true }))
+  cluster.run(3000)
+  const client = cluster.client('b', 'stolen', session('stolen'))
+  cluster.crash('c')
+  await expect(change(api.devices.revoke, { id: 'stolen' })).rejects.toThrow(
+    'revoked on a, b, but c did not confirm it',
+  )
+  expect(client.state).not.toBe('connected')
+  cluster.restart('c')
+  cluster.run(5000)
+  expect(answersOf(cluster, 'stolen', ['a', 'b', 'c'])).toEqual([0x8a, 0x8a, 0x8a])
+  expect(await change(api.devices.revoke, { id: 'stolen' })).toMatchObject({ nodes: ['a', 'b', 'c'] })
+  expect(answersOf(cluster, 'good', ['a', 'b', 'c'])).toEqual([0, 0, 0])
+})
+
+test.for(['before', 'after'])('a stand-in applies a revocation from %s the failure of its node', async (when) => {
+  const operator = new SimOperator('a', () => new Deployment(['a', 'b', 'c']))
+  const site = operator.cluster as Deployment
+  site.devices.length = 0
+  site.begin().run(4000)
+  const watcher = site.persistentSubscriber('a', 'watcher', 'door')
+  for (const id of ['stolen', 'good'] as const) {
+    const will = { topic: 'door', payload: `${id} will`, delaySeconds: 60 }
+    site.publish(site.client('c', id, { ...session(id), will }), '$delayed/60/door', [`${id} delayed`])
+  }
+  site.run(6000)
+  const revoke = () => operator.change(api.devices.revoke, { id: 'stolen' })
+  if (when === 'before') await revoke()
+  const failed = operator.brokerOf('c')
+  site.destroy('c')
+  site.until(() => operator.brokerOf('c') !== failed)
+  site.run(5000)
+  if (when === 'after') await revoke()
+  expect(operator.brokerOf('c').bans.active).toBe(1)
+  expect(answersOf(site, 'stolen', ['a', 'b'])).toEqual([0x8a, 0x8a])
+  site.run(90_000)
+  expect(watcher.texts.toSorted()).toEqual(['good delayed', 'good will'])
+})
