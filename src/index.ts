@@ -26,6 +26,7 @@ export type {
   ExchangeAnswer,
   ExchangeStep,
   Hooks,
+  AuthenticatedUser,
   PublishRequest,
   SubscribeRequest,
 } from './peers/connections/hooks.ts'

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { createBroker, Denied, Reason } from '../../src/index.ts'
 import { connect, start } from '../library/support.ts'
+import { AuthFiles } from '../support/auth.ts'
 import { pages } from '../support/markdown.ts'
 import { freePort, godwit, startGodwit, temporary } from '../support/program.ts'
 
@@ -30,13 +31,22 @@ const startWith = async (config: string) => {
   return { program, url: urls[0]! }
 }
 
-test('the example of docs/guides/hooks.md refuses what is not JSON', async () => {
-  const { examples } = pages().find(({ name }) => name === 'docs/guides/hooks.md')!
-  const client = await connect((await startWith(filesWith(examples[0]!.text))).url)
-  await client.publishAsync('readings/1', '{}', { qos: 1 })
-  await client.publishAsync('other', '{', { qos: 1 })
-  await expect(client.publishAsync('readings/1', '{', { qos: 1 })).rejects.toMatchObject({ code: Reason.notAuthorized })
-})
+test.each(['ann', 'of-tenant'])(
+  'the example of docs/guides/hooks.md rejects invalid JSON from %s',
+  async (username) => {
+    const { examples } = pages().find(({ name }) => name === 'docs/guides/hooks.md')!
+    const files = new AuthFiles()
+    await files.users({ ann: { password: 'x' }, 'of-tenant': { password: 'x', tenant: 'north' } })
+    const settings = { auth: { users: join(files.folder, 'users.yaml') }, tenants: { north: {} } }
+    const { url } = await startWith(filesWith(examples[0]!.text, settings))
+    const client = await connect(url, { username, password: 'x' })
+    await client.publishAsync('readings/1', '{}', { qos: 1 })
+    await client.publishAsync('other', '{', { qos: 1 })
+    await expect(client.publishAsync('readings/1', '{', { qos: 1 })).rejects.toMatchObject({
+      code: Reason.notAuthorized,
+    })
+  },
+)
 
 test.each([
   ['named exports', 'hooks.mjs', `\ufeffexport const authenticate = ${deniesThief}\r\n`],

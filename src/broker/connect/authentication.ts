@@ -1,7 +1,7 @@
 import type { Audit } from '../../peers/access/audit.ts'
 import type { Attempt } from '../../peers/access/login/attempt.ts'
 import type { Chain, LogIn } from '../../peers/access/login/chain.ts'
-import { type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../peers/connections/hooks.ts'
+import { Denied, type ExchangeAnswer, type ExchangeStep, HookTimeoutError } from '../../peers/connections/hooks.ts'
 import {
   bannedDenial,
   type Credentials,
@@ -28,6 +28,7 @@ import {
   holdWhileConnected,
 } from '../../peers/connections/peer.ts'
 import type { ClientBans } from './client-bans.ts'
+import { HookUser } from './hook-user.ts'
 import { type DelayCounts, LogInDelays, type LogInDelaysParts } from './log-in-delays.ts'
 import { clientLeft, PasswordQueue, type PasswordQueueParts } from './password-queue.ts'
 import { RequestLogIns } from './request-log-ins.ts'
@@ -120,6 +121,7 @@ export class ClientAuthentication {
   readonly #delays: LogInDelays
   readonly #passwords: PasswordQueue
   readonly #bans: ClientBans
+  #hasIgnoredName = false
   readonly #denied = Object.fromEntries(denyingSources.map((by) => [by, 0])) as LogInCounts['denied']
 
   constructor(parts: AuthenticationParts, bans: ClientBans) {
@@ -351,10 +353,14 @@ export class ClientAuthentication {
   #askHost(client: Peer, { clientId, password }: PeerLogIn, data: Uint8Array | undefined, then: LoggedIn): void {
     const { hooks, hookRunner } = this.#parts
     if (!hooks.authenticate) return then(data)
-    const hook = () => hooks.authenticate!(clientInfo(client), password)
+    const hookUser = new HookUser(clientInfo(client))
+    const hook = () => hooks.authenticate!(hookUser.client, password)
     const ask = (): void =>
       hookRunner.run(client, hook, (result) => {
         if ('denied' in result) return this.#deniedByHost(client, result.denied)
+        const verified = hookUser.verifiedBy(result.value)
+        const denied = verified instanceof Denied ? verified : this.#useHookUser(client, verified)
+        if (denied) return this.#deniedByHost(client, denied)
         this.#acceptedByHost(client, client.username)
         then(data)
       })
@@ -362,6 +368,19 @@ export class ClientAuthentication {
     if (this.#parts.identities.get(client)) return ask()
     const user = client.username ?? ''
     this.#backOff(client, user, this.#delays.attemptOf(client, user, clientId, password), ask)
+  }
+
+  /** @param user undefined: the hook has verified no name. @returns why the client cannot be this user */
+  #useHookUser(client: Peer, user: string | undefined): MqttError | undefined {
+    if (user === client.username) return undefined
+    // The configured authentication, or the first one of this connection, has already determined the user.
+    if (this.#logInsOf(client) || client.state === 'connected') return user === undefined ? undefined : renamedByHook
+    if (user === undefined && !this.#hasIgnoredName) {
+      this.#hasIgnoredName = true
+      this.#parts.host.log.warn({ client: client.clientId }, ignoredName)
+    }
+    client.username = user
+    return undefined
   }
 
   /** @param user the verified name; `client` still has the one of CONNECT */
@@ -474,6 +493,14 @@ export class ClientAuthentication {
 }
 
 const noScramData: Denial = { denied: 'SCRAM: no data was sent' }
+
+const ignoredName =
+  'the hook authenticate accepted a client by its headers without checking its user name, so the client is anonymous; return { username } from the hook'
+
+const renamedByHook = new Denied(
+  Reason.notAuthorized,
+  'the hook authenticate cannot change the user of a connected client, or the user that auth has determined',
+)
 
 const anotherUser = new MqttError(Reason.notAuthorized, 'MQTT-4.12.1-2', 'a re-authentication cannot change the user')
 

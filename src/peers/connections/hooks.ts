@@ -22,6 +22,7 @@ export interface ClientInfo {
 }
 
 export interface PublishRequest {
+  /** For a client of a tenant, it begins with `$tenant/NAME/`. */
   readonly topic: string
   readonly payload: Uint8Array
   readonly qos: QoS
@@ -55,6 +56,11 @@ export interface ExchangeAnswer {
   readonly username?: string
 }
 
+/** Accepts a client as this user, whatever name it has sent in CONNECT. An undefined or invalid name denies it. */
+export interface AuthenticatedUser {
+  readonly username: string | undefined
+}
+
 type MaybePromise<T> = T | Promise<T>
 
 /**
@@ -63,12 +69,13 @@ type MaybePromise<T> = T | Promise<T>
  */
 export interface Hooks {
   /**
-   * Called for every client that does not use an exchange. A session then belongs to the user name that it was created
-   * with. After a denial or an error, the next attempt with the same user and address is delayed: by 0.25 s, and twice
+   * Called for every client that does not use an exchange. `true` confirms the user name in CONNECT, which then selects the
+   * permissions and owns the session. A hook that identifies the user in another way, such as by a cookie, returns `{ username }`.
+   * After a denial or an error, the next attempt with the same user and address is delayed: by 0.25 s, and twice
    * as long each time, up to 30 s. If the credentials cannot be checked at the moment, throw `Denied` with 0x88 or
    * 0x89: this does not count as a failed attempt, nor does a missing answer.
    */
-  authenticate?(client: ClientInfo, password: Uint8Array | undefined): MaybePromise<void | boolean>
+  authenticate?(client: ClientInfo, password: Uint8Array | undefined): MaybePromise<void | boolean | AuthenticatedUser>
   authorizePublish?(client: ClientInfo, request: PublishRequest): MaybePromise<void | boolean>
   authorizeSubscribe?(client: ClientInfo, request: SubscribeRequest): MaybePromise<void | boolean>
   /**
