@@ -181,14 +181,14 @@ export class NodeAccess {
   }
 
   #prepare(config: Config): () => void {
-    const { auth, listenerAuth, permissions, file } = config
+    const { auth, listenerAuth, file } = config
     const filters = filterWarnings(file?.written).map(([path, message]) => ({ source: path.join('.'), message }))
     if (filters.length > 0)
       this.#host.log.warn({ warnings: firstProblems(filters) }, 'topic filters are valid, but probably not meant')
     const auths = [auth, ...(listenerAuth?.values() ?? [])]
     const warnings = [
       ...auths.flatMap((one) => one?.warnings ?? []),
-      ...ruleWarnings({ permissions, auth }),
+      ...ruleWarnings(config),
       ...tenantWarnings(config),
     ]
     if (warnings.length > 0)

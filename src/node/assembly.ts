@@ -13,7 +13,7 @@ import type { Config } from './config/config.ts'
 import type { StandIn } from './cluster.ts'
 import { FileUsers } from './file-users.ts'
 import { addFirstUser } from './first-user.ts'
-import { policySetOf } from './policy-set.ts'
+import { policySetOf, type StoredView } from './policy-set.ts'
 import { warnOfSessionsWithoutTenant } from './sessions-without-tenant.ts'
 import { SettingsComparison } from './settings-comparison.ts'
 import { recordedSettings } from './recorded-settings.ts'
@@ -275,8 +275,14 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     }
   }
 
+  renewPolicies(config: Config): void {
+    const policySet = this.#policySetOf(config)
+    this.broker.replacePermissions(policySet)
+    this.accessInUse = accessInUse(config, policySet.policies, this.stored)
+  }
+
   /** What a reload of this configuration would do to clients. */
-  effectsOf(next: Config, stored = this.stored.view): Promise<ReloadEffects> {
+  effectsOf(next: Config, stored: StoredView = this.stored.view): Promise<ReloadEffects> {
     this.fileUsers.check(next)
     const { auth, listenerAuth, tenants } = next
     const policySet = policySetOf(next, this.#host.hooks, stored)

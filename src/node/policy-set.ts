@@ -3,6 +3,7 @@ import type { Policy } from '../peers/access/rules/rules.ts'
 import type { PolicySet } from '../peers/access/authorization/authorization.ts'
 import type { Config } from './config/config.ts'
 import { policiesOf } from './config/permissions.ts'
+import { configuresRules } from './config/rule-sources.ts'
 import { listedUserOf, type ListingScope, provesNames, scopeOf } from './listed-users.ts'
 import type { UserLookup } from './stored-users.ts'
 
@@ -10,12 +11,21 @@ import type { UserLookup } from './stored-users.ts'
 export interface StoredView {
   readonly users: UserLookup
   readonly policies: readonly Policy[]
+  /** The store has had a rule since the start, so deleting the last one does not open a running broker to all clients. */
+  readonly hasHadRules?: boolean
 }
 
 /** The permissions of a configuration, and its users. */
 export function policySetOf(config: Config, hooks: Hooks, stored?: StoredView): PolicySet {
-  const { permissions, listenerAuth, listeners } = config
-  const setFor = (authName?: string): PolicySet => setOf(permissions, scopeOf(config, authName), hooks, stored)
+  const { listenerAuth, listeners } = config
+  const hasOnlyStoredRules = stored?.hasHadRules === true && !configuresRules(config)
+  const setFor = (authName?: string): PolicySet => {
+    const scope = scopeOf(config, authName)
+    const configured = policiesOf(config, scope.own)
+    // A listener with its own auth and no source of rules stays open beside the others, as in Mosquitto.
+    const policies = configured.length > 0 || hasOnlyStoredRules ? [...configured, ...(stored?.policies ?? [])] : []
+    return setOf(policies, scope, hooks, stored)
+  }
   const general = setFor()
   if (!listenerAuth) return general
   const own = [...listenerAuth.keys()].map((name) => [name, setFor(name)] as const)
@@ -23,7 +33,7 @@ export function policySetOf(config: Config, hooks: Hooks, stored?: StoredView): 
 }
 
 function setOf(
-  permissions: Config['permissions'],
+  policies: readonly Policy[],
   all: ListingScope,
   hooks: Hooks,
   stored: StoredView | undefined,
@@ -31,9 +41,6 @@ function setOf(
   const auth = all.own
   // A certificate can name any user of the configuration, and a password only one of its own section.
   const scope = provesNames(auth) ? all : { own: auth, auth, listenerAuth: undefined }
-  const configured = policiesOf({ permissions, auth })
-  // Without rules everything is allowed, and a stored rule must not end that for all other clients.
-  const policies = configured.length > 0 && stored ? [...configured, ...stored.policies] : configured
   const userOf = (name: string) => listedUserOf(scope, stored?.users, name)?.traits
   const has = (user: string): boolean => userOf(user) !== undefined
   return {

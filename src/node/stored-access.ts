@@ -17,6 +17,7 @@ import { StoredRuleIndex } from '../peers/access/rules/stored-rules.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { Config } from './config/config.ts'
 import { permissionsSchema } from './config/permissions.ts'
+import { configuresRules } from './config/rule-sources.ts'
 import type { Host, PasswordHasher } from '../base/host.ts'
 import { isTenantName, tenantNameRule } from '../base/message/tenant-name.ts'
 import { digests } from '../base/platform/passwords/digests.ts'
@@ -39,6 +40,8 @@ interface AccessNode {
   readonly broker: Broker
   readonly access: { readonly listedUsers: Pick<ListedUsers, 'hasAcceptedOthers'> }
   effectsOf(config: Config, stored: StoredView): Promise<AccessEffects>
+  /** Determines again which sources of rules apply. */
+  renewPolicies(config: Config): void
 }
 
 interface AccessParts {
@@ -53,7 +56,7 @@ export class NodeStoredAccess implements StoredAccess {
   readonly rules: Collection<StoredRule>
   readonly oldPasswords: OldPasswords
   /** Always shows the current entries. */
-  readonly view: StoredView
+  readonly view: StoredView & { hasHadRules: boolean }
   readonly #collections: Collections
   readonly #index: StoredRuleIndex
   readonly #node: AccessNode
@@ -71,7 +74,7 @@ export class NodeStoredAccess implements StoredAccess {
     this.users = collections.of('stored-users')
     this.rules = collections.of('stored-rules')
     this.#index = new StoredRuleIndex(this.rules)
-    this.view = { users: this.users, policies: [this.#index.policy] }
+    this.view = { users: this.users, policies: [this.#index.policy], hasHadRules: this.rules.size > 0 }
     // Only a certificate can have logged in with the name of a user that is new.
     this.users.onChange((name, _user, before) => {
       if (before || node.access.listedUsers.hasAcceptedOthers) this.#applyLater().add(name)
@@ -85,11 +88,14 @@ export class NodeStoredAccess implements StoredAccess {
   /** Call it after the start and after each reload. */
   configure(config: Config): void {
     this.#config = config
-    for (const kind of ['users', 'rules'] as const) {
-      const why = this[kind].size > 0 ? this.unused(kind) : undefined
-      if (why !== undefined)
-        this.#host.log.warn({ [kind]: this[kind].size, why }, 'stored users or rules have no effect on this node')
-    }
+    const { log } = this.#host
+    const why = this.users.size > 0 ? this.unused('users') : undefined
+    if (why !== undefined) log.warn({ users: this.users.size, why }, 'stored users have no effect on this node')
+    if (this.rules.size > 0 && !configuresRules(config))
+      log.warn(
+        { rules: this.rules.size },
+        'the configuration has no permissions, so clients may do only what a stored rule allows; godwit acl ls lists the rules',
+      )
   }
 
   /** Applies what has arrived in this turn at once. */
@@ -98,9 +104,9 @@ export class NodeStoredAccess implements StoredAccess {
   }
 
   unused(kind: 'users' | 'rules'): string | undefined {
-    const { auth, permissions, listeners, listenerAuth } = this.#config
+    const { auth, listeners } = this.#config
     if (kind === 'rules')
-      return permissions || [auth, ...(listenerAuth?.values() ?? [])].some((one) => one?.acl)
+      return this.view.hasHadRules || configuresRules(this.#config)
         ? undefined
         : 'the configuration has no rules, so every client may do everything: add "permissions" with a rule for the clients that you have now'
     if (!auth)
@@ -164,7 +170,7 @@ export class NodeStoredAccess implements StoredAccess {
       if (slices.isOver()) await slices.next()
     }
     const users = { get: (name: string) => (changed.has(name) ? changed.get(name) : this.users.get(name)) }
-    return this.#node.effectsOf(this.#config, { users, policies: this.#index.after(changes.rules ?? []) })
+    return this.#node.effectsOf(this.#config, { ...this.view, users, policies: this.#index.after(changes.rules ?? []) })
   }
 
   async #check({ users = [], rules = [] }: AccessChanges, slices: Slices): Promise<void> {
@@ -208,6 +214,10 @@ export class NodeStoredAccess implements StoredAccess {
       return this.oldPasswords.watch(reviewStored(auth, this.users, identity))
     }
     const disconnect = changed.size > 0 ? broker.reviewLogIns(judge) : undefined
+    if (!this.view.hasHadRules && this.rules.size > 0) {
+      this.view.hasHadRules = true
+      this.#node.renewPolicies(this.#config)
+    }
     broker.renewPermissions()
     disconnect?.()
   }

@@ -139,8 +139,22 @@ test('entries that would have no effect are refused with the key to set, and rep
   const { node, warnings, connect } = await nodeOf(files, listener)
   expect(warnings).toMatchObject([{ users: 1 }, { rules: 1 }])
   await expect(node.stored.change({ users: lamp.users! })).rejects.toThrow('set "auth: { stored: true }"')
-  await expect(node.stored.change({ rules: lamp.rules! })).rejects.toThrow('add "permissions"')
-  expect(await mayPublish(await connect(0), 'any')).toBe(true)
+  expect(await mayPublish(await connect(0), 'any')).toBe(false)
+  const empty = await nodeOf(files, listener, 'other-data')
+  await expect(empty.node.stored.change({ rules: lamp.rules! })).rejects.toThrow('add "permissions"')
+  expect(await mayPublish(await empty.connect(0), 'any')).toBe(true)
+})
+
+test('stored rules restrict connected clients of a node without permissions, also after the last is deleted', async () => {
+  const { node, connect, reload } = await nodeOf(files, listener)
+  const client = await connect(0)
+  // As when another node of a cluster sends it.
+  node.stored.rules.set('only', { effect: 'allow', who: { everybody: true }, actions: ['publish'], topics: ['a'] })
+  node.stored.settle()
+  expect([await mayPublish(client, 'a'), await mayPublish(client, 'b')]).toEqual([true, false])
+  await node.stored.change({ rules: [['only', undefined]] })
+  await reload()
+  expect([await mayPublish(client, 'a'), await mayPublish(client, 'b')]).toEqual([false, false])
 })
 
 test('one wrong entry refuses the whole change, and the message names the field', async () => {

@@ -6,6 +6,7 @@ import { hashPassword } from '../../src/peers/access/login/password-hash.ts'
 import { makeVerifier, scramMethod } from '../../src/peers/access/login/scram.ts'
 import { readTextFile } from '../../src/cli/support/read-file.ts'
 import { type Config, loadConfig } from '../../src/node/config/config.ts'
+import type { Running } from '../../src/node/config/reload.ts'
 import { digests } from '../../src/base/platform/passwords/digests.ts'
 import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
 import { temporaryFolder } from './broker.ts'
@@ -41,9 +42,9 @@ export class AuthFiles {
   }
 
   /** Loads a configuration from its YAML text. @throws ConfigError */
-  config(text: string): Config {
+  config(text: string, running?: Running): Config {
     const config = this.write('godwit.yaml', text)
-    return loadConfig({ flags: { config }, env: {}, readFile: readTextFile })
+    return loadConfig({ flags: { config }, env: {}, readFile: readTextFile, ...(running && { running }) })
   }
 
   /** The `auth` section of that configuration. */

@@ -32,7 +32,7 @@ const claims = object(
     permissions: claim
       .optional()
       .describe(
-        'Claim with rules like those in `permissions`, but without `who`. Without it, tokens contain no rules.',
+        'Claim with rules like those in `permissions`, but without `who`. If it is set, every client needs a rule that allows each action.',
       ),
     required: z
       .array(z.enum(['tenant', 'groups', 'permissions'], 'must be tenant, groups, permissions'), 'must be a list')

@@ -96,7 +96,7 @@ export interface Config {
   readonly hooks?: HooksConfig | undefined
   /** Audit log of log-ins, refusals and administrative changes; undefined: none. */
   readonly audit: AuditConfig | undefined
-  /** Permission rules; undefined: everything is allowed. */
+  /** The ACL rules in the configuration file. */
   readonly permissions: readonly Rule[] | undefined
   /** Send rates of clients and users; undefined: unlimited. */
   readonly rates: Rates | undefined

@@ -16,6 +16,7 @@ import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
 import type { Problem } from './problem.ts'
 import { spellingMistakes } from './rule-review/spelling.ts'
+import { externalRuleSourcesAt, uncoveredWarnings } from './rule-sources.ts'
 import { nonEmptyText, object } from './schema-parts.ts'
 import { didYouMean } from './suggest.ts'
 
@@ -102,17 +103,9 @@ export function permissionsOf(file: ParsedFile | undefined): readonly Rule[] | u
   })
 }
 
-/** Settings that are valid, but probably allow more than is meant. */
-export function claimWarnings({ permissions = [], auth }: Pick<Config, 'permissions' | 'auth'>): Problem[] {
-  const { permissions: claim, required } = auth?.jwt?.claims ?? {}
-  if (claim === undefined || required?.includes('permissions') || permissions.length > 0 || auth?.acl) return []
-  const message = `unless rules are stored, a token without the claim "${claim}" may do everything; set required: [permissions]`
-  return [{ source: 'auth.jwt.claims.permissions', message }]
-}
-
 /** The warnings that a running broker finds without delay. `reviewRules` also compares rules and names. */
-export function ruleWarnings({ permissions = [], auth }: Pick<Config, 'permissions' | 'auth'>): Problem[] {
-  const misspelt = permissions.flatMap((one, at) =>
+export function ruleWarnings(config: Config): Problem[] {
+  const misspelt = (config.permissions ?? []).flatMap((one, at) =>
     spellingMistakes(statementOf(one), false).map(([key, message]) => ({
       source: 'permissions',
       ...one.place,
@@ -120,10 +113,19 @@ export function ruleWarnings({ permissions = [], auth }: Pick<Config, 'permissio
       message,
     })),
   )
-  return [...claimWarnings({ permissions, auth }), ...misspelt]
+  return [...uncoveredWarnings(config), ...misspelt]
 }
 
-/** The policies of a configuration; empty when everything is allowed. */
-export function policiesOf({ permissions, auth }: Pick<Config, 'permissions' | 'auth'>): readonly Policy[] {
-  return [permissions && compileRules(permissions), auth?.acl].filter((policy) => policy !== undefined)
+/**
+ * The policies of a configuration; empty when everything is allowed.
+ * @param own the authentication settings of a listener. Only its own `acl_file` applies to it, as in Mosquitto
+ */
+export function policiesOf({ permissions, auth }: Pick<Config, 'permissions' | 'auth'>, own = auth): readonly Policy[] {
+  // These allow nothing, so a client that gets no rules from such a source is denied.
+  const external = externalRuleSourcesAt(auth, own).map((externalSource): Policy => ({
+    stages: [],
+    always: 0,
+    externalSource,
+  }))
+  return [permissions && compileRules(permissions), own?.acl, ...external].filter((policy) => policy !== undefined)
 }

@@ -3,6 +3,7 @@ import type { Config } from './config.ts'
 import type { ParsedFile } from './file.ts'
 import { isLoopback, type Listener } from './listener.ts'
 import type { Problem } from './problem.ts'
+import { externalRuleSources, externalRuleSourcesAt } from './rule-sources.ts'
 
 /** State before a reload. */
 export interface Running {
@@ -47,10 +48,11 @@ export function checkReload({ config, open }: Running, { file, ...next }: Next, 
         (isLoopback(host) ? 'list it with allowAnonymous: true' : 'add: allowPublic: true'),
     })
   if (opened.length > 0 || !hasRules(config) || hasRules(next)) return
+  const [external] = externalRuleSources(config.auth)
   problems.push({
     ...file.where([]),
     message:
-      'permissions are missing: every client could do everything. If this is intended, add a rule: ' +
+      `${external ? `${external} is` : 'permissions are'} missing: every client could do everything. If this is intended, add a rule: ` +
       "{ effect: allow, who: everybody, actions: [publish, retain, will, subscribe, shared, receive], topics: ['#'] }",
   })
 }
@@ -61,10 +63,10 @@ function ownAuthFault({ url, authName }: Listener, config: Config, next: Omit<Ne
   if (!next.listeners.some((now) => now.url === url && now.authName === authName))
     return `${url} is open: removing or renaming it, or adding or removing its auth, needs a restart`
   if (authName === undefined) return undefined
-  const isRestricted = ({ permissions, listenerAuth }: Omit<Next, 'file'>): boolean =>
-    hasRules({ permissions, auth: listenerAuth?.get(authName) })
+  const isRestricted = (one: Omit<Next, 'file'>): boolean => hasRules(one, one.listenerAuth?.get(authName))
   if (!isRestricted(config) || isRestricted(next)) return undefined
-  return `the acl_file of ${url} is missing: its clients could do everything. If this is intended, restart the broker`
+  const [source = 'acl_file'] = externalRuleSourcesAt(config.auth, config.listenerAuth?.get(authName))
+  return `the ${source} of ${url} is missing: its clients could do everything. If this is intended, restart the broker`
 }
 
 /** Pre-shared keys decide which engine serves a listener. */
@@ -74,6 +76,6 @@ function pskFault({ url, tls }: Listener, { listeners }: Pick<Next, 'listeners'>
   return `${url} is open: adding or removing its pre-shared keys (tls.psk) needs a restart`
 }
 
-function hasRules({ permissions, auth }: Pick<Next, 'permissions' | 'auth'>): boolean {
-  return permissions !== undefined || auth?.acl !== undefined
+function hasRules({ permissions, auth }: Pick<Next, 'permissions' | 'auth'>, own = auth): boolean {
+  return permissions !== undefined || own?.acl !== undefined || externalRuleSourcesAt(auth, own).length > 0
 }

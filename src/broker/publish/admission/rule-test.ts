@@ -67,7 +67,11 @@ export function answerOf(policies: readonly Policy[], subject: Subject, question
   const rights = new Permissions(policies).limiting({ user, groups }, clientId)
   const basis = { policies, subject, rights, hasTenant: question.hasTenant === true }
   const decide = question.action === 'pub' ? mayPublish : maySubscribe
-  return { ...decide(basis, question), unusable: explainUnusable(policies, subject) }
+  const result = decide(basis, question)
+  const external = policies.flatMap(({ externalSource }) => externalSource ?? []).join(' and ')
+  const withLimit = (one: RuleExplanation): RuleExplanation =>
+    external === '' ? one : { ...one, why: `${one.why} (rules from ${external} were not tested)` }
+  return { ...result, decisions: result.decisions.map(withLimit), unusable: explainUnusable(policies, subject) }
 }
 
 /** The permissions of a client, and the rules that they come from. */

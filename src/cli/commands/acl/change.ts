@@ -1,3 +1,4 @@
+import { externalRuleSources } from '../../../node/config/rule-sources.ts'
 import { chmodSync, readFileSync, statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { type Rule, ruleText } from '../../../peers/access/rules/rules.ts'
@@ -38,7 +39,7 @@ export async function setRule({ effect, ...rest }: RuleArguments, flags: AclSetF
   const rules = file.rules.toSpliced(at, 1, rule)
   verify(file, text, rules)
   await warnOfFileRule(file.source, { rules, index: at, data: flags.data }, io)
-  const isFirst = file.rules.length === 0 && !hasAclFile(file)
+  const isFirst = file.rules.length === 0 && !hasOtherRules(file)
   if (isFirst) note(io, 'warning: this is the first rule: clients may then do only what a rule allows')
   if (flags.dryRun) return void io.stdout.write(text)
   // Scripts that set up a broker add their first rule without --yes.
@@ -55,7 +56,7 @@ const allowAllCommand = "godwit acl set allow publish,retain,will,subscribe,shar
 export async function removeRule(number: number, flags: AclFlags, io: Io): Promise<void> {
   const file = readRulesFile(flags, io)
   const old = describeRule(file, number)
-  if (file.rules.length === 1 && !hasAclFile(file))
+  if (file.rules.length === 1 && !hasOtherRules(file))
     throw new CliError(
       Exit.refused,
       'this is the last rule, and without rules everything is allowed: add another one first. ' +
@@ -93,8 +94,8 @@ function readRulesFile({ config }: AclFlags, { env }: Io): RulesFile {
   return { ...file, rules: (file.values.permissions ?? []) as Rule[] }
 }
 
-function hasAclFile({ values }: RulesFile): boolean {
-  return values.auth?.mosquitto?.acl_file !== undefined
+function hasOtherRules({ values }: RulesFile): boolean {
+  return values.auth?.mosquitto?.acl_file !== undefined || externalRuleSources(values.auth).length > 0
 }
 
 function describeRule({ rules, source }: RulesFile, number: number): string {

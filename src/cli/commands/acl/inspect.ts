@@ -63,6 +63,8 @@ export function listRules(flags: AclListFlags, io: Io): void {
     .slice(0, flags.limit)
   io.stdout.write(flags.json ? jsonLines([{ rules }]) : rowsText(rules, columns, flags, io))
   if (policies.length === 0) note(io, 'there are no rules, so everything is allowed')
+  for (const { externalSource } of policies)
+    if (externalSource) note(io, `the rules from ${externalSource} are not listed`)
 }
 
 /** @param number null for a line of an acl_file */

@@ -10,7 +10,7 @@ import { sqlPasswordFile } from '../../../node/config/mosquitto/go-auth.ts'
 import { type ConfLine, results } from '../../../node/config/mosquitto/lines.ts'
 import { outputWarnings } from '../../../node/config/outputs.ts'
 import type { Flags } from '../../../node/config/overrides.ts'
-import { claimWarnings } from '../../../node/config/permissions.ts'
+import { uncoveredWarnings } from '../../../node/config/rule-sources.ts'
 import { ConfigError, firstProblems, type Problem, problemText } from '../../../node/config/problem.ts'
 import { reviewRules } from '../../../node/config/rule-review/context.ts'
 import { loadHooks } from '../../../node/hooks-module.ts'
@@ -84,7 +84,7 @@ export async function checkNamedFiles(
   const warnings = [
     ...(config.file?.converted?.notes ?? []),
     ...auths.flatMap((auth) => auth?.warnings ?? []),
-    ...claimWarnings(config),
+    ...uncoveredWarnings(config),
     ...reviewRules(config, await storedEntriesOf(config, env)),
     ...tenantWarnings(config),
   ]

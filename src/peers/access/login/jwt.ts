@@ -44,7 +44,7 @@ const otherAcl =
 const effectsOfAbsence = [
   ['tenant', 'the client shares its topics with all users without a tenant'],
   ['groups', 'no rule for a group applies to the client, not even one that denies'],
-  ['permissions', 'only the rules of the broker apply; without any, the client may do everything'],
+  ['permissions', 'the client may do only what the rules of the broker allow'],
 ] as const
 
 /** Authenticates clients whose password is a signed token. The user name in CONNECT is ignored. */

@@ -71,6 +71,8 @@ export interface Policy {
   readonly always: number
   /** Only for the policy of a `Restriction`. */
   readonly unmatched?: number
+  /** Only for an empty policy that represents the rules of a database or of tokens: their key in the configuration. */
+  readonly externalSource?: string
 }
 
 /** Rules that only take rights away: an action must be allowed by them, and also without them. */

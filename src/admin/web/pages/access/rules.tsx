@@ -39,7 +39,7 @@ export function Rules(): VNode {
         <Field label="User, group or topic" name="search" />
       </Form>
       <PagedTable route={api.access.rules} query={search} columns={columns} rowKey={(row) => JSON.stringify(row)}>
-        No rules found. Without any rule, everything is allowed.
+        No rules found. Unless a database or tokens supply rules, everything is allowed.
       </PagedTable>
     </Card>
   )
