@@ -40,6 +40,14 @@ export interface TlsCertificate {
   readonly authorized: boolean
 }
 
+/** A client certificate that has failed TLS verification. */
+export interface RejectedCertificate {
+  /** Such as `CERT_HAS_EXPIRED`. */
+  readonly fault: string
+  /** The certificate, if a CA of the listener has signed it. Each call verifies the signatures. */
+  ifSigned(): TlsCertificate | undefined
+}
+
 /** A certificate that a proxy has received. The PROXY header has only its common name: no dates, issuer or fingerprint. */
 export interface ProxiedCertificate extends Partial<Record<'raw' | 'serialNumber' | 'subjectaltname', undefined>> {
   readonly isProxied: true
@@ -69,6 +77,8 @@ export interface ByteStream {
   readonly certificate?: PeerCertificate | undefined
   /** Why the optional certificate that the peer has sent is not valid, such as `CERT_HAS_EXPIRED`. */
   readonly certificateFault?: string | undefined
+  /** That certificate, unless its fault rules out that a CA of the listener has signed it. */
+  readonly rejectedCertificate?: RejectedCertificate | undefined
   readonly psk?: PeerPsk | undefined
   /** Of the HTTP request, if the host program has accepted the stream. */
   readonly headers?: RequestHeaders | undefined

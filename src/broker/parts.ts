@@ -234,6 +234,9 @@ export function createParts(
       clock,
       events,
       hasUser: (peer, user) => permissions.hasUser(peer, user),
+      certificateUserOf: ({ authName }) =>
+        (authName === undefined ? parts.access.logIns : parts.access.byListener?.get(authName))?.certificateUser,
+      onCertificate: (refusal) => parts.clientObserver?.certificateRefused(refusal),
       onRefused: (peer, report, reason) => parts.clientObserver?.refused(peer, report, reason),
     }),
     activity,

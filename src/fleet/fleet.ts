@@ -9,6 +9,7 @@ import { isForDestination, isReserved } from '../broker/publish/admission/addres
 import type { BrokerServices } from '../peers/broker-services.ts'
 import { type Client, isMqttClient } from '../peers/connections/mqtt-client.ts'
 import type { Peer } from '../peers/connections/peer.ts'
+import type { CertificateRefusal } from '../peers/monitoring/certificate-refusal.ts'
 import type { ClientObserver } from '../peers/monitoring/client-observer.ts'
 import type { RefusalReport } from '../peers/monitoring/events.ts'
 import type { Recovered } from '../store/port.ts'
@@ -105,6 +106,10 @@ export class Fleet implements ClientObserver, Feature {
 
   refused(peer: Peer, report: RefusalReport, reason: Reason): void {
     if (!peer.listener.isProgram) this.devices.refused(peer, report, reason)
+  }
+
+  certificateRefused(refusal: CertificateRefusal): void {
+    this.devices.certificateRefused(refusal)
   }
 
   closed(peer: Peer, error: Error | undefined): void {

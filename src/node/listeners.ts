@@ -207,6 +207,9 @@ export class ClientListeners {
       endedSockets: this.#endedSockets,
       threads: this.#threads,
       accept: (stream, isStomp) => this.#accept(stream, isStomp ? forStomp() : clients, listener),
+      certificateRejected: (remote, rejected) => {
+        if (protocolNameOf(listener) === 'mqtt') broker.parts.refusals.certificate(remote, clients.rules, rejected)
+      },
       closed: (stream) => this.#ended(stream, clients),
     })
     if (server.probeSeconds !== probeSeconds && listener.transport !== 'unix')

@@ -1,4 +1,4 @@
-import { CertificateAuthenticator } from '../peers/access/login/certificate.ts'
+import { CertificateAuthenticator, certificateUser } from '../peers/access/login/certificate.ts'
 import { Chain } from '../peers/access/login/chain.ts'
 import { HttpHook } from '../peers/access/login/http-hook.ts'
 import type { Authenticator, CredentialSource, UserTraits } from '../peers/access/identity.ts'
@@ -44,7 +44,10 @@ export interface LogInHost extends Host {
   readonly remoteKeys?: RemoteKeys
 }
 
-export interface LogIns extends Pick<LogInSources, 'scram' | 'onListed' | 'separate' | 'takesOver'> {
+export interface LogIns extends Pick<
+  LogInSources,
+  'scram' | 'onListed' | 'separate' | 'takesOver' | 'certificateUser'
+> {
   readonly chain: Chain
   readonly methods: readonly CredentialSource[]
   readonly fileUsers: ReadonlyMap<string, UserTraits> | undefined
@@ -85,6 +88,7 @@ export function openLogIns(
     chain: new Chain(authenticators, host.check, host.rememberListed),
     onListed: host.rememberListed,
     methods: logInMethodsOf(auth),
+    certificateUser: auth.certificate && ((certificate) => certificateUser(certificate, auth.certificate!)),
     scram: scramUsers && (() => new ScramExchange(scramUsers, digests, nonce())),
     separate: auth.sameClientId === 'separate',
     takesOver: auth.sameClientId === 'takeover',

@@ -127,6 +127,8 @@ export interface RefusalFacts {
   readonly client?: string | undefined
   /** The user of a denied log-in. It must be known to exist: an unknown name may be a mistyped password. */
   readonly user?: string | undefined
+  /** What the device registry records instead, because anybody may have made the ignored certificate that the log mentions. */
+  readonly withoutCertificate?: { readonly detail: string; readonly remedy: string } | undefined
   /** An ordinary restart of a node can cause this temporary rejection of a CONNECT. See `TemporaryRefusals`. */
   readonly mayBeRestart?: boolean | undefined
 }

@@ -26,6 +26,9 @@ export const remedies = {
   userSettings: 'check the user with godwit users ls, and its tenant in the section tenants',
   logInAgain: 'the user or the log-in settings have changed; check them with godwit users ls',
   logInsWait: 'the client can try again; godwit events --type refused lists the clients whose log-ins fail',
+  certificateExpired: 'give the device a new certificate from a CA in listeners.tls.ca',
+  certificateNotYetValid:
+    'check the clocks of the broker and the CA, or give the device a certificate that is valid now',
   revoked: 'give the client a new certificate, or remove its certificate from listeners.tls.crl',
   hook: 'a hook of the host program decides this, within limits.hookSeconds',
   banned: 'godwit bans ls shows the ban, and godwit bans rm removes it',

@@ -1,3 +1,4 @@
+import type { PeerCertificate } from '../../base/host.ts'
 import type { Audit } from '../../peers/access/audit.ts'
 import type { Attempt } from '../../peers/access/login/attempt.ts'
 import type { Chain, LogIn } from '../../peers/access/login/chain.ts'
@@ -63,6 +64,8 @@ export interface LogInSources {
   readonly chain: Pick<Chain, 'authenticate'> & Partial<Pick<Chain, 'sameUsers'>>
   /** The methods of `chain`. Default: all. */
   readonly methods?: readonly CredentialSource[]
+  /** The user that a certificate names, by `auth.certificate.user`. */
+  readonly certificateUser?: ((certificate: PeerCertificate) => string | undefined) | undefined
   /** Begins a log-in by SCRAM-SHA-256; undefined: no user has a verifier for it. */
   readonly scram: (() => ScramExchange) | undefined
   /** Called for a user that has logged in by SCRAM. */

@@ -36,7 +36,8 @@ export function logInError(
   const wrongCredentials = claimedUser === undefined ? Reason.notAuthorized : Reason.badUserNameOrPassword
   const notChecked = unavailable ? Reason.serverUnavailable : Reason.serverBusy
   const ignored = certificateFault === undefined ? '' : `; its certificate is ignored: ${certificateFault}`
-  const why = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}${ignored}`
+  const detail = `the log-in was denied${by === undefined ? '' : ` by ${by}`}: ${denied}`
+  const why = detail + ignored
   // The client gets the same text in all cases, so that it cannot learn which part was wrong.
   const error =
     busy || unavailable
@@ -44,7 +45,12 @@ export function logInError(
       : new MqttError(wrongCredentials, 'MQTT-3.1.4-2', why, 'not authorized')
   // After a restart, all clients of the node authenticate at once.
   const mayBeRestart = denial.isOverload
-  return error.with({ user: knownUser, remedy: remedyOf(denial, claimedUser, knownUser), mayBeRestart })
+  const remedy = remedyOf({ ...denial, certificateFault: undefined }, claimedUser, knownUser)
+  const facts =
+    ignored === ''
+      ? { remedy }
+      : { remedy: remedyOf(denial, claimedUser, knownUser), withoutCertificate: { detail, remedy } }
+  return error.with({ user: knownUser, mayBeRestart, ...facts })
 }
 
 /** Whether another program has the users, so that the broker cannot know which of them exist. */

@@ -480,7 +480,7 @@ function withMissingExpiry(reason: string): string {
 }
 
 export function rowRefusalOf(
-  { remote }: Client,
+  { remote }: Pick<Client, 'remote'>,
   { detail, remedy, topic }: Pick<RefusalReport, 'detail' | 'remedy' | 'topic'>,
   atMs: number,
   isOwn: boolean,

@@ -4,6 +4,7 @@ import { type Client, isMqttClient } from '../../peers/connections/mqtt-client.t
 import type { Peer } from '../../peers/connections/peer.ts'
 import type { Message } from '../../base/message/message.ts'
 import type { Reason } from '../../base/message/reason.ts'
+import type { CertificateRefusal } from '../../peers/monitoring/certificate-refusal.ts'
 import type { RefusalReport } from '../../peers/monitoring/events.ts'
 import { LargeTableSync } from '../../coordination/tables/large-tables.ts'
 import { isLeader } from '../../coordination/quorum/leader.ts'
@@ -32,7 +33,7 @@ import { TopicReports } from './gateways/topic-reports.ts'
 import { shortestSilenceMs } from './groups.ts'
 import { boundedName, deviceKey, nameOf, namelessKey, userDeviceKey, userKey } from './keys.ts'
 import type { PendingCommand } from './problems.ts'
-import { noteRefusal } from './refused.ts'
+import { noteCertificateRefusal, noteRefusal } from './refused.ts'
 import { readValues } from './reported-values.ts'
 import { acceptsRow, fills } from './retention.ts'
 import { Rounds } from './rounds.ts'
@@ -220,6 +221,11 @@ export class Devices {
     if (!this.#takesRefusals || this.#parts.cluster.draining || !isMqttClient(peer)) return
     if (report.packet === 'PUBLISH') this.connections.refused(peer, report)
     else noteRefusal(this.#context, this.#changes, peer, report, reason)
+  }
+
+  certificateRefused(refusal: CertificateRefusal): void {
+    if (this.#takesRefusals && !this.#parts.cluster.draining)
+      noteCertificateRefusal(this.#context, this.#changes, refusal)
   }
 
   /** A message of a peer is accepted. Call it only while `readsMessages`. */

@@ -1,5 +1,7 @@
 import type { Client } from '../../peers/connections/mqtt-client.ts'
 import { Reason } from '../../base/message/reason.ts'
+import { fingerprintOf } from '../../base/platform/identity/parsed-certificate.ts'
+import type { CertificateRefusal } from '../../peers/monitoring/certificate-refusal.ts'
 import type { RefusalReport } from '../../peers/monitoring/events.ts'
 import type { PendingChanges } from './changes.ts'
 import { rowRefusalOf } from './connections.ts'
@@ -56,4 +58,56 @@ export function noteRefusal(
   // The report names a user only if it exists, perhaps in a database.
   else if (user !== undefined && (isIdentified || listed || ofUser || report.user === clientId))
     note(user, isIdentified || (ofUser?.client || user) === boundedName(clientId))
+}
+
+/** A handshake without a client ID concerns at most this many devices of a user, which bounds the work for it. */
+const maxDevicesOfCertificate = 100
+
+/**
+ * Notes a rejected certificate in the rows of the user that it names.
+ *
+ *   the client ID is that of a device                              that device
+ *   devices have last connected with this certificate              those
+ *   the user has one device                                        that device
+ *   otherwise                                                      the row with the user's name, so a certificate adds one row at most
+ */
+export function noteCertificateRefusal(
+  { users, table, clock, settings }: DeviceContext,
+  changes: PendingChanges,
+  refusal: CertificateRefusal,
+): void {
+  const { user, clientId, certificate } = refusal
+  const listed = users.get(user)
+  const owner = { user, tenant: listed?.tenant }
+  const userKey = deviceKey({ id: user, ...owner })
+  const devices = new Map<string, RowConnection>()
+  const add = (key: string): boolean => {
+    const connection = changes.lastConnection(key)
+    if (connection) devices.set(key, connection)
+    return connection !== undefined
+  }
+  if (!clientId || !add(deviceKey({ id: clientId, ...owner }))) {
+    add(userKey)
+    let left = maxDevicesOfCertificate
+    for (const key of table.index.otherIdsOf(owner))
+      if (left-- > 0) add(key)
+      else break
+  }
+  const [first] = devices.values()
+  const { isListed, identifyBy } = settingsFor(settings, listed?.groups ?? first?.groups ?? [])
+  if (!isListed) return
+
+  const fromMs = certificate.isProxied ? Infinity : Date.parse(certificate.valid_from)
+  const fingerprint = certificate.raw && Buffer.from(fingerprintOf(certificate.raw), 'hex').toString('base64url')
+  let keys = [...devices.keys()]
+  if (keys.length > 1) keys = keys.filter((key) => fingerprint && devices.get(key)!.fingerprint === fingerprint)
+  if (keys.length === 0 || identifyBy === 'user') keys = [userKey]
+  for (const key of keys) {
+    const change = changes.open(key)
+    if (change === undefined) return
+    if (listed) change.account ||= users.accountOf(user)
+    // Whoever still uses a certificate that the device has replaced is somebody else.
+    const isReplaced = (devices.get(key)?.certificate?.fromMs ?? 0) > fromMs
+    change.refusal = rowRefusalOf(refusal, refusal, Math.floor(clock.wall()), !isReplaced)
+  }
 }

@@ -21,7 +21,15 @@ export interface Peer {
   readonly remote: string
   readonly transport: Pick<
     ByteStream,
-    'remote' | 'protocol' | 'certificate' | 'psk' | 'certificateFault' | 'joinedBytes' | 'headers' | 'denial'
+    | 'remote'
+    | 'protocol'
+    | 'certificate'
+    | 'psk'
+    | 'certificateFault'
+    | 'rejectedCertificate'
+    | 'joinedBytes'
+    | 'headers'
+    | 'denial'
   >
   /** The scheme of the peer's listener, if that is not the protocol of `transport`. */
   readonly scheme?: string

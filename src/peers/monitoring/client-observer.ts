@@ -3,6 +3,7 @@ import type { Reason } from '../../base/message/reason.ts'
 import type { Topic } from '../../base/message/topic.ts'
 import type { Client } from '../connections/mqtt-client.ts'
 import type { Peer } from '../connections/peer.ts'
+import type { CertificateRefusal } from './certificate-refusal.ts'
 import type { RefusalReport } from './events.ts'
 
 /** All that the broker tells and asks the layer above it, which is the fleet. A broker also works without an observer. */
@@ -19,6 +20,7 @@ export interface ClientObserver {
   /** The window or the socket of a client may have space again. */
   wake(client: Client): void
   refused(peer: Peer, report: RefusalReport, reason: Reason): void
+  certificateRefused(refusal: CertificateRefusal): void
   /** The connection of an accepted peer, or of any MQTT client, has ended. */
   closed(peer: Peer, error: Error | undefined): void
 

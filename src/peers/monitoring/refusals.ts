@@ -1,5 +1,5 @@
 import type { Peer } from '../connections/peer.ts'
-import type { Clock, Log } from '../../base/host.ts'
+import type { Clock, Log, PeerCertificate, RejectedCertificate } from '../../base/host.ts'
 import { cutText } from '../../base/message/own-text.ts'
 import { MqttError, Reason, reasonName, type Refusal } from '../../base/message/reason.ts'
 import { remedyFor } from '../../base/message/remedies.ts'
@@ -7,17 +7,24 @@ import { ClosedByBroker } from '../../mqtt/closed-by-broker.ts'
 import { clientIdOf, tenantOf } from '../../sessions/client-key.ts'
 import type { MessageProblem } from '../../sessions/ledger.ts'
 import { LogThrottle } from '../../base/util/log-throttle.ts'
+import type { ListenerRules } from '../../mqtt/listener-rules.ts'
+import { type CertificateRefusal, certificateProblem } from './certificate-refusal.ts'
 import { type EventLog, maxText, type RefusalReport } from './events.ts'
 import { isMqttClient } from '../connections/mqtt-client.ts'
 
 interface RefusalParts {
   readonly log: Log
-  readonly clock: Pick<Clock, 'now'>
+  readonly clock: Pick<Clock, 'now' | 'wall'>
   readonly events: EventLog
   /** Whether a file or the store has the user that a peer claims to be. */
   readonly hasUser: (peer: Peer, user: string) => boolean
   /** Called when the connection of a peer has ended with a refusal of its CONNECT, and for each of its refused messages. */
   readonly onRefused: (peer: Peer, report: RefusalReport, reason: Reason) => void
+  /** Undefined: the listener does not take user names from certificates. */
+  readonly certificateUserOf: (
+    listener: ListenerRules,
+  ) => ((certificate: PeerCertificate) => string | undefined) | undefined
+  readonly onCertificate: (refusal: CertificateRefusal) => void
 }
 
 /** The `reason` of the event. The ledger does not count Kafka's batches that cannot be read. */
@@ -59,6 +66,37 @@ export class Refusals {
     this.#connect({ client: '', remote }, refusal, this.#connectionLog)
   }
 
+  /** An MQTT client is rejected, and its certificate has failed verification. @param clientId undefined: it has sent no CONNECT */
+  certificate(remote: string, listener: ListenerRules, rejected: RejectedCertificate, clientId?: string): void {
+    const certificate = this.#parts.certificateUserOf(listener) && rejected.ifSigned()
+    if (!certificate) return
+    const problem = certificateProblem(rejected.fault, certificate, this.#parts.clock.wall())
+    this.#ofCertificate(certificate, listener, { remote, clientId, ...problem })
+  }
+
+  #ofCertificate(
+    certificate: PeerCertificate,
+    listener: ListenerRules,
+    facts: Omit<CertificateRefusal, 'user' | 'certificate'>,
+  ): void {
+    const user = this.#parts.certificateUserOf(listener)?.(certificate)
+    const clientId = listener.userNameAsClientId ? user : facts.clientId
+    if (user !== undefined) this.#parts.onCertificate({ ...facts, clientId, user, certificate })
+  }
+
+  #refusedConnect(peer: Peer, report: RefusalReport, { reason, facts }: Refusal): void {
+    this.#parts.onRefused(peer, { ...report, ...facts?.withoutCertificate }, reason)
+    if (peer.isIdentified || !isMqttClient(peer) || peer.isTool) return
+    const { remote, listener, clientId, transport } = peer
+    const isDenied = reason === Reason.notAuthorized || reason === Reason.badUserNameOrPassword
+    if (isDenied && transport.rejectedCertificate)
+      this.certificate(remote, listener, transport.rejectedCertificate, clientId)
+    // A ban applies before authentication has read the user name from the certificate.
+    const banned = reason === Reason.banned ? transport.certificate : undefined
+    if (banned)
+      this.#ofCertificate(banned, listener, { remote, clientId, detail: report.detail, remedy: report.remedy })
+  }
+
   /**
    * A connection has ended.
    * @returns the fields for its event `disconnected`. Undefined: the broker has not ended it, or has not accepted it
@@ -68,7 +106,7 @@ export class Refusals {
     if (refusal === undefined) return undefined
     const throttle = error instanceof MqttError && speaksMqtt(peer, error) ? undefined : this.#connectionLog
     if (peer.session === undefined)
-      return void this.#parts.onRefused(peer, this.#connect(this.#partyOf(peer), refusal, throttle), refusal.reason)
+      return void this.#refusedConnect(peer, this.#connect(this.#partyOf(peer), refusal, throttle), refusal)
     const report = reportOf(this.#partyOf(peer), refusal)
     this.#log(throttle, report, refusal)
     return report

@@ -3,14 +3,14 @@ import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import { verifiedCertificate } from '../identity/parsed-certificate.ts'
-import type { Bytes, PeerCertificate, PeerPsk } from '../../host.ts'
+import type { Bytes, PeerCertificate, PeerPsk, RejectedCertificate } from '../../host.ts'
 import { usedPsk } from '../tls/psk.ts'
 import type { PendingConnection } from './pending-connections.ts'
 import type { SocketProbes } from './probes.ts'
 
 /** What a stream needs of its pending connection. */
 export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'> &
-  Partial<Pick<PendingConnection, 'proxiedTls'>>
+  Partial<Pick<PendingConnection, 'proxiedTls' | 'rejectedCertificate'>>
 
 /** Internal to Node.js. The handle of TLS has the handle of TCP as its parent. */
 interface SocketHandle {
@@ -67,6 +67,10 @@ export abstract class BaseStream<S extends Duplex | WebSocket> {
   get certificateFault(): string | undefined {
     const { authorized, authorizationError } = this.transport as TLSSocket
     return this.#certificate && !authorized ? String(authorizationError) : this.#pending?.proxiedTls?.certificateFault
+  }
+
+  get rejectedCertificate(): RejectedCertificate | undefined {
+    return this.#pending?.rejectedCertificate
   }
 
   get joinedBytes(): number {

@@ -1,4 +1,4 @@
-import type { ByteStream, StreamEvents } from '../../host.ts'
+import type { ByteStream, RejectedCertificate, StreamEvents } from '../../host.ts'
 import type { TlsContexts } from '../tls/contexts.ts'
 import type { EndedSockets } from './ended-sockets.ts'
 import type { PendingConnections } from './pending-connections.ts'
@@ -38,6 +38,8 @@ export interface ListenOptions {
   readonly threads: IoThreads
   /** Called for each new connection. @param isStomp it is a WebSocket with a subprotocol of STOMP */
   readonly accept: (stream: ByteStream, isStomp?: boolean) => StreamEvents
+  /** Called when a required certificate ends a handshake. */
+  readonly certificateRejected?: (remote: string, rejected: RejectedCertificate) => void
   /** Called after the last event of an accepted connection. */
   readonly closed: (stream: ByteStream) => void
 }

@@ -20,6 +20,7 @@ import { tlsErrorText } from '../tls/error-text.ts'
 import { guardTls } from '../tls/guard.ts'
 import { loadOpenSsl } from '../tls/openssl.ts'
 import { pskOptions, usedPsk } from '../tls/psk.ts'
+import { chainOf } from '../tls/rejected.ts'
 import { SessionCache, sessionCacheSize } from '../tls/session-cache.ts'
 import { listenOnPath, unixPeer } from './unix-socket.ts'
 import { checkUpgrade } from './upgrade-check.ts'
@@ -106,7 +107,9 @@ class ConnectionAcceptor {
     })
     if (this.#isSecure)
       this.#sessions = new SessionCache(this.#protocolServer as TlsServer, sessionCacheSize(settings.tls!.settings))
-    this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) => this.#tlsFailed(err, socket))
+    this.#protocolServer?.on('tlsClientError', (err: Error, socket: TLSSocket) =>
+      this.#tlsFailed(tlsErrorText(err), socket),
+    )
   }
 
   accept(socket: Socket): void {
@@ -215,21 +218,25 @@ class ConnectionAcceptor {
 
   #checkCertificate(socket: TLSSocket): void {
     // This clears the errors that a wrong signature leaves in OpenSSL, for which Node.js would end the connection.
-    if (socket.authorizationError) socket.getPeerCertificate()
+    const hasNone = !socket.authorized && !(socket.authorizationError && socket.getPeerCertificate()?.raw)
     const tls = this.#settings.tls!
     // A client with a pre-shared key is not asked for a certificate.
     if (usedPsk(socket)) return
-    const isRejected = tls.settings.requestCert === true && !socket.authorized
-    const fault = isRejected ? 'no valid certificate' : tls.revocationFault(socket, Date.now())
+    const isRequired = tls.settings.requestCert === true
+    if (hasNone) return isRequired ? this.#tlsFailed('peer did not return a certificate', socket) : undefined
+    const fault = socket.authorized ? tls.revocationFault(socket, Date.now()) : String(socket.authorizationError)
     if (fault === undefined) return
-    if (tls.settings.requestCert === true) this.#tlsFailed(new Error(fault), socket)
-    else if (socket.authorized) Object.assign(socket, { authorized: false, authorizationError: fault })
+    Object.assign(socket, { authorized: false, authorizationError: fault })
+    const connection = this.#pendingOf(socket)
+    const rejected = tls.rejected(fault, () => chainOf(socket))
+    if (connection) connection.rejectedCertificate = rejected
+    if (!isRequired) return
+    this.#tlsFailed(fault, socket)
+    if (connection && rejected) this.#options.certificateRejected?.(connection.remote, rejected)
   }
 
-  #tlsFailed(err: Error, socket: TLSSocket): void {
+  #tlsFailed(why: string, socket: TLSSocket): void {
     const connection = this.#pendingOf(socket)
-    // For a rejected client certificate, only `authorizationError` contains the reason.
-    const why = String((socket.authorizationError as Error | string | null) ?? tlsErrorText(err))
     if (connection) this.#options.pending.failed(connection, 'bad-tls', why)
     socket.destroy()
   }
@@ -240,9 +247,9 @@ class ConnectionAcceptor {
   }
 }
 
-function certificateRequest({ requestCert, settings }: TlsContexts): TlsOptions {
-  // Newer versions of Node.js would also reject a client with a pre-shared key, so `#checkCertificate` decides for these listeners.
-  return { requestCert, rejectUnauthorized: settings.requestCert === true && !settings.psk }
+function certificateRequest({ requestCert }: TlsContexts): TlsOptions {
+  // `#checkCertificate` rejects clients. Node.js would discard the certificate first, and newer versions also reject a pre-shared key.
+  return { requestCert, rejectUnauthorized: false }
 }
 
 /** A class, because two closures for each connection would take three times the memory. */

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { Bytes, Clock, Log } from '../../host.ts'
+import type { Bytes, Clock, Log, RejectedCertificate } from '../../host.ts'
 import { type Link, LinkedQueue } from '../../util/linked-queue.ts'
 import { LogThrottle } from '../../util/log-throttle.ts'
 import { handshakeRemedy } from '../tls/handshake-remedy.ts'
@@ -377,6 +377,7 @@ export class PendingConnection<S extends Closable = Closable> {
   source: PeerAddress
   isProxied = false
   proxiedTls: ProxiedTls | undefined = undefined
+  rejectedCertificate: RejectedCertificate | undefined = undefined
   /** A trusted proxy sent no PROXY header, so the request must have X-Forwarded-For. */
   needsForwardedFor = false
   admitted = false

@@ -2,13 +2,14 @@ import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'no
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { createSecureContext, type SecureContext, type SecureContextOptions, type TLSSocket } from 'node:tls'
-import type { ByteStream } from '../../host.ts'
+import type { Bytes, ByteStream, RejectedCertificate } from '../../host.ts'
 import { type RevocationList, revocationLists } from '../identity/certificates.ts'
 import { chainWarnings } from './chains.ts'
 import { tlsErrorText } from './error-text.ts'
-import { type Expiry, listExpiriesOf, type ListInFile } from './expiry.ts'
+import { certificatesIn, type Expiry, listExpiriesOf, type ListInFile } from './expiry.ts'
 import { keyPairsOf } from './key-pairs.ts'
 import { pskCiphers, type PskSettings, pskSuites } from './psk.ts'
+import { mayBeSigned, rejectedCertificate } from './rejected.ts'
 
 /** A file of the TLS settings: its path, for messages, and its text when the configuration was loaded. */
 export interface PemFile {
@@ -71,6 +72,7 @@ export class TlsContexts {
   readonly listExpiries: readonly Expiry[]
   readonly #hosts: ReadonlyMap<string, SecureContext>
   readonly #lists: readonly RevocationList[]
+  #authorities: readonly X509Certificate[] | undefined
 
   private constructor(settings: TlsSettings, warnings: readonly string[], lists: readonly ListInFile[]) {
     this.#lists = lists
@@ -118,6 +120,13 @@ export class TlsContexts {
     if (started.length === 0) return 'CRL_NOT_YET_VALID'
     if (started.every(({ endsMs = Infinity }) => endsMs <= nowMs)) return 'CRL_HAS_EXPIRED'
     return lists.some((list) => list.has({ raw, serialNumber })) ? 'CERT_REVOKED' : undefined
+  }
+
+  /** Undefined: the fault shows that no CA of the listener has signed the certificate. */
+  rejected(fault: string, chain: () => readonly Bytes[]): RejectedCertificate | undefined {
+    const { ca } = this.settings
+    if (!ca || !mayBeSigned(fault)) return undefined
+    return rejectedCertificate(fault, chain(), (this.#authorities ??= certificatesIn(ca)))
   }
 
   /** @param host from the client @returns undefined for the default certificate */

@@ -1,6 +1,6 @@
 import { defaultCiphers, type KeyPair, type PemFile, secureOptions, type TlsSettings } from './contexts.ts'
 import { keyPairsOf } from './key-pairs.ts'
-import { type OpenSsl, type Pointer, takeError } from './openssl.ts'
+import { type OpenSsl, type Pointer, requireCertificate, takeError } from './openssl.ts'
 import { sessionCacheSize } from './session-cache.ts'
 
 /** The contexts of a listener for the epoll engine. Threads share them, and so the sessions and the keys of session tickets. */
@@ -8,8 +8,8 @@ export interface NativeContexts {
   readonly main: Pointer
   /** By host name, for `forHost`. */
   readonly hosts: ReadonlyMap<string, Pointer>
-  /** Each connection needs `makeCertificateOptional`. A context cannot have its callback, which belongs to one thread. */
-  readonly isCertificateOptional: boolean
+  /** Each connection needs `requestCertificate`. A context cannot have its callback, which belongs to one thread. */
+  readonly requestCert: TlsSettings['requestCert']
 }
 
 /** Commands of `SSL_CTX_ctrl`. */
@@ -26,8 +26,6 @@ const CacheMode = { off: 0, server: 2 } as const
 const tls12 = 0x0303
 const tls13 = 0x0304
 const releaseBuffers = 0x10
-/** `SSL_VERIFY_PEER` and `SSL_VERIFY_FAIL_IF_NO_PEER_CERT` */
-const requireCertificate = 1 | 2
 /** `X509_V_FLAG_CRL_CHECK`, and for the chain also `X509_V_FLAG_CRL_CHECK_ALL` */
 const checkRevocation = { client: 4, chain: 4 | 8 } as const
 
@@ -41,7 +39,7 @@ export function nativeContexts(ssl: OpenSsl, settings: TlsSettings): NativeConte
   const main = createContext(ssl, keyPairsOf(settings)[0]!, settings)
   const named = (settings.sni ?? []).map((pair) => ({ pair, context: createContext(ssl, pair, settings) }))
   const hosts = new Map(named.flatMap(({ pair, context }) => pair.hosts.map((host) => [host, context] as const)))
-  const contexts = { main, hosts, isCertificateOptional: settings.requestCert === 'optional' }
+  const contexts = { main, hosts, requestCert: settings.requestCert }
   unused.register(contexts, freeing(ssl, [main, ...named.map(({ context }) => context)]))
   return contexts
 }

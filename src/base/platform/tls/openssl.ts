@@ -1,4 +1,5 @@
 import type { Bytes } from '../../host.ts'
+import { maxCertificateBytes, maxChainLength } from './rejected.ts'
 
 // The OpenSSL that Node.js contains and exports for add-ons. Only its public interface is used.
 
@@ -16,8 +17,10 @@ export interface OpenSsl {
   chooseContext: (host: string) => Pointer | undefined
   /** Creates the server's side of a connection. */
   readonly accept: (context: Pointer, callsChooseContext: boolean) => Pointer
-  /** Lets the handshake complete without a valid certificate of the client. `verifyError` still has the result of the check. */
-  readonly makeCertificateOptional: (connection: Pointer) => void
+  /** Called during a handshake for each error in the client's chain. OpenSSL does not keep a chain that ends the handshake. */
+  chainFailed: (chain: () => Bytes[]) => void
+  /** @param isOptional the handshake completes without a valid certificate. `verifyError` still has the result of the check */
+  readonly requestCertificate: (connection: Pointer, isOptional: boolean) => void
   readonly free: (connection: Pointer) => void
   readonly read: (connection: Pointer, into: Bytes, most: number) => number
   readonly write: (connection: Pointer, from: Bytes, length: number) => number
@@ -37,6 +40,8 @@ const bioReset = 1
 const sentShutdown = 1
 /** `SSL_VERIFY_PEER` */
 const askForCertificate = 1
+/** `SSL_VERIFY_PEER` and `SSL_VERIFY_FAIL_IF_NO_PEER_CERT` */
+export const requireCertificate = 1 | 2
 
 let loaded: Promise<OpenSsl | undefined> | undefined
 
@@ -64,19 +69,24 @@ async function load(): Promise<OpenSsl | undefined> {
     },
     koffi.pointer(koffi.proto('int', ['void*', 'void*'])),
   )
-  const continueHandshake = koffi.register(
-    (): number => {
-      // A wrong signature leaves errors, for which `errorOf` would report the connection as failed.
-      ssl.clearErrors()
-      return 1
-    },
-    koffi.pointer(koffi.proto('int', ['int', 'void*'])),
-  )
+  const verifyCallback = (isOptional: boolean): unknown =>
+    koffi.register(
+      (isValid: number, store: Pointer): number => {
+        if (!isValid) ssl.chainFailed(() => chainIn(ssl, store))
+        if (!isOptional) return isValid
+        // A wrong signature leaves errors, for which `errorOf` would report the connection as failed.
+        ssl.clearErrors()
+        return 1
+      },
+      koffi.pointer(koffi.proto('int', ['int', 'void*'])),
+    )
+  const [continueHandshake, endHandshake] = [verifyCallback(true), verifyCallback(false)]
   const ssl: OpenSsl = {
     declare,
     input: newBuffer(),
     output: newBuffer(),
     chooseContext: () => undefined,
+    chainFailed: () => {},
     accept(context, callsChooseContext) {
       const connection = declare<Pointer>('void* SSL_new(void*)')(context)
       // The connection takes one reference to each.
@@ -86,8 +96,10 @@ async function load(): Promise<OpenSsl | undefined> {
       declare('void SSL_set_accept_state(void*)')(connection)
       return connection
     },
-    makeCertificateOptional(connection) {
-      declare('void SSL_set_verify(void*, int, void*)')(connection, askForCertificate, continueHandshake)
+    requestCertificate(connection, isOptional) {
+      const setVerify = declare('void SSL_set_verify(void*, int, void*)')
+      if (isOptional) setVerify(connection, askForCertificate, continueHandshake)
+      else setVerify(connection, requireCertificate, endHandshake)
     },
     free(connection) {
       // Otherwise OpenSSL forgets the session of a device that sleeps without closing TLS. A fatal alert has already removed it.
@@ -140,6 +152,26 @@ export function verifyError({ declare }: OpenSsl, connection: Pointer): string |
   const result = declare('long SSL_get_verify_result(void*)')(connection)
   if (result === 0) return undefined
   return verifyErrors[result] ?? declare<string>('const char* X509_verify_cert_error_string(long)')(result)
+}
+
+/** The start of the chain that is being verified, as DER. In a handshake, the untrusted certificates begin with the peer's own. */
+function chainIn({ declare }: OpenSsl, store: Pointer): Bytes[] {
+  const sent = declare<Pointer | null>('void* X509_STORE_CTX_get0_untrusted(void*)')(store)
+  const encode = declare('int i2d_X509(void*, void*)')
+  const chain: Bytes[] = []
+  // The memory buffers of the thread are in use.
+  const bio = declare<Pointer>('void* BIO_new(void*)')(declare('void* BIO_s_mem()')())
+  while (chain.length < Math.min(maxChainLength, declare('int OPENSSL_sk_num(void*)')(sent))) {
+    const certificate = declare<Pointer>('void* OPENSSL_sk_value(void*, int)')(sent, chain.length)
+    const length = encode(certificate, null)
+    if (length <= 0 || length > maxCertificateBytes) break
+    const der = Buffer.alloc(length)
+    declare('int i2d_X509_bio(void*, void*)')(bio, certificate)
+    declare('int BIO_read(void*, void*, int)')(bio, der, length)
+    chain.push(der)
+  }
+  declare('int BIO_free(void*)')(bio)
+  return chain
 }
 
 /** The peer's certificate as DER; undefined without one. */

@@ -36,6 +36,12 @@ export class CertificateAuthenticator implements Authenticator {
   }
 }
 
+/** The user that a certificate names, whether or not it is valid. */
+export function certificateUser(certificate: PeerCertificate, kind: CertificateName): string | undefined {
+  const [user, ...others] = namesOf(certificate, kind) ?? []
+  return others.length === 0 && isName(user) ? user : undefined
+}
+
 function tlsFault({ authorized, valid_from, valid_to }: TlsCertificate, nowMs: number): string | undefined {
   if (!authorized) return 'TLS verification has failed'
   // A resumed TLS session does not check the dates again.

@@ -1,5 +1,12 @@
 import { verifiedCertificate } from '../../identity/parsed-certificate.ts'
-import type { Bytes, PeerCertificate, ProxiedCertificate, ByteStream, StreamEvents } from '../../../host.ts'
+import type {
+  Bytes,
+  PeerCertificate,
+  ProxiedCertificate,
+  RejectedCertificate,
+  ByteStream,
+  StreamEvents,
+} from '../../../host.ts'
 import type { ListenOptions, ListenSettings } from '../listen-options.ts'
 import type { PendingConnection } from '../pending-connections.ts'
 import type { Probes } from '../probes.ts'
@@ -35,6 +42,8 @@ export class ClientStream implements ByteStream, LayerEvents {
   /** Set when the stream is open. */
   remote = ''
   certificateFault: string | undefined = undefined
+  /** Declared only, so that other connections need no memory for it. */
+  declare rejectedCertificate?: RejectedCertificate | undefined
   readonly #owner: StreamOwner
   readonly #number = ++accepted
   #socket: SocketWire = noSocket
@@ -132,8 +141,13 @@ export class ClientStream implements ByteStream, LayerEvents {
     if (!pending.refused) this.#broker = this.#owner.options.accept(this, pending.isStomp)
   }
 
-  certificateFailed(why: string): void {
+  certificateFailed(why: string, chain: readonly Bytes[]): void {
     this.certificateFault = why
+    const tls = this.arrival?.settings.tls
+    const rejected = tls?.rejected(why, () => chain)
+    if (!rejected) return
+    if (tls!.settings.requestCert === 'optional') this.rejectedCertificate = rejected
+    else this.#owner.options.certificateRejected?.(this.arrival!.pending.remote, rejected)
   }
 
   failed(failure: 'bad-tls' | 'bad-web-socket', why: string): void {

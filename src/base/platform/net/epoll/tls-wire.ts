@@ -70,7 +70,7 @@ export class TlsWire implements Wire, WireEvents {
     this.#events = events
     this.#handshake = { contexts, events, above, chunks: [], isPaused: false }
     this.#connection = service.ssl.accept(contexts.main, contexts.hosts.size > 0)
-    if (contexts.isCertificateOptional) service.ssl.makeCertificateOptional(this.#connection)
+    if (contexts.requestCert) service.ssl.requestCertificate(this.#connection, contexts.requestCert === 'optional')
   }
 
   // ── From the socket ──
@@ -111,6 +111,7 @@ export class TlsWire implements Wire, WireEvents {
     const { ssl } = this.#service
     const handshake = this.#handshake
     if (handshake) ssl.chooseContext = (host) => forHost(handshake.contexts.hosts, host)
+    if (handshake) ssl.chainFailed = (chain) => void (handshake.failedChain ??= chain())
     ssl.clearErrors()
     ssl.bioWrite(ssl.input, chunk, chunk.length)
     let length = 0
@@ -128,7 +129,7 @@ export class TlsWire implements Wire, WireEvents {
     if (handshake && ssl.isEstablished(connection)) {
       this.#handshake = undefined
       const fault = verifyError(ssl, connection)
-      if (fault !== undefined) handshake.events.certificateFailed(fault)
+      if (fault !== undefined) handshake.events.certificateFailed(fault, handshake.failedChain ?? [])
       this.#events = handshake.above(this, fault === undefined ? certificateOf(ssl, connection) : undefined)
     }
     if (length > 0 && this.#connection) this.#events.data(chunkOf(plain, 0, length))
@@ -139,9 +140,10 @@ export class TlsWire implements Wire, WireEvents {
   /** @param why undefined: the peer has closed TLS in order */
   #over(why: string | undefined): void {
     if (!this.#handshake && why === undefined) return this.#events.ended(true)
-    const needsCertificate = this.#handshake?.contexts.isCertificateOptional === false
+    const needsCertificate = this.#handshake?.contexts.requestCert === true
     const fault = needsCertificate ? verifyError(this.#service.ssl, this.#connection!) : undefined
     const reason = fault ?? why ?? 'socket hang up'
+    if (fault !== undefined) this.#handshake!.events.certificateFailed(fault, this.#handshake!.failedChain ?? [])
     this.#handshake?.events.failed('bad-tls', reason)
     this.#free()
     // A peer whose handshake has failed should get the alert, which a reset could drop.
@@ -231,4 +233,5 @@ interface Handshake {
   /** Received, and waiting for their turn. */
   readonly chunks: Bytes[]
   isPaused: boolean
+  failedChain?: readonly Bytes[]
 }

@@ -31,8 +31,8 @@ export interface WireEvents extends StreamEvents {
 export interface LayerEvents extends WireEvents {
   /** All handshakes are complete. @param certificate of the client, as DER; TLS has verified it */
   opened(wire: Wire, certificate: Bytes | undefined): void
-  /** An optional certificate has failed its check, so `opened` will have none. */
-  certificateFailed(why: string): void
+  /** The client's certificate has failed its check. `failed` follows, or for an optional one `opened` without it. */
+  certificateFailed(why: string, chain: readonly Bytes[]): void
   /** A handshake has failed. `closed` follows. */
   failed(failure: Exclude<ConnectionFailure, 'not-accepted'>, why: string): void
   checkUpgrade(request: UpgradeRequest, answer: (answer: UpgradeAnswer) => void): void

@@ -130,8 +130,8 @@ class ThreadConnection implements LayerEvents {
     this.#send(ToCore.opened, 0, certificate)
   }
 
-  certificateFailed(why: string): void {
-    this.#send(ToCore.certificateFailed, 0, toJson(why))
+  certificateFailed(why: string, chain: readonly Bytes[]): void {
+    this.#send(ToCore.certificateFailed, 0, toJson([why, ...chain.map((der) => Buffer.from(der).toString('base64'))]))
   }
 
   failed(failure: string, why: string): void {

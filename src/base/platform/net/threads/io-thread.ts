@@ -168,8 +168,13 @@ export class IoThread extends RingChannel {
       case ToCore.opened:
         // A buffer of its own, because the certificate is kept.
         return events.opened(wire, bytes.length > 0 ? new Uint8Array(bytes) : undefined)
-      case ToCore.certificateFailed:
-        return events.certificateFailed(fromJson(bytes) as string)
+      case ToCore.certificateFailed: {
+        const [why, ...chain] = fromJson(bytes) as [string, ...string[]]
+        return events.certificateFailed(
+          why,
+          chain.map((der) => Buffer.from(der, 'base64')),
+        )
+      }
       case ToCore.failed:
         return events.failed(...(fromJson(bytes) as Parameters<LayerEvents['failed']>))
       case ToCore.checkUpgrade:
