@@ -25,6 +25,9 @@ test('the guides to TLS and certificates work as printed, without an outage', { 
   await sleeper.endAsync()
 
   await guide.follow('docs/guides/certificates.md')
+  // The guide ends by revoking the certificate of the lamp.
+  await expect(connect({ cert: read('lamp.pem'), key: read('lamp.key') })).rejects.toMatchObject({ code: 5 })
+  await guide.type('godwit bans rm --fingerprint "$(openssl x509 -noout -fingerprint -sha256 -in lamp.pem)"')
   await guide.type('godwit devices ls --csv > devices.csv')
   const rowOf = (user: string) => read('devices.csv').match(new RegExp(`^.*,${user},.*`, 'gm'))
   const nextYear = new Date(Date.now() + 365 * 86_400_000).toISOString().slice(0, 4)

@@ -46,7 +46,9 @@ export async function revokeCertificate(
     await call(api.bans.add, { fingerprint, reason: reason || `revoked certificate of ${id}` })
     // The ban disconnects only clients that have presented the certificate.
     if (device.isConnected && device.certificateExpiresMs === undefined)
-      await unlessMissing(call(api.sessions.disconnect, { id: device.client!, user, tenant }))
+      await unlessMissing(call(api.sessions.disconnect, { id: device.client!, user, tenant })).catch((error: Error) =>
+        otherAccess.push(`It may still be connected without the certificate: ${error.message}.`),
+      )
   }
   const { sync } = collections
   const unconfirmed = dryRun || !sync ? [] : await new Promise<string[]>((resolve) => sync.whenCopied(resolve))
