@@ -155,7 +155,7 @@ describe.each(['optional', 'true'])('requestCert: %s', (requestCert) => {
         expect(await visit(valid)).toBe(true)
         await shows({ id: 'hall-7', state: 'active' })
         expect(await visit(pair, inTurn(at))).toBe(false)
-        await shows({ id: 'hall-7', state: 'refused', reason: expect.stringContaining(reason), remedy })
+        await shows({ id: 'hall-7', state: 'refused', reason: expect.stringContaining(reason) as string, remedy })
       }
     })
 
@@ -203,5 +203,5 @@ test("a wrong password is recorded without a stranger's certificate", async () =
   const { visit, shows } = await start({ requestCert: 'optional' })
   await visit(valid)
   await visit(strangers['self-signed and expired'], { username: 'lamp', password: 'wrong' })
-  await shows({ reason: expect.stringMatching(/wrong password$/), remedy: remedies.password })
+  await shows({ reason: expect.stringMatching(/wrong password$/) as string, remedy: remedies.password })
 })
