@@ -61,6 +61,16 @@ export interface PeerPsk {
   readonly identity: string
 }
 
+/** What a reload needs to check a TLS handshake again. */
+export interface PeerHandshake {
+  /** The cipher suite, by its name in OpenSSL. Undefined for TLS 1.3. */
+  readonly suite?: string | undefined
+  /** The CA certificates that the peer has sent with its own, as DER in base64. */
+  readonly issuers: readonly string[]
+  /** Node.js adds those of the listener to `issuers`. */
+  readonly includesOwnCas?: true
+}
+
 /** As Node.js gives them, with names in lower case. */
 export type RequestHeaders = Readonly<Record<string, string | readonly string[] | undefined>> & {
   readonly cookie?: string | undefined
@@ -80,6 +90,10 @@ export interface ByteStream {
   /** That certificate, unless its fault rules out that a CA of the listener has signed it. */
   readonly rejectedCertificate?: RejectedCertificate | undefined
   readonly psk?: PeerPsk | undefined
+  /** Undefined without TLS, and for TLS 1.3 without issuers. */
+  readonly handshake?: PeerHandshake | undefined
+  /** The address of the trusted proxy that has opened the connection. */
+  readonly proxy?: string | undefined
   /** Of the HTTP request, if the host program has accepted the stream. */
   readonly headers?: RequestHeaders | undefined
   /** Why the client of such a stream may not connect. It learns that from CONNACK, because the upgrade has been answered. */

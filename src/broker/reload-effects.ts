@@ -1,4 +1,4 @@
-import type { CredentialSource, Identity, IdentityReview } from '../peers/access/identity.ts'
+import type { CredentialSource, Identity, IdentityReview, UserTraits } from '../peers/access/identity.ts'
 import type { Holder } from '../peers/access/rules/permissions.ts'
 import { itemsPerStep, type Steps, visitInSteps } from '../base/util/steps.ts'
 import type { AccessEffects } from '../peers/access/stored-access.ts'
@@ -12,7 +12,7 @@ import type { Session } from '../sessions/session.ts'
 import { subscribeDenial } from '../destinations/consumers/subscribe-checks.ts'
 import { type PolicySet, SessionPermissions } from '../peers/access/authorization/authorization.ts'
 import type { Peer } from '../peers/connections/peer.ts'
-import { needsLogIn } from './connect/authentication.ts'
+import { limitRefusal, needsLogIn, presentedBy } from './connect/authentication.ts'
 import type { ConfiguredTenants } from '../peers/limits/tenants.ts'
 import type { BrokerServices } from '../peers/broker-services.ts'
 
@@ -26,6 +26,9 @@ export interface NextAccess {
   readonly listeners: ReadonlyMap<ListenerRules, ListenerRules>
   /** Gives the next identity for a current one; undefined: the client must log in again. */
   readonly judge: IdentityReview
+  /** Whether the TLS or proxy settings of its listener would reject a client. */
+  readonly isRejected?: ((client: Peer) => boolean) | undefined
+  readonly fileUsers?: ReadonlyMap<string, UserTraits> | undefined
   readonly policySet: PolicySet
   readonly tenants: ConfiguredTenants
 }
@@ -41,7 +44,9 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
   const toDisconnect = new Set<Peer>()
   let steps = 0
   for (const client of [...parts.watchdogs.keys()]) {
-    if (++steps % itemsPerStep === 0) yield
+    // The check of a certificate can take a millisecond.
+    if (++steps % itemsPerStep === 0 || next.isRejected) yield
+    if (client.state === 'closed') continue
     // A client that cannot be checked is disconnected by the reload, and must not prevent it.
     const outcome = attempt(() => nextIdentity(client, parts, next) ?? 'anonymous')
     if (!outcome) toDisconnect.add(client)
@@ -67,15 +72,14 @@ export function* reloadEffects(parts: ReloadEffectParts, next: NextAccess): Step
 /** @returns the next identity; undefined: the client needs none; false: it would be disconnected */
 function nextIdentity(client: Peer, parts: ReloadEffectParts, next: NextAccess): Identity | undefined | false {
   const rules = next.listeners.get(client.listener) ?? client.listener
-  const { psk } = client.transport
-  if (psk && rules.pskKeys?.accepts(psk) === false) return false
+  if (next.isRejected?.(client)) return false
   const logIn = parts.identities.get(client)
   if (!logIn) {
     const methods = next.methodsOf(client.listener.authName)
     return methods && client.state === 'connected' && needsLogIn(client, rules, methods) ? false : undefined
   }
-  const identity = next.judge(logIn.identity, client.listener.authName)
-  if (!identity) return false
+  const identity = next.judge(logIn.identity, client.listener.authName, presentedBy(client, logIn))
+  if (!identity || limitRefusal(client, rules, identity, next.fileUsers) !== undefined) return false
   const { tenant } = identity
   const { named, others } = next.tenants
   return tenant === undefined || named.has(tenant) || others !== undefined ? identity : false

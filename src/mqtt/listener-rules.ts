@@ -1,11 +1,8 @@
-import type { PeerPsk } from '../base/host.ts'
 import { MqttError, Reason } from '../base/message/reason.ts'
 import type { QoS } from '../base/message/topic.ts'
 
 /** How a listener admits clients. Its connections share the object, and a reload changes it. */
 export interface ListenerRules {
-  /** The pre-shared keys, for the preview of a reload. */
-  readonly pskKeys?: { accepts(psk: PeerPsk): boolean } | undefined
   /** Name of the listener's own log-ins and permissions; undefined: the general ones apply. */
   readonly authName: string | undefined
   /** Clients without credentials need not log in. */

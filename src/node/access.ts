@@ -25,7 +25,7 @@ import { connectSql } from '../base/platform/sql/drivers.ts'
 import type { Collections } from '../coordination/collections/collections.ts'
 import { ListedUsers, provesNames, reviewListed, scopeOf } from './listed-users.ts'
 import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
-import { reviewOf } from './review.ts'
+import { isOvertaken, reviewOf } from './review.ts'
 import { reviewStored, type UserLookup } from './stored-users.ts'
 
 /** Hashes passwords on threads that `close` ends. */
@@ -130,7 +130,10 @@ export class NodeAccess {
     for (const [name, auth] of next.listenerAuth ?? [])
       reviews.set(name, reviewOf(this.#listenerAuth?.get(name), auth, rehashed))
     const keepsSql = isSameSql(this.#auth?.sql, next.auth?.sql)
-    return (identity, authName) => {
+    const current = { auth: this.#auth, listenerAuth: this.#listenerAuth }
+    return (identity, authName, presented) => {
+      const [before, after] = [scopeOf(current, authName).own, scopeOf(next, authName).own]
+      if (before && after && presented && isOvertaken(identity, presented, before, after, stored)) return undefined
       if (identity.storedSecret !== undefined && next.auth) return reviewStored(next.auth, stored, identity)
       const proven = reviews.get(authName)?.(identity)
       if (proven?.listedIn === undefined) return proven

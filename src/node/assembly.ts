@@ -4,7 +4,7 @@ import type { AccessInUse } from '../admin/routes/access.ts'
 import { FleetBroker } from '../fleet/fleet-broker.ts'
 import { DurabilityRules } from '../sessions/durability.ts'
 import type { Observer } from '../peers/monitoring/observer.ts'
-import { type ReloadEffects, reloadEffects } from '../broker/reload-effects.ts'
+import { type NextAccess, type ReloadEffects, reloadEffects } from '../broker/reload-effects.ts'
 import { alone } from '../cluster/alone.ts'
 import type { LargeTableSync } from '../coordination/tables/large-tables.ts'
 import { logInMethodsOf } from './config/auth.ts'
@@ -265,7 +265,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     } finally {
       // A failure of another setting must not leave a revoked client connected.
       const judge = changeLogIns()
-      const disconnect = broker.reviewLogIns((one, authName) => oldPasswords.watch(judge(one, authName)))
+      const disconnect = broker.reviewLogIns((...logIn) => oldPasswords.watch(judge(...logIn)))
       this.stored.configure(next)
       this.fileUsers.configure(next)
       broker.devices.useUsers(userDirectoryOf(next, broker.parts, oldPasswords))
@@ -282,7 +282,11 @@ export class NodeAssembly<L extends Listeners = Listeners> {
   }
 
   /** What a reload of this configuration would do to clients. */
-  effectsOf(next: Config, stored: StoredView = this.stored.view): Promise<ReloadEffects> {
+  effectsOf(
+    next: Config,
+    stored: StoredView = this.stored.view,
+    isRejected?: NextAccess['isRejected'],
+  ): Promise<ReloadEffects> {
     this.fileUsers.check(next)
     const { auth, listenerAuth, tenants } = next
     const policySet = policySetOf(next, this.#host.hooks, stored)
@@ -291,7 +295,16 @@ export class NodeAssembly<L extends Listeners = Listeners> {
       const own = name === undefined ? auth : listenerAuth?.get(name)
       return own && logInMethodsOf(own)
     }
-    const access = { methodsOf, listeners: this.listeners.nextRules(next), judge, policySet, tenants }
+    const fileUsers = auth?.users?.users
+    const access = {
+      methodsOf,
+      isRejected,
+      fileUsers,
+      listeners: this.listeners.nextRules(next),
+      judge,
+      policySet,
+      tenants,
+    }
     return inSlices(reloadEffects(this.broker.parts, access), this.broker.parts.clock)
   }
 

@@ -34,7 +34,7 @@ import type { Peer } from '../peers/connections/peer.ts'
 import type { ProtocolServer } from '../peers/connections/protocol-server.ts'
 import { denialOf, type GivenStreamRules } from './given-streams.ts'
 import { ListenError } from './listen-error.ts'
-import { disconnectRevoked } from './revoked-certificates.ts'
+import { disconnectRejected, type ListenerReview, listenerReview } from './listener-review.ts'
 
 export interface ClientListenersOptions {
   /** `Broker.protocols` must have a server for each listener. */
@@ -57,6 +57,8 @@ interface Clients {
   /** The streams that the broker has ended and their peers have not closed yet, oldest first. */
   readonly closing: Set<ByteStream>
   tls: TlsContexts | undefined
+  /** The last change of the settings, and its check for connections that were still in a handshake. */
+  changed?: { readonly atMs: number; readonly review: ListenerReview }
   /** The listener with the changes of reloads. Undefined: the host program accepts the streams. */
   listener: Listener | undefined
 }
@@ -248,12 +250,14 @@ export class ClientListeners {
 
   #accept(
     stream: ByteStream,
-    { protocol, name, scheme, rules, tls, listener }: Clients,
+    { protocol, name, scheme, rules, tls, changed, listener }: Clients,
     { url, durability }: Partial<Listener>,
   ): StreamEvents {
     const maxConnections = listener?.maxConnections
     // The stream's handshake has begun before the current revocation lists or keys were loaded.
     if (tls?.revokes(stream)) return destroyed(stream)
+    if (changed && (stream.openedMs ?? Infinity) <= changed.atMs && changed.review(stream, true))
+      return destroyed(stream)
     if (stream.certificateFault !== undefined) this.#logIgnoredCertificate(stream.remote, stream.certificateFault)
     if (this.#shares.countOf(rules) >= (maxConnections ?? Infinity))
       return this.#refuse(stream, 'listeners.maxConnections', `${url} may have ${maxConnections} connections`)
@@ -323,6 +327,28 @@ export class ClientListeners {
     )
   }
 
+  /** Tells which connected clients the listeners would reject with a new configuration. @throws TlsFileError */
+  async nextRejections({ listeners }: Config): Promise<(client: Peer) => boolean> {
+    const { clock } = this.#options.host
+    const reviews = new Map<ListenerRules, ListenerReview>()
+    for (const open of this.#servers) {
+      const next = this.#entryOf(open, listeners)
+      if (next)
+        reviews.set(open.clients.rules, listenerReview(open.settings, await settingsOf(next, { clock }), clock.wall()))
+    }
+    return (client) => reviews.get(client.listener)?.(client.transport, this.#needsCertificate(client)) !== undefined
+  }
+
+  /** The HTTP service and the hooks get the certificate too, and what they make of it is not known. */
+  #needsCertificate(client: Peer): boolean {
+    const { identities, hooks } = this.#options.broker.parts
+    const source = identities.get(client)?.identity.source
+    if (client.state !== 'connected' || source === 'certificate' || source === 'http') return true
+    return (['authenticate', 'exchange', 'authorizePublish', 'authorizeSubscribe'] as const).some(
+      (name) => hooks[name] !== undefined,
+    )
+  }
+
   /** Listeners with port 0 can have the same URL; their order tells them apart. */
   #entryOf(open: ClientListener, listeners: readonly Listener[]): Listener | undefined {
     const isSame = ({ url, authName }: Listener): boolean =>
@@ -356,15 +382,17 @@ export class ClientListeners {
   }
 
   #change(open: ClientListener, settings: ListenSettings): void {
+    const { broker, host } = this.#options
+    const review = listenerReview(open.settings, settings, host.clock.wall())
+    open.clients.changed = { atMs: host.clock.now(), review: listenerReview(undefined, settings, host.clock.wall()) }
     open.server.change(settings)
     open.settings = settings
     open.clients.tls = settings.tls
     open.renewalFault = undefined
     this.#watchCertificates(open)
-    if (!settings.tls?.settings.crl && !settings.tls?.settings.psk) return
-    const { broker, host } = this.#options
     const clients = [...broker.parts.watchdogs.keys()].filter(({ listener }) => listener === open.clients.rules)
-    void inSlices(disconnectRevoked(clients, settings.tls, host.log), host.clock)
+    const rejectionOf = (client: Peer) => review(client.transport, this.#needsCertificate(client))
+    void inSlices(disconnectRejected(clients, rejectionOf, host.log), host.clock)
   }
 
   #watchCertificates(open: ClientListener): void {
@@ -434,7 +462,6 @@ function destroyOldest(streams: Set<ByteStream>): boolean {
 function rulesOf(listener: Listener): ListenerRules {
   return {
     authName: listener.authName,
-    pskKeys: listener.tls?.psk?.keys,
     allowAnonymous: listener.allowAnonymous,
     trustUserNames: listener.trustUserNames ?? false,
     userNameAsClientId: listener.userNameAsClientId ?? false,
@@ -450,9 +477,12 @@ function rulesOf(listener: Listener): ListenerRules {
 }
 
 /** @throws TlsFileError */
-async function settingsOf(listener: Listener, { clock, log }: Host): Promise<ListenSettings> {
+async function settingsOf(
+  listener: Listener,
+  { clock, log }: Pick<Host, 'clock'> & Partial<Host>,
+): Promise<ListenSettings> {
   const tls = listener.tls && (await TlsContexts.open(listener.tls, clock.wall()))
-  for (const warning of tls?.warnings ?? []) log.error({ url: listener.url }, warning)
+  for (const warning of tls?.warnings ?? []) log?.error({ url: listener.url }, warning)
   return {
     tls,
     proxies: new TrustedProxies(listener.proxy ?? [], listener.proxyCertificates),

@@ -340,8 +340,10 @@ export class RunningNode {
     }
   }
 
-  effectsOf(next: Config): Promise<ReloadEffects> {
-    return this.#assembly.effectsOf(next)
+  /** @param withListeners false for `redefine`, which leaves them as they are */
+  async effectsOf(next: Config, withListeners = true): Promise<ReloadEffects> {
+    const isRejected = withListeners ? await this.#clientListeners.nextRejections(next) : undefined
+    return this.#assembly.effectsOf(next, undefined, isRejected)
   }
 
   deletionsOf(next: Config): Promise<Deletions | undefined> {

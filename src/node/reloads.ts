@@ -50,7 +50,7 @@ interface ReloadedNode {
   reload(config: Config): Promise<void>
   redefine(config: Config): void
   tlsReloadFailed(why: string): void
-  effectsOf(config: Config): Promise<ReloadEffects>
+  effectsOf(config: Config, withListeners?: boolean): Promise<ReloadEffects>
   deletionsOf(config: Config): Promise<Deletions | undefined>
   deleteMissingUsers(name: string | undefined, dryRun: boolean): Promise<RemovedUsers>
 }
@@ -118,7 +118,7 @@ export class Reloads implements ConfigurationControl {
         if (!(error instanceof ConfigError)) throw error
         throw new AdminProblem(409, 'invalid-configuration', firstProblems(error.problems).join('; '))
       }
-      const { disconnected, subscriptions } = await this.#node.effectsOf(next)
+      const { disconnected, subscriptions } = await this.#node.effectsOf(next, false)
       this.#node.redefine(next)
       this.#current = next
       this.#log.info({ files: changes.map(({ file }) => file) }, 'a change of users or definitions was applied')
@@ -185,6 +185,7 @@ export class Reloads implements ConfigurationControl {
     try {
       return await this.#reportOf(await this.#read())
     } catch (error) {
+      if (error instanceof TlsFileError) throw invalid('the new configuration is invalid', [error.message])
       if (!(error instanceof ConfigError)) throw error
       throw invalid('the new configuration is invalid', firstProblems(error.problems))
     }

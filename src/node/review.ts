@@ -1,9 +1,18 @@
-import { type Identity, userIdentity, type UserTraits } from '../peers/access/identity.ts'
+import {
+  type Identity,
+  isExternalSource,
+  type Presented,
+  userIdentity,
+  type UserTraits,
+} from '../peers/access/identity.ts'
+import { hasOnlyCertificate } from '../peers/access/login/no-password.ts'
 import { type Rotation, rotationOf } from '../peers/access/login/old-password.ts'
 import type { PasswordUser } from '../peers/access/login/passwords.ts'
 import { verifierText, type ScramVerifier } from '../peers/access/login/scram.ts'
 import { isSameSql } from '../peers/access/login/sql-database.ts'
 import type { AuthConfig } from './config/auth.ts'
+import type { AuthStep } from './config/auth-schema.ts'
+import { storedUserOf, type UserLookup } from './stored-users.ts'
 
 /**
  * After a reload: decides which connected clients stay logged in, because their credentials would still be accepted.
@@ -43,6 +52,43 @@ export function reviewOf(
     }
   }
 }
+
+/**
+ * Whether another method would now check a client before the one that has accepted it. The client must then authenticate again,
+ * because its password is not kept, and the response of a database or a service is not known.
+ */
+export function isOvertaken(
+  { source, user, tenant, storedSecret }: Identity,
+  { password, transport }: Presented,
+  before: AuthConfig,
+  after: AuthConfig,
+  stored: UserLookup,
+): boolean {
+  if (source === 'scram' || before === after) return false
+  const listed = isExternalSource(source) ? after.users?.users.get(user) : undefined
+  if (listed && hasOnlyCertificate(listed) && (tenant === undefined || tenant === listed.tenant)) return true
+  const own = storedSecret === undefined ? source : 'stored'
+  if (after.order[0] === own) return false
+  const name = password?.username
+  // For a file or the store, only a name that is new in it counts.
+  const knows = (auth: AuthConfig, step: Step): boolean => {
+    if (step === 'users') return name !== undefined && auth.users?.users.get(name)?.password !== undefined
+    if (step === 'mosquitto') return name !== undefined && auth.mosquitto?.has(name) === true
+    return step !== 'stored' || (name !== undefined && storedUserOf(auth, stored, name)?.password !== undefined)
+  }
+  const earlier = (auth: AuthConfig): Step[] => {
+    const steps: Step[] = [...auth.order]
+    steps.splice(Math.max(steps.indexOf('users'), steps.indexOf('mosquitto')) + 1, 0, 'stored')
+    return steps.slice(0, Math.max(0, steps.indexOf(own))).filter((step) => knows(auth, step))
+  }
+  return earlier(after).some((step) => {
+    if (earlier(before).includes(step)) return false
+    if (step === 'certificate' || step === 'psk') return transport[step] !== undefined
+    return step === 'jwt' ? password?.isToken === true : step === 'http' || name !== undefined
+  })
+}
+
+type Step = AuthStep | 'stored'
 
 /** For clients that are in no file: whether the settings that have accepted them are unchanged. */
 function same(before: AuthConfig | undefined, after: AuthConfig | undefined) {

@@ -11,12 +11,14 @@ import {
   type Identity,
   type IdentityReview,
   isExternalSource,
-  type LogInLimits,
   logInRefusal,
   type PasswordTurn,
+  type Presented,
+  type SentPassword,
   sources,
   type UserTraits,
 } from '../../peers/access/identity.ts'
+import { tokenIn } from '../../peers/access/login/jwt.ts'
 import { type ScramExchange, scramMethod } from '../../peers/access/login/scram.ts'
 import type { ListenerRules } from '../../mqtt/listener-rules.ts'
 import type { AuthPacket, ConnectPacket } from '../../mqtt/packets.ts'
@@ -210,9 +212,21 @@ export class ClientAuthentication {
         if ('denied' in logIn && (logIn.denied === clientLeft.message || logIn.denied === bannedDenial.denied)) return
         // A reload has replaced the sources that gave this answer.
         if (this.#logInsOf(client) !== logIns) this.#askChain(client, credentials, then)
-        else this.#handleLogIn(client, credentials.username, logIn, then)
+        else
+          this.#handleLogIn(client, credentials.username, logIn, () => {
+            this.#notePassword(client, credentials)
+            then()
+          })
       },
     )
+  }
+
+  /** For `presentedBy`: a reload can put a method first that would check this password. */
+  #notePassword(client: Peer, { username, password }: Credentials): void {
+    const logIn = this.#parts.identities.get(client)!
+    const { source } = logIn.identity
+    if (password === undefined || source === 'users' || source === 'mosquitto') return
+    logIn.sent = { username, isToken: source === 'jwt' || (source !== 'sql' && tokenIn(password) !== undefined) }
   }
 
   /** Handles the answer of the chain or of SCRAM, also when the client has disconnected: failed guesses count. */
@@ -239,19 +253,10 @@ export class ClientAuthentication {
   }
 
   #refusal(client: Peer, identity: Identity): string | undefined {
-    const { user, tenant } = identity
-    const limit = logInRefusal(this.#limitsOf(identity), client.listener.userNameAsClientId ? user : client.clientId)
-    return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
-  }
-
-  /** A token, a certificate, a database or the HTTP service gives the rules and sessions of a name, so the limits of that name apply too. */
-  #limitsOf(identity: Identity): LogInLimits {
-    const { source, user, tenant } = identity
-    if (source !== 'certificate' && source !== 'psk' && !isExternalSource(source)) return identity
+    const { tenant } = identity
     // Listeners with log-ins of their own have no users file, but the same sessions.
-    const entry = this.#parts.access.logIns?.fileUsers?.get(user)
-    // Another tenant may have a user with the same name.
-    return entry !== undefined && (tenant === undefined || tenant === entry.tenant) ? entry : identity
+    const limit = limitRefusal(client, client.listener, identity, this.#parts.access.logIns?.fileUsers)
+    return limit ?? (tenant === undefined ? undefined : this.#parts.tenants.refusal(tenant))
   }
 
   // ── AUTH ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -474,7 +479,7 @@ export class ClientAuthentication {
   #mustLogInAgain(client: Peer, judge: IdentityReview): boolean {
     const logIn = this.#parts.identities.get(client)
     if (!logIn) return this.#isPastLogIn(client) && this.#needsLogIn(client)
-    const identity = judge(logIn.identity, client.listener.authName)
+    const identity = judge(logIn.identity, client.listener.authName, presentedBy(client, logIn))
     if (!identity || this.#refusal(client, identity) !== undefined) return true
     logIn.identity = identity
     return false
@@ -524,6 +529,30 @@ export function needsLogIn(
   if (!trustUserNames) return username !== undefined || hasPassword || transport.certificate !== undefined
   if (username !== undefined && methods.some((method) => method !== 'certificate' && method !== 'psk')) return true
   return methods.some((method) => method === 'certificate' || method === 'http') && transport.certificate !== undefined
+}
+
+/** Why the limits of its user reject a client. @param fileUsers the entries of the users file */
+export function limitRefusal(
+  { clientId }: Peer,
+  { userNameAsClientId }: ListenerRules,
+  identity: Identity,
+  fileUsers: ReadonlyMap<string, UserTraits> | undefined,
+): string | undefined {
+  const { source, user, tenant } = identity
+  // A token, a certificate, a database or the HTTP service gives the rules and sessions of a name, so the limits of that name apply too.
+  const entry =
+    source === 'certificate' || source === 'psk' || isExternalSource(source) ? fileUsers?.get(user) : undefined
+  // Another tenant may have a user with the same name.
+  const limits = entry !== undefined && (tenant === undefined || tenant === entry.tenant) ? entry : identity
+  return logInRefusal(limits, userNameAsClientId ? user : clientId)
+}
+
+export function presentedBy(
+  { transport }: Peer,
+  { identity, sent }: { identity: Identity; sent: SentPassword | undefined },
+): Presented {
+  const isListed = identity.source === 'users' || identity.source === 'mosquitto'
+  return { transport, password: isListed ? { username: identity.user, isToken: false } : sent }
 }
 
 function credentialsOf(

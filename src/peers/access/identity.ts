@@ -1,4 +1,4 @@
-import type { PeerCertificate } from '../../base/host.ts'
+import type { ByteStream, PeerCertificate } from '../../base/host.ts'
 import { attempt } from '../../base/util/attempt.ts'
 import type { JwtKey } from './login/jwt-keys.ts'
 import type { Rotation } from './login/old-password.ts'
@@ -69,7 +69,19 @@ export interface Identity extends UserTraits {
  * Gives the identity that a client has after a reload; undefined: it must log in again.
  * @param authName of the client's listener
  */
-export type IdentityReview = (identity: Identity, authName?: string) => Identity | undefined
+export type IdentityReview = (identity: Identity, authName?: string, presented?: Presented) => Identity | undefined
+
+/** What is kept of a password in CONNECT. */
+export interface SentPassword {
+  readonly username: string | undefined
+  readonly isToken: boolean
+}
+
+/** The credentials that a connected client has presented, including those that no method has checked. */
+export interface Presented {
+  readonly password: SentPassword | undefined
+  readonly transport: Pick<ByteStream, 'certificate' | 'psk'>
+}
 
 /** The identity of a user in a file or in the store. */
 export function userIdentity(user: string, traits: UserTraits, source: CredentialSource): Identity {

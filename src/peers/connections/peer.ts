@@ -25,6 +25,8 @@ export interface Peer {
     | 'protocol'
     | 'certificate'
     | 'psk'
+    | 'handshake'
+    | 'proxy'
     | 'certificateFault'
     | 'rejectedCertificate'
     | 'joinedBytes'

@@ -1,16 +1,17 @@
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { TLSSocket } from 'node:tls'
+import { type DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import type { WebSocket } from 'ws'
 import { verifiedCertificate } from '../identity/parsed-certificate.ts'
-import type { Bytes, PeerCertificate, PeerPsk, RejectedCertificate } from '../../host.ts'
+import type { Bytes, PeerCertificate, PeerHandshake, PeerPsk, RejectedCertificate } from '../../host.ts'
+import { handshakeOf } from '../tls/handshakes.ts'
 import { usedPsk } from '../tls/psk.ts'
 import type { PendingConnection } from './pending-connections.ts'
 import type { SocketProbes } from './probes.ts'
 
 /** What a stream needs of its pending connection. */
 export type StreamOrigin = Pick<PendingConnection, 'remote' | 'openedMs' | 'identified'> &
-  Partial<Pick<PendingConnection, 'proxiedTls' | 'rejectedCertificate'>>
+  Partial<Pick<PendingConnection, 'proxiedTls' | 'proxy' | 'rejectedCertificate'>>
 
 /** Internal to Node.js. The handle of TLS has the handle of TCP as its parent. */
 interface SocketHandle {
@@ -39,6 +40,7 @@ export function readRest(stream: Duplex, read: (chunk: Bytes) => void): void {
 export abstract class BaseStream<S extends Duplex | WebSocket> {
   readonly openedMs: number | undefined
   readonly psk: PeerPsk | undefined
+  readonly handshake: PeerHandshake | undefined
   /** Set by a listener of Node.js. */
   probes: SocketProbes | undefined = undefined
   protected readonly socket: S
@@ -53,7 +55,9 @@ export abstract class BaseStream<S extends Duplex | WebSocket> {
     this.socket = socket
     this.transport = transport
     // Null for a closed socket, and an empty object without a certificate.
-    this.#certificate = transport instanceof TLSSocket ? transport.getPeerCertificate()?.raw : undefined
+    const peer = transport instanceof TLSSocket ? transport.getPeerCertificate(pending !== undefined) : undefined
+    this.#certificate = peer?.raw
+    this.handshake = peer && pending ? handshakeOf(transport as TLSSocket, peer as DetailedPeerCertificate) : undefined
     this.psk = usedPsk(transport)
     this.#pending = pending
     this.openedMs = pending?.openedMs
@@ -71,6 +75,10 @@ export abstract class BaseStream<S extends Duplex | WebSocket> {
 
   get rejectedCertificate(): RejectedCertificate | undefined {
     return this.#pending?.rejectedCertificate
+  }
+
+  get proxy(): string | undefined {
+    return this.#pending?.proxy
   }
 
   get joinedBytes(): number {

@@ -201,6 +201,7 @@ export class PendingConnections {
 
   /** Like `admit`, with what a trusted proxy has sent first. */
   admitProxied(connection: PendingConnection, result: ProxyResult): boolean {
+    connection.proxy = connection.source.address
     if (result.kind === 'fault') this.refuse(connection, 'bad-proxy', result.why)
     else if (result.kind === 'none') connection.needsForwardedFor = true
     else {
@@ -376,6 +377,8 @@ export class PendingConnection<S extends Closable = Closable> {
   /** Address of the client: of the socket, or as a trusted proxy has sent it. */
   source: PeerAddress
   isProxied = false
+  /** See `ByteStream.proxy`. */
+  proxy: string | undefined = undefined
   proxiedTls: ProxiedTls | undefined = undefined
   rejectedCertificate: RejectedCertificate | undefined = undefined
   /** A trusted proxy sent no PROXY header, so the request must have X-Forwarded-For. */

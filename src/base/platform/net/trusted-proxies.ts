@@ -6,12 +6,14 @@ import { type PeerAddress, ProxyHeader } from './proxy-header.ts'
 export class TrustedProxies {
   /** They end TLS, and the names of certificates in their headers are trusted too. */
   readonly passCertificates: boolean
+  readonly entries: readonly string[]
   readonly #list = new BlockList()
   readonly #isEmpty: boolean
 
   /** @throws when an entry is neither an address nor a network */
   constructor(entries: readonly string[], passCertificates = false) {
     this.passCertificates = passCertificates
+    this.entries = entries
     this.#isEmpty = entries.length === 0
     for (const entry of entries) {
       const [address = '', bits] = entry.split('/')

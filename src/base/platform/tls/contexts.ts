@@ -73,6 +73,7 @@ export class TlsContexts {
   readonly #hosts: ReadonlyMap<string, SecureContext>
   readonly #lists: readonly RevocationList[]
   #authorities: readonly X509Certificate[] | undefined
+  readonly #listsByIssuer = new Map<string, RevocationList[]>()
 
   private constructor(settings: TlsSettings, warnings: readonly string[], lists: readonly ListInFile[]) {
     this.#lists = lists
@@ -114,7 +115,26 @@ export class TlsContexts {
   revocationFault(socket: TLSSocket, nowMs: number): string | undefined {
     if (this.settings.crlScope !== 'client' || !this.settings.crl) return undefined
     const { raw, serialNumber } = socket.getPeerCertificate() ?? {}
-    const lists = raw ? this.#lists.filter((list) => !list.hasWrongSignature && list.isFor(raw)) : []
+    return this.#faultIn(raw ? this.#listsFor(raw) : [], { raw, serialNumber }, nowMs)
+  }
+
+  /** As `revocationFault`, for any certificate of a verified chain. */
+  listFault(certificate: X509Certificate, nowMs: number): string | undefined {
+    if (!this.settings.crl) return undefined
+    const { issuer, raw } = certificate
+    if (!this.#listsByIssuer.has(issuer)) this.#listsByIssuer.set(issuer, this.#listsFor(raw))
+    return this.#faultIn(this.#listsByIssuer.get(issuer)!, certificate, nowMs)
+  }
+
+  #listsFor(certificate: Buffer): RevocationList[] {
+    return this.#lists.filter((list) => !list.hasWrongSignature && list.isFor(certificate))
+  }
+
+  #faultIn(
+    lists: RevocationList[],
+    { raw, serialNumber }: Pick<X509Certificate, 'raw' | 'serialNumber'>,
+    nowMs: number,
+  ): string | undefined {
     if (lists.length === 0) return 'UNABLE_TO_GET_CRL'
     const started = lists.filter(({ startsMs }) => startsMs <= nowMs)
     if (started.length === 0) return 'CRL_NOT_YET_VALID'

@@ -1,4 +1,4 @@
-import type { Bytes } from '../../host.ts'
+import type { Bytes, PeerHandshake } from '../../host.ts'
 import { maxCertificateBytes, maxChainLength } from './rejected.ts'
 
 // The OpenSSL that Node.js contains and exports for add-ons. Only its public interface is used.
@@ -175,12 +175,25 @@ function chainIn({ declare }: OpenSsl, store: Pointer): Bytes[] {
 }
 
 /** The peer's certificate as DER; undefined without one. */
-export function certificateOf(
-  { declare, output, bioPending, bioRead }: OpenSsl,
-  connection: Pointer,
-): Bytes | undefined {
-  const certificate = declare<Pointer | null>('void* SSL_get0_peer_certificate(void*)')(connection)
-  if (certificate === null) return undefined
+export function certificateOf(ssl: OpenSsl, connection: Pointer): Bytes | undefined {
+  const certificate = ssl.declare<Pointer | null>('void* SSL_get0_peer_certificate(void*)')(connection)
+  return certificate === null ? undefined : derOf(ssl, certificate)
+}
+
+/** See `ByteStream.handshake`. */
+export function handshakeOf(ssl: OpenSsl, connection: Pointer, hasCertificate: boolean): PeerHandshake | undefined {
+  const { declare } = ssl
+  const isTls12 = declare('int SSL_version(void*)')(connection) === 0x0303
+  const cipher = isTls12 && declare<Pointer>('void* SSL_get_current_cipher(void*)')(connection)
+  const suite = cipher ? declare<string>('const char* SSL_CIPHER_get_name(void*)')(cipher) : undefined
+  const sent = hasCertificate && declare<Pointer | null>('void* SSL_get_peer_cert_chain(void*)')(connection)
+  const issuers: string[] = []
+  for (let at = 0; sent && at < declare('int OPENSSL_sk_num(void*)')(sent); at++)
+    issuers.push(derOf(ssl, declare<Pointer>('void* OPENSSL_sk_value(void*, int)')(sent, at)).toString('base64'))
+  return suite || issuers.length > 0 ? { suite, issuers } : undefined
+}
+
+function derOf({ declare, output, bioPending, bioRead }: OpenSsl, certificate: Pointer): Buffer {
   declare('int i2d_X509_bio(void*, void*)')(output, certificate)
   const der = Buffer.allocUnsafeSlow(bioPending(output))
   bioRead(output, der, der.length)

@@ -21,7 +21,8 @@ const bundles = [
 const systemFolder = '/etc/ssl/certs'
 /** The names that `openssl rehash` gives. Other files in the system's folder are not trusted by OpenSSL either. */
 const hashedName = /^[0-9a-f]{8}\.\d+$/
-const certificates = /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g
+export const certificates =
+  /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g
 const maxFileBytes = 16_777_216
 const maxContexts = 32
 

@@ -1,4 +1,4 @@
-import type { Identity } from '../identity.ts'
+import type { Identity, SentPassword } from '../identity.ts'
 import type { Holder } from '../rules/permissions.ts'
 import type { Clock } from '../../../base/host.ts'
 import { Reason } from '../../../base/message/reason.ts'
@@ -56,6 +56,8 @@ export class ClientIdentities {
 }
 
 class VerifiedLogIn implements Timed {
+  /** Not set if a file or the store has checked the password. */
+  sent: SentPassword | undefined = undefined
   dueMs = Infinity
   tick = -1
 

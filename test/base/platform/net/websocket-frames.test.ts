@@ -30,6 +30,7 @@ async function open() {
     data: (chunk) => void received.push(chunk),
     opened: (opened) => void (wire = opened),
     checkUpgrade: (_, answer) => answer(null),
+    secured() {},
     certificateFailed: (why) => expect.fail(why),
     failed: (_, why) => expect.fail(why),
     received: () => {},

@@ -2,11 +2,13 @@ import { verifiedCertificate } from '../../identity/parsed-certificate.ts'
 import type {
   Bytes,
   PeerCertificate,
+  PeerHandshake,
   ProxiedCertificate,
   RejectedCertificate,
   ByteStream,
   StreamEvents,
 } from '../../../host.ts'
+import { sharedHandshake } from '../../tls/handshakes.ts'
 import type { ListenOptions, ListenSettings } from '../listen-options.ts'
 import type { PendingConnection } from '../pending-connections.ts'
 import type { Probes } from '../probes.ts'
@@ -44,6 +46,8 @@ export class ClientStream implements ByteStream, LayerEvents {
   certificateFault: string | undefined = undefined
   /** Declared only, so that other connections need no memory for it. */
   declare rejectedCertificate?: RejectedCertificate | undefined
+  handshake: PeerHandshake | undefined = undefined
+  proxy: string | undefined = undefined
   readonly #owner: StreamOwner
   readonly #number = ++accepted
   #socket: SocketWire = noSocket
@@ -137,8 +141,13 @@ export class ClientStream implements ByteStream, LayerEvents {
     this.#certificate = certificate ?? pending.proxiedTls?.certificate
     this.certificateFault ??= pending.proxiedTls?.certificateFault
     this.remote = pending.remote
+    this.proxy = pending.proxy
     pending.stopTimer()
     if (!pending.refused) this.#broker = this.#owner.options.accept(this, pending.isStomp)
+  }
+
+  secured(handshake: PeerHandshake): void {
+    this.handshake = sharedHandshake(handshake)
   }
 
   certificateFailed(why: string, chain: readonly Bytes[]): void {

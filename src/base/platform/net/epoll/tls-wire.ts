@@ -4,7 +4,7 @@ import type { Boundaries } from '../boundaries.ts'
 import { chunkOf } from '../chunks.ts'
 import { forHost } from '../../tls/contexts.ts'
 import type { NativeContexts } from '../../tls/native-contexts.ts'
-import { certificateOf, type OpenSsl, type Pointer, takeError, verifyError } from '../../tls/openssl.ts'
+import { certificateOf, handshakeOf, type OpenSsl, type Pointer, takeError, verifyError } from '../../tls/openssl.ts'
 import { TurnQueue } from '../turn-queue.ts'
 import { TlsFailure } from '../../../message/tls-failure.ts'
 import { type EpollEngine, readBytes } from './engine.ts'
@@ -130,7 +130,10 @@ export class TlsWire implements Wire, WireEvents {
       this.#handshake = undefined
       const fault = verifyError(ssl, connection)
       if (fault !== undefined) handshake.events.certificateFailed(fault, handshake.failedChain ?? [])
-      this.#events = handshake.above(this, fault === undefined ? certificateOf(ssl, connection) : undefined)
+      const certificate = fault === undefined ? certificateOf(ssl, connection) : undefined
+      const agreed = handshakeOf(ssl, connection, certificate !== undefined)
+      if (agreed) handshake.events.secured(agreed)
+      this.#events = handshake.above(this, certificate)
     }
     if (length > 0 && this.#connection) this.#events.data(chunkOf(plain, 0, length))
     if (isFlood) this.destroy()

@@ -1,4 +1,4 @@
-import type { Bytes, ByteStream, StreamEvents } from '../../../host.ts'
+import type { Bytes, PeerHandshake, ByteStream, StreamEvents } from '../../../host.ts'
 import type { ConnectionFailure } from '../pending-connections.ts'
 import type { UpgradeAnswer, UpgradeRequest } from '../upgrade-check.ts'
 
@@ -31,6 +31,8 @@ export interface WireEvents extends StreamEvents {
 export interface LayerEvents extends WireEvents {
   /** All handshakes are complete. @param certificate of the client, as DER; TLS has verified it */
   opened(wire: Wire, certificate: Bytes | undefined): void
+  /** Before `opened`, if the connection has a `ByteStream.handshake`. */
+  secured(handshake: PeerHandshake): void
   /** The client's certificate has failed its check. `failed` follows, or for an optional one `opened` without it. */
   certificateFailed(why: string, chain: readonly Bytes[]): void
   /** A handshake has failed. `closed` follows. */

@@ -41,6 +41,7 @@ export const ToCore = {
   closed: 8,
   caughtUp: 9,
   certificateFailed: 10,
+  secured: 11,
 } as const
 
 /** Most bytes of a frame. A client certificate chain, the largest item that is not split, has at most 100 KiB. */

@@ -1,5 +1,5 @@
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads'
-import type { Bytes } from '../../../host.ts'
+import type { Bytes, PeerHandshake } from '../../../host.ts'
 import { copyInto } from '../../../message/bytes.ts'
 import { chunkOf } from '../chunks.ts'
 import { MqttError } from '../../../message/reason.ts'
@@ -128,6 +128,10 @@ class ThreadConnection implements LayerEvents {
     this.wire = wire
     this.#answer = undefined
     this.#send(ToCore.opened, 0, certificate)
+  }
+
+  secured(handshake: PeerHandshake): void {
+    this.#send(ToCore.secured, 0, toJson(handshake))
   }
 
   certificateFailed(why: string, chain: readonly Bytes[]): void {

@@ -168,6 +168,8 @@ export class IoThread extends RingChannel {
       case ToCore.opened:
         // A buffer of its own, because the certificate is kept.
         return events.opened(wire, bytes.length > 0 ? new Uint8Array(bytes) : undefined)
+      case ToCore.secured:
+        return events.secured(fromJson(bytes) as Parameters<LayerEvents['secured']>[0])
       case ToCore.certificateFailed: {
         const [why, ...chain] = fromJson(bytes) as [string, ...string[]]
         return events.certificateFailed(
