@@ -28,7 +28,7 @@ export const remedies = {
   logInsWait: 'the client can try again; godwit events --type refused lists the clients whose log-ins fail',
   certificateExpired: 'give the device a new certificate from a CA in listeners.tls.ca',
   certificateNotYetValid:
-    'check the clocks of the broker and the CA, or give the device a certificate that is valid now',
+    'check the clocks of the broker and the CA, or give the device a certificate from a CA in listeners.tls.ca that is valid now',
   revoked: 'give the client a new certificate, or remove its certificate from listeners.tls.crl',
   hook: 'a hook of the host program decides this, within limits.hookSeconds',
   banned: 'godwit bans ls shows the ban, and godwit bans rm removes it',
