@@ -6,6 +6,7 @@ import { SqlAuthenticator } from '../peers/access/login/sql.ts'
 import { isSameSql, SqlDatabase, type SqlFault } from '../peers/access/login/sql-database.ts'
 import type { Policy } from '../peers/access/rules/rules.ts'
 import type { StoredAccess, StoredUser } from '../peers/access/stored-access.ts'
+import { nameProofsOf } from '../admin/api/name-proofs.ts'
 import type { AccessInUse } from '../admin/routes/access.ts'
 import { reservationsOf } from '../broker/publish/admission/permission-checks.ts'
 import type { Access } from '../broker/connect/authentication.ts'
@@ -27,6 +28,7 @@ import { ListedUsers, provesNames, reviewListed, scopeOf } from './listed-users.
 import { getJwks, type LogInHost, type LogIns, openLogIns } from './log-ins.ts'
 import { isOvertaken, reviewOf } from './review.ts'
 import { reviewStored, type UserLookup } from './stored-users.ts'
+import { sectionsOf } from './user-files.ts'
 
 /** Hashes passwords on threads that `close` ends. */
 export interface OpenHasher extends PasswordHasher {
@@ -209,6 +211,7 @@ export class NodeAccess {
       this.#logIns?.close()
       this.#auth = auth
       this.#listenerAuth = listenerAuth
+      this.listedUsers.configure(config)
       this.remoteKeys.use(auth?.jwt?.source)
       this.#logIns = this.access.logIns = logIns
       this.access.byListener = byListener
@@ -242,13 +245,14 @@ function recentBytesOf({ memory }: Config): number {
 
 /** @param policies the compiled rules of the configuration */
 export function accessInUse(
-  { auth, permissions, tenants, presence, formats }: Config,
+  { auth, listenerAuth, permissions, tenants, presence, formats }: Config,
   policies: readonly Policy[],
   stored: StoredAccess,
 ): AccessInUse {
   const numbered = permissions?.length ?? 0
   return {
     methods: auth ? logInMethodsOf(auth) : [],
+    nameProofs: nameProofsOf(sectionsOf({ auth, listenerAuth })),
     scram: auth?.scram ?? false,
     users: auth?.users?.users,
     mosquitto: auth?.mosquitto,

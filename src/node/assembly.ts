@@ -195,6 +195,7 @@ export class NodeAssembly<L extends Listeners = Listeners> {
     this.stored.oldPasswords.onReview = (judge) => broker.reviewLogIns(judge)()
     fileUsers.database = () => access.logIns?.chain.directories.find(({ source }) => source === 'sql')
     fileUsers.onRemoved = (user) => access.rememberListed(user)
+    fileUsers.listedUsers = access.listedUsers
     access.listedUsers.isLostFromFiles = (user) => fileUsers.hasLost(user)
     access.onRehash = (user, hash) => {
       fileUsers.rehashed(user, hash)

@@ -13,6 +13,7 @@ import { fingerprint } from '../base/platform/fingerprint.ts'
 import { numberCodec, textCodec } from '../store/tables/codecs.ts'
 import type { Table } from '../store/tables/table.ts'
 import { inSlices, itemsPerStep, type Steps } from '../base/util/steps.ts'
+import { ignoresPasswordFiles, type ListedUsers, provesNames } from './listed-users.ts'
 import { filesOf, has, overlap, pathsOf, secretsOf, sectionsOf, type UserFile } from './user-files.ts'
 
 //               ┌── no file has it ──▶ missing ── a week; another password hash; `delete` ──▶ its account has ended
@@ -46,6 +47,7 @@ export class FileUsers {
   database: () => Pick<Authenticator, 'lookUp'> | undefined = () => undefined
   /** A reload or start has not found this user in the files any more. */
   onRemoved: (user: string) => void = () => {}
+  listedUsers: Pick<ListedUsers, 'release' | 'wasListed'> | undefined = undefined
   readonly #accounts: Accounts
   readonly #sessions: BrokerServices['sessions']
   readonly #stored: Collection<StoredUser>
@@ -61,6 +63,8 @@ export class FileUsers {
   readonly #toLookUp = new Set<string>()
   #lookUps: Promise<void> | undefined = undefined
   #files: readonly UserFile[] = []
+  /** What the removal of a user does to its certificates and pre-shared keys. Undefined: they do not authenticate. */
+  #proofs: MissingUsers['proofs'] = undefined
   #paths: readonly string[] = []
   #endedFiles: readonly string[] = []
   /** No missing user is deleted earlier. */
@@ -99,7 +103,8 @@ export class FileUsers {
     const mayHaveMoved = this.#accounts.hasExternalUsers
     if (mayHaveMoved && this.#nextDeletionMs === Infinity) return undefined
     const deletionMs = mayHaveMoved ? undefined : Math.min(this.#nextDeletionMs, example![1])
-    return { count: this.#missing.size, example: example![0], files: this.#paths, deletionMs }
+    const proofs = this.#proofs && (this.listedUsers?.wasListed(example![0]) ? 'rejected' : this.#proofs)
+    return { count: this.#missing.size, example: example![0], files: this.#paths, deletionMs, proofs }
   }
 
   /** Whether the files have lost this user. It needs no comparison, which a start begins only after the listeners have opened. */
@@ -129,6 +134,7 @@ export class FileUsers {
       this.#hasHooks || sections.some((one) => one.jwt ?? one.certificate ?? one.psk ?? one.http ?? one.sql)
     this.#accounts.hasUnverifiedNames = hasUnverifiedNames(config)
     this.#files = filesOf(config)
+    this.#proofs = ignoresPasswordFiles(config) ? 'accepted' : sections.some(provesNames) ? 'rejected' : undefined
     this.#paths = pathsOf(config)
     this.#endedFiles = sections.flatMap((one) =>
       [...one.fileEndings].flatMap(([path, isEnded]) => (isEnded ? path : [])),
@@ -224,10 +230,11 @@ export class FileUsers {
       if (++steps % itemsPerStep === 0) yield
     }
     if (!isOutdated()) known.delete(mark)
-    for (const file of this.#role === 'member' ? after : [])
+    for (const file of this.#role === 'member' || this.#proofs === 'accepted' ? after : [])
       for (const user of file.keys()) {
         if (isOutdated()) return
-        this.#remember(user)
+        if (this.#role === 'member') this.#remember(user)
+        if (this.#proofs === 'accepted') this.listedUsers?.release(user)
         if (++steps % itemsPerStep === 0) yield
       }
   }
@@ -269,7 +276,7 @@ export class FileUsers {
   }
 
   #miss(user: string): void {
-    this.onRemoved(user)
+    if (this.#proofs !== 'accepted') this.onRemoved(user)
     if (this.#forgetIfEnded(user)) return
     if (this.#followToStore(user)) return
     if (this.database() === undefined) return this.#keepMissing(user)

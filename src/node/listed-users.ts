@@ -6,11 +6,13 @@ import {
   userIdentity,
   type UserTraits,
 } from '../peers/access/identity.ts'
+import { nameProofsOf, proofWarning } from '../admin/api/name-proofs.ts'
 import type { SqlAuthenticator } from '../peers/access/login/sql.ts'
 import type { Collection } from '../coordination/collections/collections.ts'
 import type { AuthConfig } from './config/auth.ts'
 import type { Config } from './config/config.ts'
 import { storedUserOf, type UserLookup } from './stored-users.ts'
+import { filesOf, has, sectionsOf, type UserFile } from './user-files.ts'
 
 // A certificate or a pre-shared key proves only a name. The rest of the identity is that of the user with this name:
 //
@@ -18,6 +20,7 @@ import { storedUserOf, type UserLookup } from './stored-users.ts'
 //
 // A name is refused when it is unlisted if it has once logged in as a listed user, in any way, or if the node has seen the removal of
 // its user, also at a start. Otherwise the removal of a user would free its certificate from the rules of its groups, and from its tenant.
+// The exception is a password_file that only other listeners use, see `ignoresPasswordFiles`.
 
 type AuthSections = Pick<Config, 'auth' | 'listenerAuth'>
 
@@ -40,6 +43,26 @@ export function provesNames(auth: AuthConfig | undefined): boolean {
   return (auth?.certificate ?? auth?.psk) !== undefined
 }
 
+/**
+ * Whether proven names are independent of the password files, as in Mosquitto: no `auth` section has both, which is how a mosquitto.conf
+ * converts. A line of such a file has no groups or tenant, so its removal cannot widen any permissions.
+ */
+export function ignoresPasswordFiles(config: AuthSections): boolean {
+  const sections = sectionsOf(config)
+  return (
+    sections.some(provesNames) &&
+    sections.some(({ mosquitto }) => mosquitto) &&
+    sections.every((one) => !one.users && !one.sql && !(one.mosquitto && provesNames(one)))
+  )
+}
+
+/** The user that a certificate or pre-shared key with this name authenticates as. */
+function provenUserOf(scope: ListingScope, stored: UserLookup, name: string): ListedUser | undefined {
+  if (!ignoresPasswordFiles(scope)) return listedUserOf(scope, stored, name)
+  const traits = storedUserOf(scope.auth, stored, name)
+  return traits && { traits, listedIn: 'store' }
+}
+
 /** The user that a file or the store has for a proven name. */
 export function listedUserOf(
   { own, auth, listenerAuth }: ListingScope,
@@ -58,12 +81,23 @@ export function listedUserOf(
 
 /** The current identity of a connected client with a proven name; undefined: it must log in again. */
 export function reviewListed(scope: ListingScope, stored: UserLookup, identity: Identity): Identity | undefined {
-  const now = listedUserOf(scope, stored, identity.user)
+  const now = provenUserOf(scope, stored, identity.user)
   if (!now) return identity.listedIn === 'sql' || identity.listedIn === 'nowhere' ? identity : undefined
   // A connected client can change neither its account nor its tenant.
   return now.listedIn === identity.listedIn && now.traits.tenant === identity.tenant
     ? withUser(identity, now)
     : undefined
+}
+
+/** What a reload restores if it enables users of the users file. */
+export function enabledUsersWarning(before: AuthSections, next: AuthSections): string | undefined {
+  const enabled: string[] = []
+  const proofs = nameProofsOf(sectionsOf(next))
+  for (const [name, { disabled }] of (proofs.length > 0 && before.auth?.users?.users) || []) {
+    const now = disabled && next.auth?.users?.users.get(name)
+    if (now && !now.disabled) enabled.push(name)
+  }
+  return proofWarning(proofs, 'listed', enabled)
 }
 
 /** Makes a proven name the user with that name. */
@@ -72,10 +106,11 @@ export class ListedUsers {
   hasAcceptedOthers = false
   /** Whether a users file had this user before the start, and no longer has it. */
   isLostFromFiles: (user: string) => boolean = () => false
+  #ignoredFiles: readonly UserFile[] = []
   readonly #stored: UserLookup
-  readonly #onceListed: Collection<{ readonly wasListed: true }>
+  readonly #onceListed: Collection<{ readonly wasListed: boolean }>
 
-  constructor(stored: UserLookup, onceListed: Collection<{ readonly wasListed: true }>) {
+  constructor(stored: UserLookup, onceListed: Collection<{ readonly wasListed: boolean }>) {
     this.#stored = stored
     this.#onceListed = onceListed
   }
@@ -89,7 +124,7 @@ export class ListedUsers {
         if (proven === 'not-mine' || 'denied' in proven) return proven
         const { identity } = proven
         const { user } = identity
-        const local = () => listedUserOf(scope, this.#stored, user)
+        const local = () => provenUserOf(scope, this.#stored, user)
         const row = sql && !local() ? await sql.traitsOf(user, credentials.clientId) : undefined
         // The user may have been stored during the query.
         const listed = local()
@@ -102,8 +137,24 @@ export class ListedUsers {
     }
   }
 
+  /** Call it with each configuration. */
+  configure(config: AuthSections): void {
+    this.#ignoredFiles = ignoresPasswordFiles(config) ? filesOf(config) : []
+  }
+
   remember(user: string): void {
+    if (has(this.#ignoredFiles, user)) return
     if (!this.#onceListed.has(user)) this.#onceListed.setInitial(user, { wasListed: true })
+    else if (!this.wasListed(user)) this.#onceListed.set(user, { wasListed: true })
+  }
+
+  /** Drops the record of a user that an ignored password file still has. One that was removed earlier stays locked out. */
+  release(user: string): void {
+    if (this.wasListed(user)) this.#onceListed.set(user, { wasListed: false })
+  }
+
+  wasListed(user: string): boolean {
+    return this.#onceListed.get(user)?.wasListed === true
   }
 
   #listed(identity: Identity): AuthenticationResult {
@@ -111,11 +162,13 @@ export class ListedUsers {
     return { identity }
   }
 
-  #unlisted(identity: Identity, { auth, listenerAuth }: AuthSections): AuthenticationResult {
+  #unlisted(identity: Identity, scope: AuthSections): AuthenticationResult {
     const { user } = identity
     const listsUsers = (one: AuthConfig | undefined) => one?.stored || (one?.users ?? one?.mosquitto ?? one?.sql)
-    const wasListed = this.#onceListed.has(user) || this.isLostFromFiles(user)
-    if (wasListed && [auth, ...(listenerAuth?.values() ?? [])].some(listsUsers))
+    const isRemoved = ignoresPasswordFiles(scope)
+      ? this.wasListed(user) && !has(filesOf(scope), user)
+      : this.wasListed(user) || this.isLostFromFiles(user)
+    if (isRemoved && sectionsOf(scope).some(listsUsers))
       return { denied: 'its user was removed; list the user again to let it in', verifiedUser: user }
     return { identity: { ...identity, listedIn: 'nowhere' } }
   }

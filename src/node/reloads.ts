@@ -14,6 +14,7 @@ import type { ReloadEffects } from '../broker/reload-effects.ts'
 import { keptUntilDeleted } from '../destinations/address.ts'
 import type { Config } from './config/config.ts'
 import { clusterWarnings } from './config/cluster.ts'
+import { enabledUsersWarning } from './listed-users.ts'
 import { filterWarnings } from './config/filter-warnings.ts'
 import { descriptionOf } from './config/keys.ts'
 import { ConfigError, firstProblems, problemText } from './config/problem.ts'
@@ -226,6 +227,8 @@ export class Reloads implements ConfigurationControl {
         problems.unshift({ source: keyOf(address), message: keptUntilDeleted(kind) })
     if (next.hooks && this.#first.hooks && next.hooks.digest !== this.#first.hooks.digest)
       problems.unshift({ source: 'hooks', message: 'the module has changed; that takes effect at the next start' })
+    const enabled = enabledUsersWarning(this.#current, next)
+    if (enabled !== undefined) problems.unshift({ source: 'auth.users', message: enabled })
     return [...this.#outputs.problemsWith(next), ...firstProblems(problems)]
   }
 }

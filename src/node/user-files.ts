@@ -8,11 +8,11 @@ import { fingerprint } from '../base/platform/fingerprint.ts'
 
 export type UserFile = ReadonlyMap<string, Partial<FileUser>>
 
-export function sectionsOf({ auth, listenerAuth }: Config): AuthConfig[] {
+export function sectionsOf({ auth, listenerAuth }: Pick<Config, 'auth' | 'listenerAuth'>): AuthConfig[] {
   return [...(auth ? [auth] : []), ...(listenerAuth?.values() ?? [])]
 }
 
-export function filesOf(config: Config): UserFile[] {
+export function filesOf(config: Pick<Config, 'auth' | 'listenerAuth'>): UserFile[] {
   return sectionsOf(config).flatMap((one) => [one.users?.users, one.mosquitto].filter((file) => file !== undefined))
 }
 

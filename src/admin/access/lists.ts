@@ -95,7 +95,14 @@ export class AccessLists {
         return user && storedUserItem(name, user, this.#hasOldPassword(name, user))
       },
     })
-    return { ...page, methods: access.methods, scram: access.scram, unused: access.stored.unused('users') }
+    const { methods, nameProofs = [], scram } = access
+    return {
+      ...page,
+      methods,
+      ...(nameProofs.length > 0 && { nameProofs }),
+      scram,
+      unused: access.stored.unused('users'),
+    }
   }
 
   usersWithHashes(range: AccessRange): Promise<ListPage<{ name: string; user: StoredUser }>> {

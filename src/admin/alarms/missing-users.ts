@@ -10,27 +10,40 @@ export interface MissingUsers {
   readonly files: readonly string[]
   /** Wall time. None is deleted earlier. Undefined: they are kept, because they may log in by another method. */
   readonly deletionMs: number | undefined
+  /** Whether their certificates and pre-shared keys still authenticate. Undefined: neither method is configured. */
+  readonly proofs?: 'accepted' | 'rejected' | undefined
 }
 
 const remedy =
   'put the right file back, and run godwit config reload; if the users were removed on purpose, delete them with godwit users rm --missing'
 
+const withProofs = {
+  accepted: {
+    outcome: '; their passwords are rejected, but their certificates and pre-shared keys still authenticate',
+    remedy: `${remedy}, which keeps the sessions of devices that have connected with a certificate or key; to lock out a certificate, run godwit devices revoke ID`,
+  },
+  rejected: {
+    outcome: '; their passwords, certificates and pre-shared keys are rejected, and their sessions are kept',
+    remedy: `${remedy}; to move a user to certificates, keep it in a users file or the store, and run godwit users passwd NAME --certificate`,
+  },
+}
+
 export function missingUsersAlarms(missing: MissingUsers | undefined): AlarmCause[] {
   if (missing === undefined) return []
-  const { count, example, files, deletionMs } = missing
+  const { count, example, files, deletionMs, proofs } = missing
   const name = JSON.stringify(shortened(example))
   const who = count === 1 ? `user ${name} is` : `${counted(count, 'user')}, such as ${name}, are`
   const where = files.map(shortened).join(' or ') || 'a former file of users'
   const outcome =
     deletionMs === undefined
-      ? '; sessions are kept, and users that log in by another method now need nothing'
+      ? '; their passwords in the file are rejected, other authentication methods may still accept them, and their sessions are kept'
       : `, and cannot log in; sessions are kept until ${timeText(deletionMs)}`
   return [
     {
       alarm: 'users-missing',
       ...(files[0] !== undefined && { names: { file: shortened(files[0]) } }),
-      text: `${who} missing from ${where}${outcome}`,
-      remedy,
+      text: `${who} missing from ${where}${proofs ? withProofs[proofs].outcome : outcome}`,
+      remedy: proofs ? withProofs[proofs].remedy : remedy,
     },
   ]
 }

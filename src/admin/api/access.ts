@@ -4,6 +4,7 @@ import { actions, checkTopic } from '../../peers/access/rules/rules.ts'
 import { attributeValues } from './devices.ts'
 import { int, pageLimit, parsedText } from './fields.ts'
 import { keepOldRule, keepOldSeconds } from './keep-old.ts'
+import { nameProofs } from './name-proofs.ts'
 import { pageSchema } from './pages.ts'
 import { paths } from './paths.ts'
 import { contractOf } from './route.ts'
@@ -59,6 +60,10 @@ const userPage = pageSchema(
   }),
 ).extend({
   methods: texts.describe('Log-in methods in order.'),
+  nameProofs: z
+    .array(z.enum(nameProofs))
+    .optional()
+    .describe('The methods of any listener that authenticate a user by name, whatever its password is.'),
   scram: z.boolean().optional().describe('Log-ins by SCRAM are enabled.'),
   unused,
 })
@@ -239,6 +244,18 @@ export const accessContract = contractOf(paths.access, () => ({
     summary: 'A page of stored users with their hashes, for `godwit defs export`',
     body: page.strict(),
     answer: pageSchema(z.object({ name: z.string(), user: userWithHashes })),
+  },
+  authentication: {
+    scope: 'admin',
+    summary: 'Users by the method with which their devices last authenticated, for `godwit users passwd --migrated`',
+    slow: true,
+    answer: z.object({
+      certificate: texts.describe('All their devices used a certificate.'),
+      password: texts.describe('One of their devices used a password.'),
+      unknown: texts.describe('The method of one device is unknown, or the registry cannot list all their clients.'),
+      other: texts.describe('One of their devices used another method.'),
+      incomplete: texts.describe('Why the registry may lack devices of any user.'),
+    }),
   },
   groups: { scope: 'admin', summary: 'Groups that have users', query: search, answer: groupPage },
   updateGroup: {

@@ -5,6 +5,7 @@ import type { ListedUser } from '../../peers/access/login/user-summary.ts'
 import { logInRefusal } from '../../peers/access/identity.ts'
 import { countDelayed, sumOfPreviews } from '../api/access-changes.ts'
 import { accessContract, type ruleQuestion, type ruleVerdict, type userSources } from '../api/access.ts'
+import type { NameProof } from '../api/name-proofs.ts'
 import type { Random } from '../../base/host.ts'
 import type { Reservations } from '../../broker/publish/admission/permission-checks.ts'
 import { answerOf, answerRecord } from '../../broker/publish/admission/rule-test.ts'
@@ -16,6 +17,7 @@ import { unlessRefused } from '../access/refused-log-in.ts'
 import type { DeviceServices } from '../devices/device-admin.ts'
 import type { DeviceScans } from '../devices/scans.ts'
 import { importAttributes } from '../devices/user-attributes.ts'
+import { usersByAuthentication } from '../devices/user-authentication.ts'
 import { malformed, parseField } from '../http/problem.ts'
 import { bind, type Route } from '../http/route.ts'
 import type { AdminServices } from '../services.ts'
@@ -23,6 +25,7 @@ import type { AdminServices } from '../services.ts'
 /** The users and rules that a node has loaded. */
 export interface AccessInUse extends Record<(typeof userSources)[number], ReadonlyMap<string, ListedUser> | undefined> {
   readonly methods: readonly string[]
+  readonly nameProofs?: readonly NameProof[]
   readonly scram: boolean
   readonly policies: readonly Policy[]
   /** Rules of the configuration file. The rules of an acl_file follow. */
@@ -61,6 +64,7 @@ export function accessRoutes(
       return importAttributes(services, scans, (name) => userIn(access(), name), { attributes, dryRun }, importUsers)
     },
     exportUsers: ({ body }) => lists.usersWithHashes(body),
+    authentication: () => usersByAuthentication(scans),
     groups: ({ query }) => lists.groups(query),
     updateGroup: (request) => admin.updateGroup(request),
     deleteGroup: (request) => admin.deleteGroup(request),

@@ -54,7 +54,7 @@ export interface KeepOldFlags {
   readonly endOld?: true
 }
 
-export type PasswdFlags = AddUserFlags & KeepOldFlags
+export type PasswdFlags = AddUserFlags & KeepOldFlags & { readonly migrated?: true }
 
 interface RemoveUserFlags extends FileFlags {
   readonly missing?: true
@@ -140,8 +140,8 @@ async function addUser(name: string, flags: AddUserFlags, io: Io): Promise<void>
 function passwdCommand(io: Io): Command {
   const newPassword = ['keepOld', 'generate', 'passwordFile', 'scram']
   return changingCommand('passwd', 'change or remove the password of a user')
-    .option('--yes', 'do not ask before clients of a stored user are disconnected')
-    .argument('<name>', 'user name')
+    .option('--yes', 'do not ask before clients of a stored user are disconnected, or with --migrated')
+    .argument('[name]', 'user name')
     .option('--password-file <file>', 'file that contains the password in one line')
     .addOption(generateOption())
     .option('--scram', scramHelp)
@@ -157,10 +157,20 @@ function passwdCommand(io: Io): Command {
         'endOld',
       ]),
     )
+    .option('--migrated', 'with --certificate, in place of a name: all users whose devices all last used a certificate')
+    .option('--dry-run', 'with --migrated: show which passwords would be removed, and change nothing')
     .addHelpText('after', passwordHelp)
-    .action((name: string, flags: PasswdFlags) =>
-      changeUser(flags.certificate ? 'dropPassword' : flags.endOld ? 'endOld' : 'passwd', name, flags, io),
-    )
+    .action((name: string | undefined, flags: PasswdFlags) => changePasswords(name, flags, io))
+}
+
+async function changePasswords(name: string | undefined, flags: PasswdFlags, io: Io): Promise<void> {
+  const { migrated = false, certificate, endOld, dryRun } = flags
+  if ((name === undefined) !== migrated) throw usageError('give either a user name or --certificate --migrated')
+  if (migrated && !certificate) throw usageError('--migrated needs --certificate')
+  if (dryRun && !migrated) throw usageError('--dry-run needs --migrated')
+  if (name !== undefined)
+    return changeUser(certificate ? 'dropPassword' : endOld ? 'endOld' : 'passwd', name, flags, io)
+  return (await import('./users/migrated.ts')).dropMigratedPasswords(await isStored(flags, io), flags, io)
 }
 
 function confirmed(command: Command): Command {

@@ -1,5 +1,6 @@
 import { existsSync, statSync } from 'node:fs'
 import { affectsClients } from '../../../admin/api/access-changes.ts'
+import type { ApiCall } from '../../../admin/api/index.ts'
 import { changeOwned } from '../../../base/platform/files/owned-file.ts'
 import { showPreview, storeCalls } from '../../support/access/store.ts'
 import { applyChanges, definitionsChange, usersChange } from '../../support/admin/apply.ts'
@@ -11,6 +12,7 @@ import { CliError, Exit, note, usageError, type Io } from '../../support/io.ts'
 import { plural } from '../../support/text.ts'
 import { escapeControls, escapeControlsInLines } from '../../support/terminal.ts'
 import { changeUsers } from '../users/file.ts'
+import { proofsOfBroker, proofsOfConfig, warnOfProofs } from '../users/proofs.ts'
 import { type DefinitionChange, detailOf } from './definitions.ts'
 import { changeExchanges } from './exchanges.ts'
 import { type Installation, prepareChanges } from './files.ts'
@@ -62,6 +64,7 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   const isFelt = preview !== undefined && affectsClients(preview)
   print(changes, flags, io)
   showWarnings(warnings, io)
+  await warnOfUsers(changes, files, call, io)
   if (isFelt) showPreview(preview, io)
   if (flags.dryRun) return note(io, `would make ${plural(changes.length, 'change')}`)
   const lost = changes.filter(({ action }) => action !== 'add').length
@@ -76,6 +79,27 @@ export async function importDefinitions(file: string, flags: DefsFlags, io: Io):
   if (files && write) await applyFiles(files, ofFiles, flags, io)
   const leftOut = call ? await changeExchanges(call, ofStore, false, io) : 0
   note(io, `made ${plural(changes.length - leftOut, 'change')}`)
+}
+
+/** Covers the users that are added, enabled or removed, or get another password. */
+async function warnOfUsers(
+  changes: readonly DefinitionChange[],
+  files: Installation | undefined,
+  call: ApiCall | undefined,
+  io: Io,
+): Promise<void> {
+  type User = { readonly password?: string; readonly disabled?: boolean } | undefined
+  const users = changes.filter(({ section }) => section === 'users' || section === 'storedUsers')
+  if (users.length === 0) return
+  const proofs = files ? proofsOfConfig(files.config) : await proofsOfBroker(call!)
+  const named = (test: (before: User, after: User) => unknown): string[] =>
+    users.filter(({ before, after }) => test(before as User, after as User)).map(({ name }) => name!)
+  const opened = named(
+    (old, next) => next && !next.disabled && (!old || old.disabled || old.password !== next.password),
+  )
+  const removed = named((_, next) => !next)
+  warnOfProofs(proofs, 'listed', opened, io)
+  warnOfProofs(proofs, 'removed', removed, io)
 }
 
 async function applyFiles(

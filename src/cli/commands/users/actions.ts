@@ -23,6 +23,7 @@ import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
 import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
+import { proofsOfConfig, proofsOfFile, warnOfProofs } from './proofs.ts'
 
 /** `godwit users ls`. */
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
@@ -76,6 +77,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   if (!secrets) checkCertificates(flags, io)
   showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
+  warnOfProofs(await proofsOfFile(flags, io), 'listed', [name], io)
 }
 
 /** `godwit users passwd NAME`. */
@@ -99,6 +101,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   noteKept('the', until, user.scram !== undefined, io)
   showGenerated(generated, io)
   await applyChanges([usersChange(file, [name])], flags, io)
+  if (!user.disabled) warnOfProofs(await proofsOfFile(flags, io), 'password', [name], io)
 }
 
 /** `godwit users passwd NAME --certificate`. */
@@ -116,7 +119,7 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
 
 function checkCertificates(flags: FileFlags, io: Io): void {
   const config = owningConfig(flags, io)
-  if (config && !config.values.auth?.certificate) warnOfNoCertificates(io)
+  if (config && !proofsOfConfig(config).includes('certificate')) warnOfNoCertificates(io)
 }
 
 /** Somebody else may have begun a rotation while the command waited for an answer. @throws CliError */
@@ -143,6 +146,7 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
   await noteDelayedOf(name, file, flags, io)
+  warnOfProofs(await proofsOfFile(flags, io), 'removed', [name], io)
   if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
   await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
   await changeUsers(file, (users) => {
@@ -221,6 +225,7 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
   if (changed.length < found.size)
     note(io, `${plural(found.size - changed.length, 'user')} already in ${file} with the same password`)
   if (!flags.dryRun && !isUnchanged) await applyChanges([usersChange(file, changed)], flags, io)
+  warnOfProofs(await proofsOfFile(flags, io), 'listed', changed, io)
 }
 
 /** @throws CliError */

@@ -10,7 +10,7 @@ import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
 import { fileOf, owningConfig } from './file.ts'
-import { brokerOf } from './missing.ts'
+import { brokerOf } from './broker.ts'
 
 /**
  * Call it before the users file gets new users. Each would hide a stored user with its name, and so lock out the clients of that user.

@@ -6,6 +6,7 @@ import { hashGeneratedPassword, hashPassword, parseHash } from '../../../peers/a
 import { makeVerifier } from '../../../peers/access/login/scram.ts'
 import type { StoredUser } from '../../../peers/access/stored-access.ts'
 import { passwordsCsv } from '../../../admin/api/csv-text.ts'
+import type { NameProof } from '../../../admin/api/name-proofs.ts'
 import { faultText } from '../../../node/config/files.ts'
 import {
   entryOf,
@@ -29,6 +30,7 @@ import { type ImportedFile, reportLines } from './import.ts'
 import { type AttributeImport, type AttributeTarget, importAttributes } from './import-attributes.ts'
 import { importDevices, importInventory, inventoryOf } from './import-devices.ts'
 import { checkKeepOld, noteKept, untilOf } from './old-passwords.ts'
+import { warnOfProofs } from './proofs.ts'
 
 //   rows ─▶ compared with the users ─▶ confirmed ─▶ hashed ─▶ file of passwords ─▶ stored ─▶ attributes
 
@@ -45,6 +47,7 @@ export interface UsersTarget {
   readonly name: string
   /** All new passwords get a SCRAM verifier. */
   readonly hasScram: boolean
+  readonly proofs: readonly NameProof[]
   /** Those that have a name of the import, without old passwords that have ended. */
   readonly users: UsersByName
   readonly attributes: AttributeTarget
@@ -137,6 +140,8 @@ async function importUsers(
     note(io, `${plural(generated.length, 'generated password')} ${dryRun ? 'would be ' : ''}written to ${generate}`)
   else if (generate !== undefined) note(io, `no user needs a new password, so ${generate} is not written`)
   if (!dryRun && planned.length > 0) await target.apply(planned.map(({ row }) => row.name))
+  const opened = planned.filter(({ old, keepsPassword }) => !old || !keepsPassword).map(({ row }) => row.name)
+  warnOfProofs(target.proofs, 'listed', opened, io)
   if (planned.some(({ old }) => old === undefined)) note(io, identifyByAdvice)
   if (!rows.some((row) => row.attributes.size > 0)) return
   const changedRows = rows.filter(({ name }) => changed.has(name))

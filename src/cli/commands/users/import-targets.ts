@@ -23,6 +23,7 @@ import { checkNotStored } from './hidden.ts'
 import { importQuestion } from './import.ts'
 import type { UsersTarget, UsersByName } from './import-csv.ts'
 import { noOldPassword, withValidOldPasswords } from './old-passwords.ts'
+import { proofsOfBroker, proofsOfFile } from './proofs.ts'
 
 export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersFlags, io: Io): Promise<UsersTarget> {
   const file = fileOf(flags, io)
@@ -34,6 +35,7 @@ export async function fileTarget(names: ReadonlySet<string>, flags: ImportUsersF
   return {
     name: file,
     hasScram: flags.scram === true,
+    proofs: await proofsOfFile(flags, io),
     users: await withValidOldPasswords(before, flags, io),
     attributes: { connect: () => brokerOfFile(flags, io), isOptional: true },
     async check(users) {
@@ -116,6 +118,7 @@ export async function storeTarget(
   return {
     name: 'the store',
     hasScram,
+    proofs: await proofsOfBroker(call),
     users: before,
     attributes: { connect: () => Promise.resolve(call), isOptional: false },
     async check(users) {

@@ -6,6 +6,7 @@ import { plural } from '../../support/text.ts'
 import type { ImportUsersFlags } from '../users.ts'
 import { type ImportedFile, reportLines } from './import.ts'
 import { storeTarget, withTexts } from './import-targets.ts'
+import { warnOfProofs } from './proofs.ts'
 
 /** Copies the entries of a users file to the store. Their hashes stay the same, so the users keep their sessions. */
 export async function importUsersFile({ path, text }: ImportedFile, flags: ImportUsersFlags, io: Io): Promise<void> {
@@ -27,6 +28,7 @@ export async function importUsersFile({ path, text }: ImportedFile, flags: Impor
   if (!flags.dryRun) await target.store(changed)
   const count = plural(changed.size, 'user')
   note(io, flags.dryRun ? `would import ${count} into the store` : `${count} imported into the store`)
+  warnOfProofs(target.proofs, 'listed', [...changed.keys()], io)
 }
 
 function obstacleOf({ clientId, disabled, password, scram }: FileUser): string | undefined {

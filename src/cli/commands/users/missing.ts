@@ -1,18 +1,16 @@
 import { api, type ApiCall } from '../../../admin/api/index.ts'
 import { countDelayed, delayedLine } from '../../../admin/api/access-changes.ts'
 import type { RemovedUsers } from '../../../admin/api/configuration.ts'
-import { located } from '../../support/access/store.ts'
-import { nodeOf, usersChange } from '../../support/admin/apply.ts'
-import { AdminClient } from '../../support/admin/client.ts'
+import type { AdminClient } from '../../support/admin/client.ts'
 import { confirm, confirmOnTerminal } from '../../support/confirm.ts'
 import { CliError, Exit, type Io, note } from '../../support/io.ts'
 import { escapeControls } from '../../support/terminal.ts'
 import { plural } from '../../support/text.ts'
 import type { FileFlags } from '../users.ts'
+import { brokerOf, limitMs } from './broker.ts'
+import { proofsOfBroker, warnOfProofs } from './proofs.ts'
 
 // `godwit users rm` for users who have disappeared from a file. A broker keeps their sessions for a week.
-
-const limitMs = 600_000
 
 /** `godwit users rm --missing`. @param file the users file that the flags select */
 export async function removeAllMissing(file: string | undefined, flags: FileFlags, io: Io): Promise<void> {
@@ -90,15 +88,6 @@ export async function warnOfMissing(
   if (!flags.dryRun) await confirmOnTerminal(io, 'Import them as new users?', flags.yes)
 }
 
-/** @throws CliError, also if the broker does not use the file */
-export async function brokerOf(file: string | undefined, flags: FileFlags, io: Io): Promise<AdminClient> {
-  if (file === undefined) return AdminClient.of(await located(flags, io.env), io.env)
-  const client = await AdminClient.of(nodeOf(flags, io.env), io.env)
-  // Without names this changes nothing.
-  await client.call(api.config.apply, { changes: [usersChange(file, [])] }, limitMs)
-  return client
-}
-
 async function confirmAndDelete(
   client: AdminClient,
   name: string | undefined,
@@ -107,6 +96,8 @@ async function confirmAndDelete(
   io: Io,
 ): Promise<void> {
   await noteDelayed(client, found, io)
+  const proofs = await proofsOfBroker((route, input) => client.call(route, input))
+  warnOfProofs(proofs, 'missing', found.users === 1 ? found.names : found.users, io)
   if (flags.dryRun) return note(io, `would delete ${summaryText(found)}`)
   await confirm(io, `Delete ${summaryText(found)}?`, flags.yes)
   note(io, `deleted ${summaryText(await deleteMissing(client, name, false))}`)

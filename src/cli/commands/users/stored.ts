@@ -17,6 +17,7 @@ import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
 import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
+import { proofsOfBroker, warnOfProofs } from './proofs.ts'
 
 // The commands of `godwit users` for the store of a running broker.
 
@@ -63,6 +64,7 @@ export async function add(name: string, flags: AddUserFlags, io: Io): Promise<vo
   note(io, `${escapeControls(name)} was added to the store`)
   if ((password ?? generate) === undefined) await checkCertificates(call, io)
   showGenerated(added.password, io)
+  warnOfProofs(await proofsOfBroker(call), 'listed', [name], io)
 }
 
 export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<void> {
@@ -71,6 +73,7 @@ export async function passwd(name: string, flags: PasswdFlags, io: Io): Promise<
   const hasScram = keepOld !== undefined && (await listed(name, flags, io))?.scram === true
   await update({ name, ...secret, keepOld }, `the password of ${name}`, flags, io).catch(withEndOldHint)
   noteKept('the', untilOf(flags), hasScram, io)
+  warnOfProofs(await proofsOfBroker(await storeCalls(flags, io)), 'password', [name], io)
 }
 
 export async function dropPassword(name: string, flags: FileFlags, io: Io): Promise<void> {
@@ -82,8 +85,7 @@ export async function dropPassword(name: string, flags: FileFlags, io: Io): Prom
 }
 
 async function checkCertificates(call: ApiCall, io: Io): Promise<void> {
-  const { methods } = await call(api.access.users, { limit: 1 })
-  if (!methods.includes('certificate')) warnOfNoCertificates(io)
+  if (!(await proofsOfBroker(call)).includes('certificate')) warnOfNoCertificates(io)
 }
 
 export async function endOld(name: string, flags: FileFlags, io: Io): Promise<void> {
@@ -124,7 +126,12 @@ async function update(fields: InputOf<typeof api.access.updateUser>, what: strin
 
 export async function remove(name: string, flags: FileFlags, io: Io): Promise<void> {
   const call = await storeCalls(flags, io)
-  const change = (dryRun: boolean) => call(api.access.deleteUser, { name, dryRun })
+  const change = async (dryRun: boolean) => {
+    const result = await call(api.access.deleteUser, { name, dryRun })
+    // Before the question, because the registry forgets the devices of a removed user.
+    if (dryRun) warnOfProofs(await proofsOfBroker(call), 'removed', [name], io)
+    return result
+  }
   const question = `Remove ${name} with its sessions and pending messages?`
   if (await previewed(change, { question, asks: 'always' }, flags, io)) note(io, `${escapeControls(name)} was removed`)
 }
@@ -157,6 +164,7 @@ export async function importUsers(from: ImportedFile, flags: ImportUsersFlags, i
     noteKept('each', untilOf(flags), (await call(api.access.users, { limit: 1 })).scram === true, io)
   const existing = size - changed
   if (existing > 0) note(io, `${plural(existing, 'user')} already in the store with the same password`)
+  warnOfProofs(await proofsOfBroker(call), 'listed', changed, io)
 }
 
 export function listGroups(flags: ListFlags & { readonly search?: string }, io: Io): Promise<void> {

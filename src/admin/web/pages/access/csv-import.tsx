@@ -7,6 +7,7 @@ import type { CsvDeviceRow, CsvUserOutcome, CsvUserRow, LineProblem } from '../.
 import { call } from '../../api.ts'
 import type { Values } from '../../components/form.tsx'
 import { many, visible } from '../../format.ts'
+import { proofNotice } from './shared.tsx'
 
 //   file ─▶ rows, read by the broker ─▶ dry run ─▶ preview ─▶ file of passwords ─▶ import of the changed rows
 
@@ -80,6 +81,7 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
   refuse(faults)
   if (turn === previews) previewed = { rows, behindGateways: inventory.devices }
   const generated = rows.filter(({ user }) => user.generated).length
+  const names = rows.flatMap(({ name, change }) => (change === 'attributes' ? [] : name))
   const skipped = userRows.length - rows.length
   const ofDevices = `Changes the attributes of ${many(inventory.changedDevices.length, 'device')} behind gateways.`
   return (
@@ -92,6 +94,7 @@ export async function preview({ file, replace, generate, keepOld }: Values): Pro
         kind={affectsClients(effects) ? 'warn' : 'good'}
         texts={previewLines(effects).map((line) => `${line}.`)}
       />
+      {await proofNotice('listed', names)}
     </>
   )
 }

@@ -1,6 +1,9 @@
 import type { VNode } from 'preact'
 import { previewLines } from '../../../api/access-changes.ts'
 import type { AccessPreview } from '../../../api/access.ts'
+import { api } from '../../../api/index.ts'
+import { proofWarning, type UserChangeKind } from '../../../api/name-proofs.ts'
+import { call } from '../../api.ts'
 import { Action } from '../../components/action.tsx'
 import type { Parent } from '../../components/display.tsx'
 import type { Values } from '../../components/form.tsx'
@@ -14,24 +17,36 @@ interface ChangeProps<Answer> extends Parent {
   readonly primary?: boolean
   readonly danger?: boolean
   readonly send: (values: Values, dryRun: boolean) => Promise<Answer>
+  /** Follows the effects in the preview. */
+  readonly notice?: (values: Values, answer: Answer) => Promise<VNode | undefined> | undefined
   readonly done: (answer: Answer) => string | VNode
 }
 
 /** An action with a preview of the clients that it affects. */
 export function Change<Answer extends { readonly preview?: AccessPreview }>(props: ChangeProps<Answer>): VNode {
-  const { send, done, ...action } = props
+  const { send, done, notice, ...action } = props
   const preview = async (values: Values): Promise<VNode> => {
-    const effects = (await send(values, true)).preview!
+    const answer = await send(values, true)
+    const effects = answer.preview!
     const isHarmless = effects.disconnected + effects.subscriptions === 0 && !effects.unreachable
     return (
       <>
         {previewLines(effects).map((line) => (
           <p class={`notice ${isHarmless ? 'good' : 'warn'}`}>{visible(line)}.</p>
         ))}
+        {await notice?.(values, answer)}
       </>
     )
   }
   return <Action {...action} scope="admin" preview={preview} run={async (values) => done(await send(values, false))} />
+}
+
+/** The notice that certificates or pre-shared keys still or again authenticate as these users, if there is one. */
+export async function proofNotice(kind: UserChangeKind, users: readonly string[] | number): Promise<VNode | undefined> {
+  // The result of a change may have a generated password, so it must be shown even if this request fails.
+  const page = await call(api.access.users, { limit: 1 }).catch(() => undefined)
+  const warning = proofWarning(page?.nameProofs, kind, users)
+  return warning === undefined ? undefined : <p class="notice warn">Note that {visible(warning)}.</p>
 }
 
 export function ReadOnly(): VNode {

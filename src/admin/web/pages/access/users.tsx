@@ -12,7 +12,7 @@ import { many, visible } from '../../format.ts'
 import { linkTo } from '../../router.ts'
 import { untilText } from '../devices.tsx'
 import { ImportCsv } from './csv-button.tsx'
-import { Change, namesOf, ReadOnly } from './shared.tsx'
+import { Change, namesOf, proofNotice, ReadOnly } from './shared.tsx'
 
 type User = UserPage['items'][number]
 
@@ -75,7 +75,15 @@ export function Users({ name }: { name: string | undefined }): VNode {
 
 async function addUser({ name = '', password, tenant, groups }: Values): Promise<string | VNode> {
   const added = await call(api.access.addUser, { name, password, tenant, groups: namesOf(groups) })
-  return withPassword(`Added the user ${name}.`, added.password)
+  const result = withPassword(`Added the user ${name}.`, added.password)
+  const notice = await proofNotice('listed', [name])
+  if (!notice) return result
+  return (
+    <>
+      {typeof result === 'string' ? <p>{visible(result)}</p> : result}
+      {notice}
+    </>
+  )
 }
 
 function UserActions({ user }: { user: User }): VNode {
@@ -98,6 +106,7 @@ function UserActions({ user }: { user: User }): VNode {
         submit="Save"
         question={`A new tenant disconnects the clients of ${name}. So does a new password, unless you keep the old one.`}
         send={update}
+        notice={({ password, generate }) => ((password ?? generate) ? proofNotice('password', [name]) : undefined)}
         done={({ password }) => withPassword(`Changed the user ${name}.`, password)}
       >
         <Affiliation user={user} />
@@ -122,6 +131,7 @@ function UserActions({ user }: { user: User }): VNode {
         danger
         question={`Remove the user ${name}? Its sessions, wills and open transactions are deleted, and its delayed messages become dead letters. Rules that name it are kept.`}
         send={(_, dryRun) => call(api.access.deleteUser, { name, dryRun })}
+        notice={() => proofNotice('removed', [name])}
         done={() => `Removed the user ${name}.`}
       />
     </div>
@@ -160,6 +170,7 @@ function Import(): VNode {
       submit="Import"
       question="Adds the users of a password_file of Mosquitto. All lines are checked first."
       send={importFile}
+      notice={(_, { changed }) => proofNotice('listed', changed)}
       done={({ changed }) => `Imported ${many(changed, 'user')}.`}
     >
       <Field label="File" name="file" type="file" required />

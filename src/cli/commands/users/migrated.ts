@@ -1,0 +1,125 @@
+import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { type UserSummary, userSummary } from '../../../peers/access/login/user-summary.ts'
+import { definedOnly } from '../../../base/util/defined-only.ts'
+import { showPreview, storeCalls } from '../../support/access/store.ts'
+import { allOf } from '../../support/admin/all-items.ts'
+import { applyChanges, usersChange } from '../../support/admin/apply.ts'
+import { confirm } from '../../support/confirm.ts'
+import { CliError, Exit, type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import { plural } from '../../support/text.ts'
+import { changeStored } from '../defs/stored.ts'
+import type { FileFlags } from '../users.ts'
+import { brokerOf, limitMs } from './broker.ts'
+import { changeUsers, fileOf, readUsers } from './file.ts'
+import { noOldPassword } from './old-passwords.ts'
+import { proofsOfBroker } from './proofs.ts'
+
+type User = Pick<UserSummary, 'name' | 'password' | 'scram' | 'tenant' | 'groups'>
+
+/** The users file, or the store. */
+interface Target {
+  readonly call: ApiCall
+  read(): Promise<readonly User[]>
+  preview?(users: readonly User[]): Promise<void>
+  /** @returns the number of changed users */
+  dropPasswords(users: readonly User[]): Promise<number>
+}
+
+const reasons = {
+  password: 'with a device that last used a password',
+  unknown: 'with a device whose method is unknown, or with clients that have no fixed client ID',
+  other: 'with a device that last used another method',
+  none: 'without a device that has connected',
+}
+
+/** `godwit users passwd --certificate --migrated`. */
+export async function dropMigratedPasswords(isStored: boolean, flags: FileFlags, io: Io): Promise<void> {
+  const target = await (isStored ? storeTarget : fileTarget)(flags, io)
+  if (!(await proofsOfBroker(target.call)).includes('certificate'))
+    throw new CliError(Exit.refused, 'no password was removed, because the broker has no auth.certificate')
+  const { migrated, kept } = await plan(target)
+  for (const [reason, text] of Object.entries(reasons)) {
+    const users = kept.get(reason)
+    if (users) note(io, `keeping the password of ${plural(users.length, 'user')} ${text}: ${examples(users)}`)
+  }
+  if (migrated.length === 0) return note(io, 'no password to remove')
+  await target.preview?.(migrated)
+  const what = `the password of ${plural(migrated.length, 'user')} whose devices all use certificates`
+  if (flags.dryRun) return note(io, `would remove ${what}: ${examples(migrated)}`)
+  await confirm(io, `Remove ${what} (${examples(migrated)})?`, flags.yes)
+  // Users and devices may have changed while the command waited for an answer.
+  const confirmed = new Set(migrated.map(({ name }) => name))
+  const current = (await plan(target)).migrated.filter(({ name }) => confirmed.has(name))
+  note(io, `removed the password of ${plural(await target.dropPasswords(current), 'user')}`)
+}
+
+/** @throws CliError if the registry may lack devices */
+async function plan(target: Target): Promise<{ migrated: User[]; kept: Map<string, User[]> }> {
+  const users = (await target.read()).filter(({ password, scram }) => password !== null || scram)
+  const { incomplete, certificate, password, unknown, other } = await target.call(api.access.authentication, {})
+  if (incomplete.length > 0)
+    throw new CliError(
+      Exit.failure,
+      `keeping all passwords (${plural(users.length, 'user')}), because the device registry is incomplete: ${incomplete.join('; ')}`,
+    )
+  const byMethod = { certificate, password, unknown, other }
+  const methods = new Map(Object.entries(byMethod).flatMap(([method, names]) => names.map((name) => [name, method])))
+  const kept = new Map<string, User[]>()
+  for (const user of users) {
+    const method = methods.get(user.name) ?? 'none'
+    if (kept.get(method)?.push(user) === undefined) kept.set(method, [user])
+  }
+  return { migrated: kept.get('certificate') ?? [], kept }
+}
+
+function examples(users: readonly User[]): string {
+  const names = users.slice(0, 5).map(({ name }) => escapeControls(name))
+  return names.join(', ') + (users.length > names.length ? ' …' : '')
+}
+
+async function fileTarget(flags: FileFlags, io: Io): Promise<Target> {
+  const file = fileOf(flags, io)
+  const client = await brokerOf(file, flags, io)
+  let users: User[] | undefined
+  return {
+    call: (route, input) => client.call(route, input, limitMs),
+    read: () => Promise.resolve((users ??= [...readUsers(file)].map((entry) => userSummary(entry)))),
+    async dropPasswords(migrated) {
+      let names: string[] = []
+      await changeUsers(file, (text) => {
+        const present = text.users
+        names = migrated.map(({ name }) => name).filter((name) => present.has(name))
+        for (const name of names) text.set(name, { certificate: true, password: null, scram: null, ...noOldPassword })
+      })
+      await applyChanges([usersChange(file, names)], flags, io)
+      return names.length
+    },
+  }
+}
+
+async function storeTarget(flags: FileFlags, io: Io): Promise<Target> {
+  const call = await storeCalls(flags, io)
+  const change = (users: readonly User[], dryRun: boolean) => {
+    const changes = users.map(({ name, tenant, groups }) => {
+      const after = definedOnly({
+        certificate: true,
+        tenant: tenant ?? undefined,
+        groups: groups.length > 0 ? groups : undefined,
+      })
+      return { action: 'change', section: 'storedUsers', name, before: undefined, after } as const
+    })
+    return changeStored(call, changes, dryRun, io)
+  }
+  return {
+    call,
+    async read() {
+      const users = await allOf((page) => call(api.access.users, page))
+      // The devices of such a name belong to the user in the file.
+      const inFiles = new Set(users.filter(({ readOnly }) => readOnly).map(({ name }) => name))
+      return users.filter(({ name }) => !inFiles.has(name))
+    },
+    preview: async (users) => showPreview(await change(users, true), io),
+    dropPasswords: (users) => change(users, false).then(() => users.length),
+  }
+}

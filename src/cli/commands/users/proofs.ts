@@ -1,0 +1,38 @@
+import { api, type ApiCall } from '../../../admin/api/index.ts'
+import { type NameProof, nameProofsOf, proofWarning, type UserChangeKind } from '../../../admin/api/name-proofs.ts'
+import { type Io, note } from '../../support/io.ts'
+import { escapeControls } from '../../support/terminal.ts'
+import type { ConfigFile } from '../config/load.ts'
+import type { FileFlags } from '../users.ts'
+import { brokerOf } from './broker.ts'
+import { fileOf, owningConfig } from './file.ts'
+
+export function proofsOfConfig({ values }: ConfigFile): NameProof[] {
+  return nameProofsOf([values.auth, ...(values.listeners ?? []).map(({ auth }) => auth)])
+}
+
+export async function proofsOfBroker(call: ApiCall): Promise<readonly NameProof[]> {
+  const { nameProofs, methods } = await call(api.access.users, { limit: 1 })
+  // A broker of 0.8.0 reports only the methods of its general section.
+  return nameProofs ?? nameProofsOf([{ certificate: methods.includes('certificate'), psk: methods.includes('psk') }])
+}
+
+/** Without its configuration or a broker that uses the users file, none is known. */
+export async function proofsOfFile(flags: FileFlags, io: Io): Promise<readonly NameProof[]> {
+  const config = owningConfig(flags, io)
+  if (config) return proofsOfConfig(config)
+  return brokerOf(fileOf(flags, io), flags, io)
+    .then((client) => proofsOfBroker((route, input) => client.call(route, input)))
+    .catch(() => [])
+}
+
+/** Says that certificates or pre-shared keys still or again authenticate as these users. */
+export function warnOfProofs(
+  proofs: readonly NameProof[],
+  kind: UserChangeKind,
+  users: readonly string[] | number,
+  io: Io,
+): void {
+  const warning = proofWarning(proofs, kind, users)
+  if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
+}

@@ -1,0 +1,203 @@
+import { connectAsync, type IClientOptions } from 'mqtt'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { usersByAuthentication } from '../../src/admin/devices/user-authentication.ts'
+import { proofWarning } from '../../src/admin/api/name-proofs.ts'
+import { PasswordPool } from '../../src/base/platform/passwords/password-pool.ts'
+import { blockingHasher } from '../../src/base/platform/passwords/password-work.ts'
+import { enabledUsersWarning } from '../../src/node/listed-users.ts'
+import { passwordLine } from '../node/kit.ts'
+import { AuthFiles } from '../support/auth.ts'
+import { datedCertificate } from '../support/certificates.ts'
+import { Godwit, godwit } from './godwit.ts'
+
+const authority = await datedCertificate('authority', -1, 400)
+const tls = 'tls: { cert: ca.pem, key: ca.key, ca: ca.pem, requestCert: true }'
+const listeners = (first = '', second = '') =>
+  `listeners: [{ name: a, url: 'tcp://127.0.0.1:0'${first} }, { name: b, url: 'tls://127.0.0.1:0', ${tls}${second} }]\n`
+const certificate = 'certificate: { user: cn }'
+const passwordFile = 'mosquitto: { password_file: passwd }'
+const withUsersFile = `${listeners()}auth: { users: users.yaml, ${certificate} }`
+const asInMosquitto = listeners(
+  `, auth: { ${passwordFile}, sameClientId: takeover }`,
+  `, auth: { ${certificate}, sameClientId: takeover }`,
+)
+const inOneSection = `${listeners()}auth: { ${passwordFile}, ${certificate} }`
+const lines = (...names: string[]): string => names.map((name) => passwordLine(name, 'x')).join('')
+
+async function brokerOf(yaml: string, place = 'file') {
+  const hashing = vi.spyOn(PasswordPool.prototype, 'hash').mockImplementation((work) => blockingHasher.hash(work))
+  onTestFinished(() => hashing.mockRestore())
+  const files = new AuthFiles()
+  files.write('ca.pem', authority.cert)
+  files.write('ca.key', authority.key)
+  files.write('users.yaml', '')
+  files.write('passwd', lines('ops', 'lamp', 'pump'))
+  const write = (text: string) => files.write('godwit.yaml', `${text}\ndata: data\nadmin: { listen: '127.0.0.1:0' }\n`)
+  const config = write(yaml)
+  const command = new Godwit(['start', '-c', config], { env: { GODWIT_DURABILITY: 'os' } })
+  onTestFinished(async () => {
+    command.signal('SIGTERM')
+    await command.code
+  })
+  await Promise.race([command.out.until('dashboard'), command.code])
+  const [plain, secure] = ['tcp', 'tls'].map(
+    (scheme) => command.out.text.split(`${scheme}://127.0.0.1:`)[1]?.match(/\d+/)![0],
+  )
+  const run = (...args: string[]) => godwit([...args, '--config', config], { input: 'x' })
+  const open = async (url: string, options: IClientOptions) => {
+    const client = await connectAsync(url, { clean: options.clientId === '', reconnectPeriod: 0, ...options }).catch(
+      () => undefined,
+    )
+    onTestFinished(() => client?.endAsync(true))
+    return client
+  }
+  return {
+    files,
+    run,
+    users: (...args: string[]) => run('users', ...args, ...(place === 'store' ? ['--stored'] : [])),
+    reload(text = yaml) {
+      write(text)
+      return run('config', 'reload', '--yes')
+    },
+    byPassword: (username: string, clientId = username) =>
+      open(`mqtt://127.0.0.1:${plain}`, { username, password: 'x', clientId }),
+    byCertificate: async (name: string, clientId = name) =>
+      open(`mqtts://127.0.0.1:${secure}`, {
+        ...(await datedCertificate(name, -1, 300, authority)),
+        clientId,
+        rejectUnauthorized: false,
+      }),
+  }
+}
+
+describe.each(['file', 'store'])('users in the %s', (place) => {
+  test.each([
+    [withUsersFile, 1],
+    [`${listeners('', `, auth: { ${certificate} }`)}auth: { users: users.yaml }`, 1],
+    ["listeners: [{ url: 'tcp://127.0.0.1:0' }]\nauth: { users: users.yaml }", 0],
+  ])('commands warn once if certificates authenticate (%#)', async (yaml, warnings) => {
+    const { users, run, files } = await brokerOf(yaml, place)
+    const section = place === 'file' ? 'users' : 'storedUsers'
+    const definitions = JSON.stringify({ schemaVersion: 1, [section]: { valve: { certificate: true } } })
+    const csv = files.write('list.csv', 'name,certificate\na,true\nb,true\nc,true\n')
+    for (const [{ code, err }, text] of [
+      [await users('add', 'lamp'), 'for lamp authenticates as that user'],
+      [await users('passwd', 'lamp', '--yes'), 'for lamp still authenticates'],
+      [await users('rm', 'lamp', '--yes'), 'for lamp is not revoked'],
+      [await users('import', csv), 'for any of these 3 users authenticates'],
+      [await users('import', files.write('more', lines('d', 'e'))), 'for any of these 2 users authenticates'],
+      [await run('defs', 'import', files.write('defs.json', definitions), '--yes'), 'for valve authenticates'],
+    ] as const) {
+      const found = err.split('\n').filter((line) => line.includes('godwit devices revoke ID'))
+      expect([code, found], err).toEqual([0, Array<unknown>(warnings).fill(expect.stringContaining(text))])
+    }
+    expect((await users('import', csv)).err).not.toContain('revoke')
+  })
+
+  test('--migrated removes only the passwords that no device needs', async () => {
+    const { users, files, byPassword, byCertificate } = await brokerOf(withUsersFile, place)
+    const names = ['moved', 'mixed', 'returned', 'backend', 'nameless']
+    await users('import', files.write('list.csv', `name,password,groups\n${names.join(',x,g\n')},x,g\n`))
+    for (const name of ['moved', 'mixed']) await (await byPassword(name))!.endAsync()
+    await byCertificate('moved')
+    await byCertificate('mixed', 'second')
+    await (await byCertificate('returned'))!.endAsync()
+    await byPassword('returned')
+    await byCertificate('nameless', 'named')
+    await byCertificate('nameless', '')
+    await byCertificate('unlisted')
+    const migrate = (flag: string) => users('passwd', '--certificate', '--migrated', flag)
+    const withoutPassword = async () => (await users('ls')).out.split('\n').filter((row) => row.includes('certificate'))
+
+    const { err } = await migrate('--dry-run')
+    expect(err).toContain('2 users with a device that last used a password: mixed, returned')
+    expect(err).toContain('no fixed client ID: nameless')
+    expect(err).toContain('1 user without a device that has connected: backend')
+    expect(err).toContain('would remove the password of 1 user whose devices all use certificates: moved')
+    expect((await users('passwd', '--certificate', '--migrated')).code).not.toBe(0)
+    expect(await withoutPassword()).toEqual([])
+
+    expect((await migrate('--yes')).err).toContain('removed the password of 1 user')
+    expect(await withoutPassword()).toEqual([expect.stringMatching(/^moved\t.*\tg\b/)])
+    expect(await byPassword('moved')).toBeUndefined()
+    expect(await byCertificate('moved')).toBeDefined()
+    expect((await migrate('--yes')).err).toContain('no password to remove')
+  })
+})
+
+test.each([
+  [[], 'give either a user name'],
+  [['lamp', '--certificate', '--migrated'], 'give either a user name'],
+  [['--migrated'], '--migrated needs --certificate'],
+  [['lamp', '--certificate', '--dry-run'], '--dry-run needs --migrated'],
+])('users passwd rejects %j', async (args, message) => {
+  expect((await godwit(['users', 'passwd', ...args, '--file', 'unused.yaml'])).err).toContain(message)
+})
+
+test.each([
+  [['certificate', 'certificate'], 'certificate'],
+  [['certificate', 'psk'], 'other'],
+  [[undefined, 'certificate'], 'unknown'],
+  [['password', undefined, 'certificate'], 'password'],
+])('a user whose devices used %j counts as %s', async (methods, verdict) => {
+  const device = { user: 'lamp', lastConnectMs: 1, unknownUntilMs() {} }
+  const { incomplete, ...users } = await usersByAuthentication({
+    complete: () => Promise.resolve(['a node is silent']),
+    read(reader) {
+      for (const authentication of methods) reader.visit({ ...device, authentication } as never)
+      return Promise.resolve()
+    },
+  })
+  expect(Object.entries(users).filter(([, names]) => names.length > 0)).toEqual([[verdict, ['lamp']]])
+  expect(incomplete).toEqual(['a node is silent'])
+})
+
+test('the remedy for a pre-shared key is not a revocation', () => {
+  expect(proofWarning(['psk'], 'password', ['lamp'])).toMatch(/^a pre-shared key for lamp .*device, remove its key/)
+})
+
+describe('a deleted line of a password_file', () => {
+  const alarmOf = async ({ run }: Awaited<ReturnType<typeof brokerOf>>) => (await run('status', '--json')).out
+
+  test('leaves the certificate, its connection and its session, as in Mosquitto', async () => {
+    const broker = await brokerOf(asInMosquitto)
+    const first = (await broker.byPassword('lamp'))!
+    await first.subscribeAsync('news', { qos: 1 })
+    await first.endAsync()
+    const lamp = (await broker.byCertificate('lamp'))!
+    broker.files.write('passwd', lines('ops'))
+    await broker.reload()
+    await expect.poll(() => alarmOf(broker), { timeout: 15_000 }).toContain('keys still authenticate')
+    expect((await broker.users('rm', '--missing', '--yes')).err).toContain('with 0 sessions')
+    const received = new Promise((resolve) => lamp.once('message', (_, payload) => resolve(String(payload))))
+    await (await broker.byPassword('ops'))!.publishAsync('news', 'kept', { qos: 1 })
+    expect(await received).toBe('kept')
+    for (const name of ['lamp', 'pump']) {
+      expect(await broker.byPassword(name)).toBeUndefined()
+      expect(await broker.byCertificate(name)).toBeDefined()
+    }
+  })
+
+  test('locks out the certificate if one section has both, and a later configuration does not undo that', async () => {
+    const broker = await brokerOf(inOneSection)
+    for (const name of ['lamp', 'pump']) await (await broker.byCertificate(name))!.endAsync()
+    broker.files.write('passwd', lines('ops', 'pump'))
+    await broker.reload()
+    await expect.poll(() => alarmOf(broker), { timeout: 15_000 }).toContain('keys are rejected')
+    expect(await broker.byCertificate('lamp')).toBeUndefined()
+    await broker.reload(asInMosquitto)
+    await broker.users('rm', '--missing', '--dry-run')
+    broker.files.write('passwd', lines('ops'))
+    await broker.reload(asInMosquitto)
+    expect(await broker.byCertificate('lamp')).toBeUndefined()
+    expect(await broker.byCertificate('pump')).toBeDefined()
+  })
+})
+
+test('a reload that enables a user warns of its certificate', () => {
+  const configOf = (disabled: boolean) =>
+    ({ auth: { certificate: 'cn', users: { users: new Map([['lamp', { disabled }]]) } } }) as never
+  expect(enabledUsersWarning(configOf(true), configOf(false))).toContain('a certificate for lamp authenticates')
+  expect(enabledUsersWarning(configOf(true), configOf(true))).toBeUndefined()
+  expect(enabledUsersWarning(configOf(false), configOf(false))).toBeUndefined()
+})
