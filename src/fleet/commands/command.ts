@@ -3,6 +3,8 @@ import type { RecipientReason, RecipientResult, RecipientState, RecipientStatus 
 
 /** What a sender decides. `%u`, `%c` and `%d` in the topics stand for the user, the client id and the device, and `%%` for a percent sign. */
 export interface CommandDraft {
+  /** Operators can use it in place of the id. */
+  readonly name?: string | undefined
   /** As the devices see it, so without the prefix of a tenant. */
   readonly topic: string
   readonly payload: Uint8Array
@@ -12,12 +14,16 @@ export interface CommandDraft {
   readonly answerTopic: string | undefined
   /** A CEL condition. Messages that do not meet it are no answer. */
   readonly answerIf?: string | undefined
-  /** A CEL condition. An answer that does not meet it is a failure. */
+  /** A CEL condition. Without `failsIf`, an answer that does not meet it is a failure. */
   readonly succeedsIf?: string | undefined
+  /** A CEL condition. An answer that meets neither it nor `succeedsIf` is a progress report. */
+  readonly failsIf?: string | undefined
   /** A device fails if it has not answered this long after its acknowledgement, or after the sending with QoS 0. */
   readonly answerWithinSeconds?: number | undefined
   /** The command cancels itself when so many recipients have failed. */
   readonly stopAfter?: { readonly amount: number; readonly isPercent: boolean } | undefined
+  /** The most devices in one stage. */
+  readonly maxInProgress?: number | undefined
   readonly devicesPerMinute: number | undefined
   /** Describes the selection for people, such as `group=pumps`. */
   readonly selection: string

@@ -8,7 +8,7 @@ import type { Formats } from '../../payloads/formats/formats.ts'
 import type { Command } from './command.ts'
 import { commandLimits } from './states.ts'
 
-export const conditionFields = ['answerIf', 'succeedsIf'] as const
+export const conditionFields = ['answerIf', 'succeedsIf', 'failsIf'] as const
 type ConditionField = (typeof conditionFields)[number]
 
 /** Undefined: the text can be a condition on answers. */

@@ -115,11 +115,16 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const { topic, answerTopic, selection, expectsAnswer, devicesPerMinute, idempotency } = fields
     const { createdMs, expiresMs, expiresSeconds, size } = fields
     const { incomplete = noSentences, isMissingDevices = false, sender } = fields
-    const { answerIf, succeedsIf, stopAfter, usesGateways, answerWithinSeconds } = fields
+    const { name, answerIf, succeedsIf, failsIf, maxInProgress, stopAfter, usesGateways, answerWithinSeconds } = fields
     const texts = [topic, selection, fields.payload, ...incomplete]
-    texts.push(...[answerTopic, answerIf, succeedsIf, sender].filter((text) => text !== undefined))
+    texts.push(...[name, answerTopic, answerIf, succeedsIf, failsIf, sender].filter((text) => text !== undefined))
     if (idempotency !== undefined) texts.push(idempotency.key, idempotency.fingerprint)
-    const limits = [devicesPerMinute ?? 1, stopAfter ? stopAfter.amount : 1, answerWithinSeconds ?? 1]
+    const limits = [
+      devicesPerMinute ?? 1,
+      stopAfter ? stopAfter.amount : 1,
+      answerWithinSeconds ?? 1,
+      maxInProgress ?? 1,
+    ]
     const isValid =
       /^[0-9a-z]{9}\{/.test(row) &&
       texts.every((text) => typeof text === 'string') &&
@@ -136,6 +141,7 @@ export function decodeHeader(id: string, row: string): Header | undefined {
     const templateOf = (stored: string): string => (fields.namesDevice ? stored : withPlainDevice(stored))
     return {
       id,
+      name,
       topic: templateOf(topic),
       payload,
       expiresSeconds,
@@ -143,6 +149,8 @@ export function decodeHeader(id: string, row: string): Header | undefined {
       answerTopic: answerTopic && templateOf(answerTopic),
       answerIf,
       succeedsIf,
+      failsIf,
+      maxInProgress,
       answerWithinSeconds,
       stopAfter,
       stop: stopOf(row),
