@@ -31,12 +31,12 @@ const recipients = z
       .max(commandLimits.namedDevices)
       .optional()
       .describe('Exact ids. Add `user` or `tenant` if several devices have an id.'),
-    failedIn: z.string().optional().describe('The id of a command: its recipients with the result `failed`.'),
+    failedIn: z.string().optional().describe('The ID or name of a command: its recipients with the result `failed`.'),
     remainingIn: z
       .string()
       .optional()
       .describe(
-        'The id of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded.',
+        'The ID or name of a command: the recipients to which it was not sent before it stopped, expired, or was cancelled or superseded.',
       ),
     all: z.literal(true).optional().describe('Needed to select all devices without a condition.'),
     ...deviceSearch,
@@ -52,7 +52,13 @@ const failures = z.union(
   failuresRule,
 )
 
+const nameRule = 'must begin with a letter or digit, and have up to 64 letters, digits, inner spaces and . _ - + : @'
+const name = z.string().refine((text) => /^[\p{L}\p{N}][\p{L}\p{M}\p{N} ._+:@-]{0,63}(?<! )$/u.test(text), nameRule)
+
 const request = z.strictObject({
+  name: name
+    .optional()
+    .describe('Accepted wherever the ID is. Up to 64 characters, and unique among the commands that the broker keeps.'),
   to: recipients,
   topic: z
     .string()
@@ -112,6 +118,7 @@ const completeness = {
 
 const command = z.object({
   id: z.string(),
+  name: z.string().optional(),
   sender: z.string().optional().describe('Such as `the user ann`. Absent if 0.6.0 has accepted the command.'),
   selection: z.string().describe('Describes how the recipients were selected.'),
   ...completeness,
@@ -167,7 +174,9 @@ const recipientFilter = {
   withoutRemaining: z.stringbool().optional().describe('Leaves out the recipients that `remainingIn` selects.'),
 }
 
-const parameters = z.object({ id: z.string() })
+const search = z.string().max(200).optional().describe('Part of the name, ID, topic or selection, in any letter case.')
+
+const parameters = z.object({ id: z.string().describe('The ID or name of the command.') })
 const bodyBytes = 4 * 1024 * 1024
 
 export const commandContract = contractOf(paths.commands, () => ({
@@ -188,7 +197,12 @@ export const commandContract = contractOf(paths.commands, () => ({
     body: request.pick({ to: true, topic: true }),
     answer: preview,
   },
-  list: { summary: 'The commands, the latest first', scope: 'read', query: pageQuery, answer: pageSchema(command) },
+  list: {
+    summary: 'The commands, the latest first',
+    scope: 'read',
+    query: pageQuery.extend({ search }),
+    answer: pageSchema(command),
+  },
   show: { summary: 'A command, with its counts by status', scope: 'read', parameters, answer: command },
   devices: {
     summary: 'The recipients of a command, sorted by their ids',

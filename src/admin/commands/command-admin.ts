@@ -15,6 +15,7 @@ import { mergePages, pageSteps, shortKey, showPage } from '../pages.ts'
 import type { AdminServices } from '../services.ts'
 import { withOtherIds } from './doubts.ts'
 import { commandItem, payloadFields, recipientItem } from './items.ts'
+import { commandBy, searchTest } from './names.ts'
 
 export interface CommandServices extends Pick<AdminServices, 'clock' | 'store'> {
   readonly commands: Commands
@@ -42,19 +43,21 @@ export class CommandAdmin {
     this.#services = services
   }
 
-  async list(request: PageRequest): Promise<ListPage<CommandItem>> {
+  async list(request: PageRequest & { readonly search?: string | undefined }): Promise<ListPage<CommandItem>> {
     const { commands } = this.#services
     const idOf = ({ id }: Command): string => id
     const order = { value: idOf, id: idOf, descending: true }
-    const [total, latest] = [commands.size, commands.latest(request.limit, request.cursor?.[0].toString())]
+    const found = request.search ? commands.latest(commands.size).filter(searchTest(request.search)) : undefined
+    const total = found?.length ?? commands.size
+    const latest = found ?? commands.latest(request.limit, request.cursor?.[0].toString())
     const page = await this.#read(() => pageSteps(latest, request, order, (command) => command))
     const shown = showPage(page, (command) => commandItem(command, commands.countsOf(command)))
     return mergePages([{ ...shown, total }], request.limit) as ListPage<CommandItem>
   }
 
-  /** @throws AdminProblem */
+  /** @param id or the name @throws AdminProblem */
   find(id: string): Command {
-    const command = this.#services.commands.get(id)
+    const command = commandBy(this.#services.commands, id)
     if (command === undefined) throw missing('command', id)
     return command
   }
@@ -101,7 +104,7 @@ export class CommandAdmin {
     }
     // An earlier request may have cancelled the command, and may still be waiting for the disk.
     await untilStored(this.#services, (done) => commands.whenConfirmed(done))
-    return this.show(this.find(id))
+    return this.show(this.find(command.id))
   }
 
   #read<T>(steps: () => Steps<T>): Promise<T> {

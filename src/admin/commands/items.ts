@@ -19,6 +19,7 @@ export function commandItem(command: Command, counts: CommandCounts): CommandIte
   const { id, selection, topic, answerTopic, answerIf, succeedsIf, stopAfter, devicesPerMinute, cancelledMs } = command
   return {
     id,
+    ...(command.name !== undefined && { name: command.name }),
     ...(command.sender !== undefined && { sender: command.sender }),
     selection,
     incomplete: [...command.incomplete],

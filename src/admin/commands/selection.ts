@@ -22,6 +22,7 @@ import { AdminProblem, malformed } from '../http/problem.ts'
 import type { AdminServices } from '../services.ts'
 import { TextPattern } from '../text-pattern.ts'
 import { Doubts, type SelectionDoubts } from './doubts.ts'
+import { commandBy } from './names.ts'
 
 type Selection = CommandRequest['to']
 type GivenName = NonNullable<Selection['devices']>[number]
@@ -146,7 +147,7 @@ async function outcomeTest(
   field: keyof typeof outcomeConditions,
   id: string,
 ): Promise<DeviceTest> {
-  const command = commands.get(id)
+  const command = commandBy(commands, id, `to.${field}: `)
   if (command === undefined)
     throw new AdminProblem(404, 'no-such-command', `to.${field}: there is no command ${quoted(id)}`)
   const failed = new ShardedMap<true>()

@@ -13,6 +13,7 @@ import { payloadOf } from '../messages/messages.ts'
 import { storeFull } from '../messages/publishing.ts'
 import type { CommandAdmin, CommandServices } from './command-admin.ts'
 import { ForbiddenTopics, type RuleServices } from './forbidden-topics.ts'
+import { checkName, commandBy } from './names.ts'
 import { selectDevices, type SelectionParts, selectionText } from './selection.ts'
 import { warningsOf } from './warnings.ts'
 
@@ -53,7 +54,7 @@ export class CommandSender {
     const { command, repeated } = this.#repeatOf(draft) ?? (await this.#create(draft, request.to, forbidden))
     // Sending to its devices again ends the alarm of a command that has stopped itself.
     for (const id of [request.to.failedIn, request.to.remainingIn]) {
-      const earlier = id === undefined || repeated ? undefined : commands.get(id)
+      const earlier = id === undefined || repeated ? undefined : commandBy(commands, id)
       if (earlier?.stop === 'new') commands.cancel(earlier.id)
     }
     await this.#untilConfirmed(command)
@@ -95,6 +96,7 @@ export class CommandSender {
   /** @throws AdminProblem when the draft is refused */
   #repeatOf(draft: CommandDraft): Acceptance | undefined {
     const earlier = this.#parts.commands.check(draft)
+    if (earlier === undefined) checkName(this.#parts.commands, draft.name)
     return earlier && { command: unlessRefused(earlier), repeated: true }
   }
 
@@ -153,6 +155,7 @@ function draftOf(request: CommandRequest): CommandDraft {
   const stopAfter =
     failures === undefined ? undefined : { amount: parseFloat(failures), isPercent: failures.endsWith('%') }
   const content = {
+    name: request.name,
     topic,
     expiresSeconds: expires,
     expectsAnswer,

@@ -42,6 +42,10 @@ export function commandId(timeMs: number, random: Uint8Array): string {
   return timeText(timeMs) + Buffer.from(random).toString('hex')
 }
 
+export function isCommandId(text: string): boolean {
+  return text.length === idChars && keyPattern.test(rowKey(text, rowKinds.header))
+}
+
 export function timeOfId(id: string): number {
   return parseInt(id.slice(0, timeChars), 36)
 }
