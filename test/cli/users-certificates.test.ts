@@ -61,9 +61,9 @@ async function brokerOf(yaml: string, place = 'file') {
     },
     byPassword: (username: string, clientId = username) =>
       open(`mqtt://127.0.0.1:${plain}`, { username, password: 'x', clientId }),
-    byCertificate: async (name: string, clientId = name) =>
+    byCertificate: async (name: string, clientId = name, given?: typeof authority) =>
       open(`mqtts://127.0.0.1:${secure}`, {
-        ...(await datedCertificate(name, -1, 300, authority)),
+        ...(given ?? (await datedCertificate(name, -1, 300, authority))),
         clientId,
         rejectUnauthorized: false,
       }),
@@ -92,6 +92,20 @@ describe.each(['file', 'store'])('users in the %s', (place) => {
       expect([code, found], err).toEqual([0, Array<unknown>(warnings).fill(expect.stringContaining(text))])
     }
     expect((await users('import', csv)).err).not.toContain('revoke')
+  })
+
+  test('rm prints a command that keeps the certificate out after the user has returned', async () => {
+    const { users, run, byCertificate } = await brokerOf(withUsersFile, place)
+    const certificate = await datedCertificate('lamp', -1, 300, authority)
+    await users('add', 'lamp')
+    await (await byCertificate('lamp', 'lamp', certificate))!.endAsync()
+    const { err } = await users('rm', 'lamp', '--yes')
+    await users('add', 'lamp')
+    expect(await byCertificate('lamp', 'other', certificate)).toBeDefined()
+    const ban = await run(.../godwit (bans add .*)/.exec(err)![1]!.split(' '))
+    expect(ban.code, ban.err).toBe(0)
+    expect(await byCertificate('lamp', 'lamp', certificate)).toBeUndefined()
+    expect(await byCertificate('lamp')).toBeDefined()
   })
 
   test('--migrated removes only the passwords that no device needs', async () => {

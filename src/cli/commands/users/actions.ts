@@ -23,7 +23,7 @@ import { type ImportedFile, importQuestion, reportLines } from './import.ts'
 import { deleteRemoved, noteDelayedOf } from './missing.ts'
 import { checkKeepOld, noOldPassword, noteKept, untilOf, withValidOldPasswords } from './old-passwords.ts'
 import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
-import { proofsOfConfig, proofsOfFile, warnOfProofs } from './proofs.ts'
+import { noteFingerprintsOfFile, proofsOfConfig, proofsOfFile, warnOfProofs } from './proofs.ts'
 
 /** `godwit users ls`. */
 export async function list(flags: ListUsersFlags, io: Io): Promise<void> {
@@ -146,7 +146,9 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
   const file = fileOf(flags, io)
   if (!readUsers(file).has(name)) throw userMissing(name, file)
   await noteDelayedOf(name, file, flags, io)
-  warnOfProofs(await proofsOfFile(flags, io), 'removed', [name], io)
+  const proofs = await proofsOfFile(flags, io)
+  warnOfProofs(proofs, 'removed', [name], io)
+  if (proofs.includes('certificate')) await noteFingerprintsOfFile(name, flags, io)
   if (flags.dryRun) return note(io, `would remove ${escapeControls(name)} from ${file}`)
   await confirm(io, `Remove ${escapeControls(name)} from ${file}?`, flags.yes)
   await changeUsers(file, (users) => {

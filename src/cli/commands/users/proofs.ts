@@ -36,3 +36,17 @@ export function warnOfProofs(
   const warning = proofWarning(proofs, kind, users)
   if (warning !== undefined) note(io, `warning: ${escapeControls(warning)}`)
 }
+
+/** The registry forgets the devices of a removed user, so `devices revoke` can no longer find their certificates. */
+export async function noteFingerprints(call: ApiCall, name: string, io: Io): Promise<void> {
+  const { items } = await call(api.devices.list, { user: name, limit: 20 })
+  for (const { id, user, certificateFingerprint: fingerprint } of items)
+    if (user === name && fingerprint !== undefined)
+      note(io, `to revoke the certificate of ${escapeControls(id)} later: godwit bans add --fingerprint ${fingerprint}`)
+}
+
+/** As `noteFingerprints`, if a running broker uses the users file. */
+export async function noteFingerprintsOfFile(name: string, flags: FileFlags, io: Io): Promise<void> {
+  const client = await brokerOf(fileOf(flags, io), flags, io).catch(() => undefined)
+  if (client) await noteFingerprints((route, input) => client.call(route, input), name, io)
+}

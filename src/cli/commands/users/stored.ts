@@ -17,7 +17,7 @@ import { owningConfig } from './file.ts'
 import type { ImportedFile } from './import.ts'
 import { noteKept, untilOf } from './old-passwords.ts'
 import { getsPassword, newPassword, showGenerated, warnOfNoCertificates } from './password.ts'
-import { proofsOfBroker, warnOfProofs } from './proofs.ts'
+import { noteFingerprints, proofsOfBroker, warnOfProofs } from './proofs.ts'
 
 // The commands of `godwit users` for the store of a running broker.
 
@@ -129,7 +129,9 @@ export async function remove(name: string, flags: FileFlags, io: Io): Promise<vo
   const change = async (dryRun: boolean) => {
     const result = await call(api.access.deleteUser, { name, dryRun })
     // Before the question, because the registry forgets the devices of a removed user.
-    if (dryRun) warnOfProofs(await proofsOfBroker(call), 'removed', [name], io)
+    const proofs = dryRun ? await proofsOfBroker(call) : []
+    warnOfProofs(proofs, 'removed', [name], io)
+    if (proofs.includes('certificate')) await noteFingerprints(call, name, io)
     return result
   }
   const question = `Remove ${name} with its sessions and pending messages?`
