@@ -5,7 +5,7 @@ import type { Delivery } from '../../../routing/delivery.ts'
 import type { Session } from '../../../sessions/session.ts'
 import type { Timed } from '../../../sessions/wheel.ts'
 import type { PendingCommand } from '../../devices/problems.ts'
-import type { Command, DeviceKeys, Recipient } from '../command.ts'
+import type { Command, DeviceKeys, Progress, Recipient } from '../command.ts'
 import { isDelivered } from '../outcomes.ts'
 import { timeOfId } from '../rows.ts'
 import type { RecipientReason } from '../states.ts'
@@ -14,6 +14,7 @@ import type { ClientSenders } from './client-senders.ts'
 import { type CommandTopics, deliveryOf, messageOf, reservedAnswerTopic, topicsOf } from './command-message.ts'
 import type { CommandDelivery, DeliveryParts } from './delivery.ts'
 import type { CommandHistory } from './history.ts'
+import { decide, type Offer } from './offer.ts'
 import { type Answer, Questions } from './questions.ts'
 
 /** A device makes its subscriptions in this time after CONNACK. */
@@ -33,6 +34,13 @@ export interface AwaitedAnswers {
   /** One of the commands, for the `answerIf` that all have. */
   readonly example: Command
   readonly questions: Questions
+}
+
+/** A command as this connection would get it. The parts are missing from the first one that cannot be made. */
+interface Copy {
+  readonly history?: CommandHistory
+  readonly message?: Message
+  readonly delivery?: Delivery<Session>
 }
 
 /** A copy that awaits PUBACK. */
@@ -374,53 +382,103 @@ export class DeviceSender implements Timed {
     return this.#owner.historyOf(command).pauseMs(index) > startMs
   }
 
-  /** Sends or refuses a command, unless it has ended or has arrived meanwhile. @returns why it must wait instead */
+  /** Carries out the verdict on a command. @returns why it must wait; undefined: it leaves the backlog */
   #offer(recipient: Recipient): RecipientReason | undefined {
-    const { commands, clock, retained } = this.#parts
-    const { outbox } = this.#connection
+    const { commands, clock } = this.#parts
     const progress = commands.progressOf(recipient)
     if (progress.state !== 'waiting') this.#questionsOf(recipient)?.asked(recipient)
-    if (isDelivered(progress) || !commands.isOpenFor(recipient, this.keys)) return undefined
-    const { sender } = this.#client
-    const session = this.#session
-    const { deviceId } = this
-    const message = messageOf(recipient.command, { ...this.#topicsOf(recipient), deviceId }, this.#client, this.#parts)
-    if (message === undefined) return void commands.advance(recipient, 'refused', 'bad-name')
-    if (session.rights?.receives(message.topic) === false) return 'not-permitted'
-    const delivery = deliveryOf(message, session, deviceId !== undefined)
-    if (delivery === undefined) return 'not-subscribed'
-    const topic = message.topic.name
-    const held = this.#held && timeOfId(recipient.command.id) <= this.#held.commandMs ? this.#held : undefined
-    const history = this.#owner.historyOf(recipient.command)
-    const isOvertaken = progress.isOvertaken && !history.passedInPause.has(recipient.index)
-    const isOutdated = isOvertaken || this.#owner.newer.isRetainedAfter(recipient.command, topic)
-    // The command would undo a newer message, unless one follows it. The queue may have such a message further on.
-    if (isOutdated && held?.topic !== message.topic.shown) return outbox.hasUnsent ? 'busy' : this.#supersede(recipient)
-    history.heldBackOn.delete(recipient.index)
-    if (this.#awaitsSubscriptions(recipient)) return 'earlier-command'
-    if (sender.maximumPacketBytes !== Infinity && !sender.fits(message, delivery.qos, delivery.subscriptionIds))
-      return void commands.advance(recipient, 'refused', 'too-large')
-    const isRepeat = progress.state === 'sent'
-    // The pauses are for a device that reconnects. A connection from before the command neither causes one nor waits for one.
-    const isParallel = isRepeat && deviceId === undefined && this.#connection.connectedMs < recipient.command.createdMs
-    const waitMs = isRepeat ? history.pauseMs(recipient.index) : 0
-    if (waitMs > 0 && !isParallel) {
-      if (isOvertaken && this.#pausesLong(recipient)) history.passedInPause.add(recipient.index)
-      this.#runAt(clock.now() + waitMs)
-      return 'no-acknowledgement'
+    const copy = this.#prepare(recipient, progress)
+    const offer = this.#factsOf(recipient, progress, copy)
+    const verdict = decide(offer)
+    if (copy.delivery && offer.isPermitted && verdict !== 'behind-queue' && verdict !== 'superseded')
+      copy.history!.heldBackOn.delete(recipient.index)
+    switch (verdict) {
+      case 'skip':
+        return undefined
+      case 'bad-name':
+      case 'too-large':
+        return void commands.advance(recipient, 'refused', verdict)
+      case 'superseded':
+        return this.#supersede(recipient)
+      case 'behind-queue':
+        return 'busy'
+      case 'send':
+        return this.#sendIfAdmitted(recipient, offer, copy as Required<Copy>)
+      case 'not-permitted':
+      case 'not-subscribed':
+        break
+      case 'earlier-command':
+        for (const { command, index } of this.#awaitedSubscriptions(recipient))
+          this.#owner.historyOf(command).heldBackOn.set(index, this.#client.connectNumber)
+        this.#runAt(this.#startEndMs)
+        break
+      case 'no-acknowledgement':
+        if (progress.isOvertaken && this.#pausesLong(recipient)) copy.history!.passedInPause.add(recipient.index)
+        this.#runAt(clock.now() + offer.repeatMs)
+        break
+      case 'earlier-question':
+        this.#runAt(clock.now() + offer.answerMs)
+        break
+      case 'busy':
+        this.#isBusy = true
     }
-    const mayWait = held === undefined || clock.now() < held.untilMs
-    if (!isRepeat && mayWait && this.#awaitsAnswer(recipient)) return 'earlier-question'
-    // An older retained message must come first, but those of a new subscription wait for the queue.
-    const followsRetained =
-      held === undefined && retained.serialOf(topic) !== undefined && session.awaitsRetained(topic)
-    this.#isBusy =
-      sender.congested || followsRetained || (delivery.qos > 0 && !session.canLend(outbox, held !== undefined))
+    return verdict
+  }
+
+  #prepare(recipient: Recipient, progress: Progress): Copy {
+    if (isDelivered(progress) || !this.#parts.commands.isOpenFor(recipient, this.keys)) return {}
+    const { deviceId } = this
+    const history = this.#owner.historyOf(recipient.command)
+    const message = messageOf(recipient.command, { ...this.#topicsOf(recipient), deviceId }, this.#client, this.#parts)
+    if (message === undefined) return { history }
+    const delivery = deliveryOf(message, this.#session, deviceId !== undefined)
+    return delivery ? { history, message, delivery } : { history, message }
+  }
+
+  #factsOf(recipient: Recipient, progress: Progress, { history, message, delivery }: Copy): Offer {
+    const { command, index } = recipient
+    const { sender } = this.#client
+    const [session, nowMs, topic] = [this.#session, this.#parts.clock.now(), message?.topic]
+    const held = this.#held && timeOfId(command.id) <= this.#held.commandMs ? this.#held : undefined
+    const isRepeat = progress.state === 'sent'
+    const isOvertaken = progress.isOvertaken && !history?.passedInPause.has(index)
+    return {
+      isDue: history !== undefined,
+      hasValidTopics: topic !== undefined,
+      isPermitted: topic !== undefined && session.rights?.receives(topic) !== false,
+      isSubscribed: delivery !== undefined,
+      isOutdated: isOvertaken || (topic !== undefined && this.#owner.newer.isRetainedAfter(command, topic.name)),
+      hasQueue: this.#connection.outbox.hasUnsent,
+      held: held && { isOnSameTopic: held.topic === topic?.shown, isOverdue: nowMs >= held.untilMs },
+      subscribeMs: delivery && this.#awaitedSubscriptions(recipient).length > 0 ? this.#startEndMs - nowMs : 0,
+      fitsPacket:
+        !delivery ||
+        sender.maximumPacketBytes === Infinity ||
+        sender.fits(message!, delivery.qos, delivery.subscriptionIds),
+      isRepeat,
+      repeatMs: history && !this.#isParallel(recipient) ? history.pauseMs(index) : 0,
+      answerMs: delivery && !isRepeat ? this.#answerMs(recipient) : 0,
+      awaitsRetained:
+        topic !== undefined &&
+        this.#parts.retained.serialOf(topic.name) !== undefined &&
+        session.awaitsRetained(topic.name),
+      isCongested: sender.congested,
+    }
+  }
+
+  /** The backoff is for a device that reconnects. A connection from before the command neither causes one nor waits for one. */
+  #isParallel({ command }: Recipient): boolean {
+    return this.deviceId === undefined && this.#connection.connectedMs < command.createdMs
+  }
+
+  #sendIfAdmitted(recipient: Recipient, { isRepeat, held }: Offer, copy: Required<Copy>): RecipientReason | undefined {
+    const needsAck = copy.delivery.qos > 0
+    this.#isBusy = needsAck && !this.#session.canLend(this.#connection.outbox, held !== undefined)
     if (this.#isBusy) return 'busy'
-    if (!isRepeat && !this.#owner.turns.admits(recipient, this.#client, deviceId)) return 'rate'
-    if (delivery.qos > 0 && !isParallel) history.sent(recipient.index, isRepeat)
+    if (!isRepeat && !this.#owner.turns.admits(recipient, this.#client, this.deviceId)) return 'rate'
+    if (needsAck && !(isRepeat && this.#isParallel(recipient))) copy.history.sent(recipient.index, isRepeat)
     this.#questionsOf(recipient)?.asked(recipient, isRepeat)
-    return void this.#send(recipient, history, message, delivery)
+    return void this.#send(recipient, copy)
   }
 
   #supersede(recipient: Recipient): undefined {
@@ -431,34 +489,27 @@ export class DeviceSender implements Timed {
     commands.writeSoon()
   }
 
-  /** Whether a command waits, so that its answer cannot be confused with that to an earlier one. */
-  #awaitsAnswer(recipient: Recipient): boolean {
-    if (recipient.command.answerTopic === undefined || this.#owner.correlating.has(this.#client)) return false
-    const { clock } = this.#parts
-    const waitMs = this.#questionsOf(recipient)!.waitsUntilMs(recipient) - clock.wall()
-    if (waitMs > 0) this.#runAt(clock.now() + waitMs)
-    return waitMs > 0
+  /** How long a command waits, so that its answer cannot be confused with that to an earlier one. */
+  #answerMs(recipient: Recipient): number {
+    if (recipient.command.answerTopic === undefined || this.#owner.correlating.has(this.#client)) return 0
+    return this.#questionsOf(recipient)!.waitsUntilMs(recipient) - this.#parts.clock.wall()
   }
 
   /**
-   * Whether a command waits because the device may still subscribe to earlier ones. Each of those gets this time on one connection
-   * only, or a mistyped topic would block a device whose connections are all short.
+   * The earlier commands to which the device may still subscribe. Each gets this time on one connection only, or a mistyped topic
+   * would block a device whose connections are all short.
    */
-  #awaitsSubscriptions(later: Recipient): boolean {
-    if (this.#parts.clock.now() >= this.#startEndMs) return false
+  #awaitedSubscriptions(later: Recipient): Recipient[] {
+    if (this.#parts.clock.now() >= this.#startEndMs) return []
     const { connectNumber } = this.#client
-    let waits = false
-    for (const { command, index } of this.#unreachable) {
-      if (command.id > later.command.id) continue
-      const { heldBackOn } = this.#owner.historyOf(command)
-      if (!heldBackOn.has(index)) heldBackOn.set(index, connectNumber)
-      waits ||= heldBackOn.get(index) === connectNumber
-    }
-    if (waits) this.#runAt(this.#startEndMs)
-    return waits
+    return [...this.#unreachable].filter(
+      ({ command, index }) =>
+        command.id <= later.command.id &&
+        (this.#owner.historyOf(command).heldBackOn.get(index) ?? connectNumber) === connectNumber,
+    )
   }
 
-  #send(recipient: Recipient, history: CommandHistory, message: Message, delivery: Delivery<Session>): void {
+  #send(recipient: Recipient, { history, message, delivery }: Required<Copy>): void {
     const { commands, ledger, packetTrace } = this.#parts
     const session = this.#session
     const qos = delivery.qos === 0 ? 0 : 1
