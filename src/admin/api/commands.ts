@@ -76,7 +76,16 @@ const request = z.strictObject({
       'Expect an answer on this topic, also from devices with MQTT 3.1.1. It may contain placeholders and wildcards.',
     ),
   answerIf: z.string().optional().describe('A CEL condition. Only a message that meets it is the answer.'),
-  succeedsIf: z.string().optional().describe('A CEL condition. An answer that does not meet it is a failure.'),
+  succeedsIf: z
+    .string()
+    .optional()
+    .describe('A CEL condition. Without `failsIf`, an answer that does not meet it is a failure.'),
+  failsIf: z
+    .string()
+    .optional()
+    .describe(
+      'A CEL condition that requires `succeedsIf`. An answer that meets it is a failure. One that meets neither is a progress report, and restarts `answerWithin`.',
+    ),
   answerWithin: duration(1, commandLimits.expiresSeconds)
     .optional()
     .describe(
@@ -109,6 +118,10 @@ const recipient = z.object({
     .describe('While the result is open: what goes wrong at each connection of the device, and the remedy.'),
   since: z.iso.datetime(),
   answer: z.object({ payload: z.string(), encoding, isCut: z.boolean() }).optional().describe(onlyForSenders),
+  progress: z
+    .object({ payload: z.string(), encoding, isCut: z.boolean() })
+    .optional()
+    .describe(`The latest progress report, until the device answers. ${onlyForSenders}`),
 })
 
 const completeness = {
@@ -129,6 +142,7 @@ const command = z.object({
   answerTopic: z.string().optional(),
   answerIf: z.string().optional().describe('Needs the scope `inspect`.'),
   succeedsIf: z.string().optional().describe('Needs the scope `inspect`.'),
+  failsIf: z.string().optional().describe('Needs the scope `inspect`.'),
   answerWithin: int.optional().describe('In seconds.'),
   devicesPerMinute: int.optional(),
   stopAfterFailures: z.union([int, z.string()]).optional(),

@@ -30,6 +30,7 @@ export function commandItem(command: Command, counts: CommandCounts): CommandIte
     ...(devicesPerMinute !== undefined && { devicesPerMinute }),
     ...(answerIf !== undefined && { answerIf }),
     ...(succeedsIf !== undefined && { succeedsIf }),
+    ...(command.failsIf !== undefined && { failsIf: command.failsIf }),
     ...(command.answerWithinSeconds !== undefined && { answerWithin: command.answerWithinSeconds }),
     ...(stopAfter && {
       stopAfterFailures: stopAfter.isPercent ? `${stopAfter.amount}%` : stopAfter.amount,
@@ -44,6 +45,7 @@ export function commandItem(command: Command, counts: CommandCounts): CommandIte
   }
 }
 
+/** @param answer before the state `answered`, the latest progress report */
 export function recipientItem(
   { id, user, tenant }: DeviceName,
   progress: Progress,
@@ -62,6 +64,8 @@ export function recipientItem(
     ...(reason !== undefined && { reason, detail: recipientReasons[reason] }),
     ...(problem && { problem: `${problem.reason}; ${problem.remedy}` }),
     since: timeText(atMs),
-    ...(answer && { answer: { ...payloadFields(answer.payload), isCut: answer.isCut } }),
+    ...(answer && {
+      [state === 'answered' ? 'answer' : 'progress']: { ...payloadFields(answer.payload), isCut: answer.isCut },
+    }),
   }
 }

@@ -163,6 +163,7 @@ function draftOf(request: CommandRequest): CommandDraft {
     devicesPerMinute,
     answerIf,
     succeedsIf,
+    failsIf: request.failsIf,
     stopAfter,
     answerWithinSeconds: request.answerWithin,
   }

@@ -46,10 +46,10 @@ export function commandRoutes(
 
 /** The conditions quote the payload of the command or of its answers. */
 function withoutContent({ payload: _, encoding: __, ...command }: CommandItem): CommandItem {
-  return { ...command, answerIf: undefined, succeedsIf: undefined }
+  return { ...command, answerIf: undefined, succeedsIf: undefined, failsIf: undefined }
 }
 
-function withoutAnswer({ answer: _, ...recipient }: RecipientItem): RecipientItem {
+function withoutAnswer({ answer: _, progress: __, ...recipient }: RecipientItem): RecipientItem {
   return recipient
 }
 
